@@ -87,8 +87,12 @@ pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<
     for path in others.iter().rev() {
         removal::remove(files, path).map_err(StorageError::io("delete the segment", path))?;
     }
-    if let Some(path) = empty {
-        removal::cut(files, &path, FIRST_BATCH.into()).map_err(StorageError::io("cut off the segment", &path))?;
+    match empty {
+        Some(path) => {
+            removal::cut(files, &path, FIRST_BATCH.into()).map_err(StorageError::io("cut off the segment", &path))?
+        }
+        // All of them were damaged.
+        None => make_empty(files, log)?,
     }
     sync_dir(files, log)?;
     for (_, path) in snapshot::list(snapshots)? {

@@ -74,6 +74,17 @@ fn zookeeper_582_a_history_that_was_taken_over_is_named_after_its_own_end() {
     );
 }
 
+/// Regression: no segment was left, so a start right after that gave up the vote.
+#[test]
+fn a_log_whose_headers_are_all_damaged_is_replaced_by_an_empty_one() {
+    let (snapshots, log) = own();
+    for (_, path) in segment::list(log.path()).unwrap() {
+        std::fs::write(path, [0xff; 8192]).unwrap();
+    }
+    adoption::adopt(&snapshots_in(snapshots.path()), log.path(), &theirs(), 0).unwrap();
+    check_theirs(snapshots.path(), log.path());
+}
+
 /// The new history counts from the moment at which its snapshot is durable. A crash before that leaves the
 /// complete old history.
 #[test]
