@@ -10,6 +10,7 @@
 use super::arrivals::Arrival;
 use super::shedding::{Candidate, Part};
 use super::sockets::{DRAIN, Got, SCRATCH, Socket, State};
+use super::word_replies::WordReply;
 use super::{CoreMachine, Shared};
 use crate::admin::report::{ConnReport, Extra};
 use crate::admin::words;
@@ -48,6 +49,8 @@ pub(super) struct Conns {
     /// Connections with a four-letter word that waits for the reports of all cores: slot, word, and number of
     /// the request for reports.
     asking: Vec<(u32, &'static str, u64)>,
+    /// Those whose reply is being written.
+    replies: Vec<(u32, WordReply)>,
     scratch: Vec<u8>,
     dirty: Vec<u32>,
     /// The time that writes spent in the `reply` stage.
@@ -96,6 +99,7 @@ impl Conns {
             ring: None,
             unwatched: Vec::new(),
             asking: Vec::new(),
+            replies: Vec::new(),
             scratch: vec![0; SCRATCH],
             dirty: Vec::new(),
             stages: Stages::default(),
@@ -194,6 +198,7 @@ impl Conns {
             None => _ = self.registry.deregister(socket.stream.socket_mut()),
         }
         self.asking.retain(|(asking, _, _)| *asking != slot);
+        self.replies.retain(|(asking, _)| *asking != slot);
         worker.close(slot);
         self.shared.cores[self.core].conns.fetch_sub(1, Ordering::Relaxed);
         self.shared.dismiss(socket.remote.ip());
@@ -228,6 +233,7 @@ impl Conns {
         !self.again.is_empty()
             || !self.shared.cores[self.core].shedding.is_empty()
             || self.asking.iter().any(|(_, _, wanted)| self.shared.reported(*wanted))
+            || self.replies.iter().any(|(_, reply)| reply.is_ready())
     }
 
     /// Reads a socket once and passes its frames to the worker. Frames that the worker did not want before
@@ -365,20 +371,14 @@ impl Conns {
         self.asking.push((slot, word, wanted));
     }
 
-    /// Answers the four-letter words for which all cores have reported.
+    /// Begins the replies to four-letter words for which all cores have reported, and sends those that are ready.
     pub(super) fn answer_words(&mut self, worker: &mut Worker, now: Now) {
-        if self.asking.is_empty() {
+        if self.asking.is_empty() && self.replies.is_empty() {
             return;
         }
-        let mut waiting = Vec::new();
-        for (slot, word, wanted) in std::mem::take(&mut self.asking) {
-            if !self.shared.reported(wanted) {
-                waiting.push((slot, word, wanted));
-            } else if self.sockets[slot as usize].is_some() {
-                say(worker, slot, &words::answer(word, &self.shared.facts, &self.shared.report()));
-            }
-        }
-        self.asking = waiting;
+        let reported = self.asking.extract_if(.., |(_, _, wanted)| self.shared.reported(*wanted));
+        self.replies.extend(reported.map(|(slot, word, _)| (slot, WordReply::begin(&self.shared, self.core, word))));
+        self.replies.retain(|(slot, reply)| reply.take().inspect(|text| say(worker, *slot, text)).is_none());
         self.flush_all(worker, now);
     }
 

@@ -17,7 +17,7 @@
 //! | `tls-N` | clients with TLS, until their handshake is over | |
 //! | `login-N` | steps of logins with Kerberos, which read and write files | |
 //! | `certificates` | the certificates of the next handshakes | their files, every two seconds |
-//! | `admin` | nothing | the reports of the cores |
+//! | `admin`, `words` | nothing | the reports of the cores |
 //! | `download` | the snapshot that an operator requests | the tree in the same way, and the log |
 //! | `election`, `greeting` | votes, and new connections between members until both sides have proved who they are | |
 //! | `resolve` | nothing | one host name |
@@ -73,6 +73,7 @@ mod stolen_time;
 mod talk;
 mod transfers;
 mod troubles;
+mod word_replies;
 
 pub use environment::replica_options;
 
@@ -116,6 +117,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
+use word_replies::WordReplies;
 
 /// Accepted connections that may wait for another core to take them.
 const HANDED_OVER: usize = 256;
@@ -171,6 +173,7 @@ struct Shared {
     /// For other servers and for operators. `None` without TLS for them.
     peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
     logins: Logins,
+    word_replies: WordReplies,
     facts: ServerFacts,
 }
 
@@ -224,6 +227,7 @@ impl Shared {
         self.wake_all();
         self.tls.iter().flat_map(|tls| &tls.wake_ups).for_each(|acceptor| acceptor.wake());
         self.logins.stop();
+        self.word_replies.stop();
     }
 
     /// Stops the server because a thread other than a core's cannot go on.
@@ -433,6 +437,7 @@ impl Server {
             }),
             peer_certificates,
             logins: Logins::new(logins),
+            word_replies: WordReplies::new(),
             facts,
         });
         Logins::start_threads(&shared)?;
@@ -486,6 +491,7 @@ impl Server {
                 return Err(error);
             }
         }
+        server.threads.push(WordReplies::start_thread(server.shared.clone())?);
         if let Some(http) = http {
             server.threads.push(http.start(server.shared.clone())?);
         }

@@ -79,6 +79,33 @@ fn watches_are_listed_by_session_and_by_path() {
     });
 }
 
+/// Another thread writes the replies, while connections end and their slots go to new ones.
+#[test]
+fn each_of_many_connections_gets_the_reply_to_its_own_word() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["coreThreads=2", "maxClientCnxns=0"]);
+    let mut client = server.client();
+    create(&mut client, "/a", b"").unwrap();
+    watch(&mut client, "/a");
+    let ask = |word: &str| {
+        let mut stream = TcpStream::connect(server.address).unwrap();
+        stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
+        stream.write_all(word.as_bytes()).unwrap();
+        stream
+    };
+    let words = [("wchs", "1 connections watching 1 paths"), ("mntr", "zk_"), ("ruok", "imok"), ("wchp", "/a\n")];
+    let mut waiting = Vec::new();
+    for (word, begins) in words.into_iter().cycle().take(200) {
+        drop(ask("envi"));
+        waiting.push((ask(word), begins));
+    }
+    for (mut stream, begins) in waiting {
+        let mut said = String::new();
+        stream.read_to_string(&mut said).unwrap();
+        assert!(said.starts_with(begins), "{said:?} instead of {begins:?}");
+    }
+}
+
 #[test]
 fn srst_and_crst_reset_the_statistics() {
     let dir = temp_dir();
