@@ -114,12 +114,14 @@ const QUEUED: f64 = 4.0;
 /// Where a wait of `ms` came from, if the machine counted `found` meanwhile, and usually counts `usual` in such a time.
 pub(crate) fn origin(ms: f64, found: &Counts, usual: &Counts) -> Origin {
     let explains = |part_ms: f64| part_ms >= ms * ENOUGH;
+    // A disk that stands still writes so little that any trickle would be a large share of it.
+    let written_kib = found.written_kib.max(usual.written_kib);
     match () {
         // A write that waits for a stolen core also keeps the disk busy, so the cores come first.
         () if explains(found.stolen_ms) && found.stolen_ms >= usual.stolen_ms * UNUSUAL => Origin::Stolen,
         () if explains(found.core_wait_ms) => Origin::Scheduler,
         () if !explains(found.disk_busy_ms) => Origin::Unknown,
-        () if found.others_kib > JOURNAL_KIB.max(found.written_kib * OTHERS_SHARE) => Origin::Neighbour,
+        () if found.others_kib > JOURNAL_KIB.max(written_kib * OTHERS_SHARE) => Origin::Neighbour,
         () if found.requests_ms >= found.disk_busy_ms * QUEUED => Origin::Queue,
         () => Origin::Device,
     }
@@ -231,6 +233,24 @@ mod tests {
         let journal =
             Counts { disk_busy_ms: 1.0, requests_ms: 1.0, written_kib: 0.6, others_kib: 0.6, ..Counts::default() };
         assert_eq!(found(journal), Origin::Device, "24 KiB in 40 ms");
+    }
+
+    /// Regression: the 84 KiB of another program were blamed for 172 ms, in which that had waited, too.
+    #[test]
+    fn a_trickle_of_other_writes_does_not_explain_a_long_stall() {
+        let found = Counts {
+            disk_busy_ms: 176.0,
+            requests_ms: 560.0,
+            written_kib: 162.0,
+            others_kib: 84.0,
+            ..Counts::default()
+        };
+        let usual = Counts { written_kib: 1500.0, others_kib: 138.0, ..Counts::default() };
+        assert_eq!(origin(172.0, &found, &usual), Origin::Device);
+        assert_eq!(
+            origin(172.0, &Counts { written_kib: 9000.0, others_kib: 8900.0, ..found }, &usual),
+            Origin::Neighbour
+        );
     }
 
     #[test]
