@@ -8,6 +8,7 @@ use crate::host::storage::{Space, Storage};
 use crate::probe::FloorRounds;
 use crate::probe::figures::Floor;
 use crate::statistics::tenths;
+use crate::terminal::output::as_text;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::{FileSystem, free_bytes};
@@ -124,11 +125,6 @@ impl Site {
 /// The kernel's number of the file system that a directory is on. With the dot, the kernel mounts what it mounts on demand.
 fn mounted(dir: &Path) -> Option<u64> {
     dir.join(".").metadata().ok().map(|metadata| metadata.dev())
-}
-
-/// A path as a report has it. JSON is text, and a path can be anything.
-pub(super) fn as_text(path: &Path) -> PathBuf {
-    path.to_string_lossy().into_owned().into()
 }
 
 impl Place {

@@ -8,11 +8,12 @@
 //! **Not here**: the statistics ([`crate::statistics`], [`crate::statistics::tails`]).
 
 use super::figures::{Figures, Rounds, Series};
-use super::place::{Place, as_text};
+use super::place::Place;
 use super::plan::{Cell, Load, Scene, Server};
-use crate::probe::figures::Floor;
+use crate::probe::floors::{self, DiskFloor};
 use crate::statistics::tails::{Shortest, Tail, is_longer, shortest};
 use crate::statistics::{Candidate, Ranking, Ratio, compare, rank};
+use crate::terminal::output::as_text;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -210,38 +211,12 @@ impl Verdict {
     }
 }
 
-/// The disk of a directory, compared with the fastest one.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct DiskFloor {
-    /// The directory, as given in the options.
-    pub dir: PathBuf,
-    /// The least time of a durable append there, in µs.
-    pub p50_us: f64,
-    /// The same, compared with the fastest disk in the same rounds.
-    pub to_fastest: Ratio,
-}
-
 /// Compares the disks of the logs, the fastest first. Empty if there is only one. Disks differ more than the servers on them,
 /// so this can tell them apart when the servers seem equal.
 pub(crate) fn floors(cells: &[CellReport], places: &[Place]) -> Vec<DiskFloor> {
     let has_logs = |place: &&Place| cells.iter().any(|cell| cell.log_dirs.contains(&place.dir));
     let durable = places.iter().filter(|place| has_logs(place) && place.why_volatile.is_none());
-    let floors: Vec<(&PathBuf, &Floor)> =
-        durable.filter_map(|place| Some((&place.dir, place.floor.as_ref()?))).collect();
-    // An interrupt may have come between two directories.
-    let rounds = floors.iter().map(|(_, floor)| floor.rounds_p50_us.len()).min().unwrap_or(0);
-    let candidate = |(_, floor): &(&PathBuf, &Floor)| (floor.p50_us, floor.rounds_p50_us[..rounds].to_vec());
-    let times: Vec<(f64, Vec<f64>)> = floors.iter().map(candidate).collect();
-    let candidates = times.iter().map(|(time, rounds)| Candidate { may_win: true, time: *time, rounds });
-    let Some(ranking) = rank(&candidates.collect::<Vec<_>>()).filter(|_| floors.len() > 1) else { return Vec::new() };
-    let floor = |((dir, floor), to_fastest): (&(&PathBuf, &Floor), Ratio)| DiskFloor {
-        dir: (*dir).clone(),
-        p50_us: floor.p50_us,
-        to_fastest,
-    };
-    let mut found: Vec<DiskFloor> = floors.iter().zip(ranking.ratios).map(floor).collect();
-    found.sort_by(|a, b| a.to_fastest.ratio.total_cmp(&b.to_fastest.ratio));
-    found
+    floors::compare(&durable.filter_map(|place| Some((&*place.dir, place.floor.as_ref()?))).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -251,6 +226,7 @@ mod tests {
     use super::super::report::tests::cell;
     use super::*;
     use crate::host::storage::Storage;
+    use crate::probe::figures::Floor;
 
     /// A table of cells. Each has its rounds, with latencies in µs and their numbers.
     fn table(load: &str, cells: &[Vec<Vec<(f64, u64)>>]) -> Table {

@@ -13,6 +13,7 @@ use super::report::Report;
 use super::steady::{Course, length};
 use crate::load::slow_writes;
 use crate::load::stalls::ENOUGH;
+use crate::probe::floors;
 use crate::terminal::numbers::grouped;
 use std::fmt::{Arguments, Write};
 
@@ -216,24 +217,10 @@ impl Report {
             };
             line(mark, format_args!("{what}; {option} or more shows how often they come"));
         }
-        self.put_floors(out);
+        if let Some(text) = floors::verdict(&self.floors) {
+            line("floor", format_args!("{text}"));
+        }
         self.put_advice(out);
-    }
-
-    /// Which disk is the fastest.
-    fn put_floors(&self, out: &mut String) {
-        let [fastest, others @ ..] = &self.floors[..] else { return };
-        let slower = others.iter().filter(|floor| floor.to_fastest.is_slower()).map(|floor| {
-            let (dir, p50_us, ratio) = (floor.dir.display(), floor.p50_us, floor.to_fastest.ratio);
-            format!("{dir} takes {p50_us:.1} us, {ratio:.2} times as long")
-        });
-        let slower = slower.collect::<Vec<_>>().join("; ");
-        let (dir, p50_us) = (fastest.dir.display(), fastest.p50_us);
-        let text = match slower.is_empty() {
-            true => format!("the rounds cannot tell the disks apart; {dir} makes 4 KiB durable in {p50_us:.1} us"),
-            false => format!("{dir} is the fastest disk: it makes 4 KiB durable in {p50_us:.1} us; {slower}"),
-        };
-        writeln!(out, "{:<10} {text}", "floor").expect("a string grows");
     }
 
     /// What goes into `zoo.cfg`.
@@ -308,10 +295,10 @@ pub(super) fn to_winner(row: &Row) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::place::Place;
-    use super::super::ranking::DiskFloor;
     use super::super::report::tests::report;
     use super::*;
     use crate::host::storage::Storage;
+    use crate::probe::floors::DiskFloor;
     use crate::statistics::Ratio;
 
     #[test]

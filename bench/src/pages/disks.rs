@@ -5,18 +5,17 @@
 //! **Invariant**: the page has at most [`CHARTED`] rows in a chart and about [`LISTED`] rows in all tables together,
 //! so that it stays small. The fastest come first.
 //!
-//! **Not here**: drawing; the judgement, which the report already has.
+//! **Not here**: drawing; the top of the page ([`super::verdict`]); the judgement, which the report already has.
 
 use super::axis::Axis;
-use super::numbers::{counted, listed, per_second, percentile, sentence, short, time};
+use super::numbers::{counted, per_second, percentile, sentence, short, time};
 use super::page::{Page, Section};
 use super::rows::{self, Rank, Row, Spread};
 use super::table::{NONE, Table, number};
+use super::verdict::{Verdict, floor};
 use super::{budget, course, curves, environment, matrix, rates, slow_writes, stalls};
 use crate::disks::{self, Advice, Course, Figures, Phase, Place, Report, TOO_SHORT, modes, noise};
 use crate::load::events::Event;
-use crate::load::stalls::ENOUGH;
-use crate::statistics::Ratio;
 use crate::statistics::percentiles::points;
 use crate::terminal::numbers::grouped;
 use maud::html;
@@ -48,18 +47,22 @@ pub(crate) fn page(disks: &Report, json: &Value) -> Page {
         environment::findings(&disks.environment),
         Some(environment::section(&disks.environment, places(disks), json)),
     ]);
-    let (verdict, mut summary) = match (disks.courses.as_slice(), main.and_then(Comparison::verdict)) {
-        ([only], Some((_, summary))) => (sentence(&only.summary).trim_end_matches('.').to_owned(), summary),
-        (_, Some(found)) => found,
-        (_, None) => ("No durable configuration could be measured".to_owned(), vec![]),
+    let found = main.and_then(|main| Verdict::of(disks, main.table));
+    let verdict = match (disks.courses.as_slice(), &found) {
+        ([only], Some(_)) => sentence(&only.summary).trim_end_matches('.').to_owned(),
+        (_, Some(found)) => found.headline(),
+        (_, None) => "No durable configuration could be measured".to_owned(),
     };
+    let mut lead = found.as_ref().map(Verdict::lead).unwrap_or_default();
     let modes = disks.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
-    let words = modes::explained(modes.map(String::as_str));
-    summary.extend((!words.is_empty()).then(|| format!("{}.", words.join(". "))));
+    let mut words = modes::explained(modes.map(String::as_str));
+    words.extend(found.map(|_| format!("Ranges are {} intervals", percentile(20.0))));
+    lead.remarks.extend((!words.is_empty()).then(|| ("Words", format!("{}.", words.join(". ")))));
     Page {
         origin: environment::origin("disks", &disks.environment),
         verdict,
-        summary,
+        lead,
+        summary: Vec::new(),
         warnings: warnings(disks),
         sections: sections.into_iter().flatten().collect(),
         command: disks.command.clone(),
@@ -100,86 +103,6 @@ impl Comparison<'_> {
         let nodes = nodes.map(|nodes| format!("with {} nodes", grouped(nodes as f64, 0)));
         let noise = noise::in_words(&self.table.noise).map(str::to_owned);
         [Some(load), nodes, noise].into_iter().flatten().collect::<Vec<_>>().join(", ")
-    }
-
-    fn verdict(&self) -> Option<(String, Vec<String>)> {
-        let (disks, table) = (self.disks, self.table);
-        let best = table.rows.iter().find(|row| self.is_winner(row))?;
-        let name = disks.full_name(best.cell);
-        let does = match table.compares_throughput() {
-            true => format!("{} writes per second", short(best.figures.ops_per_s)),
-            false => format!("a write takes {}", time(best.figures.p50_us)),
-        };
-        let others = table.rows.iter().filter(|row| disks.cells[row.cell].why_not_durable.is_none()).count();
-        let others = others.saturating_sub(1);
-        let equals: Vec<String> =
-            table.as_good.iter().filter(|at| **at < disks.cells.len()).map(|at| disks.full_name(*at)).collect();
-        let mut comparison = Vec::new();
-        let verdict = match equals.len() {
-            0 if !table.longer_tail.is_empty() => {
-                format!("{name} is the best: {does}, and what is as fast stalls more")
-            }
-            0 if others > 0 => format!("{name} is the fastest: {does}"),
-            count if count > 0 && count == others => match faster_disk(disks) {
-                Some(words) => {
-                    comparison.push(format!("The servers on the disks are not clearly different: {does} with {name}."));
-                    words
-                }
-                None => format!("No configuration is clearly faster: {does} with {name}"),
-            },
-            _ => format!("With {name}, {does}"),
-        };
-        let Figures { p99_us, p99_9_us, p99_interval_us, p99_stalls, .. } = best.figures;
-        if let Some(p99_us) = p99_us {
-            let rare = p99_9_us.map_or(String::new(), |us| format!(", and {} at most {}", percentile(1e3), time(us)));
-            let ends = p99_interval_us.map(|(low, high)| format!(" (95 % interval: {} to {})", time(low), time(high)));
-            let (share, ends) = (percentile(100.0), ends.unwrap_or_default());
-            comparison.push(format!("Of its writes, {share} took at most {}{ends}{rare}.", time(p99_us)));
-        }
-        if let Some(stalls) = p99_stalls.filter(|stalls| *stalls < ENOUGH) {
-            let stalls = counted(stalls as usize, "separate stall", "separate stalls");
-            comparison
-                .push(format!("The slowest hundredth comes from {stalls}, so the next run may have another one."));
-        }
-        if !best.figures.stall_origins.is_empty() {
-            let origins = best.figures.stall_origins.iter().map(|(origin, count)| format!("{count} × {origin}"));
-            let origins = listed(&origins.collect::<Vec<_>>());
-            comparison.push(format!("The longest stalls of each load came from: {origins}."));
-        }
-        let is_steady = table.best_tail == Some(best.cell) || table.tail_as_good.contains(&best.cell);
-        let steadiest = table.rows.iter().find(|row| Some(row.cell) == table.best_tail).filter(|_| !is_steady);
-        if let Some((row, p99_us)) = steadiest.and_then(|row| Some((row, row.figures.p99_us?))) {
-            let (name, share) = (disks.full_name(row.cell), percentile(100.0));
-            comparison.push(format!("{name} has the fewest slow writes: {share} took at most {}.", time(p99_us)));
-        }
-        if !equals.is_empty() && equals.len() < others {
-            comparison.push(format!("The rounds cannot tell it from {}.", listed(&equals)));
-        }
-        comparison.extend(table.rows.iter().find_map(|row| {
-            let Ratio { ratio, interval } = row.to_winner.filter(Ratio::is_slower)?;
-            let (low, high) = interval?;
-            let next = disks.full_name(row.cell);
-            Some(format!("The next, {next}, takes {ratio:.2} times as long (95 % interval: {low:.2} to {high:.2})."))
-        }));
-        let mut summary: Vec<String> = Some(comparison.join(" ")).filter(|text| !text.is_empty()).into_iter().collect();
-        let place = disks.places.iter().find(|place| disks.cells[best.cell].log_dirs == [place.dir.as_path()]);
-        if let (Some((append, echo)), Some(ratio)) = (place.and_then(floor), best.to_floor) {
-            let parts = format!(
-                "Without a server, a durable append of 4 KiB takes {} and a TCP echo {}",
-                time(append),
-                time(echo)
-            );
-            summary.push(match ratio {
-                ratio if ratio < 0.95 => {
-                    format!("{parts}. That is longer than a write took, so other programs have disturbed it.")
-                }
-                _ => format!(
-                    "{parts}. A write cannot take less than both together, and takes {} times as long.",
-                    short(ratio)
-                ),
-            });
-        }
-        Some((verdict, summary))
     }
 
     fn section(&self) -> Section {
@@ -382,16 +305,6 @@ fn over_time(disks: &Report, it: &Course) -> [Option<Section>; 2] {
     [course, stalls::section(&format!("{name}. "), &it.longest_stalls)]
 }
 
-/// The fastest of several disks, as a headline. `None` if the rounds cannot tell it from the others.
-fn faster_disk(disks: &Report) -> Option<String> {
-    let [fastest, next, ..] = &disks.floors[..] else { return None };
-    next.to_fastest.is_slower().then(|| {
-        let (dir, other) = (fastest.dir.display(), next.dir.display());
-        let (fast, slow) = (time(fastest.p50_us), time(next.p50_us));
-        format!("{dir} is the fastest disk: it makes 4 KiB durable in {fast}, and {other} in {slow}")
-    })
-}
-
 /// What goes into `zoo.cfg`.
 fn settings(disks: &Report) -> Option<Section> {
     let Advice { cell, zoo_cfg, is_best_everywhere } = disks.advice.as_ref()?;
@@ -425,11 +338,6 @@ fn throughput(comparisons: &[Comparison<'_>]) -> Option<Section> {
         (main.disks.full_name(it.cell), main.is_winner(it), same_scene().filter_map(point).collect())
     };
     rates::section(main.pictured().into_iter().take(PICTURES).map(curve).collect(), None)
-}
-
-/// The floor of a directory: the durable append and the TCP echo, in µs.
-fn floor(place: &Place) -> Option<(f64, f64)> {
-    Some((place.floor.as_ref()?.p50_us, place.echo_p50_us?))
 }
 
 fn warnings(disks: &Report) -> Vec<String> {

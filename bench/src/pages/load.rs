@@ -3,7 +3,7 @@
 //! **Not here**: drawing.
 
 use super::numbers::{counted, listed, percentile, sentence, short, time};
-use super::page::{Page, Section};
+use super::page::{Lead, Page, Section};
 use super::rows::Rank;
 use super::table::{Table, number};
 use super::{budget, course, curves, environment, slow_writes, stalls};
@@ -44,6 +44,7 @@ pub(crate) fn page(load: &Report, json: &Value) -> Page {
     Page {
         origin: environment::origin("load", &load.environment.machine),
         verdict,
+        lead: Lead::default(),
         summary,
         warnings: problems.chain(interrupted).chain(warnings).collect(),
         sections: sections.into_iter().flatten().collect(),

@@ -35,6 +35,7 @@ mod slow_writes;
 mod stalls;
 mod sweep;
 mod table;
+mod verdict;
 
 use crate::load::report::Report;
 use crate::load::report::sweep::SweepReport;

@@ -5,7 +5,7 @@
 use crate::terminal::numbers::grouped;
 
 /// Between a number and its unit, so that no line breaks there.
-const SPACE: char = '\u{202f}';
+pub(super) const SPACE: char = '\u{202f}';
 
 /// A time in µs, such as `148 µs` or `1.2 ms`.
 pub(crate) fn time(us: f64) -> String {

@@ -17,6 +17,7 @@ pub(crate) struct Page {
     pub origin: String,
     /// The result in one sentence.
     pub verdict: String,
+    pub lead: Lead,
     /// What else is worth knowing, as paragraphs.
     pub summary: Vec<String>,
     /// What makes the figures misleading.
@@ -24,6 +25,36 @@ pub(crate) struct Page {
     pub sections: Vec<Section>,
     /// The command that repeats the run; empty if the report does not have it.
     pub command: String,
+}
+
+/// What a reader gets at a glance, below the verdict.
+#[derive(Debug, Default)]
+pub(crate) struct Lead {
+    pub figures: Vec<KeyFigure>,
+    /// A few sentences for each of some topics.
+    pub remarks: Vec<(&'static str, String)>,
+}
+
+/// A number in large print.
+#[derive(Debug)]
+pub(crate) struct KeyFigure {
+    pub name: String,
+    pub value: String,
+    /// Its interval, or what was measured.
+    pub note: String,
+}
+
+impl Lead {
+    fn draw(&self) -> Markup {
+        html! {
+            @if !self.figures.is_empty() {
+                dl.figures { @for it in &self.figures { div { dt { (it.name) } dd { b { (it.value) } " " (it.note) } } } }
+            }
+            @if !self.remarks.is_empty() {
+                dl.remarks { @for (name, text) in &self.remarks { dt { (name) } dd { (text) } } }
+            }
+        }
+    }
 }
 
 /// A part of a report.
@@ -58,6 +89,7 @@ impl Page {
                     header {
                         p.origin { (self.origin) }
                         h1 { (self.verdict) }
+                        (self.lead.draw())
                         @for text in &self.summary { p { (text) } }
                         @if !self.warnings.is_empty() {
                             ul.warnings aria-label="Warnings" { @for text in &self.warnings { li { (text) } } }

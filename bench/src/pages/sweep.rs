@@ -3,7 +3,7 @@
 //! **Not here**: drawing; the search.
 
 use super::numbers::{counted, short, time};
-use super::page::Page;
+use super::page::{Lead, Page};
 use super::{environment, load, rates};
 use crate::load::report::sweep::{Point, SweepReport};
 use crate::statistics::median;
@@ -63,6 +63,7 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
     Page {
         origin: environment::origin("load", &sweep.environment.machine),
         verdict,
+        lead: Lead::default(),
         summary: broken.into_iter().chain([summary]).collect(),
         warnings: warnings.collect(),
         sections: sections.into_iter().flatten().collect(),

@@ -1,6 +1,6 @@
 //! `corral-bench probe DIR`: measures what the disk of a directory can do. Other measurements are compared
-//! with this floor. Two kinds of the command have rooms of their own: `programs` asks whether the disk is fast enough for the
-//! log of another program, and `hosts` measures the way to another host.
+//! with this floor. Three kinds of the command have rooms of their own: `floors` compares several disks, `programs` asks whether
+//! the disk is fast enough for the log of another program, and `hosts` measures the way to another host.
 //!
 //! It reports the file system and the devices of the directory. Then it appends to files in every mode in
 //! which a server can write its log, through the same code, and names the best mode.
@@ -23,6 +23,7 @@ mod echo;
 mod engine;
 pub(crate) mod figures;
 mod files;
+pub(crate) mod floors;
 mod hosts;
 mod options;
 pub(crate) mod plan;
@@ -52,7 +53,7 @@ use report::{Parameters, Refused, Report};
 use rounds::Results;
 use std::fs;
 use std::io::{self, IsTerminal};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use verdict::Facts;
@@ -63,25 +64,30 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
     if let Some(address) = &options.listen {
         return Ok(hosts::listen(address).map(|()| 0));
     }
-    let dir = options.dir()?;
+    let dirs = options.dirs()?;
     if IS_DEBUG {
         say("WARNING: this is a debug build, its figures are meaningless (use cargo build --release)");
     }
     // The next two have five rounds.
     let (round, json) = (Duration::from_millis(if options.quick { 200 } else { 1_000 }), options.json.as_deref());
-    let Some(dir) = dir else {
+    let Some(dir) = dirs.first() else {
         let host = options.to.as_deref().expect("clap requires it without a directory");
         return Ok(hosts::measure(host, round, seed(options.seed), json).map(|()| 0));
     };
     match options.program {
         Some(program) => programs::run(program, dir, options.p99, round, json).map(Ok),
-        None => Ok(floor(dir, options).map(|()| 0)),
+        None => Ok(floor(dirs, options).map(|()| 0)),
     }
 }
 
-fn floor(dir: &Path, options: &ProbeOptions) -> Result<(), String> {
+fn floor(dirs: &[PathBuf], options: &ProbeOptions) -> Result<(), String> {
     let stop = interrupt::listen(interrupt::Second::HasNoEffect)?;
     let output = Output::open(options.json.as_deref())?;
+    let [dir] = dirs else {
+        let rounds = if options.quick { 10 } else { 30 };
+        let report = floors::Report::measure(dirs, rounds, seed(options.seed), &stop)?;
+        return output.write(&report.table(), &report);
+    };
     let (extent, name) = match (options.quick, options.full) {
         (true, _) => (Extent::Quick, "quick"),
         (_, true) => (Extent::Full, "full"),

@@ -5,13 +5,13 @@
 use super::hosts::PORT;
 use super::programs::Program;
 use crate::terminal::arguments::{check_dir, parse_duration, split_port};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Measures what a directory's disk can do, or how far away another host is.
 #[derive(Clone, Debug, clap::Args)]
 #[command(
-    override_usage = "corral-bench probe [OPTIONS] DIR\n       \
+    override_usage = "corral-bench probe [OPTIONS] DIR...\n       \
                       corral-bench probe --for PROGRAM [OPTIONS] DIR\n       \
                       corral-bench probe --listen [HOST:PORT]\n       \
                       corral-bench probe --to HOST[:PORT] [OPTIONS]",
@@ -21,12 +21,12 @@ use std::time::Duration;
                   enough for the program, 1 if it is not, 2 if there is no verdict."
 )]
 pub(crate) struct ProbeOptions {
-    /// Directory on the disk, such as a server's dataLogDir
-    #[arg(required_unless_present_any = ["to", "listen"])]
-    pub dir: Option<PathBuf>,
+    /// Directory on the disk, such as a server's dataLogDir. Of several ones, only the floors are measured, in turn, and compared
+    #[arg(value_name = "DIR", required_unless_present_any = ["to", "listen"])]
+    pub dirs: Vec<PathBuf>,
 
-    /// Measure only the most important cells, in about five seconds. With --for and --to: measure for one second instead of
-    /// five
+    /// Measure only the most important cells, in about five seconds for each directory. With --for and --to: measure for one
+    /// second instead of five
     #[arg(long, conflicts_with = "full")]
     pub quick: bool,
 
@@ -44,12 +44,12 @@ pub(crate) struct ProbeOptions {
     pub p99: Option<Duration>,
 
     /// Measure round trips to another host, which runs `corral-bench probe --listen`
-    #[arg(long, value_name = "HOST[:PORT]", value_parser = parse_address, conflicts_with_all = ["dir", "full", "program", "listen"])]
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = parse_address, conflicts_with_all = ["dirs", "full", "program", "listen"])]
     pub to: Option<String>,
 
     /// Answer `corral-bench probe --to` of other hosts, until it is interrupted [default: port 2889 of all addresses]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "0.0.0.0", value_parser = parse_address,
-        conflicts_with_all = ["dir", "quick", "full", "program", "seed", "json"])]
+        conflicts_with_all = ["dirs", "quick", "full", "program", "seed", "json"])]
     pub listen: Option<String>,
 
     /// Seed for the order of the measurements. The report names it [default: random]
@@ -63,9 +63,18 @@ pub(crate) struct ProbeOptions {
 }
 
 impl ProbeOptions {
-    /// The directory, if there is one. It exists.
-    pub(super) fn dir(&self) -> Result<Option<&Path>, String> {
-        self.dir.as_deref().map(|dir| check_dir(dir).map(|()| dir)).transpose()
+    /// The directories. They exist, and none is named twice.
+    pub(super) fn dirs(&self) -> Result<&[PathBuf], String> {
+        if self.dirs.len() > 1 && (self.full || self.program.is_some()) {
+            return Err("--for and --full take one directory: run the command once for each".to_owned());
+        }
+        for (at, dir) in self.dirs.iter().enumerate() {
+            check_dir(dir)?;
+            if self.dirs[..at].contains(dir) {
+                return Err(format!("{} is named twice: name a directory on each disk", dir.display()));
+            }
+        }
+        Ok(&self.dirs)
     }
 }
 

@@ -16,6 +16,11 @@ use std::path::{Path, PathBuf};
 /// Version of the JSON reports. It grows when a name goes away or changes its meaning, not when one is added.
 pub(crate) const SCHEMA: u64 = 1;
 
+/// A path as a report has it. JSON is text, and a path can be anything.
+pub(crate) fn as_text(path: &Path) -> PathBuf {
+    path.to_string_lossy().into_owned().into()
+}
+
 /// The place of the JSON.
 #[derive(Debug)]
 enum Json {

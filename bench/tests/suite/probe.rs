@@ -1,4 +1,4 @@
-//! Runs `corral-bench probe` for other programs and between two hosts, and `predict` with the result.
+//! Runs `corral-bench probe` for several disks, for other programs and between two hosts, and `predict` with the result.
 
 use serde_json::{Value, json};
 use std::fs;
@@ -38,10 +38,28 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
         ("probe . --for mysql", "[possible values: etcd, postgres, kafka, zookeeper, redis]"),
         ("probe . --p99 1ms", "--for"),
         ("probe", "DIR"),
+        ("probe . .. --for etcd", "take one directory"),
+        ("probe . .", ". is named twice"),
+        ("probe . none", "cannot look at none"),
     ] {
         let done = bench(dir.path(), arguments).output().unwrap();
         assert_eq!((done.status.code(), said(&done).lines().count()), (Some(2), 1), "{arguments}: {}", said(&done));
         assert!(said(&done).contains(words), "{arguments}: {}", said(&done));
+    }
+}
+
+#[test]
+fn several_disks_are_compared_in_the_same_rounds() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    ["a", "b"].iter().for_each(|name| fs::create_dir(dir.path().join(name)).unwrap());
+    let done = bench(dir.path(), "probe --quick --json - a b").output().unwrap();
+    assert!(done.status.success() && said(&done).contains("\nfloor  "), "{}", said(&done));
+    let report: Value = serde_json::from_slice(&done.stdout).unwrap();
+    for (at, name) in ["a", "b"].into_iter().enumerate() {
+        let floor = &report["places"][at]["floor"];
+        let compared = report["floors"].as_array().unwrap().iter().find(|it| it["dir"] == name).unwrap();
+        assert_eq!((floor["rounds_p50_us"].as_array().unwrap().len(), &floor["p50_us"]), (10, &compared["p50_us"]));
+        assert_eq!(fs::read_dir(dir.path().join(name)).unwrap().count(), 0);
     }
 }
 

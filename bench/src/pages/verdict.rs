@@ -1,0 +1,198 @@
+//! The top of the page of a comparison: the result in a sentence, the winner's figures, and what qualifies them.
+//!
+//! **Not here**: the judgement, which the report already has; the charts ([`super::disks`]).
+
+use super::numbers::{SPACE, counted, listed, percentile, short, time};
+use super::page::{KeyFigure, Lead};
+use crate::disks::{Figures, Place, Report, Row, Table};
+use crate::load::stalls::ENOUGH;
+use crate::statistics::Ratio;
+
+/// More configurations than this are counted instead of named.
+const NAMED: usize = 3;
+
+/// A comparison under one load, and its winner.
+pub(super) struct Verdict<'a> {
+    disks: &'a Report,
+    table: &'a Table,
+    best: &'a Row,
+}
+
+impl<'a> Verdict<'a> {
+    /// `None` without a winner.
+    pub(super) fn of(disks: &'a Report, table: &'a Table) -> Option<Verdict<'a>> {
+        Some(Verdict { disks, table, best: table.row(table.winner?)? })
+    }
+
+    /// The result in one sentence.
+    pub(super) fn headline(&self) -> String {
+        let Verdict { disks, table, best } = self;
+        let name = disks.full_name(best.cell);
+        let does = match table.compares_throughput() {
+            true => format!("{} writes per second", short(best.figures.ops_per_s)),
+            false => format!("a write takes {}", time(best.figures.p50_us)),
+        };
+        let durable = table.rows.iter().filter(|row| disks.cells[row.cell].why_not_durable.is_none()).count();
+        match self.equals().len() {
+            0 if !table.longer_tail.is_empty() => {
+                format!("{name} is the best: {does}, and what is as fast stalls more")
+            }
+            0 if durable > 1 => format!("{name} is the fastest: {does}"),
+            count if count > 0 && count + 1 == durable => {
+                self.faster_disk().unwrap_or_else(|| format!("No configuration is clearly faster: {does} with {name}"))
+            }
+            _ => format!("With {name}, {does}"),
+        }
+    }
+
+    /// What stands below that sentence.
+    pub(super) fn lead(&self) -> Lead {
+        let best = if self.table.compares_throughput() { "Most writes" } else { "Best median" };
+        let remarks =
+            [(best, self.median()), ("Best tail", self.tail()), ("Stalls", self.stalls()), ("Floor", self.floors())];
+        let remarks = remarks.into_iter().filter(|(_, sentences)| !sentences.is_empty());
+        Lead {
+            figures: self.figures(),
+            remarks: remarks.map(|(name, sentences)| (name, sentences.join(" "))).collect(),
+        }
+    }
+
+    fn figures(&self) -> Vec<KeyFigure> {
+        let it = &self.best.figures;
+        let times = [
+            ("Median write".to_owned(), Some(it.p50_us), it.p50_interval_us),
+            (format!("{} within", percentile(100.0)), it.p99_us, it.p99_interval_us),
+            (format!("{} within", percentile(1e3)), it.p99_9_us, it.p99_9_interval_us),
+        ];
+        let times = times.into_iter().filter_map(|(name, us, interval)| {
+            let note = interval.map(|(low, high)| format!("{} to {}", time(low), time(high)));
+            Some(KeyFigure { name, value: time(us?), note: note.unwrap_or_default() })
+        });
+        let floor = self.floor().map(|(append, _)| KeyFigure {
+            name: "The disk alone".to_owned(),
+            value: time(append),
+            note: format!("4{SPACE}KiB, durable"),
+        });
+        times.chain(floor).collect()
+    }
+
+    /// The names of those that are as good as the winner.
+    fn equals(&self) -> Vec<String> {
+        self.names(&self.table.as_good)
+    }
+
+    fn names(&self, cells: &[usize]) -> Vec<String> {
+        cells.iter().filter(|at| **at < self.disks.cells.len()).map(|at| self.disks.full_name(*at)).collect()
+    }
+
+    fn median(&self) -> Vec<String> {
+        if self.table.rows.len() == 1 {
+            return Vec::new();
+        }
+        let next = self.table.rows.iter().find_map(|row| {
+            let Ratio { ratio, interval } = row.to_winner.filter(Ratio::is_slower)?;
+            let (next, (low, high)) = (self.disks.full_name(row.cell), interval?);
+            Some(format!("The next, {next}, takes {ratio:.2} times as long ({low:.2} to {high:.2})."))
+        });
+        let winner = format!("{}.", self.disks.full_name(self.best.cell));
+        [Some(winner), not_told_apart(&self.equals()), next].into_iter().flatten().collect()
+    }
+
+    fn tail(&self) -> Vec<String> {
+        let steadiest =
+            self.table.best_tail.and_then(|cell| self.table.row(cell)).filter(|_| self.table.rows.len() > 1);
+        let Some((row, p99_us)) = steadiest.and_then(|row| Some((row, row.figures.p99_us?))) else { return Vec::new() };
+        let best = format!("{}: {} within {}.", self.disks.full_name(row.cell), percentile(100.0), time(p99_us));
+        [best].into_iter().chain(not_told_apart(&self.names(&self.table.tail_as_good))).collect()
+    }
+
+    fn stalls(&self) -> Vec<String> {
+        let Figures { p99_stalls, stall_origins, .. } = &self.best.figures;
+        let origins: Vec<String> =
+            stall_origins.iter().map(|(origin, count)| format!("{count}{SPACE}×{SPACE}{origin}")).collect();
+        let origins =
+            (!origins.is_empty()).then(|| format!("The longest ones of each round, by origin: {}.", listed(&origins)));
+        let few = p99_stalls.filter(|stalls| *stalls < ENOUGH).map(|stalls| {
+            let stalls = counted(stalls as usize, "separate stall", "separate stalls");
+            format!("The slowest hundredth comes from {stalls}, so the next run may have another one.")
+        });
+        origins.into_iter().chain(few).collect()
+    }
+
+    fn floors(&self) -> Vec<String> {
+        let each = self.disks.floors.iter().map(|it| format!("{} in {}", time(it.p50_us), it.dir.display()));
+        let each = Some(listed(&each.collect::<Vec<_>>())).filter(|text| !text.is_empty());
+        let each = each.map(|text| format!("Without a server, a durable append takes {text}."));
+        let own = self.floor().zip(self.best.to_floor).map(|((_, echo), ratio)| {
+            let both = format!("the disk alone and a TCP echo ({}) together", time(echo));
+            match ratio {
+                ratio if ratio < 0.95 => {
+                    format!("A write took less than {both}, so other programs have disturbed these.")
+                }
+                _ => format!("A write cannot take less than {both}, and takes {} times as long.", short(ratio)),
+            }
+        });
+        each.into_iter().chain(own).collect()
+    }
+
+    /// The floor of the winner's directory.
+    fn floor(&self) -> Option<(f64, f64)> {
+        let log_dirs = &self.disks.cells[self.best.cell].log_dirs;
+        self.disks.places.iter().find(|place| *log_dirs == [place.dir.as_path()]).and_then(floor)
+    }
+
+    /// The fastest of several disks, as a headline. `None` if the rounds cannot tell it from the others.
+    fn faster_disk(&self) -> Option<String> {
+        let [fastest, next, ..] = &self.disks.floors[..] else { return None };
+        self.disks.floors[1..].iter().all(|other| other.to_fastest.is_slower()).then(|| {
+            let (dir, other) = (fastest.dir.display(), next.dir.display());
+            let (fast, slow) = (time(fastest.p50_us), time(next.p50_us));
+            format!("{dir} is the fastest disk: it makes 4{SPACE}KiB durable in {fast}, and {other} in {slow}")
+        })
+    }
+}
+
+fn not_told_apart(names: &[String]) -> Option<String> {
+    let others = if names.len() > NAMED { format!("{} others", names.len()) } else { listed(names) };
+    (!names.is_empty()).then(|| format!("The rounds cannot tell it from {others}."))
+}
+
+/// The floor of a directory: the durable append and the TCP echo, in µs.
+pub(super) fn floor(place: &Place) -> Option<(f64, f64)> {
+    Some((place.floor.as_ref()?.p50_us, place.echo_p50_us?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::probe::floors::DiskFloor;
+
+    #[test]
+    fn the_top_names_the_best_median_the_best_tail_and_each_disk() {
+        let mut disks = crate::disks::example();
+        let floor = |dir: &str, ratio: f64| DiskFloor {
+            dir: dir.into(),
+            p50_us: 74.0 * ratio,
+            to_fastest: Ratio { ratio, interval: Some((ratio - 0.1, ratio + 0.1)) },
+        };
+        disks.floors = vec![floor("A", 1.0), floor("B", 2.0)];
+        let mut table = disks.tables[0].clone();
+        let is_other = |cell: &usize| Some(*cell) != table.winner && disks.cells[*cell].why_not_durable.is_none();
+        table.as_good = table.rows.iter().map(|row| row.cell).filter(is_other).collect();
+        (table.best_tail, table.tail_as_good) = (Some(table.as_good[0]), Vec::new());
+        table.rows.iter_mut().for_each(|row| row.figures.p99_us = Some(400.0));
+
+        let verdict = Verdict::of(&disks, &table).unwrap();
+        let plain = |text: &str| text.replace(SPACE, " ");
+        assert_eq!(
+            plain(&verdict.headline()),
+            "A is the fastest disk: it makes 4 KiB durable in 74 µs, and B in 148 µs"
+        );
+        let Lead { figures, remarks } = verdict.lead();
+        assert_eq!([plain(&figures[0].value), plain(&figures[1].value)], ["119 µs", "400 µs"]);
+        let remark = |name| plain(&remarks.iter().find(|(of, _)| *of == name).unwrap().1);
+        assert!(remark("Best median").starts_with(&disks.full_name(table.winner.unwrap())));
+        assert_eq!(remark("Best tail"), format!("{}: 99 % within 400 µs.", disks.full_name(table.as_good[0])));
+        assert!(remark("Floor").contains("74 µs in A and 148 µs in B"));
+    }
+}

@@ -1,0 +1,164 @@
+//! Which of several disks has the lowest floor: `corral-bench probe DIR DIR…`, and a line of the verdict of `disks`.
+//!
+//! **Invariants**: the disks take turns, and are compared round by round. What is not durable is not compared.
+//!
+//! **Not here**: one round on one disk ([`FloorRounds`]).
+
+use super::figures::Floor;
+use super::plan::FLOOR_BYTES;
+use super::{FloorRounds, progress};
+use crate::host::Machine;
+use crate::statistics::rounds::shuffled;
+use crate::statistics::{Candidate, Ratio, rank};
+use crate::terminal::numbers::cell;
+use crate::terminal::output::{SCHEMA, as_text};
+use corral_engine::disk::durability::Durability;
+use serde::{Deserialize, Serialize};
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// The disk of a directory, compared with the fastest one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct DiskFloor {
+    /// The directory, as given in the options.
+    pub dir: PathBuf,
+    /// The least time of a durable append there, in µs.
+    pub p50_us: f64,
+    /// The same, compared with the fastest disk in the same rounds.
+    pub to_fastest: Ratio,
+}
+
+/// Compares floors that were measured in the same rounds, the fastest first. Empty if there is only one.
+pub(crate) fn compare(floors: &[(&Path, &Floor)]) -> Vec<DiskFloor> {
+    // An interrupt may have come between two directories.
+    let rounds = floors.iter().map(|(_, floor)| floor.rounds_p50_us.len()).min().unwrap_or(0);
+    let candidates =
+        floors.iter().map(|(_, it)| Candidate { may_win: true, time: it.p50_us, rounds: &it.rounds_p50_us[..rounds] });
+    let Some(ranking) = rank(&candidates.collect::<Vec<_>>()).filter(|_| floors.len() > 1) else { return Vec::new() };
+    let found = floors.iter().zip(ranking.ratios);
+    let mut found: Vec<DiskFloor> =
+        found.map(|((dir, it), to_fastest)| DiskFloor { dir: as_text(dir), p50_us: it.p50_us, to_fastest }).collect();
+    found.sort_by(|a, b| a.to_fastest.ratio.total_cmp(&b.to_fastest.ratio));
+    found
+}
+
+/// What [`compare`] has found, in one line.
+pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
+    let (fastest, others) = floors.split_first()?;
+    let (dir, p50_us) = (fastest.dir.display(), fastest.p50_us);
+    let (slower, equal): (Vec<_>, Vec<_>) = others.iter().partition(|floor| floor.to_fastest.is_slower());
+    let equal: Vec<String> = equal.iter().map(|floor| floor.dir.display().to_string()).collect();
+    let mut text = match (&equal[..], &slower[..]) {
+        (_, []) => format!("the rounds cannot tell the disks apart; {dir} makes 4 KiB durable in {p50_us:.1} us"),
+        ([], _) => format!("{dir} is the fastest disk: it makes 4 KiB durable in {p50_us:.1} us"),
+        _ => format!(
+            "{dir} makes 4 KiB durable in {p50_us:.1} us, and the rounds cannot tell it from {}",
+            equal.join(", ")
+        ),
+    };
+    for DiskFloor { dir, p50_us, to_fastest } in slower {
+        let _ = write!(text, "; {} takes {p50_us:.1} us, {:.2} times as long", dir.display(), to_fastest.ratio);
+    }
+    Some(text)
+}
+
+/// The report of a probe of several directories. Its names are those of `disks`.
+#[derive(Debug, Serialize)]
+pub(super) struct Report {
+    benchmark: &'static str,
+    schema: u64,
+    places: Vec<Place>,
+    floors: Vec<DiskFloor>,
+    seed: u64,
+    interrupted: bool,
+    environment: Machine,
+}
+
+#[derive(Debug, Serialize)]
+struct Place {
+    dir: PathBuf,
+    floor: Floor,
+    why_volatile: Option<String>,
+}
+
+impl Report {
+    /// Measures each directory once in each round.
+    ///
+    /// # Errors
+    /// One line: why a directory has no floor.
+    pub(super) fn measure(dirs: &[PathBuf], rounds: usize, seed: u64, stop: &AtomicBool) -> Result<Report, String> {
+        let mut measured: Vec<FloorRounds> = dirs.iter().map(|_| FloorRounds::new(FLOOR_BYTES)).collect();
+        let turns = shuffled(&(0..dirs.len()).collect::<Vec<_>>(), rounds, seed).concat();
+        let bar = progress(turns.len());
+        let ended = turns.into_iter().zip(0..).take_while(|_| !stop.load(Relaxed)).try_for_each(|(at, turn)| {
+            bar.set_message(dirs[at].display().to_string());
+            bar.set_position(turn);
+            measured[at].add(&dirs[at], seed.wrapping_add(turn), stop)
+        });
+        bar.finish_and_clear();
+        let interrupted = stop.load(Relaxed);
+        if !interrupted {
+            ended?;
+        }
+        let place = |(dir, rounds): (&PathBuf, &FloorRounds)| {
+            let why_volatile = Durability::of(dir).volatile.map(|why| why.to_string());
+            Some(Place { dir: as_text(dir), floor: rounds.floor()?.0, why_volatile })
+        };
+        let places: Option<Vec<Place>> = dirs.iter().zip(&measured).map(place).collect();
+        let places = places.ok_or("interrupted before everything was measured once")?;
+        let durable = places.iter().filter(|place| place.why_volatile.is_none());
+        let floors = compare(&durable.map(|place| (&*place.dir, &place.floor)).collect::<Vec<_>>());
+        let environment = Machine::look().with_logs_in(dirs.iter().map(PathBuf::as_path));
+        Ok(Report { benchmark: "floors", schema: SCHEMA, places, floors, seed, interrupted, environment })
+    }
+
+    /// For the terminal.
+    pub(super) fn table(&self) -> String {
+        let line =
+            |[p50, p99, ratio, mode, dir]: [&str; 5]| format!("{p50:>9} {p99:>9}  {ratio:<18} {mode:<23} {dir}\n");
+        let mut out = line(["p50 us", "p99 us", "x fastest (95 %)", "mode", "4 KiB, durable, in"]);
+        for Place { dir, floor, .. } in &self.places {
+            let ratio = self.floors.iter().skip(1).find(|it| it.dir == *dir).map_or(String::new(), |it| {
+                let ends = it.to_fastest.interval.map(|(low, high)| format!(" ({low:.2}-{high:.2})"));
+                format!("{:.2}{}", it.to_fastest.ratio, ends.unwrap_or_default())
+            });
+            let (p50, p99) = (cell(Some(floor.p50_us), 1), cell(floor.p99_us, 0));
+            out += &line([&p50, &p99, &ratio, &floor.mode, &dir.to_string_lossy()]);
+        }
+        out.push('\n');
+        let volatile = self.places.iter().filter_map(|place| {
+            Some((
+                "WARNING",
+                format!("nothing in {} is durable: {}", place.dir.display(), place.why_volatile.as_ref()?),
+            ))
+        });
+        let interrupted = self.interrupted.then(|| ("WARNING", "interrupted, so there are fewer rounds".to_owned()));
+        for (name, text) in volatile.chain(interrupted).chain(verdict(&self.floors).map(|text| ("floor", text))) {
+            let _ = writeln!(out, "{name:<10} {text}");
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: one of two equal disks was called the fastest if a third one was slower.
+    #[test]
+    fn a_disk_is_the_fastest_only_if_all_others_are_slower() {
+        let floor = |rounds: [f64; 8]| Floor { p50_us: rounds[0], rounds_p50_us: rounds.to_vec(), ..Floor::default() };
+        let times = [74.0, 80.0, 150.0, 73.0, 75.0, 70.0, 76.0, 74.0];
+        let [fast, equal, slow] =
+            [times, [75.0, 78.0, 155.0, 72.0, 77.0, 72.0, 75.0, 76.0], times.map(|us| us * 2.0)].map(floor);
+        let all = [("slow", &slow), ("fast", &fast), ("equal", &equal)].map(|(dir, floor)| (Path::new(dir), floor));
+        let said = |floors| verdict(&compare(floors)).unwrap_or_default();
+        let slower = "slow takes 148.0 us, 2.00 times as long";
+        assert_eq!(said(&all[..2]), format!("fast is the fastest disk: it makes 4 KiB durable in 74.0 us; {slower}"));
+        let both = "fast makes 4 KiB durable in 74.0 us, and the rounds cannot tell it from equal";
+        assert_eq!(said(&all), format!("{both}; {slower}"));
+        assert!(said(&all[1..]).starts_with("the rounds cannot tell the disks apart"));
+        assert_eq!(said(&all[..1]), "");
+    }
+}
