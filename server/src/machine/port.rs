@@ -108,10 +108,11 @@ impl Port for ReplicaPort<'_> {
 
     fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>) {
         // The decode time is known only for the first frame after the mark. Before a later frame, reads were
-        // answered.
-        let is_first = std::mem::take(&mut self.frames) == 1;
+        // answered, which can take long, or they go along with this write.
+        let frames = std::mem::take(&mut self.frames);
+        let (is_first, were_held) = (frames == 1, frames > 1 && !request.reads.is_empty());
         self.writes += 1;
-        let is_timed = !is_first || self.writes <= DECODES_TIMED;
+        let is_timed = !(is_first || were_held) || self.writes <= DECODES_TIMED;
         let at = if is_timed { self.exchange.host.uptime() } else { self.mark };
         let decode = (is_first && is_timed).then(|| at.saturating_sub(self.mark));
         let decoded = decode.unwrap_or_default();

@@ -582,8 +582,7 @@ impl Replica {
     /// Takes what must be delivered to worker `core` since the last call, including `changes`. `applied` is
     /// the time at which they were in the tree.
     pub fn take_delivery(&mut self, core: usize, changes: Option<&Arc<[Change]>>, applied: Duration) -> Delivery {
-        let delivery = std::mem::take(&mut self.outbox[core]);
-        Delivery { changes: changes.cloned(), applied, ..delivery }
+        Delivery { changes: changes.cloned(), applied, ..self.outbox[core].take() }
     }
 
     /// Returns true if there is a delivery for any worker.

@@ -85,7 +85,8 @@ impl Worker {
                         if *last {
                             conn.phase = Phase::Closing;
                         }
-                        if conn.sent < conn.waiting.len() {
+                        // Replies to one connection come in runs, and one look is enough for them.
+                        if conn.sent < conn.waiting.len() && self.ready.last() != Some(&slot) {
                             self.ready.push(slot);
                         }
                         self.count_answer(now, since, slot, *op, *xid, *zxid);

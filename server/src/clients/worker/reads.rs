@@ -17,7 +17,8 @@ use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
 use corral_proto::request::{AddWatchMode, SetWatchesRequest};
 use corral_proto::response::Response;
 use corral_proto::{
-    AclList, ErrorCode, EventType, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, WatcherEvent, Xid, Zxid,
+    AclList, Decoder, ErrorCode, EventType, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, WatcherEvent, Xid,
+    Zxid,
 };
 use std::collections::VecDeque;
 
@@ -58,9 +59,10 @@ impl View<'_> {
 
 /// Returns true if a request reads a single node and sets no watch.
 pub(super) fn is_plain_read(op: OpCode, body: &[u8]) -> bool {
-    use Request::{Exists, GetChildren, GetChildren2, GetData};
-    let request = Request::decode(op, body);
-    matches!(request, Ok(Exists(read) | GetData(read) | GetChildren(read) | GetChildren2(read)) if !read.watch)
+    // Each of them is a path and the flag for a watch. The path is decoded once, for the reply.
+    let mut body = Decoder::new(body);
+    matches!(op, OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2)
+        && matches!((body.buffer(), body.bool()), (Ok(Some(_)), Ok(false)))
 }
 
 /// Returns true if the reply to a request that [`is_plain_read`] is small enough for the replica to make it right before
