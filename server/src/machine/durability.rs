@@ -10,8 +10,7 @@ use super::{CoreEnvironment, Member, TurnEvent};
 use crate::budget::BudgetState;
 use crate::replica::{LogState, Now};
 use crate::stages::LoggedBatch;
-use corral_engine::disk::Disk;
-use corral_proto::peer::PeerState;
+use corral_engine::disk::{Disk, LogIo};
 use std::io::{Read, Write};
 use std::sync::atomic::Ordering;
 
@@ -19,7 +18,15 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Submits the next batch to the disk if the log allows it, and tells the replica whether the disk keeps
     /// up. A leader's learners do not wait for its disk: they are sent what has no place there yet, too.
     pub(super) fn submit(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
-        let leads = matches!(self.replica.state(), Some((PeerState::Leading, _)));
+        if self.would_block() {
+            self.propose_waiting(environment);
+            self.send(now, environment)?;
+            // The turn has replies to make, and comes here again after them.
+            if self.disk().has_completions() || self.replica.has_committed() && self.exchange.has_delivery_room() {
+                return Ok(());
+            }
+        }
+        let leads = self.leads();
         let (replica, timeline, log) = (&mut self.replica, &mut self.timeline, self.log.as_mut().expect(OPEN));
         let submitted = log.submit(now.uptime, |batch| {
             let (last, txns) = (batch.header.last, batch.header.count);
@@ -28,20 +35,32 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             replica.cut(batch.uncut().inspect(|record| environment.observe(TurnEvent::Logged(record, leads))));
         });
         submitted.map_err(|error| error.to_string())?;
-        let mut is_behind = false;
-        if leads && self.peers.is_some() && !log.group.is_empty() {
-            let max = self.options.bounds.backlog;
-            if log.group.bytes() <= max {
-                let mut waiting = Vec::new();
-                log.group.cut(|record| waiting.push(record));
-                waiting.iter().for_each(|record| environment.observe(TurnEvent::Logged(record, leads)));
-                replica.cut(waiting.into_iter());
-            }
-            is_behind = log.group.bytes_upto(replica.committed()) > max / 2;
-        }
+        self.propose_waiting(environment);
+        let (replica, log) = (&mut self.replica, self.log.as_mut().expect(OPEN));
+        let is_behind = leads
+            && self.peers.is_some()
+            && log.group.bytes_upto(replica.committed()) > self.options.bounds.backlog / 2;
         self.alarm.look(log, now.uptime);
         replica.log_is(now.uptime, LogState { waits_since: log.waits_since(), is_full: log.is_full(), is_behind });
         Ok(())
+    }
+
+    /// Returns true if there is a batch to write, and this core can do nothing else meanwhile. Then all messages leave before
+    /// it. Otherwise the disks of a leader and its learners would work one after the other.
+    pub(super) fn would_block(&self) -> bool {
+        self.options.log.mode.io == LogIo::Pwrite && !self.log().group.is_empty()
+    }
+
+    /// As a leader, proposes what the log has not taken yet.
+    fn propose_waiting(&mut self, environment: &mut dyn CoreEnvironment<D, S>) {
+        let has_learners = self.peers.is_some() && self.leads();
+        let group = &mut self.log.as_mut().expect(OPEN).group;
+        if has_learners && !group.is_empty() && group.bytes() <= self.options.bounds.backlog {
+            let mut waiting = Vec::new();
+            group.cut(|record| waiting.push(record));
+            waiting.iter().for_each(|record| environment.observe(TurnEvent::Logged(record, true)));
+            self.replica.cut(waiting.into_iter());
+        }
     }
 
     /// Takes completed log writes. An error is final.

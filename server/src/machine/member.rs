@@ -165,6 +165,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.open_log_mut().disk()
     }
 
+    /// Returns true on a leader that serves.
+    pub(super) fn leads(&self) -> bool {
+        matches!(self.replica.state(), Some((PeerState::Leading, _)))
+    }
+
     /// Makes the disk start on submitted writes now, because this core is about to do something slow.
     pub(super) fn push_writes(&mut self) {
         self.disk().submit_queued();
@@ -257,8 +262,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.served = tree.last_applied();
                 self.timeline.applied(self.served, applied);
                 self.replica.note_applied(self.served, Now { uptime: applied, ..now });
-                let leads = matches!(self.replica.state(), Some((PeerState::Leading, _)));
-                environment.observe(TurnEvent::Applied(&tree, leads));
+                environment.observe(TurnEvent::Applied(&tree, self.leads()));
             }
             let changes: Option<Arc<[Change]>> = (!changes.is_empty()).then(|| changes.into());
             let tree = (!mutation::is_on(Mutation::TheTreeIsFreeBeforeCoresAreTold)).then_some(tree);

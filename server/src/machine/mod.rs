@@ -11,7 +11,7 @@
 //! [`Host`], the streams and the disk.
 //!
 //! **Invariants**: a turn does all work that it makes possible, or `has_work` returns true afterwards; the
-//! disk gets its batch before anything is sent that can wait.
+//! disk gets its batch before anything is sent that can wait, unless writing blocks the core.
 //!
 //! **Not here**: threads, sockets, clocks.
 
@@ -228,7 +228,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             // A few replies leave before the learners hear of the commit. Many replies would delay the
             // learners' clients. Without replies, the system call in which this core goes to sleep also
             // submits the batch.
-            if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) {
+            if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) || member.would_block() {
                 member.push_writes();
                 environment.flush(&mut clients.worker, later);
             }

@@ -27,6 +27,7 @@ pub(crate) fn tests(refused: Option<&String>) -> Vec<Test> {
         trial("a_full_log_disk_delays_writes_and_loses_nothing".into(), "ext4", Box::new(full_log_disk)),
         trial("a_leader_whose_log_disk_is_full_hands_over".into(), "ext4", Box::new(full_disk_of_a_leader)),
         trial("a_leader_whose_log_disk_hangs_hands_over".into(), "ext4", Box::new(hanging_disk_of_a_leader)),
+        trial("a_leader_proposes_before_its_write_blocks".into(), "ext4", Box::new(blocking_write_of_a_leader)),
         trial("single_writes_do_not_fill_a_small_disk".into(), "ext4", Box::new(small_disk)),
         trial("blocks_too_small_for_direct_writes_are_refused".into(), "ext4", Box::new(small_blocks)),
         trial("a_full_data_disk_delays_snapshots_only".into(), "ext4", Box::new(full_data_disk)),
@@ -124,10 +125,11 @@ fn full_log_disk() {
 }
 
 /// Starts an ensemble of three. Each member has a small disk of its own for its log.
-fn on_small_disks() -> (Vec<Image>, Ensemble) {
+fn on_small_disks(settings: &str) -> (Vec<Image>, Ensemble) {
     let images: Vec<Image> = (0..3).map(|_| Image::new("ext4", 64)).collect();
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set("snapCount=1000000\nsnapSizeLimitInKb=0");
+    ensemble.set(settings);
     for (id, image) in (1..).zip(&images) {
         ensemble.set_for_member(id, &format!("dataLogDir={}", image.path().display()));
     }
@@ -143,7 +145,7 @@ fn await_handover(ensemble: &Ensemble, from: usize, writers: &Writers) {
 }
 
 fn full_disk_of_a_leader() {
-    let (images, mut ensemble) = on_small_disks();
+    let (images, mut ensemble) = on_small_disks("");
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(100);
     let full = ensemble.leader();
@@ -162,7 +164,7 @@ fn full_disk_of_a_leader() {
 }
 
 fn hanging_disk_of_a_leader() {
-    let (images, ensemble) = on_small_disks();
+    let (images, ensemble) = on_small_disks("");
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(100);
     let hanging = ensemble.leader();
@@ -173,6 +175,23 @@ fn hanging_disk_of_a_leader() {
     let said = ensemble.log_text(hanging);
     assert!(said.contains("the disk of its log hangs"), "{said}");
     ensemble.check(&writers.finish());
+}
+
+/// Regression: with `pwrite`, the followers got a proposal when the leader's own write had ended, so a write took two of them.
+#[expect(clippy::disallowed_methods, reason = "a client waits for its reply meanwhile")]
+fn blocking_write_of_a_leader() {
+    const VALUE: &[u8] = b"while the leader's disk hangs";
+    let (images, ensemble) = on_small_disks("log.io=pwrite");
+    let leader = ensemble.leader();
+    let mut client = connect(&[ensemble.address(leader)]);
+    images[leader - 1].freeze();
+    let writer = std::thread::spawn(move || create(&mut client, "/a", VALUE));
+    let has_it =
+        |segment: &PathBuf| std::fs::read(segment).unwrap_or_default().windows(VALUE.len()).any(|it| it == VALUE);
+    eventually("a follower has logged it", || segments(images[leader % 3].path()).into_iter().find(has_it));
+    images[leader - 1].thaw();
+    // Another member may lead by now, so the reply may be lost.
+    let _ = writer.join().unwrap();
 }
 
 /// With `data=journal`, ext4 accepts O_DIRECT, but writes through the page cache. So does tmpfs.

@@ -376,10 +376,12 @@ impl Member {
         let epochs = (!is_alone).then(|| history.epochs(restored.recovered.last)).transpose()?;
         // The blocks of the log must not be smaller than those of the disk.
         let block = [self.physical, BlockSize::MAX][self.random.random_range(0..2)];
+        // With `pwrite`, a turn has another order.
+        let io = if (self.lives + self.id.0 as u64).is_multiple_of(3) { LogIo::Pwrite } else { LogIo::UringDirect };
         let log_options = LogOptions {
             files,
             dir: log_dir,
-            mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::Dsync, block, why: String::new() },
+            mode: WriteMode { io, sync: LogSync::Dsync, block, why: String::new() },
             segment_bytes: SEGMENT_BYTES,
             pipeline_depth: self.random.random_range(1..=3),
             group_commit_delay: Duration::ZERO,
