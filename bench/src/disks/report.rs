@@ -15,7 +15,7 @@ use super::steady::Course;
 use crate::host::Machine;
 use crate::load::report::Kind;
 use crate::load::stalls::length_needed;
-use crate::probe::floors::DiskFloor;
+use crate::probe::floors::{self, DiskFloor};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -204,7 +204,7 @@ impl Report {
         self
     }
 
-    /// One line for each disk that is compared with itself. Without a disk, its directory belongs to the disk above it.
+    /// One line for each disk that is compared with itself.
     fn shared_disks(&self) -> Vec<String> {
         let device = |dir: &PathBuf| {
             let place = self.places.iter().find(|place| place.dir == *dir)?;
@@ -218,16 +218,7 @@ impl Report {
         ];
         let mut lines = BTreeSet::new();
         for dirs in &roles {
-            for name in dirs.iter().filter_map(|dir| device(dir)) {
-                let on_it = dirs.iter().filter(|dir| device(dir) == Some(name));
-                let on_it: Vec<String> = on_it.map(|dir| dir.display().to_string()).collect();
-                if on_it.len() > 1 {
-                    let on_it = on_it.join(" and ");
-                    lines.insert(format!(
-                        "{on_it} are on the same disk, {name}: a comparison needs each disk to be mounted"
-                    ));
-                }
-            }
+            lines.extend(floors::shared_disks(dirs.iter().filter_map(|dir| Some((dir.as_path(), device(dir)?)))));
         }
         lines.into_iter().collect()
     }
@@ -364,7 +355,8 @@ pub(crate) mod tests {
         for (cell, dir) in report.cells.iter_mut().zip(["/a", "/b", "/c"]) {
             (cell.log_dirs, cell.data_dir) = (vec![dir.into()], dir.into());
         }
-        let expected = "/a and /c are on the same disk, /dev/sda1: a comparison needs each disk to be mounted";
+        let expected =
+            "the directories /a and /c are on the same disk, /dev/sda1: a comparison needs each disk to be mounted";
         assert_eq!(report.shared_disks(), [expected]);
         report.cells.iter_mut().for_each(|cell| (cell.log_dirs, cell.data_dir) = (vec!["/a".into()], "/c".into()));
         assert_eq!(report.shared_disks(), [""; 0], "a log and its snapshots are not compared");

@@ -35,13 +35,19 @@ impl Table {
                     @for (is_main, cells) in &self.rows {
                         tr.main[*is_main] {
                             th scope="row" { (cells[0]) }
-                            @for column in &columns[1..] { td { (cells[*column]) } }
+                            @for column in &columns[1..] { td { (stacked(&cells[*column])) } }
                         }
                     }
                 }
             },
         )
     }
+}
+
+/// An interval in parentheses stands below its number, so that all columns fit on a page.
+fn stacked(cell: &str) -> Markup {
+    let (number, interval) = cell.split_at(cell.find(" (").unwrap_or(cell.len()));
+    html! { (number) @if !interval.is_empty() { small { (interval) } } }
 }
 
 /// A number for a table.

@@ -13,7 +13,9 @@ use crate::statistics::{Candidate, Ratio, rank};
 use crate::terminal::numbers::cell;
 use crate::terminal::output::{SCHEMA, as_text};
 use corral_engine::disk::durability::Durability;
+use corral_engine::disk::filesystem::FileSystem;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -63,6 +65,17 @@ pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
     Some(text)
 }
 
+/// A warning for each device that several of these directories are on. A mount point without its disk belongs to the disk above it.
+pub(crate) fn shared_disks<'a>(dirs: impl Iterator<Item = (&'a Path, &'a str)>) -> Vec<String> {
+    let mut devices = BTreeMap::<&str, Vec<_>>::new();
+    dirs.for_each(|(dir, device)| devices.entry(device).or_default().push(dir.to_string_lossy()));
+    let shared = devices.into_iter().filter(|(_, dirs)| dirs.len() > 1).map(|(device, dirs)| {
+        let dirs = dirs.join(" and ");
+        format!("the directories {dirs} are on the same disk, {device}: a comparison needs each disk to be mounted")
+    });
+    shared.collect()
+}
+
 /// The report of a probe of several directories. Its names are those of `disks`.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
@@ -78,6 +91,7 @@ pub(super) struct Report {
 #[derive(Debug, Serialize)]
 struct Place {
     dir: PathBuf,
+    storage: Option<FileSystem>,
     floor: Floor,
     why_volatile: Option<String>,
 }
@@ -103,7 +117,7 @@ impl Report {
         }
         let place = |(dir, rounds): (&PathBuf, &FloorRounds)| {
             let why_volatile = Durability::of(dir).volatile.map(|why| why.to_string());
-            Some(Place { dir: as_text(dir), floor: rounds.floor()?.0, why_volatile })
+            Some(Place { dir: as_text(dir), storage: FileSystem::of(dir), floor: rounds.floor()?.0, why_volatile })
         };
         let places: Option<Vec<Place>> = dirs.iter().zip(&measured).map(place).collect();
         let places = places.ok_or("interrupted before everything was measured once")?;
@@ -127,17 +141,21 @@ impl Report {
             out += &line([&p50, &p99, &ratio, &floor.mode, &dir.to_string_lossy()]);
         }
         out.push('\n');
-        let volatile = self.places.iter().filter_map(|place| {
-            Some((
-                "WARNING",
-                format!("nothing in {} is durable: {}", place.dir.display(), place.why_volatile.as_ref()?),
-            ))
-        });
-        let interrupted = self.interrupted.then(|| ("WARNING", "interrupted, so there are fewer rounds".to_owned()));
-        for (name, text) in volatile.chain(interrupted).chain(verdict(&self.floors).map(|text| ("floor", text))) {
+        let warnings = self.warnings().into_iter().map(|text| ("WARNING", text));
+        for (name, text) in warnings.chain(verdict(&self.floors).map(|text| ("floor", text))) {
             let _ = writeln!(out, "{name:<10} {text}");
         }
         out
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let durable = self.places.iter().filter(|it| it.why_volatile.is_none());
+        let mut lines = shared_disks(durable.filter_map(|it| Some((&*it.dir, &*it.storage.as_ref()?.device))));
+        for Place { dir, why_volatile, .. } in &self.places {
+            lines.extend(why_volatile.iter().map(|why| format!("nothing in {} is durable: {why}", dir.display())));
+        }
+        lines.extend(self.interrupted.then(|| "interrupted, so there are fewer rounds".to_owned()));
+        lines
     }
 }
 

@@ -54,6 +54,7 @@ fn several_disks_are_compared_in_the_same_rounds() {
     ["a", "b"].iter().for_each(|name| fs::create_dir(dir.path().join(name)).unwrap());
     let done = bench(dir.path(), "probe --quick --json - a b").output().unwrap();
     assert!(done.status.success() && said(&done).contains("\nfloor  "), "{}", said(&done));
+    assert!(said(&done).contains("the directories a and b are on the same disk"), "{}", said(&done));
     let report: Value = serde_json::from_slice(&done.stdout).unwrap();
     for (at, name) in ["a", "b"].into_iter().enumerate() {
         let floor = &report["places"][at]["floor"];
