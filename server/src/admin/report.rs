@@ -14,7 +14,7 @@ use corral_engine::txnlog::log::{LogCounters, LogHistograms};
 use corral_proto::peer::PeerState;
 use corral_proto::{ServerId, SessionId, TreeDigest, Zxid};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -475,9 +475,9 @@ impl ServerReport {
 
     /// How many connections watch data, how many paths they watch, and the number of these watches.
     pub fn watch_summary(&self) -> [usize; 3] {
-        let all = || self.cores.iter().map(|core| &*core.lists.watch_summary);
-        let paths = WatchSummary::count_paths(all());
-        [all().map(|summary| summary.conns).sum(), paths, all().map(|summary| summary.watches).sum()]
+        let all = || self.cores.iter().map(|core| &core.lists.watch_summary);
+        let paths: BTreeSet<u64> = all().flat_map(|summary| summary.paths.iter().copied()).collect();
+        [all().map(|summary| summary.conns).sum(), paths.len(), all().map(|summary| summary.watches).sum()]
     }
 
     /// The connections of all cores.

@@ -5,5 +5,4 @@
 
 pub mod delivery;
 pub mod watch;
-mod watch_summary;
 pub mod worker;

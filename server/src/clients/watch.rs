@@ -16,8 +16,6 @@
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.
 
-pub use super::watch_summary::WatchSummary;
-
 use crate::mutation::{self, Mutation};
 use corral_engine::tree::{Change, path};
 use corral_proto::EventType;
@@ -79,8 +77,8 @@ struct Watcher {
     modes: u8,
 }
 
-// With a path of up to 23 bytes, a watch takes about 100 bytes: these two structures, 32 bytes for the path, and its
-// entries in the index and the summary.
+// With a path of up to 23 bytes, a watch takes less than 100 bytes: these two structures, 32 bytes for the path, and its
+// entry in the index.
 const _: () = assert!(size_of::<Watched>() == 24 && size_of::<Watcher>() == 28);
 
 impl Watcher {
@@ -90,11 +88,15 @@ impl Watcher {
     }
 }
 
-/// A connection that has watches.
-struct Watching {
-    newest: Number,
-    /// How many of its watchers wait for data.
-    data: u32,
+/// How much data is watched.
+#[derive(Clone, Debug, Default)]
+pub struct WatchSummary {
+    /// Number of connections that watch data.
+    pub conns: usize,
+    /// A hash of each watched path. Equal paths have equal hashes on all cores.
+    pub paths: Vec<u64>,
+    /// Number of these watches, with one for each connection and path.
+    pub watches: usize,
 }
 
 /// The watches of one core's connections. A connection is identified by its slot.
@@ -106,8 +108,8 @@ pub struct Watches {
     /// Finds a path by its hash.
     index: HashTable<Number>,
     hasher: FixedState,
-    by_conn: BTreeMap<u32, Watching>,
-    summary: WatchSummary,
+    /// The newest watcher of each connection.
+    by_conn: BTreeMap<u32, Number>,
     count: usize,
     /// The number of recursive watches. If it is 0, the ancestors of a changed node need no search.
     recursive: usize,
@@ -125,7 +127,6 @@ impl Watches {
             index: HashTable::new(),
             hasher: FixedState::with_seed(seed),
             by_conn: BTreeMap::new(),
-            summary: WatchSummary::default(),
             count: 0,
             recursive: 0,
             longest_recursive: 0,
@@ -162,19 +163,10 @@ impl Watches {
             }
             None => {
                 let older_here = self.watched[watched as usize].first[kind as usize];
-                let conn = self.by_conn.entry(slot).or_insert(Watching { newest: NONE, data: 0 });
-                let (newer_here, newer, older) = (NONE, NONE, conn.newest);
+                let older = self.by_conn.get(&slot).copied().unwrap_or(NONE);
+                let (newer_here, newer) = (NONE, NONE);
                 let watcher = Watcher { slot, watched, newer_here, older_here, newer, older, kind, modes: mode };
                 let number = self.watchers.insert(watcher) as Number;
-                conn.newest = number;
-                if kind == WatchKind::Data {
-                    self.summary.conns += usize::from(conn.data == 0);
-                    self.summary.watches += 1;
-                    conn.data += 1;
-                    if older_here == NONE {
-                        self.summary.set_path(watched as usize, Some(path));
-                    }
-                }
                 self.watched[watched as usize].first[kind as usize] = number;
                 if let Some(beside) = self.watchers.get_mut(older_here as usize) {
                     beside.newer_here = number;
@@ -186,6 +178,7 @@ impl Watches {
                 if older != NONE {
                     self.watchers[older as usize].newer = number;
                 }
+                self.by_conn.insert(slot, number);
                 0
             }
         };
@@ -248,16 +241,25 @@ impl Watches {
 
     /// For each connection, the paths that it watches for changes of the data.
     pub fn listed(&self) -> impl Iterator<Item = (u32, Vec<Arc<str>>)> {
-        self.by_conn.iter().map(|(slot, conn)| {
-            let own = self.follow(conn.newest, |watcher| watcher.older).map(|(_, watcher)| watcher);
+        self.by_conn.iter().map(|(slot, newest)| {
+            let own = self.follow(*newest, |watcher| watcher.older).map(|(_, watcher)| watcher);
             let data = own.filter(|watcher| watcher.kind == WatchKind::Data);
             (*slot, data.map(|watcher| Arc::from(&*self.watched[watcher.watched as usize].path)).collect())
         })
     }
 
-    /// The watches for changes of data, as they are now.
+    /// Counts the watches for changes of data.
     pub fn summary(&self) -> WatchSummary {
-        self.summary.clone()
+        let same = FixedState::with_seed(0);
+        let is_data = |watcher: &Watcher| watcher.kind == WatchKind::Data;
+        let watches_data =
+            |newest: &&Number| self.follow(**newest, |watcher| watcher.older).any(|(_, watcher)| is_data(&watcher));
+        let data = self.watched.iter().filter(|(_, watched)| watched.first[WatchKind::Data as usize] != NONE);
+        WatchSummary {
+            conns: self.by_conn.values().filter(watches_data).count(),
+            paths: data.map(|(_, watched)| same.hash_one(&*watched.path)).collect(),
+            watches: self.watchers.iter().filter(|(_, watcher)| is_data(watcher)).count(),
+        }
     }
 
     /// Returns the connections that get an event for `change`, in the order of their registration. Removes
@@ -346,18 +348,9 @@ impl Watches {
         if older != NONE {
             self.watchers[older as usize].newer = newer;
         }
-        let conn = self.by_conn.get_mut(&slot).expect("it had this watcher");
-        if kind == WatchKind::Data {
-            conn.data -= 1;
-            self.summary.watches -= 1;
-            self.summary.conns -= usize::from(conn.data == 0);
-            if (newer_here, older_here) == (NONE, NONE) {
-                self.summary.set_path(watched as usize, None);
-            }
-        }
         match (newer, older) {
             (NONE, NONE) => drop(self.by_conn.remove(&slot)),
-            (NONE, older) => conn.newest = older,
+            (NONE, older) => drop(self.by_conn.insert(slot, older)),
             (newer, older) => self.watchers[newer as usize].older = older,
         }
         if self.watched[watched as usize].first == [NONE; 2] {
@@ -406,8 +399,8 @@ impl Watches {
 
     /// Removes all watches of a closed connection.
     pub fn close(&mut self, slot: u32) {
-        while let Some(conn) = self.by_conn.get(&slot) {
-            self.clear(conn.newest, EVERY);
+        while let Some(newest) = self.by_conn.get(&slot) {
+            self.clear(*newest, EVERY);
         }
     }
 
@@ -607,11 +600,6 @@ mod tests {
                 }
             }
             assert_eq!((watches.len(), watches.watchers.len()), (list.len(), list.len()));
-            let data = || list.iter().filter(|it| it.2 == WatchKind::Data);
-            let (conns, paths): (BTreeSet<u32>, BTreeSet<&str>) = data().map(|it| (it.0, it.1)).unzip();
-            let summary = watches.summary();
-            let counted = [summary.conns, WatchSummary::count_paths([&summary].into_iter()), summary.watches];
-            assert_eq!(counted, [conns.len(), paths.len(), data().count()]);
         }
     }
 }
