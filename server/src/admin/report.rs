@@ -50,6 +50,11 @@ impl Extra {
     /// The number of extras.
     pub const COUNT: usize = Extra::Snapshot as usize + 1;
 
+    /// Returns true if it adds to [`CoreLists`]. The others are orders.
+    pub fn is_list(self) -> bool {
+        matches!(self, Extra::Sessions | Extra::Connections | Extra::Watches | Extra::WatchSummary)
+    }
+
     /// What the reply to a four-letter word needs. Words that print only numbers need nothing that grows with the clients.
     pub fn of(word: &str) -> &'static [Extra] {
         match word {

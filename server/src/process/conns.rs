@@ -12,7 +12,7 @@ use super::shedding::{Candidate, Part};
 use super::sockets::{DRAIN, Got, SCRATCH, Socket, State};
 use super::word_replies::WordReply;
 use super::{CoreMachine, Shared};
-use crate::admin::report::{ConnReport, Extra};
+use crate::admin::report::ConnReport;
 use crate::admin::words;
 use crate::clients::worker::Worker;
 use crate::machine::Member;
@@ -46,10 +46,7 @@ pub(super) struct Conns {
     ring: Option<RingId>,
     /// Closed sockets that the ring still watches.
     unwatched: Vec<WatchId>,
-    /// Connections with a four-letter word that waits for the reports of all cores: slot, word, and number of
-    /// the request for reports.
-    asking: Vec<(u32, &'static str, u64)>,
-    /// Those whose reply is being written.
+    /// The slots of connections that wait for the reply to a four-letter word.
     replies: Vec<(u32, WordReply)>,
     scratch: Vec<u8>,
     dirty: Vec<u32>,
@@ -98,7 +95,6 @@ impl Conns {
             again: Vec::new(),
             ring: None,
             unwatched: Vec::new(),
-            asking: Vec::new(),
             replies: Vec::new(),
             scratch: vec![0; SCRATCH],
             dirty: Vec::new(),
@@ -197,7 +193,6 @@ impl Conns {
             Some(watch) => self.unwatched.push(watch),
             None => _ = self.registry.deregister(socket.stream.socket_mut()),
         }
-        self.asking.retain(|(asking, _, _)| *asking != slot);
         self.replies.retain(|(asking, _)| *asking != slot);
         worker.close(slot);
         self.shared.cores[self.core].conns.fetch_sub(1, Ordering::Relaxed);
@@ -232,8 +227,7 @@ impl Conns {
         // The last report may have come while this core was not asleep yet, so no wake-up was sent.
         !self.again.is_empty()
             || !self.shared.cores[self.core].shedding.is_empty()
-            || self.asking.iter().any(|(_, _, wanted)| self.shared.reported(*wanted))
-            || self.replies.iter().any(|(_, reply)| reply.is_ready())
+            || self.replies.iter().any(|(_, reply)| reply.is_ready(&self.shared))
     }
 
     /// Reads a socket once and passes its frames to the worker. Frames that the worker did not want before
@@ -367,18 +361,16 @@ impl Conns {
         if !self.shared.config.words.allows(word) {
             return say(worker, slot, &words::not_allowed(word));
         }
-        let wanted = self.shared.want_reports(Extra::of(word));
-        self.asking.push((slot, word, wanted));
+        self.replies.push((slot, WordReply::begin(&self.shared, self.core, word)));
     }
 
-    /// Begins the replies to four-letter words for which all cores have reported, and sends those that are ready.
+    /// Sends the replies to four-letter words that are ready.
     pub(super) fn answer_words(&mut self, worker: &mut Worker, now: Now) {
-        if self.asking.is_empty() && self.replies.is_empty() {
+        if self.replies.is_empty() {
             return;
         }
-        let reported = self.asking.extract_if(.., |(_, _, wanted)| self.shared.reported(*wanted));
-        self.replies.extend(reported.map(|(slot, word, _)| (slot, WordReply::begin(&self.shared, self.core, word))));
-        self.replies.retain(|(slot, reply)| reply.take().inspect(|text| say(worker, *slot, text)).is_none());
+        self.replies
+            .retain(|(slot, reply)| reply.take(&self.shared).inspect(|text| say(worker, *slot, text)).is_none());
         self.flush_all(worker, now);
     }
 

@@ -34,8 +34,6 @@ use std::time::Duration;
 const POLL_STEP: Duration = Duration::from_millis(1);
 /// While the server stops, a core checks at this interval whether it has finished.
 const STOP_STEP: Duration = Duration::from_millis(5);
-/// After a request for lists, this many reports include them.
-const LISTS_STAY: u64 = 8;
 /// How long a stop waits for requests in flight.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -266,7 +264,7 @@ impl Core {
             || !self.shared.cores[self.index].handed_over.is_empty()
             || self.machine.clients.worker.has_login_steps()
             || !self.shared.cores[self.index].logins.is_empty()
-            || Some(self.shared.reports_wanted.load(Ordering::Relaxed)) != self.reported
+            || Some(self.shared.reports.wanted()) != self.reported
     }
 
     fn accept(&mut self, now: Now) {
@@ -300,20 +298,20 @@ impl Core {
 
     /// Publishes this core's report if a new one was requested.
     fn report(&mut self) {
-        let wanted = self.shared.reports_wanted.load(Ordering::SeqCst);
+        let wanted = self.shared.reports.wanted();
         if Some(wanted) == self.reported {
             return;
         }
         let before = self.reported.replace(wanted).unwrap_or_default();
         let worker = &mut self.machine.clients.worker;
-        if self.shared.last_wanted(Extra::ResetConnections) > before {
+        if self.shared.reports.is_wanted(Extra::ResetConnections, before) {
             worker.reset_connections();
         }
-        if self.shared.last_wanted(Extra::ResetCounters) > before {
+        if self.shared.reports.is_wanted(Extra::ResetCounters, before) {
             worker.reset_counters();
             self.machine.member.iter_mut().for_each(Member::reset_counters);
         }
-        if self.shared.last_wanted(Extra::Snapshot) > before {
+        if self.shared.reports.is_wanted(Extra::Snapshot, before) {
             self.machine.member.iter_mut().for_each(Member::want_snapshot);
         }
         let slowest_writes = self.environment.conns.slowest_writes();
@@ -328,7 +326,7 @@ impl Core {
             figures: clients.worker.figures().clone(),
             outstanding: clients.worker.outstanding(),
             watches: clients.worker.watches().len(),
-            lists: self.lists(before, wanted),
+            lists: self.lists(before),
             conn_count,
             held: largest(self.machine.held()).collect(),
             refused: self.refused + self.environment.conns.refused(),
@@ -337,30 +335,25 @@ impl Core {
             sent_bytes: self.environment.conns.sent_bytes(),
             replica: member.map(Member::report),
         };
-        *self.shared.cores[self.index].report.lock() = (wanted, report);
+        self.shared.reports.publish(self.index, (before, wanted), report);
         self.shared.wake_all();
     }
 
-    /// The lists for the report that answers the requests after number `before`, up to `wanted`. Each is made once. The next
-    /// few reports share it, because the requester may not have read this one yet.
-    fn lists(&self, before: u64, wanted: u64) -> CoreLists {
-        let mut lists = self.shared.cores[self.index].report.lock().1.lists.clone();
-        let (worker, member, asked) = (&self.machine.clients.worker, self.machine.member.as_ref(), (before, wanted));
-        self.renew(Extra::Sessions, asked, &mut lists.sessions, || {
-            member.map(Member::session_lists).unwrap_or_default()
-        });
-        self.renew(Extra::Connections, asked, &mut lists.conns, || self.environment.conns.list(worker));
-        self.renew(Extra::Watches, asked, &mut lists.watched, || worker.watched());
-        self.renew(Extra::WatchSummary, asked, &mut lists.watch_summary, || worker.watches().summary());
-        lists
+    /// The lists that the requests after number `before` want.
+    fn lists(&self, before: u64) -> CoreLists {
+        let (worker, member) = (&self.machine.clients.worker, self.machine.member.as_ref());
+        CoreLists {
+            sessions: self.list(Extra::Sessions, before, || member.map(Member::session_lists).unwrap_or_default()),
+            conns: self.list(Extra::Connections, before, || self.environment.conns.list(worker)),
+            watched: self.list(Extra::Watches, before, || worker.watched()),
+            watch_summary: self.list(Extra::WatchSummary, before, || worker.watches().summary()),
+        }
     }
 
-    fn renew<T: Default>(&self, extra: Extra, (before, wanted): (u64, u64), list: &mut Arc<T>, make: impl Fn() -> T) {
-        let last = self.shared.last_wanted(extra);
-        if last > before {
-            *list = Arc::new(self.shared.side_activity.note(SideWork::LongReply, make));
-        } else if last + LISTS_STAY <= wanted {
-            *list = Arc::default();
+    fn list<T: Default>(&self, extra: Extra, before: u64, make: impl Fn() -> T) -> Arc<T> {
+        match self.shared.reports.is_wanted(extra, before) {
+            true => Arc::new(self.shared.side_activity.note(SideWork::LongReply, make)),
+            false => Arc::default(),
         }
     }
 

@@ -134,8 +134,8 @@ impl Job<'_> {
     /// and the mode: a read-only server may find a leader without another election.
     fn serves(&self) -> Result<(u64, &'static str), Failed> {
         let asked = self.shared.want_reports(&[]);
-        self.wait(|| self.shared.reported(asked))?;
-        let report = self.shared.report();
+        self.wait(|| self.shared.reported(&asked))?;
+        let report = self.shared.report(&asked);
         let replica = report.replica();
         replica.mode().map(|mode| (replica.elections.count, mode)).ok_or(Failed::NotServing)
     }
@@ -189,8 +189,8 @@ impl Job<'_> {
                 return Ok(Made { zxid: newest.zxid, bytes: newest.bytes, file: None });
             }
             let asked = shared.want_reports(std::mem::take(&mut extra));
-            self.wait(|| shared.reported(asked))?;
-            let now = shared.report().replica().snapshot_failures;
+            self.wait(|| shared.reported(&asked))?;
+            let now = shared.report(&asked).replica().snapshot_failures;
             if now > *failures.get_or_insert(now) {
                 return Err(Failed::Error("no snapshot was taken; the server's log says why".to_owned()));
             }

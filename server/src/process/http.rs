@@ -11,6 +11,7 @@
 //! (`downloads`), how connections are closed for an operator (`shedding`).
 
 use super::downloads::{Download, Downloads, Failed, Made};
+use super::reports::Wanted;
 use super::shedding::Shedding;
 use super::{Shared, WAKE_UP, spawn};
 use crate::admin::http::{Method, Request, Response};
@@ -60,8 +61,8 @@ enum Sampling {
     Off,
     /// It is taken at this time.
     Due(Duration),
-    /// It waits for the reports that answer the request with this number.
-    Wanted(u64),
+    /// It waits for the reports.
+    Wanted(Wanted),
 }
 
 struct Listener {
@@ -87,7 +88,7 @@ enum State {
     Waiting {
         page: Page,
         is_head: bool,
-        wanted: u64,
+        wanted: Wanted,
     },
     /// The snapshot that was requested is being made.
     Making {
@@ -168,7 +169,7 @@ impl Http {
             self.wake_up.about_to_sleep();
             let sample = if let Sampling::Due(at) = self.sampling { Some(at) } else { None };
             let next = self.conns.iter().map(|conn| conn.deadline(&self.config)).chain(sample).min();
-            let is_sampled = matches!(self.sampling, Sampling::Wanted(wanted) if shared.reported(wanted));
+            let is_sampled = matches!(&self.sampling, Sampling::Wanted(wanted) if shared.reported(wanted));
             let has_work = shared.stopping() || is_sampled || self.conns.iter().any(|conn| conn.is_ready(shared));
             let timeout = next.map(|at| at.saturating_sub(shared.uptime()));
             let polled = self.poll.poll(&mut events, if has_work { Some(Duration::ZERO) } else { timeout });
@@ -188,10 +189,10 @@ impl Http {
     /// Takes the next sample for the status page, if it is time. If a core is stuck, the sample is late, and has what happened
     /// until then.
     fn sample(&mut self, now: Duration, shared: &Arc<Shared>) {
-        match self.sampling {
-            Sampling::Due(at) if now >= at => self.sampling = Sampling::Wanted(shared.want_reports(&[])),
+        match &self.sampling {
+            Sampling::Due(at) if now >= *at => self.sampling = Sampling::Wanted(shared.want_reports(&[])),
             Sampling::Wanted(wanted) if shared.reported(wanted) => {
-                self.readings.sample(&shared.report());
+                self.readings.sample(&shared.report(wanted));
                 self.sampling = Sampling::Due(now + SAMPLE_EVERY);
             }
             _ => {}
@@ -303,7 +304,7 @@ impl Conn {
     /// Returns true if what it waits for is there.
     fn is_ready(&self, shared: &Shared) -> bool {
         match &self.state {
-            State::Waiting { wanted, .. } => shared.reported(*wanted),
+            State::Waiting { wanted, .. } => shared.reported(wanted),
             State::Making { download, .. } => download.is_ready(),
             State::Shedding(shedding) => shedding.is_ready(shared),
             State::Sending(part, sent, Some(_)) => *sent == part.len(),
@@ -341,8 +342,8 @@ impl Conn {
                     })
                 }
                 State::Waiting { page, is_head, wanted } => {
-                    let response = match shared.reported(*wanted) {
-                        true => page.response(&shared.facts, &shared.report(), readings),
+                    let response = match shared.reported(wanted) {
+                        true => page.response(&shared.facts, &shared.report(wanted), readings),
                         false if is_late => Response::text("503 Service Unavailable", STUCK),
                         false => return true,
                     };

@@ -17,7 +17,7 @@
 //! | `tls-N` | clients with TLS, until their handshake is over | |
 //! | `login-N` | steps of logins with Kerberos, which read and write files | |
 //! | `certificates` | the certificates of the next handshakes | their files, every two seconds |
-//! | `admin`, `words` | nothing | the reports of the cores |
+//! | `admin`, `words`, `lists` | nothing | the reports of the cores |
 //! | `download` | the snapshot that an operator requests | the tree in the same way, and the log |
 //! | `election`, `greeting` | votes, and new connections between members until both sides have proved who they are | |
 //! | `resolve` | nothing | one host name |
@@ -65,6 +65,7 @@ mod placement;
 mod places;
 mod ports;
 mod reception;
+mod reports;
 mod resolver;
 mod shedding;
 mod side_activity;
@@ -77,7 +78,7 @@ mod word_replies;
 
 pub use environment::replica_options;
 
-use crate::admin::report::{CoreReport, Extra, ServerFacts, ServerReport};
+use crate::admin::report::ServerFacts;
 use crate::admin::storage::{DirectoryFigures, StorageFigures, newest_snapshot};
 use crate::budget::LargeRequests;
 use crate::clients::worker::{LoginOptions, LoginStepDone};
@@ -107,6 +108,7 @@ use parking_lot::Mutex;
 use peer_socket::PeerSocket;
 use pinning::Pinning;
 use ports::Ports;
+use reports::{Reports, Wanted};
 use rustix::process::{Resource, getrlimit};
 use shedding::Order;
 use side_activity::SideActivity;
@@ -117,7 +119,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
-use word_replies::WordReplies;
+use word_replies::{Lane, WordQueue};
 
 /// Accepted connections that may wait for another core to take them.
 const HANDED_OVER: usize = 256;
@@ -154,10 +156,7 @@ struct Shared {
     has_failed: AtomicBool,
     /// The number of cores other than `core-0` that have finished stopping.
     finished: AtomicUsize,
-    /// The number of the newest request for reports. Each request adds one.
-    reports_wanted: AtomicU64,
-    /// For each [`Extra`], the number of the last request that asked for it.
-    extras_wanted: Mutex<[u64; Extra::COUNT]>,
+    reports: Reports,
     /// What the directories hold, as it was found last.
     storage: Mutex<StorageFigures>,
     /// The last order to close connections.
@@ -173,7 +172,7 @@ struct Shared {
     /// For other servers and for operators. `None` without TLS for them.
     peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
     logins: Logins,
-    word_replies: WordReplies,
+    word_queues: [WordQueue; Lane::ALL.len()],
     facts: ServerFacts,
 }
 
@@ -187,8 +186,6 @@ struct CoreHandle {
     logins: SegQueue<LoginStepDone>,
     /// An order to close connections that the core has not taken yet.
     shedding: ArrayQueue<Arc<Order>>,
-    /// Its newest report, and the number of the request that it answers.
-    report: Mutex<(u64, CoreReport)>,
 }
 
 /// Gives the machines the clock and the wake-ups.
@@ -227,7 +224,7 @@ impl Shared {
         self.wake_all();
         self.tls.iter().flat_map(|tls| &tls.wake_ups).for_each(|acceptor| acceptor.wake());
         self.logins.stop();
-        self.word_replies.stop();
+        self.word_queues.iter().for_each(WordQueue::wake);
     }
 
     /// Stops the server because a thread other than a core's cannot go on.
@@ -238,55 +235,8 @@ impl Shared {
 
     fn wake_all(&self) {
         self.exchange.wake_all();
+        self.reports.wake();
         self.http.iter().for_each(|http| http.wake());
-    }
-
-    /// Requests reports from all cores, and `extra` with them. Returns the number of the request.
-    fn want_reports(&self, extra: &[Extra]) -> u64 {
-        let mut extras = self.extras_wanted.lock();
-        let wanted = self.reports_wanted.load(Ordering::SeqCst) + 1;
-        extra.iter().for_each(|extra| extras[*extra as usize] = wanted);
-        self.reports_wanted.store(wanted, Ordering::SeqCst);
-        drop(extras);
-        self.wake_all();
-        wanted
-    }
-
-    /// The number of the last request that asked for this extra.
-    fn last_wanted(&self, extra: Extra) -> u64 {
-        self.extras_wanted.lock()[extra as usize]
-    }
-
-    /// Returns true if all cores have answered request number `wanted`.
-    fn reported(&self, wanted: u64) -> bool {
-        self.cores.iter().all(|core| core.report.lock().0 >= wanted)
-    }
-
-    /// Repeats the last report of `core-0` while it waits for slow work, so that monitoring does not wait, too.
-    fn repeat_report(&self) {
-        let mut report = self.cores[0].report.lock();
-        if let Some(replica) = &mut report.1.replica {
-            replica.waits();
-            report.0 = self.reports_wanted.load(Ordering::SeqCst);
-        }
-        drop(report);
-        self.wake_all();
-    }
-
-    /// The newest reports of all cores.
-    fn report(&self) -> ServerReport {
-        let cores = self.cores.iter().map(|core| core.report.lock().1.clone()).collect();
-        let Now { uptime, wall_ms } = self.now();
-        ServerReport {
-            cores,
-            uptime_ms: uptime.as_millis() as u64,
-            wall_ms,
-            storage: self.storage.lock().clone(),
-            descriptors: (open_descriptors(), descriptors_max()),
-            downloads_failed: self.downloads_failed.each_ref().map(|count| count.load(Ordering::Relaxed)),
-            tls: self.tls.as_ref().map(TlsState::report),
-            peer_certificate: self.peer_certificates.as_ref().map(|certificates| certificates.report()),
-        }
     }
 }
 
@@ -329,7 +279,7 @@ pub struct Server {
     /// End the watch over the certificates when they are dropped.
     _watches: [Option<Sender<()>>; 2],
     /// The last request for reports by [`Server::is_alive`].
-    asked: Option<u64>,
+    asked: Option<Wanted>,
 }
 
 /// What a server has opened and read before its threads start.
@@ -395,7 +345,6 @@ impl Server {
                 conns: AtomicUsize::new(0),
                 logins: SegQueue::new(),
                 shedding: ArrayQueue::new(1),
-                report: Mutex::default(),
             });
             polls.push(poll);
         }
@@ -423,8 +372,7 @@ impl Server {
             failure: Mutex::default(),
             has_failed: AtomicBool::new(false),
             finished: AtomicUsize::new(0),
-            reports_wanted: AtomicU64::new(0),
-            extras_wanted: Mutex::default(),
+            reports: Reports::new(cores),
             storage: Mutex::new(storage),
             shedding: Mutex::default(),
             downloads_failed: Default::default(),
@@ -437,7 +385,7 @@ impl Server {
             }),
             peer_certificates,
             logins: Logins::new(logins),
-            word_replies: WordReplies::new(),
+            word_queues: Default::default(),
             facts,
         });
         Logins::start_threads(&shared)?;
@@ -491,7 +439,9 @@ impl Server {
                 return Err(error);
             }
         }
-        server.threads.push(WordReplies::start_thread(server.shared.clone())?);
+        for lane in Lane::ALL {
+            server.threads.push(lane.start_thread(server.shared.clone())?);
+        }
         if let Some(http) = http {
             server.threads.push(http.start(server.shared.clone())?);
         }
@@ -533,7 +483,7 @@ impl Server {
 
     /// Returns true if all cores have gone on since the last call. The first call returns false.
     pub fn is_alive(&mut self) -> bool {
-        let is_alive = self.asked.is_some_and(|asked| self.shared.reported(asked));
+        let is_alive = self.asked.as_ref().is_some_and(|asked| self.shared.reported(asked));
         if is_alive || self.asked.is_none() {
             self.asked = Some(self.shared.want_reports(&[]));
         }

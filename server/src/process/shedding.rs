@@ -10,6 +10,7 @@
 //! **Not here**: who may order this ([`crate::admin::protected`]), how a connection is closed ([`super::conns`]).
 
 use super::Shared;
+use super::reports::Wanted;
 use crate::admin::protected::Refused;
 use corral_proto::peer::PeerState;
 use rand::SeedableRng;
@@ -71,7 +72,7 @@ impl Order {
 pub(super) struct Shedding {
     percentage: u8,
     /// The number of the request for reports that say whether there are other members.
-    wanted: u64,
+    wanted: Wanted,
     order: Option<Arc<Order>>,
 }
 
@@ -87,7 +88,7 @@ impl Shedding {
 
     /// Returns true if [`Shedding::proceed`] can go on.
     pub(super) fn is_ready(&self, shared: &Shared) -> bool {
-        self.order.as_ref().map_or_else(|| shared.reported(self.wanted), |order| order.is_done())
+        self.order.as_ref().map_or_else(|| shared.reported(&self.wanted), |order| order.is_done())
     }
 
     /// Goes on as far as possible. Returns the number of closed connections at the end, or why none is closed.
@@ -103,7 +104,7 @@ impl Shedding {
             );
             return Some(Ok(closed));
         }
-        let report = shared.report();
+        let report = shared.report(&self.wanted);
         let replica = report.replica();
         let has_others = !replica.is_standalone && replica.state != Some((PeerState::Leading, (0, 0)));
         if replica.mode().is_none() {

@@ -1,99 +1,126 @@
-//! The thread that writes the replies to four-letter words. A line for each of 100,000 connections, or a sum over a million
+//! The threads that write the replies to four-letter words. A line for each of 100,000 connections, or a sum over a million
 //! watches, takes too long for a thread that serves.
 //!
-//! **Invariants**: a connection has at most one word here, and the word of a closed one is skipped; health checks do not wait
-//! behind long replies.
+//! **Invariants**: a connection has at most one word here, and the word of a closed one is skipped. A word asks the cores only
+//! when it is its turn, so there is one list at a time. Health checks and metrics do not wait behind lists.
 //!
-//! **Not here**: the text ([`crate::admin::words`]), and the wait for the reports of the cores ([`super::conns`]).
+//! **Not here**: the text ([`crate::admin::words`]), and the way to the figures of the cores ([`super::reports`]).
 
+use super::reports::Wanted;
 use super::{Shared, spawn};
-use crate::admin::report::{Extra, ServerReport};
+use crate::admin::report::Extra;
 use crate::admin::words;
 use crate::stages::side_work::SideWork;
-use crossbeam::channel::{Receiver, Sender, unbounded};
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 /// Words whose reply is a few lines, whatever the server holds. The core answers them itself.
-const HEALTH_CHECKS: [&str; 3] = ["ruok", "isro", "srvr"];
+const SHORT: [&str; 5] = ["ruok", "isro", "srvr", "crst", "srst"];
 
 /// A reply that may not be written yet. Dropping it takes the word back.
-pub(super) struct WordReply(Arc<Question>);
+pub(super) enum WordReply {
+    Short(&'static str, Wanted),
+    Queued(Arc<Question>),
+}
 
-struct Question {
+pub(super) struct Question {
     word: &'static str,
     core: usize,
-    /// Until the thread takes it.
-    report: Mutex<Option<ServerReport>>,
     text: Mutex<Option<String>>,
 }
 
 impl WordReply {
-    /// Begins the reply from the newest reports. `core` is woken when it is ready.
+    /// Begins the reply. `core` is woken when it is ready.
     pub(super) fn begin(shared: &Shared, core: usize, word: &'static str) -> WordReply {
-        let report = Mutex::new(Some(shared.report()));
-        let question = Arc::new(Question { word, core, report, text: Mutex::default() });
-        if HEALTH_CHECKS.contains(&word) {
-            question.answer(shared);
-        } else {
-            shared.word_replies.send(Some(Arc::downgrade(&question)));
+        if SHORT.contains(&word) {
+            return WordReply::Short(word, shared.want_reports(Extra::of(word)));
         }
-        WordReply(question)
+        let question = Arc::new(Question { word, core, text: Mutex::default() });
+        let lane = if Extra::of(word).iter().any(|extra| extra.is_list()) { Lane::Lists } else { Lane::Figures };
+        shared.word_queues[lane as usize].push(&question);
+        WordReply::Queued(question)
     }
 
-    pub(super) fn is_ready(&self) -> bool {
-        self.0.text.lock().is_some()
+    pub(super) fn is_ready(&self, shared: &Shared) -> bool {
+        match self {
+            WordReply::Short(_, wanted) => shared.reported(wanted),
+            WordReply::Queued(question) => question.text.lock().is_some(),
+        }
     }
 
     /// The text, once it is ready.
-    pub(super) fn take(&self) -> Option<String> {
-        self.0.text.lock().take()
+    pub(super) fn take(&self, shared: &Shared) -> Option<String> {
+        match self {
+            WordReply::Short(word, wanted) => {
+                shared.reported(wanted).then(|| words::answer(word, &shared.facts, &shared.report(wanted)))
+            }
+            WordReply::Queued(question) => question.text.lock().take(),
+        }
     }
 }
 
-impl Question {
-    fn answer(&self, shared: &Shared) {
-        let report = self.report.lock().take().expect("a word is answered once");
-        let text = words::answer(self.word, &shared.facts, &report);
-        *self.text.lock() = Some(text);
-    }
+/// Each has a queue and a thread.
+#[derive(Clone, Copy)]
+pub(super) enum Lane {
+    Figures,
+    Lists,
 }
 
-/// The way to the thread.
-pub(super) struct WordReplies {
-    /// `None` ends the thread.
-    questions: Sender<Option<Weak<Question>>>,
-    waiting: Receiver<Option<Weak<Question>>>,
-}
+impl Lane {
+    pub(super) const ALL: [Lane; 2] = [Lane::Figures, Lane::Lists];
 
-impl WordReplies {
-    pub(super) fn new() -> WordReplies {
-        let (questions, waiting) = unbounded();
-        WordReplies { questions, waiting }
-    }
-
-    pub(super) fn start_thread(shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
-        spawn("words", move || {
-            while let Ok(Some(question)) = shared.word_replies.waiting.recv() {
-                let Some(question) = question.upgrade() else { continue };
-                // With few processors, it may still be in the way of a write.
-                match Extra::of(question.word) {
-                    [] => question.answer(&shared),
-                    _ => shared.side_activity.note(SideWork::LongReply, || question.answer(&shared)),
-                }
+    pub(super) fn start_thread(self, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
+        let name = match self {
+            Lane::Figures => "words",
+            Lane::Lists => "lists",
+        };
+        spawn(name, move || {
+            while let Some(question) = shared.word_queues[self as usize].next(&shared) {
+                let Some(report) = shared.wait_for_report(Extra::of(question.word)) else { return };
+                let answer = || words::answer(question.word, &shared.facts, &report);
+                let text = match self {
+                    Lane::Figures => answer(),
+                    // With few processors, it may still be in the way of a write.
+                    Lane::Lists => shared.side_activity.note(SideWork::LongReply, answer),
+                };
+                *question.text.lock() = Some(text);
                 shared.cores[question.core].wake_up.wake();
             }
         })
     }
+}
 
-    /// Ends the thread after the words that wait.
-    pub(super) fn stop(&self) {
-        self.send(None);
+/// The words that wait for one thread.
+#[derive(Default)]
+pub(super) struct WordQueue {
+    waiting: Mutex<VecDeque<Weak<Question>>>,
+    changed: Condvar,
+}
+
+impl WordQueue {
+    fn push(&self, question: &Arc<Question>) {
+        let mut waiting = self.waiting.lock();
+        waiting.retain(|earlier| earlier.strong_count() > 0);
+        waiting.push_back(Arc::downgrade(question));
+        self.changed.notify_one();
     }
 
-    fn send(&self, question: Option<Weak<Question>>) {
-        // The other end is here, too.
-        let _ = self.questions.send(question);
+    /// Waits for the next word. `None` if the server stops.
+    fn next(&self, shared: &Shared) -> Option<Arc<Question>> {
+        let mut waiting = self.waiting.lock();
+        loop {
+            self.changed.wait_while(&mut waiting, |waiting| waiting.is_empty() && !shared.stopping());
+            if let Some(question) = waiting.pop_front()?.upgrade() {
+                return Some(question);
+            }
+        }
+    }
+
+    /// Lets the thread see that the server stops.
+    pub(super) fn wake(&self) {
+        let _waiting = self.waiting.lock();
+        self.changed.notify_one();
     }
 }

@@ -1,0 +1,173 @@
+//! How a thread gets the figures of all cores: it makes a numbered request, and each core publishes a report between two turns.
+//!
+//! **Invariants**: one report answers all requests before it. Lists belong to the request that wanted them, so they stay until
+//! it has read them, and no longer.
+//!
+//! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it ([`super::core`]).
+
+use super::{Shared, descriptors_max, open_descriptors};
+use crate::admin::report::{CoreLists, CoreReport, Extra, ServerReport};
+use crate::replica::Now;
+use parking_lot::{Condvar, Mutex};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+/// The requests, and the newest answers.
+pub(super) struct Reports {
+    /// The number of the newest request. Each request adds one.
+    wanted: AtomicU64,
+    requests: Mutex<Requests>,
+    /// The newest report of each core, and the number of the request that it answers.
+    newest: Vec<Mutex<(u64, CoreReport)>>,
+    /// Belongs to `requests`.
+    published: Condvar,
+}
+
+#[derive(Default)]
+struct Requests {
+    /// For each [`Extra`], the number of the last request that asked for it.
+    extras: [u64; Extra::COUNT],
+    with_lists: Vec<(u64, Weak<Lists>)>,
+}
+
+/// Those of each core.
+type Lists = Mutex<Vec<CoreLists>>;
+
+/// A request for reports.
+pub(super) struct Wanted {
+    number: u64,
+    lists: Option<Arc<Lists>>,
+}
+
+impl Reports {
+    pub(super) fn new(cores: usize) -> Reports {
+        let newest = (0..cores).map(|_| Mutex::default()).collect();
+        Reports { wanted: AtomicU64::new(0), requests: Mutex::default(), newest, published: Condvar::new() }
+    }
+
+    /// The number of the newest request.
+    pub(super) fn wanted(&self) -> u64 {
+        self.wanted.load(Ordering::SeqCst)
+    }
+
+    /// Returns true if a request after number `before` has asked for `extra`.
+    pub(super) fn is_wanted(&self, extra: Extra, before: u64) -> bool {
+        self.requests.lock().extras[extra as usize] > before
+    }
+
+    /// Lets the threads in [`Shared::wait_for_report`] look again.
+    pub(super) fn wake(&self) {
+        let _requests = self.requests.lock();
+        self.published.notify_all();
+    }
+
+    fn want(&self, extras: &[Extra]) -> Wanted {
+        let mut requests = self.requests.lock();
+        let number = self.wanted() + 1;
+        extras.iter().for_each(|extra| requests.extras[*extra as usize] = number);
+        let has_lists = extras.iter().any(|extra| extra.is_list());
+        let lists = has_lists.then(|| Arc::new(Mutex::new(vec![CoreLists::default(); self.newest.len()])));
+        requests.with_lists.retain(|(_, lists)| lists.strong_count() > 0);
+        requests.with_lists.extend(lists.iter().map(|lists| (number, Arc::downgrade(lists))));
+        self.wanted.store(number, Ordering::SeqCst);
+        Wanted { number, lists }
+    }
+
+    /// Answers the requests after number `before`, up to `upto`.
+    pub(super) fn publish(&self, core: usize, (before, upto): (u64, u64), mut report: CoreReport) {
+        let made = std::mem::take(&mut report.lists);
+        let requests = self.requests.lock();
+        let answered = requests.with_lists.iter().filter(|(number, _)| (before + 1..=upto).contains(number));
+        answered.filter_map(|(_, lists)| lists.upgrade()).for_each(|lists| lists.lock()[core] = made.clone());
+        drop((requests, made));
+        *self.newest[core].lock() = (upto, report);
+    }
+
+    fn are_there(&self, wanted: &Wanted) -> bool {
+        self.newest.iter().all(|newest| newest.lock().0 >= wanted.number)
+    }
+
+    fn read(&self, wanted: &Wanted) -> Vec<CoreReport> {
+        let mut cores: Vec<CoreReport> = self.newest.iter().map(|newest| newest.lock().1.clone()).collect();
+        let lists = wanted.lists.iter().flat_map(|lists| lists.lock().clone());
+        cores.iter_mut().zip(lists).for_each(|(core, lists)| core.lists = lists);
+        cores
+    }
+}
+
+impl Shared {
+    /// Requests reports from all cores, and `extras` with them.
+    pub(super) fn want_reports(&self, extras: &[Extra]) -> Wanted {
+        let wanted = self.reports.want(extras);
+        self.wake_all();
+        wanted
+    }
+
+    /// Returns true if all cores have answered.
+    pub(super) fn reported(&self, wanted: &Wanted) -> bool {
+        self.reports.are_there(wanted)
+    }
+
+    /// Requests reports and waits for them, so it is not for a core. `None` if the server stops.
+    pub(super) fn wait_for_report(&self, extras: &[Extra]) -> Option<ServerReport> {
+        let wanted = self.want_reports(extras);
+        let Reports { requests, published, .. } = &self.reports;
+        published.wait_while(&mut requests.lock(), |_| !self.reported(&wanted) && !self.stopping());
+        self.reported(&wanted).then(|| self.report(&wanted))
+    }
+
+    /// Repeats the last report of `core-0` while it waits for slow work, so that monitoring does not wait, too.
+    pub(super) fn repeat_report(&self) {
+        let mut report = self.reports.newest[0].lock();
+        if let Some(replica) = &mut report.1.replica {
+            replica.waits();
+            report.0 = self.reports.wanted();
+        }
+        drop(report);
+        self.wake_all();
+    }
+
+    /// The newest reports of all cores, with the lists that were `wanted`.
+    pub(super) fn report(&self, wanted: &Wanted) -> ServerReport {
+        let cores = self.reports.read(wanted);
+        let Now { uptime, wall_ms } = self.now();
+        ServerReport {
+            cores,
+            uptime_ms: uptime.as_millis() as u64,
+            wall_ms,
+            storage: self.storage.lock().clone(),
+            descriptors: (open_descriptors(), descriptors_max()),
+            downloads_failed: self.downloads_failed.each_ref().map(|count| count.load(Ordering::Relaxed)),
+            tls: self.tls.as_ref().map(|tls| tls.report()),
+            peer_certificate: self.peer_certificates.as_ref().map(|certificates| certificates.report()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_proto::SessionId;
+
+    /// Regression: while one core made a long list, health checks replaced the list of the other one.
+    #[test]
+    fn lists_stay_until_they_are_read_and_no_longer() {
+        let reports = Reports::new(2);
+        let watched = Arc::new(vec![(SessionId::NONE, vec!["/a".into()])]);
+        let with_list = || CoreReport {
+            lists: CoreLists { watched: watched.clone(), ..CoreLists::default() },
+            ..CoreReport::default()
+        };
+        let wanted = reports.want(&[Extra::Watches]);
+        reports.publish(0, (0, 1), with_list());
+        for before in 1..100 {
+            reports.publish(0, (before, reports.want(&[]).number), CoreReport::default());
+        }
+        assert!(!reports.are_there(&wanted));
+        reports.publish(1, (0, 100), with_list());
+        assert!(reports.are_there(&wanted));
+        assert_eq!(reports.read(&wanted).iter().map(|core| core.lists.watched.len()).collect::<Vec<_>>(), [1, 1]);
+        drop(wanted);
+        assert_eq!(Arc::strong_count(&watched), 1);
+    }
+}
