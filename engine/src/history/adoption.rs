@@ -38,7 +38,7 @@ fn staging_dir(snapshots: &Path) -> PathBuf {
 /// # Errors
 /// [`StorageError::Io`]. The history is then either the old one or the new one.
 pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms: i64) -> Result<(), StorageError> {
-    // Beside a snapshot, a log without segments counts as missing, and the next start would give up the vote.
+    // `finish` must not need room on a full disk, and here it has no segment to delete.
     if segment::list(log)?.is_empty() {
         make_empty(&*options.files, log)?;
     }
@@ -91,7 +91,7 @@ pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<
         Some(path) => {
             removal::cut(files, &path, FIRST_BATCH.into()).map_err(StorageError::io("cut off the segment", &path))?
         }
-        // All of them were damaged.
+        // All of them were damaged. Beside a snapshot, a log without segments counts as missing, which costs the vote.
         None => make_empty(files, log)?,
     }
     sync_dir(files, log)?;
