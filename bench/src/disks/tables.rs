@@ -287,9 +287,7 @@ fn with_interval(us: Option<f64>, interval: Option<(f64, f64)>) -> String {
 }
 
 pub(super) fn to_winner(row: &Row) -> String {
-    let Some(ratio) = row.to_winner else { return "-".to_owned() };
-    let interval = ratio.interval.map_or(String::new(), |(low, high)| format!(" ({low:.2}-{high:.2})"));
-    format!("{:.2}{interval}", ratio.ratio)
+    row.to_winner.map_or("-".to_owned(), |ratio| ratio.with_interval('-'))
 }
 
 #[cfg(test)]

@@ -173,10 +173,7 @@ impl Comparison<'_> {
 
     fn figures(&self) -> Table {
         let to_winner = |it: &disks::Row| match it.to_winner {
-            Some(ratio) if !self.is_winner(it) => {
-                let interval = ratio.interval.map_or(String::new(), |(low, high)| format!(" ({low:.2}–{high:.2})"));
-                format!("{:.2}{interval}", ratio.ratio)
-            }
+            Some(ratio) if !self.is_winner(it) => ratio.with_interval('–'),
             _ => NONE.to_owned(),
         };
         let with_interval = |us: Option<f64>, interval: Option<(f64, f64)>| {

@@ -95,7 +95,9 @@ impl<'a> Verdict<'a> {
             Some(format!("The next, {next}, takes {ratio:.2} times as long ({low:.2} to {high:.2})."))
         });
         let winner = format!("{}.", self.disks.full_name(self.best.cell));
-        [Some(winner), not_told_apart(&self.equals()), next].into_iter().flatten().collect()
+        let stalling = named(&self.names(&self.table.longer_tail));
+        let stalling = stalling.map(|others| format!("As fast, but with more stalls: {others}."));
+        [Some(winner), not_told_apart(&self.equals()), stalling, next].into_iter().flatten().collect()
     }
 
     fn tail(&self) -> Vec<String> {
@@ -153,8 +155,11 @@ impl<'a> Verdict<'a> {
 }
 
 fn not_told_apart(names: &[String]) -> Option<String> {
-    let others = if names.len() > NAMED { format!("{} others", names.len()) } else { listed(names) };
-    (!names.is_empty()).then(|| format!("The rounds cannot tell it from {others}."))
+    named(names).map(|others| format!("The rounds cannot tell it from {others}."))
+}
+
+fn named(names: &[String]) -> Option<String> {
+    (!names.is_empty()).then(|| if names.len() > NAMED { format!("{} others", names.len()) } else { listed(names) })
 }
 
 /// The floor of a directory: the durable append and the TCP echo, in µs.
@@ -194,5 +199,9 @@ mod tests {
         assert!(remark("Best median").starts_with(&disks.full_name(table.winner.unwrap())));
         assert_eq!(remark("Best tail"), format!("{}: 99 % within 400 µs.", disks.full_name(table.as_good[0])));
         assert!(remark("Floor").contains("74 µs in A and 148 µs in B"));
+
+        table.longer_tail = vec![table.as_good.remove(0)];
+        let stalling = format!("As fast, but with more stalls: {}.", disks.full_name(table.longer_tail[0]));
+        assert!(Verdict::of(&disks, &table).unwrap().median().contains(&stalling));
     }
 }

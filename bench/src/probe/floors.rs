@@ -133,10 +133,8 @@ impl Report {
             |[p50, p99, ratio, mode, dir]: [&str; 5]| format!("{p50:>9} {p99:>9}  {ratio:<18} {mode:<23} {dir}\n");
         let mut out = line(["p50 us", "p99 us", "x fastest (95 %)", "mode", "4 KiB, durable, in"]);
         for Place { dir, floor, .. } in &self.places {
-            let ratio = self.floors.iter().skip(1).find(|it| it.dir == *dir).map_or(String::new(), |it| {
-                let ends = it.to_fastest.interval.map(|(low, high)| format!(" ({low:.2}-{high:.2})"));
-                format!("{:.2}{}", it.to_fastest.ratio, ends.unwrap_or_default())
-            });
+            let slower = self.floors.iter().skip(1).find(|it| it.dir == *dir);
+            let ratio = slower.map_or(String::new(), |it| it.to_fastest.with_interval('-'));
             let (p50, p99) = (cell(Some(floor.p50_us), 1), cell(floor.p99_us, 0));
             out += &line([&p50, &p99, &ratio, &floor.mode, &dir.to_string_lossy()]);
         }

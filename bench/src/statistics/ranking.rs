@@ -31,6 +31,12 @@ impl Ratio {
     pub(crate) fn is_slower(&self) -> bool {
         self.interval.is_some_and(|(low, _)| low > 1.0)
     }
+
+    /// For a table, such as `1.02 (0.87-1.12)`.
+    pub(crate) fn with_interval(&self, dash: char) -> String {
+        let ends = self.interval.map(|(low, high)| format!(" ({low:.2}{dash}{high:.2})"));
+        format!("{:.2}{}", self.ratio, ends.unwrap_or_default())
+    }
 }
 
 /// A participant in a comparison of times.
