@@ -34,6 +34,8 @@ const COUNTER_ENDS: [&str; 11] = [
     "_waits",
     "_failures",
 ];
+/// It ends like a counter, but also falls.
+const BACKLOG: &str = "zk_log_backlog_bytes";
 
 /// Suffixes of summaries that [`super::server_timings`] reads as whole histograms. A percentile since the server's
 /// start says nothing about the window.
@@ -158,7 +160,7 @@ fn over_the_window(before: &BTreeMap<String, f64>, after: &BTreeMap<String, f64>
         let counts = COUNTER_STARTS.iter().any(|start| name.starts_with(start))
             || COUNTER_ENDS.iter().any(|end| name.ends_with(end));
         let Some(earlier) = before.get(name) else { continue };
-        let value = if counts { value - earlier } else { *value };
+        let value = if counts && name != BACKLOG { value - earlier } else { *value };
         let number = if value.fract() == 0.0 && value.abs() < 9e15 {
             Some(Number::from(value as i64))
         } else {
@@ -222,5 +224,7 @@ mod tests {
         for (name, value) in expected {
             assert_eq!(kept[name].to_string(), value);
         }
+        let [full, emptier] = [900, 200].map(|bytes| parse_metrics(&format!("zk_log_backlog_bytes\t{bytes}\n")));
+        assert_eq!(over_the_window(&full, &emptier)["zk_log_backlog_bytes"], 200);
     }
 }
