@@ -31,7 +31,7 @@ const MEASUREMENTS_MAX: usize = 1000;
 #[command(
     args_override_self = true,
     after_help = "With several directories, this finds the better disk; with one or none, the best way to write the log there, in \
-                  about two minutes. The first load comes first, so after about 20 seconds Ctrl-C ends the run with a verdict.\n\n\
+                  under three minutes. The first load comes first, so after about 20 seconds Ctrl-C ends the run with a verdict.\n\n\
                   Values may be lists, separated by commas. Every combination of directories, --log-io, --log-sync and the values of \
                   each -o is a cell. Each cell is measured with a new server process in every round. It uses new directories inside \
                   those that you name, and removes them afterwards.\n\n\
@@ -111,8 +111,8 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "N", default_value = "10", value_parser = parse_count::<1000>)]
     pub rounds: usize,
 
-    /// Length of each load
-    #[arg(long, value_name = "TIME", default_value = "250ms", value_parser = parse_duration)]
+    /// Length of each load. A p99.9 needs 10,000 writes in all rounds together
+    #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = parse_duration)]
     pub duration: Duration,
 
     /// Length of the warm-up before each load
