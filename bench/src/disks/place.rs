@@ -9,6 +9,7 @@ use crate::probe::FloorRounds;
 use crate::probe::figures::Floor;
 use crate::statistics::tenths;
 use crate::terminal::output::as_text;
+use crate::terminal::scratch::ScratchDir;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::{FileSystem, free_bytes};
@@ -93,7 +94,7 @@ impl Site {
     /// the same trial in all calls.
     pub(crate) fn log_mode(&self, log: &LogConfig, io: Option<LogIo>, sync: Option<LogSync>) -> Option<WriteMode> {
         let find = || {
-            let dir = tempfile::Builder::new().prefix("corral-bench-").tempdir_in(&self.dir).ok()?;
+            let dir = ScratchDir::make(&self.dir, "").ok()?;
             Trial::find(&self.dir, dir.path())
         };
         let trial = || if log.measure { self.trial.get_or_init(find).clone() } else { None };

@@ -11,6 +11,7 @@ use super::noise::Noise;
 use super::plan::{Cell, Scene, Server};
 use super::{apache, process::Process};
 use crate::load;
+use crate::terminal::scratch::ScratchDir;
 use corral_net::client::four_letter_word;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -19,7 +20,6 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
-use tempfile::TempDir;
 
 /// Time limit for servers until they serve clients.
 const START_PATIENCE: Duration = Duration::from_secs(60);
@@ -40,7 +40,7 @@ pub(crate) struct Servers {
     /// Their addresses for clients. The leader is the first.
     pub hosts: Vec<SocketAddr>,
     /// Dropped last: the processes write there.
-    _dirs: Vec<TempDir>,
+    _dirs: Vec<ScratchDir>,
 }
 
 impl Servers {
@@ -107,7 +107,7 @@ impl Servers {
 }
 
 fn standalone(cell: &Cell, mut settings: Vec<String>) -> Result<Servers, String> {
-    let (log, data) = (new_dir(&cell.log_dir)?, new_dir(&cell.data_dir)?);
+    let (log, data) = (ScratchDir::make(&cell.log_dir, "")?, ScratchDir::make(&cell.data_dir, "")?);
     settings.push(format!("dataLogDir={}", log.path().join("log").display()));
     let (process, address) = Process::serve(&data.path().join("data"), &settings, data.path().join("said"))?;
     let servers = Servers { processes: vec![process], hosts: vec![address], _dirs: vec![log, data] };
@@ -131,7 +131,7 @@ fn refused_setting(host: SocketAddr, cell: &Cell) -> Option<String> {
 }
 
 fn apache(jars: &Path, cell: &Cell, settings: &[String], nodes: usize) -> Result<Servers, String> {
-    let (log, data) = (new_dir(&cell.log_dir)?, new_dir(&cell.data_dir)?);
+    let (log, data) = (ScratchDir::make(&cell.log_dir, "")?, ScratchDir::make(&cell.data_dir, "")?);
     let host = SocketAddr::from((free_network()?(1), CLIENT_PORT));
     let process = apache::start(jars, host, log.path(), data.path(), settings, nodes)?;
     let mut servers = Servers { processes: vec![process], hosts: vec![host], _dirs: vec![log, data] };
@@ -145,7 +145,7 @@ fn ensemble(dirs: &[PathBuf], settings: &[String]) -> Result<Servers, String> {
     let members: Vec<String> = (1..=MEMBERS).map(|id| format!("server.{id}={}:2888:3888", network(id))).collect();
     let mut servers = Servers { processes: Vec::new(), hosts: Vec::new(), _dirs: Vec::new() };
     for (id, parent) in (1..=MEMBERS).zip(dirs.iter().cycle()) {
-        let dir = new_dir(parent)?;
+        let dir = ScratchDir::make(parent, "")?;
         let data = dir.path().join("data");
         let made = fs::create_dir(&data).and_then(|()| fs::write(data.join("myid"), id.to_string()));
         made.map_err(|error| format!("cannot write to {}: {error}", data.display()))?;
@@ -157,11 +157,6 @@ fn ensemble(dirs: &[PathBuf], settings: &[String]) -> Result<Servers, String> {
     }
     servers.wait_for("leader")?;
     Ok(servers)
-}
-
-fn new_dir(parent: &Path) -> Result<TempDir, String> {
-    let made = tempfile::Builder::new().prefix("corral-bench-").tempdir_in(parent);
-    made.map_err(|error| format!("cannot make a directory in {}: {error}", parent.display()))
 }
 
 /// `leader`, `follower` or `standalone`; `None` while the server does not serve.

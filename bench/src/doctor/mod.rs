@@ -27,6 +27,7 @@ use crate::probe::FloorRounds;
 use crate::probe::checkup::Checkup;
 use crate::terminal::interrupt::{self, Second};
 use crate::terminal::output::{Output, SCHEMA, say};
+use crate::terminal::scratch::ScratchDir;
 use corral_server::config::Config;
 use corral_server::process::store::ChosenMode;
 use other_writers::OtherWriters;
@@ -64,8 +65,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<Report, String> {
     let snapshots = (log_dir != snapshot_dir).then(|| Storage::look(snapshot_dir));
     let ChosenMode { mode, trial, .. } = {
         // The files of a trial go with this directory.
-        let dir = tempfile::Builder::new().prefix("corral-bench-doctor-").tempdir_in(log_dir);
-        let dir = dir.map_err(|error| format!("cannot make a directory in {}: {error}", log_dir.display()))?;
+        let dir = ScratchDir::make(log_dir, "doctor-")?;
         ChosenMode::new(server, log_dir, dir.path())?
     };
     let other_writers = log.disks().next().and_then(|(disk, _)| OtherWriters::watch(&disk.name));

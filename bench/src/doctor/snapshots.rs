@@ -5,6 +5,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "snapshots are written by a thread of their own")]
 
+use crate::terminal::scratch::ScratchDir;
 use corral_engine::Tree;
 use corral_engine::disk::{files, removal};
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
@@ -32,7 +33,7 @@ impl SnapshotWriter {
     /// Begins to write snapshots to the server's `dataDir`, with its compression and its rate.
     pub(crate) fn start(config: &Config) -> Result<SnapshotWriter, String> {
         let said = |error: std::io::Error| format!("cannot write snapshots to {}: {error}", config.data_dir.display());
-        let dir = tempfile::Builder::new().prefix("corral-bench-doctor-").tempdir_in(&config.data_dir).map_err(said)?;
+        let dir = ScratchDir::make(&config.data_dir, "doctor-")?;
         let options = SnapshotOptions {
             files: files::real(),
             dir: dir.path().to_owned(),

@@ -49,6 +49,7 @@ mod worker;
 use crate::host::IS_DEBUG;
 use crate::terminal::interrupt::{self, Second};
 use crate::terminal::output::{self, Output, PageFile, say};
+use crate::terminal::scratch::ScratchDir;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_net::client::endpoints;
 use corral_net::{ClientSecurity, Endpoint};
@@ -190,10 +191,7 @@ fn with_servers<T>(
         return Ok((body(&run)?, None));
     }
     let parent = options.run.dir.as_deref().unwrap_or(Path::new("."));
-    let dir = tempfile::Builder::new()
-        .prefix("corral-bench-")
-        .tempdir_in(parent)
-        .map_err(|error| format!("cannot make a directory in {}: {error}", parent.display()))?;
+    let dir = ScratchDir::make(parent, "")?;
     let storage = FileSystem::of(dir.path());
     let server = embedded::start(dir.path(), &options.run.settings)?;
     let hosts = [match (options.run.client.security()?.tls, server.secure_address()) {

@@ -16,6 +16,7 @@
 
 use super::plan::{Cell, FILE_BYTES, State};
 use crate::host::idle::Disks;
+use crate::terminal::scratch::ScratchDir;
 use corral_engine::disk::aligned::AlignedBuf;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::free_bytes;
@@ -31,7 +32,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tempfile::TempDir;
 
 /// Number of files: zeroed and recycled, each direct and buffered, and one that grows or is allocated.
 const FILES: u64 = 5;
@@ -77,7 +77,7 @@ struct Written {
 /// The files of a probe.
 #[derive(Debug)]
 pub(crate) struct Files<'a> {
-    dir: TempDir,
+    dir: ScratchDir,
     disks: Disks,
     durability: Durability,
     log_mode: OnceCell<Result<WriteMode, String>>,
@@ -90,10 +90,7 @@ pub(crate) struct Files<'a> {
 impl<'a> Files<'a> {
     /// Creates the directory inside `parent`.
     pub(crate) fn make(parent: &Path, seed: u64, stop: &'a AtomicBool) -> Result<Files<'a>, String> {
-        let dir = tempfile::Builder::new()
-            .prefix("corral-bench-probe-")
-            .tempdir_in(parent)
-            .map_err(|error| format!("cannot make a directory in {}: {error}", parent.display()))?;
+        let dir = ScratchDir::make(parent, "probe-")?;
         let free = free_bytes(dir.path())
             .map_err(|error| format!("cannot read the free space of {}: {error}", parent.display()))?;
         let bytes =
