@@ -12,4 +12,4 @@ for name in ext4 ext4-no-journal xfs; do mount -o loop $name.img $name; done
 mount -t tmpfs -o size=2G tmpfs memory
 corral-bench disks --log-dir disk --log-dir ext4 --log-dir ext4-no-journal --log-dir xfs --log-dir memory \
   --log-io uring-direct,pwrite --log-sync dsync --load 1x1,16x64,2000/s --rounds 8 --duration 400ms --warmup 100ms \
-  --peer apache="$1" --html sample-report.html
+  --peer apache="$1" --html sample-report.html --json sample-report.json

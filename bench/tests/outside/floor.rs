@@ -1,14 +1,15 @@
 //! Compares the floor with what `fio` and `pg_test_fsync` measure on the same disk, in alternating rounds, and prints the medians.
 //!
 //! ```sh
-//! CORRAL_FLOOR_ROUNDS=15 cargo test --release -p corral-bench --test outside floor
+//! CORRAL_FLOOR_ROUNDS=51 cargo test --release -p corral-bench --test outside floor
 //! ```
 //!
-//! With so many rounds they must agree within 5 %. The one round of an ordinary test shares its disk with others, so there only a
-//! wrong unit or a write that is not durable fails.
+//! Single rounds differ by a fifth on a virtual disk. So with many rounds, it fails if they show that a difference is above 5 %. The
+//! one round of an ordinary test shares its disk with others, so there only a wrong unit or a write that is not durable fails.
 
 use crate::temp_dir;
 use crate::trials::{Test, test};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -56,6 +57,10 @@ fn compare(pg_test_fsync: &Path) {
         row("8 KiB, fdatasync (mean)", "pg_test_fsync"),
     ];
     let dir = temp_dir();
+    // A write is faster on the processor that takes the disk's interrupts, so all programs get the same one.
+    let (allowed, mut one) = (sched_getaffinity(None).unwrap(), CpuSet::new());
+    one.set((0..CpuSet::MAX_CPU).rfind(|cpu| allowed.is_set(*cpu)).unwrap());
+    sched_setaffinity(None, &one).unwrap();
     for _ in 0..rounds {
         let floor = probe(dir.path(), &["--quick"]);
         let cell = |mode: &str| {
@@ -72,15 +77,18 @@ fn compare(pg_test_fsync: &Path) {
         let postgres = probe(dir.path(), &["--quick", "--for", "postgres"]);
         rows[2].add(postgres["mean_us"].as_f64().unwrap(), test_fsync(pg_test_fsync, dir.path()));
     }
-    println!("\n| µs, medians of {rounds} | corral-bench probe | the other program | |\n|---|---:|---:|---:|");
+    sched_setaffinity(None, &allowed).unwrap();
+    println!(
+        "\n| µs, medians of {rounds} | corral-bench probe | the other program | ratio (95 %) |\n|---|---:|---:|---:|"
+    );
     let factor_max = if rounds >= CLOSE.0 { CLOSE.1 } else { FACTOR_MAX };
     let mut apart = Vec::new();
     for Row { what, other, rounds } in rows.into_iter().filter(|row| !row.rounds[0].is_empty()) {
         // Round by round, because the disk drifts.
-        let ratio = median(rounds[0].iter().zip(&rounds[1]).map(|(ours, theirs)| ours / theirs).collect());
-        let [ours, theirs] = rounds.map(median);
-        println!("| {what}; {other} | {ours:.1} | {theirs:.1} | {:+.0} % |", (ratio - 1.0) * 100.0);
-        apart.extend((ratio.max(1.0 / ratio) > factor_max).then_some(other));
+        let [low, ratio, high] = median(rounds[0].iter().zip(&rounds[1]).map(|(ours, theirs)| ours / theirs).collect());
+        let [[_, ours, _], [_, theirs, _]] = rounds.map(median);
+        println!("| {what}; {other} | {ours:.1} | {theirs:.1} | {ratio:.2} ({low:.2}–{high:.2}) |");
+        apart.extend((low.max(1.0 / high) > factor_max).then_some(other));
     }
     assert!(apart.is_empty(), "{apart:?} differ by more than a factor of {factor_max}");
 }
@@ -92,9 +100,12 @@ impl Row {
     }
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
+/// The median, between the ends of its 95 % interval. Those of n values are about √n ranks away from it.
+fn median(mut values: Vec<f64>) -> [f64; 3] {
     values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
+    let middle = values.len() / 2;
+    let outside = middle.saturating_sub(values.len().isqrt());
+    [outside, middle, values.len() - 1 - outside].map(|rank| values[rank])
 }
 
 /// The report of `corral-bench probe`. Its exit code may be that of a slow disk.
