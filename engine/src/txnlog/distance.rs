@@ -25,6 +25,9 @@ const DISTANCES: [Duration; 3] = [Duration::ZERO, Duration::from_micros(400), Du
 const ENOUGH: f64 = 0.2;
 /// What is left of a sum with the next look.
 const FADES: f64 = 0.8;
+/// The largest distance helps if at most this part is still stolen, after this many looks. Single looks differ by half, because the
+/// kernel counts in steps of 10 ms.
+const HELPS: (f64, u32) = (0.75, 8);
 /// Transactions per write, below which waiting gathers nothing: a client that waits for each reply only becomes slower.
 const GATHERS: f64 = 1.25;
 /// Transactions per write, below which not even the pauses of the machine have gathered any. Then no distance is tried.
@@ -84,7 +87,8 @@ impl WriteDistance {
         self.looks = self.looks.saturating_add(1);
         let is_stolen = self.stolen.sum >= ENOUGH;
         let is_last = self.step + 1 == DISTANCES.len();
-        let is_in_vain = is_last && is_stolen && self.stolen.looks > 2.0 && self.stolen.mean() > self.before / 2.0;
+        let (part_max, looks_min) = HELPS;
+        let is_in_vain = is_last && is_stolen && self.looks >= looks_min && self.stolen.mean() > self.before * part_max;
         if per_write < MAY_GATHER {
             // This says nothing about the next clients, so they need not wait for an attempt.
             if self.step > 0 {
@@ -188,6 +192,17 @@ mod tests {
             pace.look(if pace.distance() < DISTANCES[2] { 0.5 } else { 0.08 }, 2.0);
         }
         assert_eq!(pace.distance(), DISTANCES[2]);
+    }
+
+    /// Regression: a distance that halved the pauses was given up in three of four runs. These looks were measured.
+    #[test]
+    fn what_halves_the_pauses_is_kept_although_the_looks_differ() {
+        let mut pace = WriteDistance::new();
+        [0.16, 0.2, 0.12, 0.08, 0.12].into_iter().for_each(|stolen| pace.look(stolen, 2.2));
+        for stolen in [0.08, 0.12, 0.12, 0.16, 0.08, 0.16, 0.08, 0.12, 0.08, 0.08].repeat(40) {
+            pace.look(stolen, 3.3);
+            assert_eq!(pace.distance(), DISTANCES[2]);
+        }
     }
 
     /// Regression: after a job with one client, the pauses of the next job were left alone for minutes.
