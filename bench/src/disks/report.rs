@@ -101,6 +101,8 @@ pub(crate) struct Report {
 
 /// Rather than more rounds than this, a run should have longer loads.
 const ROUNDS_MANY: f64 = 100.0;
+/// After so many seconds at full load, a server on a fast disk reuses its segments instead of filling new ones with zeros.
+const REUSE_AFTER_S: f64 = 3.0;
 /// Writes of a cell that a p99 needs, with ten above it.
 const WRITES_MIN: f64 = 1_000.0;
 
@@ -147,6 +149,15 @@ impl Report {
             }
         }
         lines
+    }
+
+    /// What to know about the highest throughput, if the loads began too early for that of a server that runs for long.
+    pub(crate) fn new_servers(&self) -> Option<&'static str> {
+        let Parameters { warmup_s, duration_s, .. } = self.parameters;
+        let is_early = warmup_s + duration_s / 2.0 < REUSE_AFTER_S;
+        (is_early && self.tables.iter().any(Table::compares_throughput)).then_some(
+            "a new server has no old log segments to reuse, so it is slower at full load; --warmup 3s leaves that out",
+        )
     }
 
     /// The option with which every cell has a p99, and all percentiles rest on enough stalls. `None` if that is so already.

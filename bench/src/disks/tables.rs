@@ -217,6 +217,9 @@ impl Report {
             };
             line(mark, format_args!("{what}; {option} or more shows how often they come"));
         }
+        if let Some(text) = self.new_servers() {
+            line("writes/s", format_args!("{text}"));
+        }
         if let Some(text) = floors::verdict(&self.floors) {
             line("floor", format_args!("{text}"));
         }
@@ -322,6 +325,16 @@ mod tests {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
         assert!(text.lines().all(|line| line.len() <= 130), "{text}");
+    }
+
+    #[test]
+    fn a_throughput_of_new_servers_is_called_so() {
+        let says_so = |load: &str, warmup_s| {
+            let mut report = report();
+            (report.tables[0].load, report.parameters.warmup_s) = (load.to_owned(), warmup_s);
+            report.text().contains("--warmup 3s leaves that out")
+        };
+        assert_eq!([says_so("16x64", 0.05), says_so("16x64", 3.0), says_so("1x1", 0.05)], [true, false, false]);
     }
 
     #[test]

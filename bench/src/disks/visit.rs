@@ -5,7 +5,7 @@
 //!
 //! A server prepares the next segment of its log while it fills the one in use, and changes to it when that is full. A
 //! load is shorter than a segment. So each round begins in another part of one: together, the rounds see as much
-//! of this as a server that runs for long.
+//! of this as a server does until it has old segments to reuse.
 //!
 //! **Invariants**: each load begins when the disks are idle, so that nothing is left of the cell before. No server and no
 //! directory is left behind.

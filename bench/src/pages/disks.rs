@@ -141,14 +141,17 @@ impl Comparison<'_> {
         };
         let (about, chart) = if by_rate {
             (
-                html! { "Writes per second: median of " (rounds) ", with a band from the lowest to the highest. " (pace) },
+                html! {
+                    "Writes per second: median of " (rounds) ", with a band from the lowest to the highest. " (pace)
+                    @if let Some(text) = self.disks.new_servers() { " Note that " (text) "." }
+                },
                 rows::dots(&rows, &[], &Axis::linear(ends), per_second, None),
             )
         } else {
             // What is not durable needs no disk.
             let durable = self.disks.places.iter().filter(|place| place.why_volatile.is_none());
             let floors: Vec<f64> = durable.filter_map(floor).map(|(append, echo)| append + echo).collect();
-            let name = if floors.len() > 1 { "lowest floor" } else { "floor" };
+            let name = if floors.len() > 1 { "lowest floor + echo" } else { "floor + echo" };
             let floor = floors.into_iter().reduce(f64::min).filter(|_| self.table.closed() == Some((1, 1)));
             let axis = Axis::log(ends.chain(floor));
             (
