@@ -13,7 +13,8 @@
 //! Without stolen time a write never waits here. Nor does a write that comes late enough by itself.
 //!
 //! **Invariants**: no clock; the same looks always give the same distance. What does not help ends, and the pause
-//! before it is tried again doubles each time, until nothing is stolen for as long.
+//! before it is tried again doubles each time, until nothing is stolen for as long. Only a load of
+//! another size need not wait for that.
 //!
 //! **Not here**: how a batch waits ([`super::group`]), and who reads the stolen time (the server).
 
@@ -51,6 +52,8 @@ pub(super) struct WriteDistance {
     /// Looks without a distance before another attempt is allowed.
     rest: u32,
     patience: u32,
+    /// The loads that have to wait for that: a bit for each power of two of the transactions in a look.
+    tried: u64,
 }
 
 /// A sum of looks in which the newest ones count most.
@@ -72,7 +75,15 @@ impl Stolen {
 
 impl WriteDistance {
     pub(super) fn new() -> WriteDistance {
-        WriteDistance { step: 0, stolen: Stolen::default(), before: 0.0, looks: 0, rest: 0, patience: PATIENCE }
+        WriteDistance {
+            step: 0,
+            stolen: Stolen::default(),
+            before: 0.0,
+            looks: 0,
+            rest: 0,
+            patience: PATIENCE,
+            tried: 0,
+        }
     }
 
     /// The current distance.
@@ -80,15 +91,21 @@ impl WriteDistance {
         DISTANCES[self.step]
     }
 
-    /// A look at a short time in which the log was busy: the stolen part of one processor's time, and how many transactions were
-    /// in a write on average.
-    pub(super) fn look(&mut self, stolen: f64, per_write: f64) {
+    /// A look at a short time in which the log was busy: its transactions, the stolen part of one processor's time, and how many
+    /// transactions were in a write on average.
+    pub(super) fn look(&mut self, records: u64, stolen: f64, per_write: f64) {
         self.stolen.add(stolen);
         self.looks = self.looks.saturating_add(1);
         let is_stolen = self.stolen.sum >= ENOUGH;
         let is_last = self.step + 1 == DISTANCES.len();
         let (part_max, looks_min) = HELPS;
         let is_in_vain = is_last && is_stolen && self.looks >= looks_min && self.stolen.mean() > self.before * part_max;
+        // The pause is over, or the distance has helped.
+        if self.looks > if self.step == 0 { self.rest } else { 4 * looks_min } {
+            self.tried = 0;
+        }
+        let load = 1 << records.max(1).ilog2();
+        let may_step = if self.step == 0 { self.tried & load == 0 } else { !is_last };
         if per_write < MAY_GATHER {
             // This says nothing about the next clients, so they need not wait for an attempt.
             if self.step > 0 {
@@ -100,10 +117,11 @@ impl WriteDistance {
         } else if is_in_vain {
             self.change(0, self.patience);
             self.wait_longer();
-        } else if is_stolen && self.looks > self.rest && !is_last {
+        } else if is_stolen && may_step {
             if self.step == 0 {
                 // After a calm time, the mean is far less than what is stolen now.
                 self.before = self.stolen.mean().max(stolen);
+                self.tried |= load;
             }
             self.change(self.step + 1, 0);
         } else if self.looks >= self.rest.saturating_add(self.patience) {
@@ -130,11 +148,13 @@ impl WriteDistance {
 mod tests {
     use super::*;
 
+    const RECORDS: u64 = 1250;
+
     /// Looks at a machine on which `stolen` is taken away at each distance in µs. Returns the distances in µs.
     fn course(looks: usize, per_write: f64, stolen: impl Fn(u128) -> f64) -> Vec<u128> {
         let mut pace = WriteDistance::new();
         let look = |_| {
-            pace.look(stolen(pace.distance().as_micros()), per_write);
+            pace.look(RECORDS, stolen(pace.distance().as_micros()), per_write);
             pace.distance().as_micros()
         };
         (0..looks).map(look).collect()
@@ -156,7 +176,7 @@ mod tests {
     fn nothing_waits_without_stolen_time_or_after_one_pause() {
         assert!(course(1000, 5.0, |_| 0.03).iter().all(|us| *us == 0));
         let mut pace = WriteDistance::new();
-        [0.16, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.12].into_iter().for_each(|stolen| pace.look(stolen, 5.0));
+        [0.16, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.12].into_iter().for_each(|stolen| pace.look(RECORDS, stolen, 5.0));
         assert_eq!(pace.distance(), Duration::ZERO);
     }
 
@@ -176,7 +196,7 @@ mod tests {
             let mut pace = WriteDistance::new();
             let mut apart = 0;
             for look in 0..100_000 {
-                pace.look(if look % 50_000 < 2 { first } else { later }, 2.0);
+                pace.look(RECORDS, if look % 50_000 < 2 { first } else { later }, 2.0);
                 apart += u32::from(pace.distance() > Duration::ZERO);
             }
             assert!(apart < 5000, "{later}: {apart} looks");
@@ -187,9 +207,9 @@ mod tests {
     #[test]
     fn what_helps_after_a_calm_time_is_kept() {
         let mut pace = WriteDistance::new();
-        (0..40).for_each(|_| pace.look(0.0, 2.0));
+        (0..40).for_each(|_| pace.look(RECORDS, 0.0, 2.0));
         for _ in 0..100 {
-            pace.look(if pace.distance() < DISTANCES[2] { 0.5 } else { 0.08 }, 2.0);
+            pace.look(RECORDS, if pace.distance() < DISTANCES[2] { 0.5 } else { 0.08 }, 2.0);
         }
         assert_eq!(pace.distance(), DISTANCES[2]);
     }
@@ -198,11 +218,25 @@ mod tests {
     #[test]
     fn what_halves_the_pauses_is_kept_although_the_looks_differ() {
         let mut pace = WriteDistance::new();
-        [0.16, 0.2, 0.12, 0.08, 0.12].into_iter().for_each(|stolen| pace.look(stolen, 2.2));
+        [0.16, 0.2, 0.12, 0.08, 0.12].into_iter().for_each(|stolen| pace.look(RECORDS, stolen, 2.2));
         for stolen in [0.08, 0.12, 0.12, 0.16, 0.08, 0.16, 0.08, 0.12, 0.08, 0.08].repeat(40) {
-            pace.look(stolen, 3.3);
+            pace.look(RECORDS, stolen, 3.3);
             assert_eq!(pace.distance(), DISTANCES[2]);
         }
+    }
+
+    /// Regression: what had not helped one load was not tried for the next one, for minutes.
+    #[test]
+    fn each_size_of_load_gets_one_attempt() {
+        let mut pace = WriteDistance::new();
+        let is_tried = |records| {
+            let look = |_| {
+                pace.look(records, 0.3, 2.0);
+                pace.distance()
+            };
+            (0..40).map(look).max() > Some(Duration::ZERO)
+        };
+        assert_eq!([60_000, 50_000, 1250, 60_000, 1300].map(is_tried), [true, false, true, false, false]);
     }
 
     /// Regression: after a job with one client, the pauses of the next job were left alone for minutes.
@@ -211,10 +245,10 @@ mod tests {
         let mut pace = WriteDistance::new();
         for _ in 0..3 {
             for _ in 0..1000 {
-                pace.look(0.3, 1.0);
+                pace.look(RECORDS, 0.3, 1.0);
                 assert_eq!(pace.distance(), Duration::ZERO);
             }
-            pace.look(0.3, 1.15);
+            pace.look(RECORDS, 0.3, 1.15);
             assert_eq!(pace.distance(), DISTANCES[1]);
         }
     }

@@ -282,7 +282,7 @@ impl<D: Disk> Log<D> {
         let distance = self.write_distance.distance();
         let before = std::mem::replace(&mut self.looked_at, self.counters);
         let (records, writes) = (self.counters.records - before.records, self.counters.batches - before.batches);
-        self.write_distance.look(stolen, records as f64 / writes.max(1) as f64);
+        self.write_distance.look(records, stolen, records as f64 / writes.max(1) as f64);
         self.group.keep_apart(self.write_distance.distance());
         self.write_distance.distance() != distance
     }
