@@ -13,7 +13,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Starts programs that are built already, and keeps the two-minute benchmark short.
+/// Starts programs that are built already, and keeps the benchmark short.
 const CARGO: &str = r#"#!/bin/sh
 [ "$1 $2 $3" = "run --release -p" ] || exit 0
 program=target/release/$4; shift 4
