@@ -71,7 +71,7 @@ impl Order {
 /// The request of an operator. Dropping it ends the order early. What is closed stays closed.
 pub(super) struct Shedding {
     percentage: u8,
-    /// The number of the request for reports that say whether there are other members.
+    /// The request for reports that say whether there are other members.
     wanted: Wanted,
     order: Option<Arc<Order>>,
 }
