@@ -304,7 +304,9 @@ mod tests {
             Some(65_536),
             "it goes on where the last cell ended, aligned"
         );
-        assert_eq!(fs::read_dir(files.dir()).unwrap().count(), 2, "the written files are kept");
+        let mut kept: Vec<_> = fs::read_dir(files.dir()).unwrap().map(|file| file.unwrap().file_name()).collect();
+        kept.sort();
+        assert_eq!(kept, ["in-use", "recycled-buffered", "zeroed-buffered"], "the written files are kept");
         files.next_round();
         assert_eq!(files.target(&cell).unwrap().take(4096), Some(0), "the file is new");
         stop.store(true, Relaxed);
