@@ -109,8 +109,14 @@ pub fn put_frame(out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
     body(out);
-    let len = i32::try_from(out.len() - start - 4).expect("a frame is shorter than 2 GiB");
-    out[start..start + 4].copy_from_slice(&len.to_be_bytes());
+    end_frame(&mut out[start..]);
+}
+
+/// Fills in the length at the beginning of a frame, for example after more was appended to it.
+#[inline]
+pub fn end_frame(frame: &mut [u8]) {
+    let len = i32::try_from(frame.len() - 4).expect("a frame is shorter than 2 GiB");
+    frame[..4].copy_from_slice(&len.to_be_bytes());
 }
 
 #[cfg(test)]

@@ -16,5 +16,5 @@ pub mod sasl;
 pub mod tls;
 
 pub use endpoint::{ClientLogin, ClientSecurity, Endpoint};
-pub use frame::{FrameError, Frames, put_frame, split_frames};
+pub use frame::{FrameError, Frames, end_frame, put_frame, split_frames};
 pub use wake_up::WakeUp;

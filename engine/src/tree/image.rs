@@ -47,7 +47,7 @@ impl Tree {
                 return Some(id.0 + 1);
             }
         }
-        self.nodes.has_slot(last).then_some(last)
+        ((last as usize) < self.nodes.slots()).then_some(last)
     }
 
     /// The image of one node.

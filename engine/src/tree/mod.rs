@@ -15,6 +15,7 @@
 //! watches.
 
 pub mod acl;
+pub mod child_list;
 pub mod child_walk;
 pub mod digest;
 mod heap;
@@ -29,6 +30,7 @@ pub mod quota;
 pub use node::NodeId;
 
 use acl::AclTable;
+use child_list::Position;
 use corral_proto::jute::{StrList, put_string};
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, EventType, SessionId, Stat, StatPersisted, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
@@ -63,6 +65,8 @@ pub struct Change {
     /// The access control list that decides who may be notified: that of the node, or that of the parent for a
     /// change of its children.
     pub acl: Arc<[u8]>,
+    /// For a list of its siblings that is being made ([`child_list`]).
+    pub position: Position,
 }
 
 /// The result of a transaction, as far as the reply needs it.
@@ -329,6 +333,16 @@ impl Tree {
         self.ephemerals.keys().map(|session| (*session, self.ephemerals(*session)))
     }
 
+    /// The ephemeral nodes after `after`, with their sessions, in a stable order in which those of a session stand together.
+    pub fn ephemerals_after(&self, after: Option<(SessionId, NodeId)>) -> impl Iterator<Item = (SessionId, NodeId)> {
+        let first = after.map_or(Bound::Unbounded, |(session, _)| Bound::Included(session));
+        self.ephemerals.range((first, Bound::Unbounded)).flat_map(move |(session, ids)| {
+            let from =
+                after.filter(|(last, _)| last == session).map_or(Bound::Unbounded, |(_, id)| Bound::Excluded(id));
+            ids.range((from, Bound::Unbounded)).map(|id| (*session, *id))
+        })
+    }
+
     /// The full path of a node.
     pub fn path(&self, id: NodeId) -> String {
         if id == NodeId::ROOT {
@@ -522,7 +536,8 @@ impl Tree {
 
     fn report(&self, changes: &mut Option<&mut Vec<Change>>, zxid: Zxid, kind: EventType, path: &str, id: NodeId) {
         if let Some(changes) = changes {
-            changes.push(Change { zxid, kind, path: path.into(), acl: self.acl_shared(id).clone() });
+            let position = Position { id, next_sibling: self.nodes.get(id).next_sibling };
+            changes.push(Change { zxid, kind, path: path.into(), acl: self.acl_shared(id).clone(), position });
         }
     }
 

@@ -80,9 +80,9 @@ impl Nodes {
         (from..end).map(NodeId).filter(|id| self.slots[id.0 as usize].is_some())
     }
 
-    /// Returns true if there is a slot with this number, which may be free.
-    pub(super) fn has_slot(&self, number: u32) -> bool {
-        (number as usize) < self.slots.len()
+    /// The number of slots, which may be free.
+    pub(super) fn slots(&self) -> usize {
+        self.slots.len()
     }
 
     /// Reserves memory for `nodes` nodes in all.

@@ -2,7 +2,6 @@
 
 use super::storage::StorageFigures;
 use crate::budget::BudgetState;
-use crate::clients::watch::WatchSummary;
 use crate::clients::worker::{ConnCounters, WorkerCounters, WorkerFigures};
 use crate::config::{HostConfig, Members, Setting};
 use crate::replica::{ElectionCounters, ReplicaCounters};
@@ -219,8 +218,17 @@ pub struct LearnerReport {
     pub lag: Option<u64>,
 }
 
-/// A session, and the nodes whose data it watches. Child watches are not included, as in Apache.
-pub type Watched = (SessionId, Vec<Arc<str>>);
+/// A session, and a node whose data it watches. Child watches are not included, as in Apache.
+pub type Watched = (SessionId, Box<str>);
+
+/// How much data is watched.
+#[derive(Clone, Debug, Default)]
+pub struct WatchSummary {
+    /// Number of connections that watch data.
+    pub conns: usize,
+    /// A hash of the path of each watch, with one watch for each connection and path. Equal paths have equal hashes on all cores.
+    pub paths: Vec<u64>,
+}
 
 /// The parts of a core's report that grow with its clients. Each is empty unless it was requested, and is never copied.
 #[derive(Clone, Debug, Default)]
@@ -482,7 +490,7 @@ impl ServerReport {
     pub fn watch_summary(&self) -> [usize; 3] {
         let all = || self.cores.iter().map(|core| &core.lists.watch_summary);
         let paths: BTreeSet<u64> = all().flat_map(|summary| summary.paths.iter().copied()).collect();
-        [all().map(|summary| summary.conns).sum(), paths.len(), all().map(|summary| summary.watches).sum()]
+        [all().map(|summary| summary.conns).sum(), paths.len(), all().map(|summary| summary.paths.len()).sum()]
     }
 
     /// The connections of all cores.

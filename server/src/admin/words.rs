@@ -150,7 +150,7 @@ fn expiries(what: &str, report: &ServerReport, sets: BTreeMap<Duration, Vec<Stri
 /// The sessions that watch the data of nodes, with the paths of the nodes.
 pub(super) fn watched(report: &ServerReport) -> impl Iterator<Item = (SessionId, &str)> {
     let all = report.cores.iter().flat_map(|core| core.lists.watched.iter());
-    all.flat_map(|(session, paths)| paths.iter().map(|path| (*session, &**path)))
+    all.map(|(session, path)| (*session, &**path))
 }
 
 fn watch_summary(report: &ServerReport) -> String {

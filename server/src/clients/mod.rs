@@ -5,4 +5,5 @@
 
 pub mod delivery;
 pub mod watch;
+mod watch_index;
 pub mod worker;

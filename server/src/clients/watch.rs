@@ -16,17 +16,17 @@
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.
 
+use super::watch_index::WatchIndex;
 use crate::mutation::{self, Mutation};
 use corral_engine::tree::{Change, path};
 use corral_proto::EventType;
 use corral_proto::request::WatcherType;
 use foldhash::fast::FixedState;
-use hashbrown::HashTable;
 use slab::Slab;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
-use std::sync::Arc;
+use std::ops::Range;
 
 /// The kind of change that a watch waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,15 +88,13 @@ impl Watcher {
     }
 }
 
-/// How much data is watched.
-#[derive(Clone, Debug, Default)]
-pub struct WatchSummary {
-    /// Number of connections that watch data.
-    pub conns: usize,
-    /// A hash of each watched path. Equal paths have equal hashes on all cores.
-    pub paths: Vec<u64>,
-    /// Number of these watches, with one for each connection and path.
-    pub watches: usize,
+/// A connection waits for changes of the data at a path.
+#[derive(Clone, Copy, Debug)]
+pub struct DataWatch<'a> {
+    /// The connection.
+    pub slot: u32,
+    /// The path.
+    pub path: &'a str,
 }
 
 /// The watches of one core's connections. A connection is identified by its slot.
@@ -104,9 +102,9 @@ pub struct Watches {
     watched: Slab<Watched>,
     watchers: Slab<Watcher>,
     /// Finds a watcher by the hash of its key. It has those of all paths with several watchers of one kind.
-    by_key: HashTable<Number>,
+    by_key: WatchIndex,
     /// Finds a path by its hash.
-    index: HashTable<Number>,
+    index: WatchIndex,
     hasher: FixedState,
     /// The newest watcher of each connection.
     by_conn: BTreeMap<u32, Number>,
@@ -123,8 +121,8 @@ impl Watches {
         Watches {
             watched: Slab::new(),
             watchers: Slab::new(),
-            by_key: HashTable::new(),
-            index: HashTable::new(),
+            by_key: WatchIndex::new(),
+            index: WatchIndex::new(),
             hasher: FixedState::with_seed(seed),
             by_conn: BTreeMap::new(),
             count: 0,
@@ -187,13 +185,13 @@ impl Watches {
 
     fn find(&self, path: &str) -> Option<Number> {
         let is_it = |number: &Number| *self.watched[*number as usize].path == *path;
-        self.index.find(self.hasher.hash_one(path), is_it).copied()
+        self.index.find(self.hasher.hash_one(path), is_it)
     }
 
     fn make(&mut self, path: &str) -> Number {
         let number = self.watched.insert(Watched { path: path.into(), first: [NONE; 2] }) as Number;
         let Watches { watched, index, hasher, .. } = self;
-        index.insert_unique(hasher.hash_one(path), number, |other| hasher.hash_one(&*watched[*other as usize].path));
+        index.insert(number, |other| hasher.hash_one(&*watched[*other as usize].path));
         number
     }
 
@@ -206,31 +204,25 @@ impl Watches {
         }
         let key = (watched, kind as u8, slot);
         let is_it = |number: &Number| self.watchers[*number as usize].key() == key;
-        self.by_key.find(self.hasher.hash_one(key), is_it).copied()
+        self.by_key.find(self.hasher.hash_one(key), is_it)
     }
 
     /// Enters a watcher into the index.
     fn enter(&mut self, number: Number) {
         let Watches { watchers, by_key, hasher, .. } = self;
-        let hash = |other: &Number| hasher.hash_one(watchers[*other as usize].key());
-        by_key.insert_unique(hash(&number), number, hash);
+        by_key.insert(number, |other| hasher.hash_one(watchers[*other as usize].key()));
     }
 
     /// Removes a watcher with this key from the index.
     fn strike(&mut self, number: Number, key: (Number, u8, u32)) {
-        let is_it = |other: &Number| *other == number;
-        self.by_key.find_entry(self.hasher.hash_one(key), is_it).expect("the index has this watcher").remove();
+        self.by_key.remove(number, self.hasher.hash_one(key));
     }
 
     /// The watchers of a path, newest first.
     fn of_path(&self, watched: Number, kind: WatchKind) -> impl Iterator<Item = (Number, Watcher)> {
-        let first = self.watched[watched as usize].first[kind as usize];
-        self.follow(first, |watcher| watcher.older_here)
-    }
-
-    fn follow(&self, first: Number, next: fn(&Watcher) -> Number) -> impl Iterator<Item = (Number, Watcher)> {
         let one = |number: Number| self.watchers.get(number as usize).map(|watcher| (number, *watcher));
-        std::iter::successors(one(first), move |(_, watcher)| one(next(watcher)))
+        let first = self.watched[watched as usize].first[kind as usize];
+        std::iter::successors(one(first), move |(_, watcher)| one(watcher.older_here))
     }
 
     fn count_change(&mut self, before: u8, after: u8) {
@@ -239,27 +231,17 @@ impl Watches {
         self.recursive = self.recursive + recursive(after) - recursive(before);
     }
 
-    /// For each connection, the paths that it watches for changes of the data.
-    pub fn listed(&self) -> impl Iterator<Item = (u32, Vec<Arc<str>>)> {
-        self.by_conn.iter().map(|(slot, newest)| {
-            let own = self.follow(*newest, |watcher| watcher.older).map(|(_, watcher)| watcher);
-            let data = own.filter(|watcher| watcher.kind == WatchKind::Data);
-            (*slot, data.map(|watcher| Arc::from(&*self.watched[watcher.watched as usize].path)).collect())
-        })
+    /// The number of places for watches. A watch keeps its place.
+    pub fn places(&self) -> usize {
+        self.watchers.capacity()
     }
 
-    /// Counts the watches for changes of data.
-    pub fn summary(&self) -> WatchSummary {
-        let same = FixedState::with_seed(0);
-        let is_data = |watcher: &Watcher| watcher.kind == WatchKind::Data;
-        let watches_data =
-            |newest: &&Number| self.follow(**newest, |watcher| watcher.older).any(|(_, watcher)| is_data(&watcher));
-        let data = self.watched.iter().filter(|(_, watched)| watched.first[WatchKind::Data as usize] != NONE);
-        WatchSummary {
-            conns: self.by_conn.values().filter(watches_data).count(),
-            paths: data.map(|(_, watched)| same.hash_one(&*watched.path)).collect(),
-            watches: self.watchers.iter().filter(|(_, watcher)| is_data(watcher)).count(),
-        }
+    /// The watches for changes of data at these places.
+    pub fn of_data(&self, places: Range<usize>) -> impl Iterator<Item = DataWatch<'_>> {
+        let watchers = places.filter_map(|place| self.watchers.get(place));
+        watchers
+            .filter(|watcher| watcher.kind == WatchKind::Data)
+            .map(|watcher| DataWatch { slot: watcher.slot, path: &self.watched[watcher.watched as usize].path })
     }
 
     /// Returns the connections that get an event for `change`, in the order of their registration. Removes
@@ -355,8 +337,7 @@ impl Watches {
         }
         if self.watched[watched as usize].first == [NONE; 2] {
             let path = self.watched.remove(watched as usize).path;
-            let is_it = |number: &Number| *number == watched;
-            self.index.find_entry(self.hasher.hash_one(&*path), is_it).expect("the index has this path").remove();
+            self.index.remove(watched, self.hasher.hash_one(&*path));
         }
     }
 
@@ -397,11 +378,13 @@ impl Watches {
         self.count < before
     }
 
-    /// Removes all watches of a closed connection.
-    pub fn close(&mut self, slot: u32) {
-        while let Some(newest) = self.by_conn.get(&slot) {
+    /// Removes watches of a closed connection, at most `count`. Returns true if it has none left.
+    pub fn close(&mut self, slot: u32, count: usize) -> bool {
+        for _ in 0..count {
+            let Some(newest) = self.by_conn.get(&slot) else { break };
             self.clear(*newest, EVERY);
         }
+        !self.by_conn.contains_key(&slot)
     }
 
     /// The number of watches.
@@ -433,12 +416,14 @@ fn add_new(told: &mut SmallVec<[u32; 2]>, slots: &[u32]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use corral_engine::tree::child_list::Position;
     use corral_proto::Zxid;
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
+    use std::sync::Arc;
 
     fn change(kind: EventType, path: &str) -> Change {
-        Change { zxid: Zxid(1), kind, path: path.into(), acl: Arc::new([]) }
+        Change { zxid: Zxid(1), kind, path: path.into(), acl: Arc::new([]), position: Position::ROOT }
     }
 
     #[test]
@@ -460,8 +445,8 @@ mod tests {
         watches.add(WatchKind::Data, "/a", 1);
         watches.add(WatchKind::Child, "/a", 1);
         watches.add(WatchKind::Child, "/a", 2);
-        watches.close(1);
-        watches.close(9);
+        assert!(watches.close(1, usize::MAX));
+        assert!(watches.close(9, usize::MAX));
         assert_eq!(watches.len(), 1);
         assert_eq!(watches.fire(&change(EventType::NodeChildrenChanged, "/a")).as_slice(), [2]);
         assert!(watches.index.is_empty() && watches.watched.is_empty() && watches.by_conn.is_empty());
@@ -484,7 +469,7 @@ mod tests {
             assert_eq!(fire(EventType::NodeDataChanged, "/ab"), [3]);
             assert_eq!(fire(EventType::NodeDataChanged, "/"), [3]);
         }
-        [1, 2, 3].into_iter().for_each(|slot| watches.close(slot));
+        [1, 2, 3].into_iter().for_each(|slot| assert!(watches.close(slot, usize::MAX)));
         assert!(watches.is_empty() && watches.recursive == 0 && watches.watchers.is_empty());
     }
 
@@ -540,7 +525,7 @@ mod tests {
         }
         (0..CLIENTS).for_each(|slot| watches.add_recursive("/a", slot));
         assert_eq!(watches.fire(&change(EventType::NodeCreated, "/a/b")).len(), CLIENTS as usize);
-        (0..CLIENTS).for_each(|slot| watches.close(slot));
+        (0..CLIENTS).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
         assert!(watches.is_empty() && watches.watchers.is_empty());
     }
 
@@ -559,7 +544,7 @@ mod tests {
             (0..MANY).for_each(|slot| watches.add(WatchKind::Data, path, slot));
         }
         assert_eq!(watches.len(), (MANY * MANY) as usize);
-        (0..MANY).for_each(|slot| watches.close(slot));
+        (0..MANY).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
         assert!(watches.is_empty() && watches.watchers.is_empty() && watches.by_key.is_empty());
     }
 
@@ -584,7 +569,7 @@ mod tests {
                     list.retain(|it| (it.1, it.2) != (path, gone));
                 }
                 1 => {
-                    watches.close(slot);
+                    assert!(watches.close(slot, usize::MAX));
                     list.retain(|it| it.0 != slot);
                 }
                 2 => {

@@ -103,14 +103,15 @@ impl Clients {
     }
 
     fn says_whether_it_watches(&self) {
-        let watches = !self.worker.watches().is_empty();
-        self.exchange.queues[self.core].watching.store(watches, Ordering::Relaxed);
+        self.exchange.queues[self.core].watching.store(self.worker.wants_changes(), Ordering::Relaxed);
     }
 
-    /// Returns true if the worker can continue with held requests or has deliveries to take, or if collected
+    /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if collected
     /// requests can be handed over.
     pub(super) fn has_work(&self) -> bool {
-        let goes_on = self.worker.has_ready() || self.worker.is_stalled() && !self.request_batch.is_full();
+        let worker = &self.worker;
+        let goes_on =
+            worker.has_ready() || worker.has_long_work() || worker.is_stalled() && !self.request_batch.is_full();
         goes_on || self.has_deliveries() || !self.request_batch.messages.is_empty() && self.exchange.has_inbox_room()
     }
 

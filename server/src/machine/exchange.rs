@@ -56,7 +56,7 @@ pub struct CoreExchange {
 /// The way from `core-0` to one core.
 pub(super) struct CoreQueues {
     pub(super) deliveries: ArrayQueue<Delivery>,
-    /// Whether any connection of this core has a watch. Written while the tree's lock is held.
+    /// Whether this core's worker wants the changes of the tree. Written while the tree's lock is held.
     pub(super) watching: AtomicBool,
 }
 

@@ -223,7 +223,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             }
             let later = environment.now();
             member.complete(later, environment)?;
-            let own = member.apply(!clients.worker.watches().is_empty(), later, environment);
+            let own = member.apply(clients.worker.wants_changes(), later, environment);
             clients.deliver(member.direct(later), &own, later);
             // A few replies leave before the learners hear of the commit. Many replies would delay the
             // learners' clients. Without replies, the system call in which this core goes to sleep also
@@ -243,13 +243,18 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
             self.with_tree(now, |worker, tree, port| worker.retry(tree, port, now.uptime));
         }
-        // The disk takes longest, so its batch goes out before the replies.
-        if self.clients.worker.dirty() > 0
+        // The disk takes longest, so its batch goes out before the replies and long work.
+        let has_long_work = self.clients.worker.has_long_work();
+        if (self.clients.worker.dirty() > 0 || has_long_work)
             && let Some(member) = &mut self.member
         {
             member.push_writes();
         }
         environment.flush(&mut self.clients.worker, now);
+        if has_long_work {
+            self.with_tree(now, |worker, tree, _| worker.go_on_with_long_work(tree, now.uptime));
+            environment.flush(&mut self.clients.worker, now);
+        }
         Ok(())
     }
 

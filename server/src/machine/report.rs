@@ -25,13 +25,13 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         })
     }
 
-    /// All sessions, with their expiry times and ephemeral nodes.
-    pub fn session_lists(&self) -> SessionLists {
+    /// All sessions, with their expiry times, and without their ephemeral nodes.
+    pub fn sessions(&self) -> SessionLists {
         let tree = self.exchange.tree.read();
         SessionLists {
             sessions: tree.sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)).collect(),
             expiries: self.replica.expiries(),
-            ephemerals: tree.all_ephemerals().collect(),
+            ephemerals: Vec::new(),
         }
     }
 

@@ -9,7 +9,7 @@
 
 use super::arrivals::Arrival;
 use super::shedding::{Candidate, Part};
-use super::sockets::{DRAIN, Got, SCRATCH, Socket, State};
+use super::sockets::{DRAIN, Got, SCRATCH, Socket, State, WRITE_MAX};
 use super::word_replies::WordReply;
 use super::{CoreMachine, Shared};
 use crate::admin::report::ConnReport;
@@ -24,6 +24,7 @@ use corral_engine::disk::device::Device;
 use corral_engine::disk::ring::{Ring, RingId, SocketEvent, WatchId};
 use mio::{Interest, Registry, Token};
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,8 +32,6 @@ use std::time::Duration;
 
 /// How long a client may take to read the remaining bytes of a closing connection.
 const LAST_WORDS: Duration = Duration::from_secs(5);
-/// Making this many bytes for a client can take a millisecond.
-const LONG_REPLY: usize = 256 << 10;
 
 /// The client connections of one core.
 pub(super) struct Conns {
@@ -49,6 +48,7 @@ pub(super) struct Conns {
     /// The slots of connections that wait for the reply to a four-letter word.
     replies: Vec<(u32, WordReply)>,
     scratch: Vec<u8>,
+    /// Connections to flush without an event. Between turns, those with more than one write may send.
     dirty: Vec<u32>,
     /// The time that writes spent in the `reply` stage.
     stages: Stages,
@@ -226,6 +226,7 @@ impl Conns {
     pub(super) fn has_work(&self) -> bool {
         // The last report may have come while this core was not asleep yet, so no wake-up was sent.
         !self.again.is_empty()
+            || !self.dirty.is_empty()
             || !self.shared.cores[self.core].shedding.is_empty()
             || self.replies.iter().any(|(_, reply)| reply.is_ready(&self.shared))
     }
@@ -303,6 +304,9 @@ impl Conns {
         for slot in dirty.drain(..) {
             self.flush(worker, slot, now);
         }
+        dirty.append(&mut self.dirty);
+        dirty.sort_unstable();
+        dirty.dedup();
         self.dirty = dirty;
     }
 
@@ -313,13 +317,16 @@ impl Conns {
             return;
         }
         let written = match out.rest() {
-            rest if rest.len() < LONG_REPLY => socket.write(rest),
+            rest if rest.len() < WRITE_MAX => socket.write(rest),
             rest => self.shared.side_activity.note(SideWork::LongReply, || socket.write(rest)),
         };
         match written {
             Ok(n) => {
                 out.advance(n);
                 self.sent_bytes += n as u64;
+                if n >= WRITE_MAX && !out.rest().is_empty() {
+                    self.dirty.push(slot);
+                }
             }
             Err(_) => return self.close(worker, slot),
         }
@@ -379,15 +386,19 @@ impl Conns {
         (self.sockets.iter().flatten().filter(|socket| socket.state == State::Open).count(), self.stages.clone())
     }
 
-    /// The connections themselves.
-    pub(super) fn list(&self, worker: &Worker) -> Vec<ConnReport> {
-        let conns = self.sockets.iter().enumerate().filter_map(|(slot, socket)| {
-            let socket = socket.as_ref().filter(|socket| socket.state == State::Open)?;
+    /// The number of slots for connections, which may be free.
+    pub(super) fn slots(&self) -> usize {
+        self.sockets.len()
+    }
+
+    /// The connections in these slots.
+    pub(super) fn list(&self, worker: &Worker, slots: Range<usize>) -> impl Iterator<Item = ConnReport> {
+        slots.filter_map(|slot| {
+            let socket = self.sockets.get(slot)?.as_ref().filter(|socket| socket.state == State::Open)?;
             let (session, counters, outstanding) = worker.describe(slot as u32);
             let (remote, since_ms, is_secure) = (socket.remote, socket.since_ms, socket.stream.is_secure());
             Some(ConnReport { remote, is_secure, session, since_ms, counters, outstanding })
-        });
-        conns.collect()
+        })
     }
 
     /// The slowest writes of this core's clients ([`SlowestWrites::read`]).

@@ -12,6 +12,7 @@ use super::arrivals::Arrival;
 use super::busy_poll::BusyPoll;
 use super::conns::{Conns, ring_of};
 use super::environment::{Begin, Own, ThreadEnvironment};
+use super::lists::ListMaker;
 use super::{CoreMachine, LINKS, LISTENER, Shared, WAKE_UP};
 use crate::admin::report::{CoreLists, CoreReport, Extra, largest};
 use crate::budget::Bounds;
@@ -19,7 +20,6 @@ use crate::clients::worker::WorkerOptions;
 use crate::consensus::leadership::LinkId;
 use crate::machine::{Machine, Member, half_tick};
 use crate::replica::Now;
-use crate::stages::side_work::SideWork;
 use corral_engine::disk::ring::SocketEvent;
 use corral_net::listener::Listener;
 use mio::{Events, Interest, Poll, Token};
@@ -47,6 +47,7 @@ pub(super) struct Core {
     /// The number of the last request for a report that was answered. `None` before the first report, which is made without
     /// a request, so that there is always one to repeat.
     reported: Option<u64>,
+    lists: ListMaker,
     housekeeping: Duration,
     next_housekeeping: Duration,
     stop_by: Option<Duration>,
@@ -108,6 +109,7 @@ impl Core {
             poll,
             listener,
             reported: None,
+            lists: ListMaker::default(),
             next_housekeeping: Duration::ZERO,
             stop_by: None,
             refused: 0,
@@ -159,7 +161,8 @@ impl Core {
             self.environment.conns.read_again(&mut self.machine, now);
             self.go_on_with_logins(now);
             self.machine.turn(now, &mut self.environment)?;
-            self.report();
+            let reported = self.report();
+            self.lists.go_on(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
             self.environment.conns.answer_words(&mut self.machine.clients.worker, now);
             self.environment.conns.shed_next(&mut self.machine.clients.worker, now);
             if let Some((member, own)) = self.machine.member.as_mut().zip(self.environment.own.as_mut()) {
@@ -264,7 +267,7 @@ impl Core {
             || !self.shared.cores[self.index].handed_over.is_empty()
             || self.machine.clients.worker.has_login_steps()
             || !self.shared.cores[self.index].logins.is_empty()
-            || Some(self.shared.reports.wanted()) != self.reported
+            || self.reported.is_none_or(|last| last != self.shared.reports.wanted() || self.lists.has_work(last))
     }
 
     fn accept(&mut self, now: Now) {
@@ -296,11 +299,11 @@ impl Core {
         }
     }
 
-    /// Publishes this core's report if a new one was requested.
-    fn report(&mut self) {
+    /// Publishes this core's report if a new one was requested. Returns the number of the last request that has one.
+    fn report(&mut self) -> u64 {
         let wanted = self.shared.reports.wanted();
         if Some(wanted) == self.reported {
-            return;
+            return wanted;
         }
         let before = self.reported.replace(wanted).unwrap_or_default();
         let worker = &mut self.machine.clients.worker;
@@ -326,7 +329,7 @@ impl Core {
             figures: clients.worker.figures().clone(),
             outstanding: clients.worker.outstanding(),
             watches: clients.worker.watches().len(),
-            lists: self.lists(before),
+            lists: CoreLists::default(),
             conn_count,
             held: largest(self.machine.held()).collect(),
             refused: self.refused + self.environment.conns.refused(),
@@ -335,26 +338,9 @@ impl Core {
             sent_bytes: self.environment.conns.sent_bytes(),
             replica: member.map(Member::report),
         };
-        self.shared.reports.publish(self.index, (before, wanted), report);
+        self.shared.reports.publish(self.index, wanted, report);
         self.shared.wake_all();
-    }
-
-    /// The lists that the requests after number `before` want.
-    fn lists(&self, before: u64) -> CoreLists {
-        let (worker, member) = (&self.machine.clients.worker, self.machine.member.as_ref());
-        CoreLists {
-            sessions: self.list(Extra::Sessions, before, || member.map(Member::session_lists).unwrap_or_default()),
-            conns: self.list(Extra::Connections, before, || self.environment.conns.list(worker)),
-            watched: self.list(Extra::Watches, before, || worker.watched()),
-            watch_summary: self.list(Extra::WatchSummary, before, || worker.watches().summary()),
-        }
-    }
-
-    fn list<T: Default>(&self, extra: Extra, before: u64, make: impl Fn() -> T) -> Arc<T> {
-        match self.shared.reports.is_wanted(extra, before) {
-            true => Arc::new(self.shared.side_activity.note(SideWork::LongReply, make)),
-            false => Arc::default(),
-        }
+        wanted
     }
 
     /// Periodic work: lets a thread look after the data directories, closes late connections, and tries again to

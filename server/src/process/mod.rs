@@ -57,6 +57,7 @@ mod http;
 mod jobs;
 mod last_end;
 mod listening;
+mod lists;
 mod log_writer;
 mod newcomer;
 mod peer_socket;

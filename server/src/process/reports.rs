@@ -1,9 +1,10 @@
 //! How a thread gets the figures of all cores: it makes a numbered request, and each core publishes a report between two turns.
+//! Its lists take more turns, and follow.
 //!
 //! **Invariants**: one report answers all requests before it. Lists belong to the request that wanted them, so they stay until
 //! it has read them, and no longer.
 //!
-//! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it ([`super::core`]).
+//! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it ([`super::core`], [`super::lists`]).
 
 use super::{Shared, descriptors_max, open_descriptors};
 use crate::admin::report::{CoreLists, CoreReport, Extra, ServerReport};
@@ -30,8 +31,8 @@ struct Requests {
     with_lists: Vec<(u64, Weak<Lists>)>,
 }
 
-/// Those of each core.
-type Lists = Mutex<Vec<CoreLists>>;
+/// Those of each core, once it has made them.
+type Lists = Mutex<Vec<Option<CoreLists>>>;
 
 /// A request for reports.
 pub(super) struct Wanted {
@@ -66,31 +67,36 @@ impl Reports {
         let number = self.wanted() + 1;
         extras.iter().for_each(|extra| requests.extras[*extra as usize] = number);
         let has_lists = extras.iter().any(|extra| extra.is_list());
-        let lists = has_lists.then(|| Arc::new(Mutex::new(vec![CoreLists::default(); self.newest.len()])));
+        let lists = has_lists.then(|| Arc::new(Mutex::new(vec![None; self.newest.len()])));
         requests.with_lists.retain(|(_, lists)| lists.strong_count() > 0);
         requests.with_lists.extend(lists.iter().map(|lists| (number, Arc::downgrade(lists))));
         self.wanted.store(number, Ordering::SeqCst);
         Wanted { number, lists }
     }
 
-    /// Answers the requests after number `before`, up to `upto`.
-    pub(super) fn publish(&self, core: usize, (before, upto): (u64, u64), mut report: CoreReport) {
-        let made = std::mem::take(&mut report.lists);
+    /// Answers the requests up to number `upto`, except for their lists.
+    pub(super) fn publish(&self, core: usize, upto: u64, report: CoreReport) {
+        *self.newest[core].lock() = (upto, report);
+    }
+
+    /// Gives a core's lists to the requests after number `before`, up to `upto`, that have none of it yet.
+    pub(super) fn publish_lists(&self, core: usize, (before, upto): (u64, u64), made: &CoreLists) {
         let requests = self.requests.lock();
         let answered = requests.with_lists.iter().filter(|(number, _)| (before + 1..=upto).contains(number));
-        answered.filter_map(|(_, lists)| lists.upgrade()).for_each(|lists| lists.lock()[core] = made.clone());
-        drop((requests, made));
-        *self.newest[core].lock() = (upto, report);
+        for lists in answered.filter_map(|(_, lists)| lists.upgrade()) {
+            lists.lock()[core].get_or_insert_with(|| made.clone());
+        }
     }
 
     fn are_there(&self, wanted: &Wanted) -> bool {
         self.newest.iter().all(|newest| newest.lock().0 >= wanted.number)
+            && wanted.lists.as_ref().is_none_or(|lists| lists.lock().iter().all(Option::is_some))
     }
 
     fn read(&self, wanted: &Wanted) -> Vec<CoreReport> {
         let mut cores: Vec<CoreReport> = self.newest.iter().map(|newest| newest.lock().1.clone()).collect();
         let lists = wanted.lists.iter().flat_map(|lists| lists.lock().clone());
-        cores.iter_mut().zip(lists).for_each(|(core, lists)| core.lists = lists);
+        cores.iter_mut().zip(lists).for_each(|(core, lists)| core.lists = lists.unwrap_or_default());
         cores
     }
 }
@@ -123,7 +129,9 @@ impl Shared {
             replica.waits();
             report.0 = self.reports.wanted();
         }
+        let upto = report.0;
         drop(report);
+        self.reports.publish_lists(0, (0, upto), &CoreLists::default());
         self.wake_all();
     }
 
@@ -153,18 +161,17 @@ mod tests {
     #[test]
     fn lists_stay_until_they_are_read_and_no_longer() {
         let reports = Reports::new(2);
-        let watched = Arc::new(vec![(SessionId::NONE, vec!["/a".into()])]);
-        let with_list = || CoreReport {
-            lists: CoreLists { watched: watched.clone(), ..CoreLists::default() },
-            ..CoreReport::default()
-        };
+        let watched = Arc::new(vec![(SessionId::NONE, "/a".into())]);
+        let lists = || CoreLists { watched: watched.clone(), ..CoreLists::default() };
         let wanted = reports.want(&[Extra::Watches]);
-        reports.publish(0, (0, 1), with_list());
-        for before in 1..100 {
-            reports.publish(0, (before, reports.want(&[]).number), CoreReport::default());
+        reports.publish_lists(0, (0, 1), &lists());
+        for _ in 1..100 {
+            let health_check = reports.want(&[]);
+            (0..2).for_each(|core| reports.publish(core, health_check.number, CoreReport::default()));
+            assert!(reports.are_there(&health_check), "it does not wait for a list");
         }
         assert!(!reports.are_there(&wanted));
-        reports.publish(1, (0, 100), with_list());
+        reports.publish_lists(1, (0, 100), &lists());
         assert!(reports.are_there(&wanted));
         assert_eq!(reports.read(&wanted).iter().map(|core| core.lists.watched.len()).collect::<Vec<_>>(), [1, 1]);
         drop(wanted);

@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// Upper bound in bytes for one read, so that no client delays the others.
 pub(super) const SCRATCH: usize = 64 << 10;
+/// About this many bytes are written at once, for the same reason.
+pub(super) const WRITE_MAX: usize = 256 << 10;
 /// Upper bound for the reads in one call of [`Socket::drain`]. A client that keeps sending is cut off when
 /// its drain time is over.
 const DRAIN_READS: usize = 16;
@@ -171,10 +173,14 @@ impl Socket {
         false
     }
 
-    /// Writes as much of `bytes` as the socket takes, and returns how much that was.
+    /// Writes as much of `bytes` as the socket takes, and returns how much that was. After [`WRITE_MAX`] bytes the socket may take
+    /// more, and no event says so.
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let end = bytes.len().min(WRITE_MAX);
+        // TLS takes little at a time anyway, and must see the whole length of each frame.
+        let bytes = if self.stream.is_secure() { bytes } else { &bytes[..end] };
         let mut written = 0;
-        while written < bytes.len() {
+        while written < end {
             match self.stream.write_frames(&bytes[written..]) {
                 Ok(n) => written += n,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,

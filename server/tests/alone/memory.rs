@@ -7,11 +7,10 @@
 #![expect(clippy::disallowed_methods, reason = "the environment sets the size")]
 
 use crate::common::trials::{Test, test, tests};
-use crate::common::{Server, WAIT_MAX, create, eventually, get, temp_dir};
+use crate::common::{Server, WAIT_MAX, create, create_many, eventually, get, temp_dir};
 use corral_net::client::{BlockingClient, Session};
-use corral_proto::acl::AclList;
 use corral_proto::jute::{StrList, put_string};
-use corral_proto::request::{AddWatchMode, CreateRequest, PathWatch, Request, SetWatchesRequest};
+use corral_proto::request::{AddWatchMode, PathWatch, Request, SetWatchesRequest};
 use corral_proto::response::Response;
 use corral_proto::{EventType, Zxid};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -117,22 +116,13 @@ fn a_watch_takes_at_most_100_bytes_and_a_client_sets_100_000_in_twelve_packets()
     });
 }
 
-/// Creates many nodes, with up to 1000 requests in flight on one connection.
-fn create_many(client: &mut BlockingClient, paths: &[String]) {
-    for some in paths.chunks(1000) {
-        let create = |path| CreateRequest { path, data: Some(b"x"), acl: AclList::OPEN, flags: 0 };
-        let requests: Vec<Request<'_>> = some.iter().map(|path| Request::Create(create(path))).collect();
-        client.pipeline(&requests, |_, _, _| {}).expect("the nodes are created");
-    }
-}
-
 fn long_lists_of_children_and_the_largest_values_work() {
     let dir = temp_dir();
     let server = server(dir.path());
     let mut client = client(&server);
     create(&mut client, "/p", b"").unwrap();
     let paths: Vec<String> = (0..10_000).map(|n| format!("/p/child-with-a-name-{n:05}")).collect();
-    create_many(&mut client, &paths);
+    create_many(&mut client, &paths, 0);
     match client.request(&Request::GetChildren(PathWatch { path: "/p", watch: false })).unwrap() {
         Response::Children(names) => assert_eq!(names.iter().count(), paths.len()),
         other => panic!("{other:?}"),
@@ -151,7 +141,7 @@ fn a_recursive_watch_reports_each_of_100_000_nodes() {
     watcher.request(&Request::AddWatch("/tree", AddWatchMode::Recursive)).expect("the watch is set");
     let paths: Vec<String> = (0..size(100_000)).map(|n| format!("/tree/{n:06}")).collect();
     std::thread::scope(|scope| {
-        scope.spawn(|| create_many(&mut writer, &paths));
+        scope.spawn(|| create_many(&mut writer, &paths, 0));
         for path in &paths {
             assert_eq!(watcher.wait_event().unwrap(), Some((EventType::NodeCreated, path.clone())));
         }

@@ -209,6 +209,15 @@ pub(crate) fn create(client: &mut BlockingClient, path: &str, data: &[u8]) -> Re
     client.request(&Request::Create(create)).map(drop)
 }
 
+/// Creates many nodes, with up to 1000 requests in flight on one connection.
+pub(crate) fn create_many(client: &mut BlockingClient, paths: &[String], flags: i32) {
+    for some in paths.chunks(1000) {
+        let create = |path| CreateRequest { path, data: Some(b"x"), acl: AclList::OPEN, flags };
+        let requests: Vec<Request<'_>> = some.iter().map(|path| Request::Create(create(path))).collect();
+        client.pipeline(&requests, |_, header, _| assert_eq!(header.error, 0)).expect("the nodes are created");
+    }
+}
+
 pub(crate) fn set(client: &mut BlockingClient, path: &str, data: &[u8]) -> Result<(), ClientError> {
     client.request(&Request::SetData(SetDataRequest { path, data: Some(data), version: -1 })).map(drop)
 }

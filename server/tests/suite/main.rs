@@ -15,6 +15,7 @@ mod download;
 mod durability;
 mod ensemble;
 mod limits;
+mod long_lists;
 mod members;
 mod missing_disks;
 mod packaging;

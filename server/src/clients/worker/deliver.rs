@@ -125,6 +125,7 @@ impl Worker {
     }
 
     fn notify(&mut self, change: &Change) {
+        self.long_lists.note(change);
         let told = self.watches.fire(change);
         self.figures.tell(change.kind, told.len());
         for slot in told {
@@ -135,14 +136,15 @@ impl Worker {
             {
                 continue;
             }
-            let before = conn.out.rest().len();
-            conn.out.put_frame(|out| {
+            let out = self.long_lists.events_of(slot).unwrap_or(&mut conn.out);
+            let before = out.rest().len();
+            out.put_frame(|out| {
                 ReplyHeader { xid: Xid::NOTIFICATION, zxid: change.zxid, error: 0 }.encode(out);
                 WatcherEvent { kind: change.kind, path: &change.path }.encode(out);
             });
             conn.counters.sent += 1;
             self.counters.sent += 1;
-            let bytes = conn.out.rest().len() - before;
+            let bytes = out.rest().len() - before;
             self.counters.event_bytes += bytes as u64;
             conn.events.hold(bytes);
             if conn.events.is_exceeded() {

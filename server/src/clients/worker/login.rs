@@ -9,7 +9,7 @@
 //! **Not here**: tokens ([`corral_net::sasl`]), `auth` and what an identity may do ([`crate::requests::acl`]).
 
 use super::Worker;
-use super::conn::{Login, PendingRequest, Phase};
+use super::conn::{Login, Phase};
 use super::incoming::Incoming;
 use crate::requests::scheme::Scheme;
 use crate::requests::session::ConnId;
@@ -105,10 +105,8 @@ impl Worker {
         }
         let id = ConnId { core: self.options.core, slot, generation: conn.generation };
         self.login_steps.push(LoginStep { conn: id, acceptor, token: token.to_vec() });
-        let bytes = request.frame.len();
         conn.login = Login::Begun(None);
-        conn.waiting.push_front(PendingRequest::Aside { xid, since, bytes });
-        self.unanswered.add(bytes);
+        self.set_aside(slot, request, since);
     }
 
     /// The steps that another thread has to do.
@@ -124,15 +122,8 @@ impl Worker {
     /// Another thread has done a step. Requests that waited for it continue with the next [`Worker::retry`].
     pub fn login_step_done(&mut self, now: Duration, done: LoginStepDone) {
         let Some(slot) = self.slot(done.conn) else { return };
-        let conn = &mut self.conns[slot as usize];
-        let Some(PendingRequest::Aside { xid, since, bytes }) = conn.waiting.pop_front() else {
-            unreachable!("nothing passes a step");
-        };
-        self.unanswered.remove(bytes);
-        // A closing connection has already got its last message.
-        if matches!(conn.phase, Phase::Open(_)) {
+        if let Some((xid, since)) = self.end_aside(slot) {
             self.end_step(now, since, slot, xid, done.acceptor, done.outcome);
-            self.ready.push(slot);
         }
     }
 

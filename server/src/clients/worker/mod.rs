@@ -21,12 +21,15 @@
 //! ([`crate::replica`]), four-letter words.
 
 mod admission;
+mod closing;
 mod conn;
 mod deliver;
 mod figures;
 mod handshake;
 mod incoming;
 mod login;
+mod long_lists;
+mod long_work;
 mod queue;
 mod reads;
 
@@ -49,10 +52,10 @@ use corral_engine::Tree;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, JuteError, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
 use incoming::Incoming;
+use long_lists::LongLists;
 use slab::Slab;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Upper bound for the unanswered requests of one connection.
@@ -154,6 +157,9 @@ pub struct Worker {
     conns: Slab<Conn>,
     generations: u32,
     watches: Watches,
+    long_lists: LongLists,
+    /// Slots of connections that are gone, and whose watches are still being removed.
+    closed_with_watches: Vec<u32>,
     unanswered: Unanswered,
     /// The requests that the replica has. Only these count against the limits over all connections. Held
     /// requests are bounded per connection, so a client that reads slowly does not slow down the others.
@@ -190,6 +196,8 @@ impl Worker {
             conns: Slab::new(),
             generations: 0,
             watches,
+            long_lists: LongLists::new(),
+            closed_with_watches: Vec::new(),
             unanswered,
             sent: 0,
             sent_bytes,
@@ -213,23 +221,14 @@ impl Worker {
 
     /// Adds a connection whose client already has these identities.
     pub fn open_as(&mut self, who: Identities) -> ConnId {
-        self.generations = self.generations.wrapping_add(1);
-        let conn = Conn::new(self.generations, who, &self.options.bounds);
+        let conn = Conn::new(self.next_generation(), who, &self.options.bounds);
         let slot = self.conns.insert(conn) as u32;
         ConnId { core: self.options.core, slot, generation: self.generations }
     }
 
-    /// Removes a connection that is gone.
-    pub fn close(&mut self, slot: u32) {
-        let conn = self.conns.remove(slot as usize);
-        self.unanswered.remove_all(&conn);
-        self.figures.close(&conn);
-        self.sent -= conn.sent;
-        self.sent_bytes.release(conn.sent_bytes());
-        if let Some((session, _)) = conn.session.filter(|_| conn.heard) {
-            self.left.push(session);
-        }
-        self.watches.close(slot);
+    fn next_generation(&mut self) -> u32 {
+        self.generations = self.generations.wrapping_add(1);
+        self.generations
     }
 
     /// Returns true if the socket should be read. It is not read while the session is being opened, nor while
@@ -375,8 +374,12 @@ impl Worker {
             Some(op) => {
                 let zxid = tree.last_applied();
                 let xid = if op == OpCode::Ping { Xid::PING } else { xid };
-                let conn = &mut self.conns[slot as usize];
                 let outcome = Request::decode(op, body).map_err(|_| ErrorCode::MarshallingError);
+                if let Some(list) = outcome.as_ref().ok().and_then(|read| self.long_lists.recognize(tree, xid, read)) {
+                    self.long_lists.push(slot, list);
+                    return self.set_aside(slot, request, since);
+                }
+                let conn = &mut self.conns[slot as usize];
                 let Phase::Open(session) = conn.phase else { return };
                 let view = View { tree, access: &self.options.access, who: &conn.identities, session };
                 reads::answer(&view, &mut self.watches, slot, outcome, xid, zxid, &mut conn.out);
@@ -476,7 +479,8 @@ impl Worker {
     pub fn sent(&mut self, slot: u32) {
         let conn = &mut self.conns[slot as usize];
         // No more bytes of events can be unread than bytes in all.
-        let read = conn.events.held().saturating_sub(conn.out.rest().len());
+        let unread = conn.out.rest().len() + self.long_lists.events_of(slot).map_or(0, |events| events.rest().len());
+        let read = conn.events.held().saturating_sub(unread);
         conn.events.release(read);
         if !conn.has_unread_replies() && std::mem::take(&mut conn.waits_to_be_read) {
             self.ready.push(slot);
@@ -504,6 +508,11 @@ impl Worker {
                 self.dirty.push(slot);
             }
         }
+    }
+
+    /// Returns true if the worker must be told of the changes of the tree.
+    pub fn wants_changes(&self) -> bool {
+        !self.watches.is_empty() || !self.long_lists.is_empty()
     }
 
     /// Returns true if [`Worker::retry`] has any work.
@@ -614,13 +623,6 @@ impl Worker {
     /// The watches of this worker's connections.
     pub fn watches(&self) -> &Watches {
         &self.watches
-    }
-
-    /// For each session, the paths that it watches for changes of the data.
-    pub fn watched(&self) -> Vec<(SessionId, Vec<Arc<str>>)> {
-        let session = |slot: u32| self.conns[slot as usize].session.map_or(SessionId::NONE, |(session, _)| session);
-        let listed = self.watches.listed().filter(|(_, paths)| !paths.is_empty());
-        listed.map(|(slot, paths)| (session(slot), paths)).collect()
     }
 
     /// Resets the counters of each connection (`crst`).

@@ -19,12 +19,30 @@ const KEEP: usize = 64 << 10;
 impl ByteQueue {
     /// Appends a frame with this body.
     pub fn put_frame(&mut self, body: impl FnOnce(&mut Vec<u8>)) {
+        self.make_room();
         put_frame(&mut self.bytes, body);
     }
 
     /// Appends bytes that already are frames.
     pub fn extend(&mut self, bytes: &[u8]) {
+        self.make_room();
         self.bytes.extend_from_slice(bytes);
+    }
+
+    /// The same, without a copy if the queue is empty.
+    pub(super) fn append(&mut self, bytes: Vec<u8>) {
+        match self.bytes.is_empty() {
+            true => self.bytes = bytes,
+            false => self.extend(&bytes),
+        }
+    }
+
+    /// A queue may never become empty, so the place of its removed bytes is used again.
+    fn make_room(&mut self) {
+        if self.gone >= KEEP && self.gone * 2 >= self.bytes.len() {
+            self.bytes.drain(..self.gone);
+            self.gone = 0;
+        }
     }
 
     /// The bytes in the queue.
@@ -35,11 +53,6 @@ impl ByteQueue {
     /// Removes the first `n` bytes.
     pub fn advance(&mut self, n: usize) {
         self.gone += n;
-        if self.gone >= KEEP && self.gone * 2 >= self.bytes.len() {
-            // A queue may never become empty, so free its removed bytes here too.
-            self.bytes.drain(..self.gone);
-            self.gone = 0;
-        }
         if self.gone == self.bytes.len() {
             self.gone = 0;
             self.bytes.clear();

@@ -1,6 +1,7 @@
 //! Requests that are answered from the tree, without the replica: reads, pings, and requests for watches.
 //!
-//! **Not here**: the order of requests. The worker decides when a request is answered.
+//! **Not here**: the order of requests. The worker decides when a request is answered. Long lists of children are made in steps
+//! ([`super::long_lists`]).
 
 use super::incoming::Incoming;
 use super::queue::ByteQueue;
@@ -24,7 +25,7 @@ use std::collections::VecDeque;
 
 /// Upper bound in bytes for the names in one list of children or ephemeral nodes. (Java clients accept
 /// replies of 1 MiB, unless `jute.maxbuffer` is set.)
-const CHILDREN_BYTES_MAX: usize = 64 << 20;
+pub(super) const CHILDREN_BYTES_MAX: usize = 64 << 20;
 /// Upper bound in bytes for the data and names in the reply to one multiRead. A small request can name the
 /// same large node thousands of times.
 const MULTI_READ_BYTES_MAX: usize = 16 << 20;
@@ -51,7 +52,7 @@ impl View<'_> {
         self.access.allows(self.who, self.tree.acl(id), wanted)
     }
 
-    fn readable(&self, path: &str, wanted: i32) -> Result<NodeId, ErrorCode> {
+    pub(super) fn readable(&self, path: &str, wanted: i32) -> Result<NodeId, ErrorCode> {
         let id = self.tree.find(path).ok_or(ErrorCode::NoNode)?;
         self.access.check(self.who, self.tree.acl(id), wanted).map(|()| id)
     }

@@ -355,3 +355,19 @@ fn a_large_request_counts_from_its_first_part_until_its_connection_closes() {
     rig.close(a);
     assert!(large.has_room(1000));
 }
+
+#[test]
+fn many_watches_of_a_closed_connection_go_in_steps_and_reach_nobody_else() {
+    let mut rig = Rig::new();
+    let a = rig.connect();
+    let count = 3 * closing::STEP;
+    (0..count).for_each(|number| _ = rig.ask(a, number as i32, exists(&format!("/n{number}"))));
+    rig.ask(a, count as i32, create("/late"));
+    rig.close(a);
+    assert_eq!((rig.worker.watches().len(), rig.worker.outstanding()), (2 * closing::STEP, 0));
+    let b = rig.connect();
+    rig.elsewhere(create("/n0"));
+    rig.settle();
+    assert!(b != a && rig.told(b).is_empty() && rig.worker.watches().is_empty());
+    assert_eq!(rig.connect(), a, "the slot is free again");
+}

@@ -37,6 +37,7 @@ use std::net::Ipv4Addr;
 mod access;
 mod limits;
 mod login;
+mod long_lists;
 mod order;
 mod properties;
 mod protocol;
@@ -389,12 +390,19 @@ impl Rig {
         self.worker.retry(&self.tree, &mut self.port, self.now);
     }
 
+    /// One step of a long list, as in a turn of the core.
+    fn list_some(&mut self) {
+        self.hand_over();
+        self.worker.go_on_with_long_work(&self.tree, self.now);
+    }
+
     /// Runs until no request is left.
     fn settle(&mut self) {
         self.port.room = usize::MAX;
         loop {
+            self.list_some();
             self.retry();
-            if !self.apply() {
+            if !self.apply() && !self.worker.has_long_work() {
                 return;
             }
         }

@@ -22,6 +22,7 @@ enum Step {
     Cut,
     HandOver,
     Retry,
+    ListSome,
     Room(usize),
     Read(usize),
     Reconnect(usize),
@@ -42,6 +43,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => Just(Step::Cut),
         3 => Just(Step::HandOver),
         2 => Just(Step::Retry),
+        3 => Just(Step::ListSome),
         2 => (0..5usize).prop_map(Step::Room),
         2 => conn().prop_map(Step::Read),
         1 => conn().prop_map(Step::Reconnect),
@@ -92,10 +94,13 @@ proptest! {
     #[test]
     fn any_order_of_steps_keeps_the_promises_to_clients(
         steps in prop::collection::vec(step(), 1..120), outstanding_max in prop_oneof![Just(1000usize), 1..8usize],
+        children_of_x in prop_oneof![Just(0), 1..4],
     ) {
         let mut rig = Rig::with_outstanding_max(outstanding_max);
+        rig.worker.long_lists.step = 1;
         let shared = ["/x", "/x/y", "/z"];
         rig.elsewhere(create("/x"));
+        (0..children_of_x).for_each(|number| rig.elsewhere(create(&format!("/x/{number}"))));
         let mut count = 0;
         let mut lives: Vec<Life> = (0..3).map(|_| Life::new(&mut rig, &mut count)).collect();
         for step in steps {
@@ -134,6 +139,7 @@ proptest! {
                 Step::Cut => rig.cut(),
                 Step::HandOver => rig.hand_over(),
                 Step::Retry => rig.retry(),
+                Step::ListSome => rig.list_some(),
                 Step::Room(room) => rig.port.room = room,
                 Step::Read(conn) => lives[conn].read(&mut rig),
                 Step::Reconnect(conn) => {

@@ -1,0 +1,169 @@
+//! Lists the children that a node had at one moment, in steps, while transactions are applied in between.
+//!
+//! New children are put in front of a node's list, so a walk towards its end never meets them. A child that is deleted before
+//! the walk has reached it is listed at once, from its [`Change`].
+//!
+//! **Invariants**: each child of that moment is listed once, and no other. For that, the caller passes in every change, in order,
+//! before the next step. Beside the names, a list takes one bit for each node of the tree.
+//!
+//! **Not here**: a walk that needs no changes, and is not exact ([`super::child_walk`]).
+
+use super::{Change, NodeId, Tree, path};
+use corral_proto::EventType;
+use corral_proto::jute::put_string;
+
+/// Where a node was among its siblings when it changed.
+#[derive(Clone, Copy, Debug)]
+pub struct Position {
+    pub(super) id: NodeId,
+    pub(super) next_sibling: NodeId,
+}
+
+impl Position {
+    /// That of the root.
+    pub const ROOT: Position = Position { id: NodeId::ROOT, next_sibling: NodeId::NONE };
+}
+
+/// How far a list is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// It needs another step.
+    Partial,
+    /// It has all names.
+    Complete,
+    /// It cannot be completed: the tree was replaced, or a change was not passed in.
+    Lost,
+}
+
+/// A list that is being made.
+#[derive(Debug)]
+pub struct ChildList {
+    parent: NodeId,
+    path: String,
+    next: NodeId,
+    /// The number of children that are not listed yet.
+    missing: u32,
+    /// A bit for each node's number. It is set if that node is listed already, or was created later.
+    settled: Vec<u64>,
+}
+
+impl ChildList {
+    /// Begins the list of the children that `parent` has now.
+    pub fn new(tree: &Tree, parent: NodeId) -> ChildList {
+        let fields = tree.nodes.uncommon(parent);
+        let settled = vec![0; tree.nodes.slots().div_ceil(64)];
+        let (next, missing) = (fields.first_child, fields.num_children as u32);
+        ChildList { parent, path: tree.path(parent), next, missing, settled }
+    }
+
+    /// Takes note of a change of the tree. May append an encoded name to `names`.
+    pub fn note(&mut self, change: &Change, names: &mut Vec<u8>) {
+        if !matches!(change.kind, EventType::NodeCreated | EventType::NodeDeleted) {
+            return;
+        }
+        let Some((_, name)) = path::split(&change.path).filter(|(parent, _)| *parent == self.path) else { return };
+        let Position { id, next_sibling } = change.position;
+        if self.settle(id) && change.kind == EventType::NodeDeleted {
+            self.list(name, names);
+            if self.next == id {
+                self.next = next_sibling;
+            }
+        }
+    }
+
+    /// Appends the encoded names of at most `count` more children to `names`.
+    pub fn step(&mut self, tree: &Tree, count: u32, names: &mut Vec<u8>) -> Progress {
+        for _ in 0..count.min(self.missing) {
+            let id = self.next;
+            match tree.nodes.find(id) {
+                Some(node) if node.parent == self.parent && self.settle(id) => self.next = node.next_sibling,
+                _ => return Progress::Lost,
+            }
+            self.list(tree.nodes.name(id), names);
+        }
+        if self.missing == 0 { Progress::Complete } else { Progress::Partial }
+    }
+
+    fn list(&mut self, name: &str, names: &mut Vec<u8>) {
+        if let Some(missing) = self.missing.checked_sub(1) {
+            self.missing = missing;
+            put_string(names, name);
+        }
+    }
+
+    /// Returns true if the node was not settled before. A number that the tree did not have at the beginning always was.
+    fn settle(&mut self, NodeId(number): NodeId) -> bool {
+        let bit = 1 << (number % 64);
+        self.settled.get_mut(number as usize / 64).is_some_and(|word| std::mem::replace(word, *word | bit) & bit == 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{apply, create, header};
+    use super::*;
+    use corral_proto::jute::StrList;
+    use corral_proto::{Txn, TxnEntry};
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
+    fn sorted(count: u32, names: &[u8]) -> Vec<&str> {
+        let mut names: Vec<&str> = StrList::from_encoded(count, names).iter().collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// Creates the node, or deletes it if it exists. Does nothing if neither is possible.
+    fn toggle(tree: &mut Tree, path: &str) -> Vec<Change> {
+        let txn = match tree.find(path) {
+            Some(id) if tree.num_children(id) > 0 => return Vec::new(),
+            Some(_) => Txn::Delete { path },
+            None => create(path, -1),
+        };
+        let mut changes = Vec::new();
+        tree.apply(&TxnEntry { header: header(tree.last_applied().0 + 1), txn, digest: None }, Some(&mut changes));
+        changes
+    }
+
+    #[test]
+    fn a_list_has_the_children_of_its_first_moment_whatever_happens_later() {
+        for seed in 0..2000 {
+            let mut random = SmallRng::seed_from_u64(seed);
+            let (parent, above) = if seed % 4 == 0 { ("/", "") } else { ("/p", "/p") };
+            let names = random.random_range(1..100);
+            let mut tree = Tree::new(seed);
+            ["/p", "/pp"].into_iter().for_each(|path| drop(toggle(&mut tree, path)));
+            let any = |random: &mut SmallRng| match (random.random_range(0..8), random.random_range(0..names)) {
+                (0, name) => format!("/pp/{name}"),
+                (1, name) => format!("{above}/{name}/below"),
+                (_, name) => format!("{above}/{name}"),
+            };
+            (0..2 * names).for_each(|_| drop(toggle(&mut tree, &any(&mut random))));
+            let id = tree.find(parent).unwrap();
+            let (mut wanted, mut listed) = (Vec::new(), Vec::new());
+            let count = tree.children(id, &mut wanted);
+            let mut list = ChildList::new(&tree, id);
+            loop {
+                for _ in 0..random.random_range(0..6) {
+                    let path = if random.random_bool(0.2) { "/p".to_owned() } else { any(&mut random) };
+                    toggle(&mut tree, &path).iter().for_each(|change| list.note(change, &mut listed));
+                }
+                match list.step(&tree, random.random_range(1..4), &mut listed) {
+                    Progress::Partial => {}
+                    progress => break assert_eq!(progress, Progress::Complete, "seed {seed}"),
+                }
+            }
+            assert_eq!((listed.len(), sorted(count, &listed)), (wanted.len(), sorted(count, &wanted)), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_list_is_lost_with_its_tree_or_with_a_change() {
+        let mut tree = Tree::new(1);
+        ["/p", "/p/a", "/p/b"].into_iter().for_each(|path| drop(toggle(&mut tree, path)));
+        let [mut one, mut other] = [(); 2].map(|()| ChildList::new(&tree, tree.find("/p").unwrap()));
+        assert_eq!(one.step(&Tree::new(2), 9, &mut Vec::new()), Progress::Lost);
+        apply(&mut tree, 4, Txn::Delete { path: "/p/a" });
+        assert_eq!(other.step(&tree, 9, &mut Vec::new()), Progress::Lost);
+    }
+}

@@ -1,0 +1,166 @@
+//! Replies with so many children that writes would notice it if the tree were held for the whole list.
+//!
+//! Such a list is made in steps, one in each turn of the core. It still shows one state of the tree: that of its first step.
+//!
+//! **Invariants**: a worker makes one list at a time, and the connections take turns; the requests behind a list wait for it; so do
+//! the events of later changes, because a client must know of a watch before it fires.
+//!
+//! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists and those in a multiRead
+//! ([`super::reads`]).
+
+use super::Worker;
+use super::conn::Phase;
+use super::queue::ByteQueue;
+use super::reads::{CHILDREN_BYTES_MAX, View};
+use crate::clients::watch::WatchKind;
+use corral_engine::Tree;
+use corral_engine::tree::Change;
+use corral_engine::tree::child_list::{ChildList, Progress};
+use corral_net::{end_frame, put_frame};
+use corral_proto::acl::perms;
+use corral_proto::response::Response;
+use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Request, Stat, Xid, Zxid};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The children that are listed in one step. That takes about 0.1 ms.
+const STEP: u32 = 4096;
+
+/// A request for a long list.
+pub(super) struct ListRequest {
+    xid: Xid,
+    op: OpCode,
+    path: String,
+    watch: bool,
+}
+
+/// The list that is being made.
+struct Listing {
+    slot: u32,
+    op: OpCode,
+    zxid: Zxid,
+    stat: Stat,
+    children: ChildList,
+    /// The reply as far as it is made, and where the names begin in it.
+    frame: Vec<u8>,
+    names_at: usize,
+    /// The events for the connection since the list began.
+    events: ByteQueue,
+}
+
+/// The long lists of one worker.
+pub(super) struct LongLists {
+    /// A list is long if it has more children than this.
+    pub(super) step: u32,
+    waiting: BTreeMap<u32, ListRequest>,
+    /// The slot at which the search for the next request begins.
+    next_slot: u32,
+    listing: Option<Listing>,
+}
+
+impl LongLists {
+    pub(super) fn new() -> LongLists {
+        LongLists { step: STEP, waiting: BTreeMap::new(), next_slot: 0, listing: None }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.listing.is_none() && self.waiting.is_empty()
+    }
+
+    /// `None` unless the request is for a long list.
+    pub(super) fn recognize(&self, tree: &Tree, xid: Xid, request: &Request<'_>) -> Option<ListRequest> {
+        let (Request::GetChildren(read) | Request::GetChildren2(read)) = request else { return None };
+        let is_long = tree.num_children(tree.find(read.path)?) as u32 > self.step;
+        is_long.then(|| ListRequest { xid, op: request.op(), path: read.path.to_owned(), watch: read.watch })
+    }
+
+    /// Lets the request of a connection wait for its turn.
+    pub(super) fn push(&mut self, slot: u32, request: ListRequest) {
+        assert!(self.waiting.insert(slot, request).is_none(), "nothing passes a long list");
+    }
+
+    fn pop(&mut self) -> Option<(u32, ListRequest)> {
+        let slot = *self.waiting.range(self.next_slot..).chain(&self.waiting).next()?.0;
+        self.next_slot = slot + 1;
+        self.waiting.remove_entry(&slot)
+    }
+
+    /// Forgets the list of a connection that is gone.
+    pub(super) fn close(&mut self, slot: u32) {
+        self.waiting.remove(&slot);
+        self.listing.take_if(|listing| listing.slot == slot);
+    }
+
+    /// Takes note of a change of the tree.
+    pub(super) fn note(&mut self, change: &Change) {
+        if let Some(listing) = &mut self.listing {
+            listing.children.note(change, &mut listing.frame);
+        }
+    }
+
+    /// The events that wait behind the list of this connection. `None` if none is being made for it.
+    pub(super) fn events_of(&mut self, slot: u32) -> Option<&mut ByteQueue> {
+        self.listing.as_mut().filter(|listing| listing.slot == slot).map(|listing| &mut listing.events)
+    }
+}
+
+impl Worker {
+    /// Takes one step of a long list, if there is one.
+    pub(super) fn go_on_listing(&mut self, tree: &Tree, now: Duration) {
+        let Some(mut listing) = self.long_lists.listing.take().or_else(|| self.begin_listing(tree, now)) else {
+            return;
+        };
+        let progress = listing.children.step(tree, self.long_lists.step, &mut listing.frame);
+        let is_too_long = listing.frame.len() - listing.names_at > CHILDREN_BYTES_MAX;
+        if progress == Progress::Partial && !is_too_long {
+            self.long_lists.listing = Some(listing);
+            return;
+        }
+        let Listing { slot, op, zxid, stat, mut frame, events, .. } = listing;
+        let Some((xid, since)) = self.end_aside(slot) else { return };
+        if progress == Progress::Lost {
+            return self.hang_up(slot);
+        }
+        if is_too_long {
+            let header = ReplyHeader { xid, zxid, error: ErrorCode::MarshallingError.code() };
+            self.answer(now, since, slot, op, header, &Response::Empty);
+        } else {
+            if op == OpCode::GetChildren2 {
+                stat.encode(&mut frame);
+            }
+            end_frame(&mut frame);
+            self.conns[slot as usize].out.append(frame);
+            self.count_answer(now, since, slot, op, xid, zxid);
+        }
+        self.conns[slot as usize].out.extend(events.rest());
+    }
+
+    /// Begins the list whose turn it is. `None` if its request needs none any more.
+    fn begin_listing(&mut self, tree: &Tree, now: Duration) -> Option<Listing> {
+        let (slot, ListRequest { xid, op, path, watch }) = self.long_lists.pop()?;
+        let (conn, zxid) = (&self.conns[slot as usize], tree.last_applied());
+        let Phase::Open(session) = conn.phase else {
+            self.end_aside(slot);
+            return None;
+        };
+        let view = View { tree, access: &self.options.access, who: &conn.identities, session };
+        let id = match view.readable(&path, perms::READ) {
+            Ok(id) => id,
+            Err(error) => {
+                let (_, since) = self.end_aside(slot)?;
+                self.answer(now, since, slot, op, ReplyHeader { xid, zxid, error: error.code() }, &Response::Empty);
+                return None;
+            }
+        };
+        if watch {
+            self.watches.add(WatchKind::Child, &path, slot);
+        }
+        let (stat, mut frame) = (tree.stat(id), Vec::new());
+        put_frame(&mut frame, |frame| {
+            ReplyHeader { xid, zxid, error: 0 }.encode(frame);
+            frame.extend(stat.num_children.to_be_bytes());
+        });
+        let (children, events) = (ChildList::new(tree, id), ByteQueue::default());
+        Some(Listing { slot, op, zxid, stat, children, names_at: frame.len(), frame, events })
+    }
+}

@@ -1,0 +1,48 @@
+//! Work that would make the writes of all clients wait if it were done at once. It is done in steps, or by another thread, and a
+//! request that needs it is set aside meanwhile.
+//!
+//! **Invariant**: no request passes one of its connection that is set aside.
+//!
+//! **Not here**: the work itself ([`super::long_lists`], [`super::closing`], [`super::login`]).
+
+use super::Worker;
+use super::conn::{PendingRequest, Phase};
+use super::incoming::Incoming;
+use corral_engine::Tree;
+use corral_proto::Xid;
+use std::time::Duration;
+
+impl Worker {
+    /// Returns true if [`Worker::go_on_with_long_work`] has work.
+    pub fn has_long_work(&self) -> bool {
+        !self.long_lists.is_empty() || !self.closed_with_watches.is_empty()
+    }
+
+    /// Takes one step of it. Requests that waited for it continue with the next
+    /// [`Worker::retry`].
+    pub fn go_on_with_long_work(&mut self, tree: &Tree, now: Duration) {
+        self.go_on_closing();
+        self.go_on_listing(tree, now);
+    }
+
+    /// Lets the other requests of a connection wait for this one, whose turn it is, until [`Worker::end_aside`].
+    pub(super) fn set_aside(&mut self, slot: u32, request: Incoming<'_>, since: Duration) {
+        let bytes = request.frame.len();
+        self.conns[slot as usize].waiting.push_front(PendingRequest::Aside { xid: request.xid, since, bytes });
+        self.unanswered.add(bytes);
+    }
+
+    /// Returns the xid of the request that was set aside, and when it was read, so that the caller answers it. `None` if the
+    /// connection is closing, and so has got its last message.
+    pub(super) fn end_aside(&mut self, slot: u32) -> Option<(Xid, Duration)> {
+        let conn = &mut self.conns[slot as usize];
+        let Some(PendingRequest::Aside { xid, since, bytes }) = conn.waiting.pop_front() else {
+            unreachable!("nothing passes a request that is set aside");
+        };
+        self.unanswered.remove(bytes);
+        matches!(conn.phase, Phase::Open(_)).then(|| {
+            self.ready.push(slot);
+            (xid, since)
+        })
+    }
+}

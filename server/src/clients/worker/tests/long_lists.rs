@@ -1,0 +1,104 @@
+//! Lists that are made in steps. Here a step has two children.
+
+use super::*;
+
+/// `/p` has the children `a` to `e`, and the last zxid is 6.
+fn five_children() -> Rig {
+    let mut rig = Rig::new();
+    rig.worker.long_lists.step = 2;
+    ["/p", "/p/a", "/p/b", "/p/c", "/p/d", "/p/e"].into_iter().for_each(|path| rig.elsewhere(create(path)));
+    rig
+}
+
+const NOTHING: [&str; 0] = [];
+
+#[test]
+fn a_long_list_shows_one_state_and_later_events_and_replies_follow_it() {
+    let mut rig = five_children();
+    let (a, b) = (rig.connect(), rig.connect());
+    rig.ask(a, 1, children("/p"));
+    rig.ask(a, 2, get("/p/new"));
+    rig.list_some();
+    [delete("/p/e"), delete("/p/a"), create("/p/new")].into_iter().for_each(|write| rig.elsewhere(write));
+    rig.ask(b, 1, get("/p/new"));
+    assert_eq!(rig.told(b), ["1: ok new v0 @9"]);
+    assert_eq!(rig.told(a), NOTHING);
+    rig.settle();
+    assert_eq!(rig.told(a), ["1: ok [a b c d e] @6", "NodeChildrenChanged /p @7", "2: ok new v0 @9"]);
+    assert!(!rig.worker.wants_changes());
+}
+
+#[test]
+fn a_long_list_has_the_same_bytes_as_a_short_one() {
+    let read = PathWatch { path: "/p", watch: false };
+    for request in [Request::GetChildren(read), Request::GetChildren2(read)] {
+        let [in_steps, at_once] = [2, 5].map(|step| {
+            let mut rig = five_children();
+            rig.worker.long_lists.step = step;
+            let a = rig.connect();
+            rig.ask(a, 1, get("/p"));
+            rig.ask(a, 2, request);
+            assert_eq!(rig.worker.has_long_work(), step == 2);
+            rig.settle();
+            rig.bytes(a)
+        });
+        assert_eq!(in_steps, at_once);
+    }
+}
+
+#[test]
+fn connections_take_turns_and_each_list_begins_when_it_is_its_turn() {
+    let mut rig = five_children();
+    let (a, b) = (rig.connect(), rig.connect());
+    [(a, 1), (a, 2), (b, 1)].into_iter().for_each(|(slot, xid)| _ = rig.ask(slot, xid, children("/p")));
+    (0..3).for_each(|_| rig.list_some());
+    assert_eq!(rig.told(a), ["1: ok [a b c d e] @6"]);
+    rig.elsewhere(delete("/p/a"));
+    rig.list_some();
+    ["/p/b", "/p/c", "/p/d", "/p/e", "/p"].into_iter().for_each(|path| rig.elsewhere(delete(path)));
+    rig.settle();
+    assert_eq!(rig.told(b), ["1: ok [b c d e] @7", "NodeChildrenChanged /p @8"]);
+    assert_eq!(rig.told(a), ["NodeChildrenChanged /p @7", "2: NoNode @12"]);
+}
+
+#[test]
+fn a_connection_that_ends_gets_no_list_and_neither_does_the_next_in_its_slot() {
+    let mut rig = five_children();
+    let slots = [(); 4].map(|()| rig.connect());
+    slots.into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
+    rig.list_some();
+    slots[..2].iter().for_each(|slot| rig.close(*slot));
+    let next = [rig.connect(), rig.connect()];
+    rig.list_some();
+    slots[2..].iter().for_each(|slot| rig.worker.hang_up(*slot));
+    rig.settle();
+    next.iter().chain(&slots[2..]).for_each(|slot| assert_eq!(rig.told(*slot), NOTHING));
+    assert_eq!(rig.worker.outstanding(), 0);
+}
+
+#[test]
+fn events_behind_a_list_count_as_unread() {
+    let mut rig = five_children();
+    rig.worker.options.bounds.events = 100;
+    let a = rig.connect();
+    rig.ask(a, 1, Request::AddWatch("/p", corral_proto::request::AddWatchMode::Persistent));
+    rig.ask(a, 2, children("/p"));
+    rig.list_some();
+    for _ in 0..3 {
+        assert!(!rig.is_closing(a));
+        rig.bytes(a);
+        rig.elsewhere(set("/p"));
+        rig.hand_over();
+    }
+    assert!(rig.is_closing(a));
+}
+
+#[test]
+fn a_list_above_the_limit_is_refused() {
+    let mut rig = five_children();
+    (0..65).for_each(|number| rig.elsewhere(create(&format!("/p/{number}{}", "n".repeat(1 << 20)))));
+    let a = rig.connect();
+    rig.ask(a, 1, children("/p"));
+    rig.settle();
+    assert_eq!(rig.told(a), ["1: MarshallingError @71"]);
+}
