@@ -53,6 +53,7 @@ mod election;
 mod environment;
 mod greetings;
 mod handshakes;
+mod heap;
 mod http;
 mod jobs;
 mod last_end;

@@ -13,6 +13,7 @@ use crate::process::banner::{self, Described, TreeSize};
 use crate::process::certificates;
 use crate::process::dedicated;
 use crate::process::greetings::Greetings;
+use crate::process::heap;
 use crate::process::last_end;
 use crate::process::logins;
 use crate::process::pinning::Pinning;
@@ -55,6 +56,7 @@ pub enum StartError {
 /// # Errors
 /// See [`StartError`].
 pub fn start(mut config: Config) -> Result<(Server, String), StartError> {
+    heap::map_large_blocks();
     if let Some(user) = &mut config.access.audited_by {
         *user = user_name().into();
     }
