@@ -11,9 +11,12 @@ pub(super) struct WatchIndex {
     parts: Vec<HashTable<u32>>,
 }
 
-/// A table itself uses the lowest and the highest bits of a hash.
+/// The last part gets twice as many entries as the first. Equal parts would all be full at the same time.
 fn part(hash: u64) -> usize {
-    (hash >> 32) as usize % PARTS
+    const ONE: u64 = 1 << 16;
+    // A table itself uses the lowest and the highest bits.
+    let x = (hash >> 32) % ONE;
+    (PARTS as u64 * x * (4 * ONE - x) / (3 * ONE * ONE)) as usize
 }
 
 impl WatchIndex {
@@ -40,5 +43,28 @@ impl WatchIndex {
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.parts.iter().all(HashTable::is_empty)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use foldhash::fast::FixedState;
+    use std::hash::BuildHasher;
+
+    #[test]
+    fn no_run_of_new_entries_moves_many_old_ones() {
+        let hasher = FixedState::with_seed(1);
+        let (mut index, hashed) = (WatchIndex::new(), std::cell::Cell::new(0));
+        for run in 0..500 {
+            for number in run * 1000..(run + 1) * 1000 {
+                index.insert(number, |number| {
+                    hashed.set(hashed.get() + 1);
+                    hasher.hash_one(number)
+                });
+            }
+            assert!(hashed.replace(0) < 15_000, "run {run}");
+        }
+        assert_eq!(index.find(hasher.hash_one(7u32), |number| *number == 7), Some(7));
     }
 }
