@@ -9,7 +9,7 @@
 
 use super::arrivals::Arrival;
 use super::shedding::{Candidate, Part};
-use super::sockets::{DRAIN, Got, SCRATCH, Socket, State, WRITE_MAX};
+use super::sockets::{DRAIN, Got, SCRATCH, Socket, State};
 use super::word_replies::WordReply;
 use super::{CoreMachine, Shared};
 use crate::admin::report::ConnReport;
@@ -32,6 +32,8 @@ use std::time::Duration;
 
 /// How long a client may take to read the remaining bytes of a closing connection.
 const LAST_WORDS: Duration = Duration::from_secs(5);
+/// Making this many bytes for a client can take a millisecond.
+const LONG_REPLY: usize = 256 << 10;
 
 /// The client connections of one core.
 pub(super) struct Conns {
@@ -48,7 +50,7 @@ pub(super) struct Conns {
     /// The slots of connections that wait for the reply to a four-letter word.
     replies: Vec<(u32, WordReply)>,
     scratch: Vec<u8>,
-    /// Connections to flush without an event. Between turns, those with more than one write may send.
+    /// Connections to flush without an event. Between turns, those that have sent a piece of their output.
     dirty: Vec<u32>,
     /// The time that writes spent in the `reply` stage.
     stages: Stages,
@@ -226,9 +228,14 @@ impl Conns {
     pub(super) fn has_work(&self) -> bool {
         // The last report may have come while this core was not asleep yet, so no wake-up was sent.
         !self.again.is_empty()
-            || !self.dirty.is_empty()
+            || self.has_long_replies()
             || !self.shared.cores[self.core].shedding.is_empty()
             || self.replies.iter().any(|(_, reply)| reply.is_ready(&self.shared))
+    }
+
+    /// Returns true if a socket has taken only a piece of its output, and may take more.
+    pub(super) fn has_long_replies(&self) -> bool {
+        !self.dirty.is_empty()
     }
 
     /// Reads a socket once and passes its frames to the worker. Frames that the worker did not want before
@@ -317,14 +324,14 @@ impl Conns {
             return;
         }
         let written = match out.rest() {
-            rest if rest.len() < WRITE_MAX => socket.write(rest),
+            rest if rest.len() < LONG_REPLY => socket.write(rest),
             rest => self.shared.side_activity.note(SideWork::LongReply, || socket.write(rest)),
         };
         match written {
-            Ok(n) => {
+            Ok((n, takes_more)) => {
                 out.advance(n);
                 self.sent_bytes += n as u64;
-                if n >= WRITE_MAX && !out.rest().is_empty() {
+                if takes_more {
                     self.dirty.push(slot);
                 }
             }

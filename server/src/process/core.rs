@@ -52,6 +52,8 @@ pub(super) struct Core {
     next_housekeeping: Duration,
     stop_by: Option<Duration>,
     busy_poll: BusyPoll,
+    /// See [`Core::give_way`].
+    gives_way_from: Duration,
     /// Connections refused because the server had too many.
     refused: u64,
 }
@@ -112,6 +114,7 @@ impl Core {
             lists: ListMaker::default(),
             next_housekeeping: Duration::ZERO,
             stop_by: None,
+            gives_way_from: Duration::ZERO,
             refused: 0,
         })
     }
@@ -211,7 +214,24 @@ impl Core {
         }
     }
 
+    /// A core with long work does not sleep. So the kernel's thread that completes a disk write would wait for this processor,
+    /// for some milliseconds. After another thread has had it, the core keeps it for as long.
+    fn give_way(&mut self) {
+        let before = self.shared.uptime();
+        if before >= self.gives_way_from {
+            std::thread::yield_now();
+            let after = self.shared.uptime();
+            self.gives_way_from = after + (after - before);
+        }
+    }
+
     fn wait(&mut self, events: &mut Events) -> Result<(), String> {
+        if self.machine.clients.worker.has_long_work()
+            || self.lists.is_begun()
+            || self.environment.conns.has_long_replies()
+        {
+            self.give_way();
+        }
         self.environment.conns.keep_watching(&mut self.machine);
         self.shared.cores[self.index].wake_up.about_to_sleep();
         let until = self.machine.deadline().min(self.next_housekeeping);

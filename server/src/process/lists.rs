@@ -42,12 +42,17 @@ pub(super) struct ListMaker {
 impl ListMaker {
     /// Returns true if [`ListMaker::go_on`] has work. `reported` is the number of the last request that has a report.
     pub(super) fn has_work(&self, reported: u64) -> bool {
-        !self.parts.is_empty() || reported > self.requests.1
+        self.is_begun() || reported > self.requests.1
+    }
+
+    /// Returns true between the first step and the last.
+    pub(super) fn is_begun(&self) -> bool {
+        !self.parts.is_empty()
     }
 
     /// Takes one step, and publishes the lists after the last one.
     pub(super) fn go_on(&mut self, shared: &Shared, core: usize, reported: u64, machine: &CoreMachine, conns: &Conns) {
-        if self.parts.is_empty() && reported > self.requests.1 {
+        if !self.is_begun() && reported > self.requests.1 {
             self.requests = (self.requests.1, reported);
             let parts = [
                 (Extra::Sessions, Part::Sessions),
@@ -61,7 +66,7 @@ impl ListMaker {
         let Some(part) = self.parts.pop() else { return };
         let rest = shared.side_activity.note(SideWork::LongReply, || self.step(part, shared, machine, conns));
         self.parts.extend(rest);
-        if self.parts.is_empty() {
+        if !self.is_begun() {
             shared.reports.publish_lists(core, self.requests, &std::mem::take(&mut self.lists));
             shared.wake_all();
         }

@@ -21,8 +21,9 @@ use std::time::Duration;
 
 /// Upper bound in bytes for one read, so that no client delays the others.
 pub(super) const SCRATCH: usize = 64 << 10;
-/// About this many bytes are written at once, for the same reason.
-pub(super) const WRITE_MAX: usize = 256 << 10;
+/// Output of more than the first number of bytes is written in pieces of the second, for the same reason. Less is written at once,
+/// so that its memory serves the next connection: pipelined reads of 100 kB are four times as fast then.
+const PIECES: (usize, usize) = (2 << 20, 256 << 10);
 /// Upper bound for the reads in one call of [`Socket::drain`]. A client that keeps sending is cut off when
 /// its drain time is over.
 const DRAIN_READS: usize = 16;
@@ -173,10 +174,11 @@ impl Socket {
         false
     }
 
-    /// Writes as much of `bytes` as the socket takes, and returns how much that was. After [`WRITE_MAX`] bytes the socket may take
-    /// more, and no event says so.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let end = bytes.len().min(WRITE_MAX);
+    /// Writes as much of `bytes` as the socket takes, or one of [`PIECES`]. Returns how much that was, and whether the socket may
+    /// take more of them: no event says that.
+    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
+        let (all, (at_once_max, piece)) = (bytes.len(), PIECES);
+        let end = if all > at_once_max { piece } else { all };
         // TLS takes little at a time anyway, and must see the whole length of each frame.
         let bytes = if self.stream.is_secure() { bytes } else { &bytes[..end] };
         let mut written = 0;
@@ -188,7 +190,7 @@ impl Socket {
                 Err(error) => return Err(error),
             }
         }
-        Ok(written)
+        Ok((written, (end..all).contains(&written)))
     }
 
     /// Shuts this side. The client still receives what was written, then the end of the stream.

@@ -1,5 +1,6 @@
 //! Lists that a running server makes in steps, and sends in pieces: a client's children, and an operator's watches and nodes.
 
+use crate::common::tls::{self, Ca};
 use crate::common::{Server, WAIT_MAX, create, create_many, temp_dir};
 use corral_net::client::{BlockingClient, four_letter_word};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, Request};
@@ -9,10 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// With a tick, a step that waits for a timer fails the test.
 const LONG_TICK: &str = "tickTime=60000";
+/// Their names take 3 MB.
 const COUNT: usize = 30_000;
 
 fn path(number: usize) -> String {
-    format!("/queue/an-item-with-a-long-name-{number:07}")
+    format!("/queue/{number:0100}")
 }
 
 /// Until `stop`, puts an item behind the queue and then takes the first one.
@@ -87,4 +89,25 @@ fn each_of_many_watches_and_ephemeral_nodes_is_listed_once() {
     assert!(listed(word("wchc")) == [&paths[..], &paths].concat());
     let dump = word("dump");
     assert!(dump.contains("Sessions with Ephemerals (3):") && listed(dump) == paths);
+}
+
+#[test]
+fn long_replies_arrive_whole_with_tls() {
+    let dir = temp_dir();
+    let ca = Ca::new(dir.path(), "ca");
+    let own = tls::settings(&ca.issue("server"), &ca.path);
+    let settings: Vec<&str> = own.iter().map(String::as_str).chain([LONG_TICK]).collect();
+    let server = Server::start(&dir.path().join("data"), &settings);
+    let config = tls::config(&tls::options(Some(&ca.issue("bob")), &ca.path));
+    let mut secure = tls::connect(server.secure.unwrap(), &config).unwrap();
+    create(&mut secure, "/queue", &[7; 300_000]).unwrap();
+    create_many(&mut secure, &(0..COUNT).map(path).collect::<Vec<_>>(), 0);
+    let read = PathWatch { path: "/queue", watch: false };
+    let requests = [Request::GetChildren(read), Request::Exists(read), Request::GetData(read)].repeat(8);
+    let [plain, secure] = [server.client(), secure].map(|mut client| {
+        let mut bodies = Vec::new();
+        client.pipeline(&requests, |_, _, body| bodies.push(body.to_vec())).unwrap();
+        bodies
+    });
+    assert!(plain == secure && plain[0].len() == 4 + COUNT * (4 + path(0).len() - "/queue/".len()));
 }

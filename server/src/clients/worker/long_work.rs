@@ -18,8 +18,7 @@ impl Worker {
         !self.long_lists.is_empty() || !self.closed_with_watches.is_empty()
     }
 
-    /// Takes one step of it. Requests that waited for it continue with the next
-    /// [`Worker::retry`].
+    /// Takes one step of it. Requests that waited for it continue with the next [`Worker::retry`].
     pub fn go_on_with_long_work(&mut self, tree: &Tree, now: Duration) {
         self.go_on_closing();
         self.go_on_listing(tree, now);
