@@ -11,13 +11,14 @@
 pub(super) fn map_large_blocks() {
     #[cfg(target_env = "gnu")]
     {
-        /// Above the size of a request and of a batch of the log, which come and go all the time.
-        const LARGE: libc::c_int = 4 << 20;
+        /// Just above the size of a request and of a batch of the log, which come and go all the time. Smaller tables leave
+        /// holes in the heap as they grow.
+        const LARGE: libc::c_int = 1280 << 10;
         // SAFETY: the calls refer to no memory, and take the allocator's lock.
         unsafe {
             libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE);
             // So much free memory stays. Buffers that come and go would otherwise be cleared by the kernel each time.
-            libc::mallopt(libc::M_TRIM_THRESHOLD, 8 * LARGE);
+            libc::mallopt(libc::M_TRIM_THRESHOLD, 32 << 20);
         }
     }
 }
