@@ -8,13 +8,14 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tempfile::TempDir;
 
-/// The report of a real load. It reads, because a busy disk may complete no write in such a short time.
+/// The report of a real load. It reads, because a busy disk may complete no write in such a short time. With more than one
+/// connection, the generator may use a whole core, and the run is not valid then.
 static REPORT: LazyLock<Value> = LazyLock::new(|| {
     let dir = temp_dir();
     let json = dir.path().join("run.json");
     let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
     command.current_dir(dir.path()).args(["load", "--workload", "get", "--duration", "300ms", "--warmup", "0"]);
-    let output = command.arg("--json").arg(&json).output().unwrap();
+    let output = command.args(["--connections", "1", "--json"]).arg(&json).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     serde_json::from_slice(&fs::read(json).unwrap()).unwrap()
 });
@@ -124,7 +125,7 @@ fn differences_of_the_machine_come_first() {
     fs::write(dir.path().join("b.json"), other.to_string()).unwrap();
     let (_, text) = compare(dir.path(), &[&with_p99(dir.path(), "a.json", 1000.0), "b.json"]);
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines[0], "DIFFERENT  connections: 16 before, 99 after", "{text}");
+    assert_eq!(lines[0], "DIFFERENT  connections: 1 before, 99 after", "{text}");
     assert!(lines[1].starts_with("DIFFERENT  kernel: ") && lines[1].ends_with(" before, 7.0 after"), "{text}");
 }
 
