@@ -36,6 +36,7 @@ pub mod durability;
 pub mod files;
 pub mod filesystem;
 pub mod in_place;
+pub mod large_blocks;
 pub(crate) mod note;
 pub mod pace;
 pub mod place;

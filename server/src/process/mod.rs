@@ -53,7 +53,6 @@ mod election;
 mod environment;
 mod greetings;
 mod handshakes;
-mod heap;
 mod http;
 mod jobs;
 mod last_end;

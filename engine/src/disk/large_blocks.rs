@@ -1,14 +1,13 @@
-//! Tells the C library's allocator to give each large block a mapping of its own.
+//! Tells the C library's allocator to give each large block of memory a mapping of its own.
 //!
 //! The kernel lets such a block grow without a copy. glibc does this by itself only until a large block is freed: then it raises
 //! its threshold, up to 32 MiB (mallopt(3)). After one long reply, the nodes or the watches would be copied whenever their table
 //! grows, and writes would wait for up to 90 ms.
 //!
-//! **Not here**: what may be held ([`crate::budget`]), and locked memory ([`super::dedicated`]).
+//! **Not here**: the memory of direct writes ([`super::aligned`]).
 
 /// Call it before the tree is restored. musl has a fixed threshold.
-#[cfg_attr(target_env = "gnu", expect(unsafe_code, reason = "no library has this call"))]
-pub(super) fn map_large_blocks() {
+pub fn map_large_blocks() {
     #[cfg(target_env = "gnu")]
     {
         /// Just above the size of a request and of a batch of the log, which come and go all the time. Smaller tables leave
