@@ -36,7 +36,6 @@ pub mod durability;
 pub mod files;
 pub mod filesystem;
 pub mod in_place;
-pub mod large_blocks;
 pub(crate) mod note;
 pub mod pace;
 pub mod place;

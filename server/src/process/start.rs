@@ -21,7 +21,6 @@ use crate::process::store::Store;
 use crate::process::{Opened, Server};
 use crate::requests::audit::log_server;
 use corral_engine::StorageError;
-use corral_engine::disk::large_blocks::map_large_blocks;
 use corral_engine::history::restore::{Progress, Restored};
 use corral_engine::snapshot::reader::ReadProgress;
 use corral_net::tls::TlsError;
@@ -56,7 +55,6 @@ pub enum StartError {
 /// # Errors
 /// See [`StartError`].
 pub fn start(mut config: Config) -> Result<(Server, String), StartError> {
-    map_large_blocks();
     if let Some(user) = &mut config.access.audited_by {
         *user = user_name().into();
     }

@@ -22,7 +22,6 @@ pub(crate) fn tests() -> Vec<Test> {
         an_idle_connection_takes_less_than_4_kib,
         a_watch_takes_at_most_100_bytes_and_a_client_sets_100_000_in_twelve_packets,
         long_lists_of_children_and_the_largest_values_work,
-        a_large_block_is_a_mapping_also_after_one_was_freed,
         a_recursive_watch_reports_each_of_100_000_nodes,
     ]
 }
@@ -132,22 +131,6 @@ fn long_lists_of_children_and_the_largest_values_work() {
     let largest = vec![7; 1_048_575 - 80];
     create(&mut client, "/large", &largest).unwrap();
     assert_eq!(get(&mut client, "/large"), Some(largest));
-}
-
-/// Regression: after a long reply, large blocks came from the heap, where they are copied to grow, and where they stay.
-fn a_large_block_is_a_mapping_also_after_one_was_freed() {
-    let dir = temp_dir();
-    let server = server(dir.path());
-    let mut client = client(&server);
-    create(&mut client, "/p", b"").unwrap();
-    create_many(&mut client, &(0..6000).map(|n| format!("/p/{n:03000}")).collect::<Vec<_>>(), 0);
-    let stays = bytes_each(&server, "connection, after lists of 18 MB", 1, || {
-        for _ in 0..4 {
-            client.request(&Request::GetChildren(PathWatch { path: "/p", watch: false })).unwrap();
-        }
-        get(&mut client, "/p").unwrap();
-    });
-    assert!(stays < 9 << 20, "{stays} bytes");
 }
 
 fn a_recursive_watch_reports_each_of_100_000_nodes() {
