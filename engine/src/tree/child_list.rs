@@ -12,6 +12,9 @@ use super::{Change, NodeId, Tree, path};
 use corral_proto::EventType;
 use corral_proto::jute::put_string;
 
+/// Copying this many bytes of names takes about 0.1 ms.
+pub const STEP_BYTES: usize = 256 << 10;
+
 /// Where a node was among its siblings when it changed.
 #[derive(Clone, Copy, Debug)]
 pub struct Position {
@@ -71,9 +74,13 @@ impl ChildList {
         }
     }
 
-    /// Appends the encoded names of at most `count` more children to `names`.
+    /// Appends the encoded names of at most `count` more children to `names`, or of fewer if these have [`STEP_BYTES`].
     pub fn step(&mut self, tree: &Tree, count: u32, names: &mut Vec<u8>) -> Progress {
+        let enough = names.len() + STEP_BYTES;
         for _ in 0..count.min(self.missing) {
+            if names.len() >= enough {
+                break;
+            }
             let id = self.next;
             match tree.nodes.find(id) {
                 Some(node) if node.parent == self.parent && self.settle(id) => self.next = node.next_sibling,
@@ -155,6 +162,16 @@ mod tests {
             }
             assert_eq!((listed.len(), sorted(count, &listed)), (wanted.len(), sorted(count, &wanted)), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn a_step_lists_fewer_children_if_their_names_are_long() {
+        let mut tree = Tree::new(1);
+        toggle(&mut tree, "/p");
+        (0..5).for_each(|number| drop(toggle(&mut tree, &format!("/p/{number}{}", "n".repeat(STEP_BYTES / 2)))));
+        let (mut list, mut names) = (ChildList::new(&tree, tree.find("/p").unwrap()), Vec::new());
+        let steps = [(); 3].map(|()| (list.step(&tree, 9, &mut names), names.len() / (STEP_BYTES / 2)));
+        assert_eq!(steps, [(Progress::Partial, 2), (Progress::Partial, 4), (Progress::Complete, 5)]);
     }
 
     #[test]

@@ -34,7 +34,7 @@ impl Worker {
         self.long_lists.close(slot);
     }
 
-    /// Removes some watches of closed connections: a step for each, so that they go faster than new ones can be set.
+    /// Removes some watches of closed connections: a step for each connection.
     pub(super) fn go_on_closing(&mut self) {
         self.closed_with_watches.retain(|slot| {
             let is_done = self.watches.close(*slot, STEP);

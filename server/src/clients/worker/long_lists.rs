@@ -18,6 +18,7 @@ use corral_engine::tree::Change;
 use corral_engine::tree::child_list::{ChildList, Progress};
 use corral_net::{end_frame, put_frame};
 use corral_proto::acl::perms;
+use corral_proto::request::WatcherType;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Request, Stat, Xid, Zxid};
 use std::collections::BTreeMap;
@@ -41,6 +42,8 @@ struct Listing {
     zxid: Zxid,
     stat: Stat,
     children: ChildList,
+    /// The path, if the request has set a watch that the connection did not have.
+    new_watch: Option<String>,
     /// The reply as far as it is made, and where the names begin in it.
     frame: Vec<u8>,
     names_at: usize,
@@ -116,12 +119,13 @@ impl Worker {
             self.long_lists.listing = Some(listing);
             return;
         }
-        let Listing { slot, op, zxid, stat, mut frame, events, .. } = listing;
+        let Listing { slot, op, zxid, stat, new_watch, mut frame, events, .. } = listing;
         let Some((xid, since)) = self.end_aside(slot) else { return };
         if progress == Progress::Lost {
             return self.hang_up(slot);
         }
         if is_too_long {
+            new_watch.inspect(|path| _ = self.watches.remove(slot, path, WatcherType::Children));
             let header = ReplyHeader { xid, zxid, error: ErrorCode::MarshallingError.code() };
             self.answer(now, since, slot, op, header, &Response::Empty);
         } else {
@@ -152,15 +156,14 @@ impl Worker {
                 return None;
             }
         };
-        if watch {
-            self.watches.add(WatchKind::Child, &path, slot);
-        }
+        let new_watch = (watch && !self.watches.has(slot, &path, WatcherType::Children)).then_some(path);
+        new_watch.iter().for_each(|path| self.watches.add(WatchKind::Child, path, slot));
         let (stat, mut frame) = (tree.stat(id), Vec::new());
         put_frame(&mut frame, |frame| {
             ReplyHeader { xid, zxid, error: 0 }.encode(frame);
             frame.extend(stat.num_children.to_be_bytes());
         });
         let (children, events) = (ChildList::new(tree, id), ByteQueue::default());
-        Some(Listing { slot, op, zxid, stat, children, names_at: frame.len(), frame, events })
+        Some(Listing { slot, op, zxid, stat, children, new_watch, names_at: frame.len(), frame, events })
     }
 }

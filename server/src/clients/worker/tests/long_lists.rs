@@ -94,11 +94,16 @@ fn events_behind_a_list_count_as_unread() {
 }
 
 #[test]
-fn a_list_above_the_limit_is_refused() {
+fn a_list_above_the_limit_is_refused_and_changes_no_watch() {
     let mut rig = five_children();
     (0..65).for_each(|number| rig.elsewhere(create(&format!("/p/{number}{}", "n".repeat(1 << 20)))));
     let a = rig.connect();
-    rig.ask(a, 1, children("/p"));
+    let b = rig.connect();
+    rig.worker.watches.add(WatchKind::Child, "/p", b);
+    [a, b].into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
+    rig.settle();
+    rig.elsewhere(delete("/p/a"));
     rig.settle();
     assert_eq!(rig.told(a), ["1: MarshallingError @71"]);
+    assert_eq!(rig.told(b), ["1: MarshallingError @71", "NodeChildrenChanged /p @72"]);
 }
