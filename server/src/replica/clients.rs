@@ -67,7 +67,7 @@ impl Replica {
                 if op == OpCode::Sync {
                     return self.sync(tree, asker, sync_path(body));
                 }
-                let (from, reads) = (TxnOrigin::Client(asker), ReadsWithWrite::of(request));
+                let (from, reads) = (TxnOrigin::Client(asker), ReadsWithWrite::of(request, &mut self.room_for_reads));
                 self.order(tree, log, now, Ordered { session, who, cxid: xid, from, op, body, reads });
             }
             Role::Following(following) => {
@@ -81,7 +81,7 @@ impl Replica {
                 if op == OpCode::Sync {
                     following.syncs.push_back((asker, sync_path(body).map(Box::from)));
                 } else {
-                    let reads = ReadsWithWrite::of(request);
+                    let reads = ReadsWithWrite::of(request, &mut self.room_for_reads);
                     following.forwarded.entry(session).or_default().push_back((number, asker, reads));
                 }
                 self.forward(ForwardedRequest { session, xid: number, op: op.code(), body }, Some(who));

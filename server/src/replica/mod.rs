@@ -53,7 +53,7 @@ use crate::requests::sequencer::SequencerOptions;
 use crate::requests::session::{ConnId, SessionIds};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{READS_WITH_WRITE_BYTES_MAX, ReadsWithWrite};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use corral_engine::Tree;
 use corral_engine::histogram::Histogram;
 use corral_engine::tree::Change;
@@ -221,6 +221,8 @@ pub struct Replica {
     /// The newest transactions. While this member leads, its leadership has them instead.
     history: CommittedLog,
     proposals: VecDeque<Proposal>,
+    /// For [`ReadsWithWrite::of`].
+    room_for_reads: BytesMut,
     /// How many proposals at the front of `proposals` have their record.
     cut: usize,
     durable: Zxid,
@@ -307,6 +309,7 @@ impl Replica {
             read_only: ReadOnly::Off,
             history,
             proposals: VecDeque::new(),
+            room_for_reads: BytesMut::new(),
             cut: 0,
             durable: epochs.last,
             committed: epochs.last,

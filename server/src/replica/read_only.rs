@@ -106,7 +106,9 @@ impl Replica {
             sessions.close(session);
         }
         let error = if ends { 0 } else { ErrorCode::NotReadOnly.code() };
-        ReadsWithWrite::of(request).into_iter().for_each(|reads| self.answer_reads(tree, reads));
+        ReadsWithWrite::of(request, &mut self.room_for_reads)
+            .into_iter()
+            .for_each(|reads| self.answer_reads(tree, reads));
         self.answer(PendingClient { conn, xid, op }, tree.last_applied(), error, &Response::Empty, ends);
     }
 

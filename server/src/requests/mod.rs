@@ -23,6 +23,7 @@ pub mod throttle;
 
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
+use bytes::{Bytes, BytesMut};
 use corral_proto::{SessionId, Xid};
 use std::time::Duration;
 
@@ -59,16 +60,28 @@ pub struct ReadsWithWrite {
     /// The identities of the client, for ACL checks.
     pub identities: Identities,
     /// The reads in order, one frame for each. There is at least one.
-    pub frames: Box<[u8]>,
+    pub frames: Bytes,
 }
 
 impl ReadsWithWrite {
-    /// Copies the reads out of `request`. None if the request has none.
-    pub fn of(request: &WriteRequest<'_>) -> Option<ReadsWithWrite> {
+    /// Copies the reads out of `request`. None if the request has none. The copies of many requests share a block of memory,
+    /// of which `unused` is the rest.
+    pub fn of(request: &WriteRequest<'_>, unused: &mut BytesMut) -> Option<ReadsWithWrite> {
         let WriteRequest { conn, session, identities: who, reads, .. } = *request;
-        (!reads.is_empty()).then(|| ReadsWithWrite { conn, session, identities: who.clone(), frames: reads.into() })
+        if reads.is_empty() {
+            return None;
+        }
+        if unused.capacity() < reads.len() {
+            *unused = BytesMut::with_capacity(reads.len().max(READS_BLOCK_BYTES));
+        }
+        unused.extend_from_slice(reads);
+        Some(ReadsWithWrite { conn, session, identities: who.clone(), frames: unused.split().freeze() })
     }
 }
+
+/// The size of a block for the frames of [`ReadsWithWrite`]. They are answered in about the order in which they came, so a block
+/// does not live much longer than its reads.
+const READS_BLOCK_BYTES: usize = 4 << 10;
 
 /// Upper bound on the bytes of replies to the reads of one write. A connection that exceeds it is closed.
 pub const READS_WITH_WRITE_BYTES_MAX: usize = 16 << 20;
