@@ -19,6 +19,8 @@ pub struct Bounds {
     pub requests: usize,
     /// Replies that one client has not read yet.
     pub replies: usize,
+    /// Empty buffers that a core keeps for large replies.
+    pub spare_buffers: usize,
     /// Watch events that one client has not read yet.
     pub events: usize,
     /// Unfinished writes of all connections of one core.
@@ -40,6 +42,7 @@ impl Bounds {
     pub const PRODUCTION: Bounds = Bounds {
         requests: 1 << 20,
         replies: 1 << 20,
+        spare_buffers: 32 << 20,
         events: 4 << 20,
         writes: 64 << 20,
         request_batch: 256 << 10,

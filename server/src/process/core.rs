@@ -363,7 +363,7 @@ impl Core {
         wanted
     }
 
-    /// Periodic work: lets a thread look after the data directories, closes late connections, and tries again to
+    /// Periodic work: lets a thread look after the data directories, closes late connections, frees memory, and tries again to
     /// accept clients and learners for whom there was no free descriptor.
     fn housekeeping_step(&mut self, now: Now) {
         self.next_housekeeping = now.uptime + self.housekeeping;
@@ -371,6 +371,7 @@ impl Core {
             own.look_at_places(member, now);
         }
         self.environment.conns.close_late(&mut self.machine.clients.worker, now);
+        self.machine.clients.worker.free_spare_buffers();
         self.machine.learner_waiting();
         if self.listener.is_some() {
             self.accept(now);

@@ -72,6 +72,7 @@ impl Worker {
                             self.hang_up(slot);
                             continue;
                         }
+                        self.spare_buffers.lend(&mut conn.out, frame.len());
                         conn.out.extend(&delivery.bytes[frame.clone()]);
                         if goes_to_replica(*op) {
                             let applied = delivery.applied;

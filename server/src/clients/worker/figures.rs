@@ -1,11 +1,65 @@
-//! What a worker tells operators about its clients, beside the counters that it needs itself.
+//! What a worker tells operators about its clients.
 //!
 //! **Not here**: how that is shown ([`crate::admin`]).
 
 use super::conn::Conn;
-use super::{Latencies, Worker, WorkerCounters};
+use super::{Latencies, Worker};
 use crate::stages::distribution::{Distribution, Tally};
 use corral_proto::EventType;
+
+/// Counters over all connections of this worker.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct WorkerCounters {
+    /// Requests received.
+    pub received: u64,
+    /// Bytes of requests and handshakes received.
+    pub received_bytes: u64,
+    /// Handshakes received.
+    pub handshakes: u64,
+    /// Replies and events sent.
+    pub sent: u64,
+    /// Bytes of events.
+    pub event_bytes: u64,
+    /// Latencies of reads and of other requests that the replica does not get.
+    pub reads: Latencies,
+    /// Latencies of writes.
+    pub writes: Latencies,
+    /// Requests refused because they had waited too long.
+    pub throttled: u64,
+    /// Connections closed because they had too many unread events.
+    pub slow_watchers: u64,
+    /// Connections closed because there was no room for another large request.
+    pub large_requests_rejected: u64,
+    /// Failed `auth` requests, and requests refused because enforced authentication was missing.
+    pub auth_failures: u64,
+    /// Connections closed because a reply came out of order.
+    pub misplaced_replies: u64,
+}
+
+impl WorkerCounters {
+    /// Latencies of all requests.
+    pub fn latency(&self) -> Latencies {
+        self.reads.plus(&self.writes)
+    }
+
+    /// The sum of the counters of two workers.
+    pub fn plus(&self, other: &WorkerCounters) -> WorkerCounters {
+        WorkerCounters {
+            received: self.received + other.received,
+            received_bytes: self.received_bytes + other.received_bytes,
+            handshakes: self.handshakes + other.handshakes,
+            sent: self.sent + other.sent,
+            event_bytes: self.event_bytes + other.event_bytes,
+            reads: self.reads.plus(&other.reads),
+            writes: self.writes.plus(&other.writes),
+            throttled: self.throttled + other.throttled,
+            slow_watchers: self.slow_watchers + other.slow_watchers,
+            large_requests_rejected: self.large_requests_rejected + other.large_requests_rejected,
+            auth_failures: self.auth_failures + other.auth_failures,
+            misplaced_replies: self.misplaced_replies + other.misplaced_replies,
+        }
+    }
+}
 
 /// Figures over all connections of a worker, since the start.
 #[derive(Clone, Debug, Default)]

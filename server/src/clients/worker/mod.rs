@@ -30,11 +30,12 @@ mod incoming;
 mod login;
 mod long_lists;
 mod long_work;
+mod output;
 mod queue;
 mod reads;
 
 pub use conn::{ConnCounters, Latencies, UnsentReplies};
-pub use figures::WorkerFigures;
+pub use figures::{WorkerCounters, WorkerFigures};
 pub use login::{LoginOptions, LoginStep, LoginStepDone};
 pub use queue::ByteQueue;
 pub use reads::{View, answer_plain_read};
@@ -46,13 +47,14 @@ use crate::requests::acl::AccessOptions;
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
-use crate::requests::{WriteRequest, goes_to_replica, is_write};
+use crate::requests::{WriteRequest, goes_to_replica};
 use conn::{Conn, PendingRequest, Phase, RequestKind, Unanswered};
 use corral_engine::Tree;
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Jute, JuteError, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
+use corral_proto::{ErrorCode, JuteError, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
 use incoming::Incoming;
 use long_lists::LongLists;
+use queue::SpareBuffers;
 use slab::Slab;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
@@ -97,60 +99,6 @@ pub trait Port {
     fn renew_session(&mut self, conn: ConnId, id: SessionId, password: &[u8], timeout_ms: i32);
 }
 
-/// Counters over all connections of this worker.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct WorkerCounters {
-    /// Requests received.
-    pub received: u64,
-    /// Bytes of requests and handshakes received.
-    pub received_bytes: u64,
-    /// Handshakes received.
-    pub handshakes: u64,
-    /// Replies and events sent.
-    pub sent: u64,
-    /// Bytes of events.
-    pub event_bytes: u64,
-    /// Latencies of reads and of other requests that the replica does not get.
-    pub reads: Latencies,
-    /// Latencies of writes.
-    pub writes: Latencies,
-    /// Requests refused because they had waited too long.
-    pub throttled: u64,
-    /// Connections closed because they had too many unread events.
-    pub slow_watchers: u64,
-    /// Connections closed because there was no room for another large request.
-    pub large_requests_rejected: u64,
-    /// Failed `auth` requests, and requests refused because enforced authentication was missing.
-    pub auth_failures: u64,
-    /// Connections closed because a reply came out of order.
-    pub misplaced_replies: u64,
-}
-
-impl WorkerCounters {
-    /// Latencies of all requests.
-    pub fn latency(&self) -> Latencies {
-        self.reads.plus(&self.writes)
-    }
-
-    /// The sum of the counters of two workers.
-    pub fn plus(&self, other: &WorkerCounters) -> WorkerCounters {
-        WorkerCounters {
-            received: self.received + other.received,
-            received_bytes: self.received_bytes + other.received_bytes,
-            handshakes: self.handshakes + other.handshakes,
-            sent: self.sent + other.sent,
-            event_bytes: self.event_bytes + other.event_bytes,
-            reads: self.reads.plus(&other.reads),
-            writes: self.writes.plus(&other.writes),
-            throttled: self.throttled + other.throttled,
-            slow_watchers: self.slow_watchers + other.slow_watchers,
-            large_requests_rejected: self.large_requests_rejected + other.large_requests_rejected,
-            auth_failures: self.auth_failures + other.auth_failures,
-            misplaced_replies: self.misplaced_replies + other.misplaced_replies,
-        }
-    }
-}
-
 /// The clients of one core.
 pub struct Worker {
     options: WorkerOptions,
@@ -171,6 +119,7 @@ pub struct Worker {
     returned: Vec<SessionId>,
     /// Connections that have output, must be closed, or may be read again.
     dirty: Vec<u32>,
+    spare_buffers: SpareBuffers,
     /// Connections with held requests for which the replica had no room.
     stalled: Vec<u32>,
     /// Connections whose held requests can continue now.
@@ -190,6 +139,7 @@ impl Worker {
     pub fn new(options: WorkerOptions) -> Worker {
         let watches = Watches::new(options.seed);
         let sent_bytes = Budget::new(options.bounds.writes);
+        let spare_buffers = SpareBuffers::new(options.bounds.spare_buffers);
         let unanswered = Unanswered { count: 0, large: options.large_requests.clone() };
         Worker {
             options,
@@ -204,6 +154,7 @@ impl Worker {
             left: Vec::new(),
             returned: Vec::new(),
             dirty: Vec::new(),
+            spare_buffers,
             stalled: Vec::new(),
             ready: Vec::new(),
             counters: WorkerCounters::default(),
@@ -382,7 +333,8 @@ impl Worker {
                 let conn = &mut self.conns[slot as usize];
                 let Phase::Open(session) = conn.phase else { return };
                 let view = View { tree, access: &self.options.access, who: &conn.identities, session };
-                reads::answer(&view, &mut self.watches, slot, outcome, xid, zxid, &mut conn.out);
+                let out = (&mut conn.out, &mut self.spare_buffers);
+                reads::answer(&view, &mut self.watches, slot, outcome, xid, zxid, out);
                 self.count_answer(now, since, slot, op, xid, zxid);
             }
         }
@@ -420,11 +372,11 @@ impl Worker {
         if is_new {
             conn.waiting.insert(at, sent);
             self.unanswered.add(len);
-            conn.frames.advance(framed);
+            conn.frames.advance_and_shrink(framed);
             conn.held.release(own);
         } else {
             conn.waiting[at] = sent;
-            conn.frames.advance(framed + 4 + len);
+            conn.frames.advance_and_shrink(framed + 4 + len);
             conn.held.release(own + len);
         }
         conn.sent += count + 1;
@@ -468,28 +420,10 @@ impl Worker {
             conn.held.release(bytes);
             self.unanswered.remove(bytes);
             self.step(tree, port, now, since, slot, held.incoming(frames.rest()));
-            frames.advance(4 + bytes);
+            frames.advance_and_shrink(4 + bytes);
             let before = std::mem::replace(&mut self.conns[slot as usize].frames, frames);
             assert!(before.rest().is_empty(), "a held request that continues is not held again");
         }
-    }
-
-    /// Called after the socket has taken output. Requests that waited for that continue with the next
-    /// [`Worker::retry`].
-    pub fn sent(&mut self, slot: u32) {
-        let conn = &mut self.conns[slot as usize];
-        // No more bytes of events can be unread than bytes in all.
-        let unread = conn.out.rest().len() + self.long_lists.events_of(slot).map_or(0, |events| events.rest().len());
-        let read = conn.events.held().saturating_sub(unread);
-        conn.events.release(read);
-        if !conn.has_unread_replies() && std::mem::take(&mut conn.waits_to_be_read) {
-            self.ready.push(slot);
-        }
-    }
-
-    /// The replies to writes in [`Worker::output`] since the last call.
-    pub fn take_unsent(&mut self, slot: u32) -> Option<UnsentReplies> {
-        self.conns[slot as usize].unsent.take()
     }
 
     /// Returns true if [`Worker::retry`] has work that needs no room at the replica.
@@ -520,64 +454,8 @@ impl Worker {
         !self.stalled.is_empty() || self.has_ready()
     }
 
-    fn answer(
-        &mut self,
-        now: Duration,
-        since: Duration,
-        slot: u32,
-        op: OpCode,
-        header: ReplyHeader,
-        body: &Response<'_>,
-    ) {
-        let out = &mut self.conns[slot as usize].out;
-        out.put_frame(|out| {
-            header.encode(out);
-            body.encode(out);
-        });
-        self.count_answer(now, since, slot, op, header.xid, header.zxid);
-    }
-
-    fn count_answer(&mut self, now: Duration, since: Duration, slot: u32, op: OpCode, xid: Xid, zxid: Zxid) {
-        let conn = &mut self.conns[slot as usize];
-        assert!(zxid.0 <= 0 || zxid >= conn.counters.last_zxid, "the zxids that a client sees never go back");
-        let us = now.saturating_sub(since).as_micros() as u64;
-        conn.counters.answered(now, us, op, xid, zxid);
-        self.counters.sent += 1;
-        if !conn.dirty {
-            conn.dirty = true;
-            self.dirty.push(slot);
-        }
-        self.note_latency(is_write(op), us);
-    }
-
-    /// Sends no more on this connection and closes it when all output is sent.
-    pub fn hang_up(&mut self, slot: u32) {
-        self.conns[slot as usize].phase = Phase::Closing;
-        self.dirty.push(slot);
-    }
-
     fn slot(&self, id: ConnId) -> Option<u32> {
         self.conns.get(id.slot as usize).filter(|conn| conn.generation == id.generation).map(|_| id.slot)
-    }
-
-    /// Upper bound for the number of connections that [`Worker::take_dirty`] returns.
-    pub fn dirty(&self) -> usize {
-        self.dirty.len()
-    }
-
-    /// Adds to `into` the connections that have output, must be closed, or may be read again since the last
-    /// call. A connection may be listed twice or may be gone.
-    pub fn take_dirty(&mut self, into: &mut Vec<u32>) {
-        into.append(&mut self.dirty);
-    }
-
-    /// The output of a connection, and whether to close the connection after it. `None` if the connection is
-    /// gone.
-    pub fn output(&mut self, slot: u32) -> Option<(&mut ByteQueue, bool)> {
-        let conn = self.conns.get_mut(slot as usize)?;
-        conn.dirty = false;
-        let closing = matches!(conn.phase, Phase::Closing);
-        Some((&mut conn.out, closing))
     }
 
     /// The sessions with requests since the last call, also if their connections are closing or closed by now.
@@ -633,7 +511,7 @@ impl Worker {
     /// Memory held for the clients, each part with its upper bound.
     pub fn held(&self) -> impl Iterator<Item = BudgetState> {
         let of = |(_, conn): (usize, &Conn)| conn.held_for_client();
-        self.conns.iter().flat_map(of).chain([self.sent_bytes.of("writes")])
+        self.conns.iter().flat_map(of).chain([self.sent_bytes.of("writes"), self.spare_buffers.held()])
     }
 
     /// The details of one connection for `cons`: its session and timeout in ms, its counters, and its

@@ -1,9 +1,11 @@
 //! A queue of bytes. It holds the output of a socket, or the held requests of a connection.
 //!
-//! **Invariant**: an empty queue does not keep a large buffer.
+//! An empty queue should not keep a large buffer, because there are many queues. But memory that is freed goes back to the
+//! kernel, and getting it again takes longer than sending a reply from it. So the queues of a core share their large buffers.
 //!
-//! **Not here**: upper bounds. The code that appends bytes checks them.
+//! **Not here**: upper bounds for a queue. The code that appends bytes checks them.
 
+use crate::budget::{Budget, BudgetState};
 use corral_net::put_frame;
 
 /// A queue of bytes: appended at the end, removed from the front.
@@ -13,7 +15,7 @@ pub struct ByteQueue {
     gone: usize,
 }
 
-/// A buffer larger than this many bytes is freed when the queue is empty.
+/// A buffer with more bytes than this is large.
 const KEEP: usize = 64 << 10;
 
 impl ByteQueue {
@@ -56,9 +58,60 @@ impl ByteQueue {
         if self.gone == self.bytes.len() {
             self.gone = 0;
             self.bytes.clear();
-            if self.bytes.capacity() > KEEP {
-                self.bytes = Vec::new();
-            }
         }
+    }
+
+    /// The same, and frees a large buffer that is no longer needed.
+    pub(super) fn advance_and_shrink(&mut self, n: usize) {
+        self.advance(n);
+        self.take_large_buffer();
+    }
+
+    fn take_large_buffer(&mut self) -> Option<Vec<u8>> {
+        (self.bytes.is_empty() && self.bytes.capacity() > KEEP).then(|| std::mem::take(&mut self.bytes))
+    }
+}
+
+/// Large buffers that no queue uses now.
+#[derive(Debug)]
+pub(super) struct SpareBuffers {
+    /// The last one was used last, so it is most likely in the processor's cache.
+    buffers: Vec<Vec<u8>>,
+    held: Budget,
+}
+
+impl SpareBuffers {
+    /// Keeps at most `max` bytes.
+    pub(super) fn new(max: usize) -> SpareBuffers {
+        SpareBuffers { buffers: Vec::new(), held: Budget::new(max) }
+    }
+
+    /// Gives a buffer to a queue that becomes large with `more` bytes, if there is one.
+    pub(super) fn lend(&mut self, queue: &mut ByteQueue, more: usize) {
+        if queue.bytes.len() + more > KEEP
+            && queue.bytes.capacity() <= KEEP
+            && let Some(mut bytes) = self.buffers.pop()
+        {
+            self.held.release(bytes.capacity());
+            bytes.extend_from_slice(queue.rest());
+            *queue = ByteQueue { bytes, gone: 0 };
+        }
+    }
+
+    /// Takes the large buffer of a queue that is empty. Frees it if there is no room.
+    pub(super) fn take_from(&mut self, queue: &mut ByteQueue) {
+        let room = self.held.max() - self.held.held();
+        if let Some(bytes) = queue.take_large_buffer().filter(|bytes| bytes.capacity() <= room) {
+            self.held.hold(bytes.capacity());
+            self.buffers.push(bytes);
+        }
+    }
+
+    pub(super) fn free(&mut self) {
+        *self = SpareBuffers::new(self.held.max());
+    }
+
+    pub(super) fn held(&self) -> BudgetState {
+        self.held.of("spare_buffers")
     }
 }

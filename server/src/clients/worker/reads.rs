@@ -4,7 +4,7 @@
 //! ([`super::long_lists`]).
 
 use super::incoming::Incoming;
-use super::queue::ByteQueue;
+use super::queue::{ByteQueue, SpareBuffers};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::mutation::{self, Mutation};
 use crate::requests::acl::{self, AccessOptions};
@@ -111,7 +111,7 @@ pub(super) fn answer(
     request: Result<Request<'_>, ErrorCode>,
     xid: Xid,
     zxid: Zxid,
-    out: &mut ByteQueue,
+    (out, spare_buffers): (&mut ByteQueue, &mut SpareBuffers),
 ) {
     let mut made = Vec::new();
     let response = match request {
@@ -123,6 +123,12 @@ pub(super) fn answer(
         Ok(request) => read(view, watches, slot, request, &mut made),
         Err(error) => Err(error),
     };
+    let bytes = match &response {
+        Ok(Response::Data(Some(data), _)) => data.len(),
+        Ok(Response::Children(names) | Response::ChildrenStat(names, _)) => names.encoded_len(),
+        _ => 0,
+    };
+    spare_buffers.lend(out, bytes);
     out.put_frame(|out| encode(&response, xid, zxid, out));
 }
 

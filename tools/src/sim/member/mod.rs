@@ -71,6 +71,7 @@ const REAPING: ReaperOptions =
 const NARROW: Bounds = Bounds {
     requests: 200,
     replies: 300,
+    spare_buffers: 128 << 10,
     events: 200,
     writes: 400,
     request_batch: 300,

@@ -371,3 +371,32 @@ fn many_watches_of_a_closed_connection_go_in_steps_and_reach_nobody_else() {
     assert!(b != a && rig.told(b).is_empty() && rig.worker.watches().is_empty());
     assert_eq!(rig.connect(), a, "the slot is free again");
 }
+
+#[test]
+fn connections_share_their_large_buffers_up_to_a_bound() {
+    let mut rig = Rig::new();
+    rig.worker.spare_buffers = queue::SpareBuffers::new(250_000);
+    rig.elsewhere(create("/a"));
+    rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&[b'x'; 100_000]), version: -1 }));
+    let spare = |rig: &Rig| rig.worker.held().find(|held| held.what == "spare_buffers").unwrap().bytes;
+    let [a, b, c] = [(); 3].map(|()| rig.connect());
+    rig.ask(a, 1, get("/a"));
+    let reply = rig.bytes(a);
+    let one = spare(&rig);
+    assert!((100_000..250_000).contains(&one), "{one}");
+
+    // What waits in the queue moves into the buffer, without what the socket has taken.
+    rig.ask(b, 1, get("/missing"));
+    let begun = rig.some_bytes(b, 3);
+    assert_eq!(spare(&rig), one);
+    rig.ask(b, 1, get("/a"));
+    assert_eq!(spare(&rig), 0);
+    let both = [begun, rig.bytes(b)].concat();
+    assert_eq!((&both[..4], &both[20..], spare(&rig)), (&[0, 0, 0, 16][..], &reply[..], one));
+
+    [a, b, c].into_iter().for_each(|slot| _ = rig.ask(slot, 1, get("/a")));
+    [a, b, c].into_iter().for_each(|slot| assert_eq!(rig.bytes(slot), reply));
+    assert_eq!(spare(&rig), 250_000 / one * one);
+    rig.worker.free_spare_buffers();
+    assert_eq!(spare(&rig), 0);
+}
