@@ -97,13 +97,13 @@ fn events_behind_a_list_count_as_unread() {
 fn a_list_above_the_limit_is_refused_and_changes_no_watch() {
     let mut rig = five_children();
     (0..65).for_each(|number| rig.elsewhere(create(&format!("/p/{number}{}", "n".repeat(1 << 20)))));
-    let a = rig.connect();
-    let b = rig.connect();
+    let (a, b) = (rig.connect(), rig.connect());
+    rig.hand_over();
     rig.worker.watches.add(WatchKind::Child, "/p", b);
     [a, b].into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
     rig.settle();
-    rig.elsewhere(delete("/p/a"));
-    rig.settle();
-    assert_eq!(rig.told(a), ["1: MarshallingError @71"]);
-    assert_eq!(rig.told(b), ["1: MarshallingError @71", "NodeChildrenChanged /p @72"]);
+    for (slot, has_watch) in [(a, false), (b, true)] {
+        assert_eq!(rig.told(slot), ["1: MarshallingError @71"]);
+        assert_eq!(rig.worker.watches.has(slot, "/p", corral_proto::request::WatcherType::Children), has_watch);
+    }
 }
