@@ -8,6 +8,7 @@
 //! **Not here**: the statistics ([`crate::statistics`], [`crate::statistics::tails`]).
 
 use super::figures::{Figures, Rounds, Series};
+use super::noise::Noise;
 use super::place::Place;
 use super::plan::{Cell, Load, Scene, Server};
 use crate::probe::floors::{self, DiskFloor};
@@ -94,6 +95,11 @@ pub(crate) struct Row {
 }
 
 impl Table {
+    /// Returns true if the run had something else use the disks.
+    pub(crate) fn is_noisy(&self) -> bool {
+        self.noise != Noise::None.name()
+    }
+
     /// Compares cells. Each has its index, and its results.
     pub(crate) fn new(
         scene: Scene,

@@ -4,10 +4,13 @@
 
 use crate::disks::{Report, Row, Table};
 
+/// The size of the values for all rows.
+const ROW_BYTES: usize = 100;
+
 /// A percentile in µs, and the interval in which it lies in 95 % of all runs.
 pub(crate) type Percentile = (Option<f64>, Option<(f64, f64)>);
 
-/// The winner with one write at a time. Without such a load, the winner of the first one.
+/// The best Corral server with one write at a time. Without such a load, that of the first one. A table with noise comes last.
 #[derive(Clone, Debug)]
 pub(crate) struct Best<'a> {
     /// The model of the disk, or its driver.
@@ -18,6 +21,8 @@ pub(crate) struct Best<'a> {
     pub mode: &'a str,
     /// The load, such as `1x1`.
     pub load: String,
+    /// Why it cannot stand in a table with the results of others: the end of a sentence that begins with the name of the file.
+    pub unlike_others: Option<String>,
     pub p50: Percentile,
     pub p99: Percentile,
     pub p99_9: Percentile,
@@ -33,11 +38,15 @@ impl Best<'_> {
     /// # Errors
     /// The end of a sentence that begins with the name of the file: why the report has no winner.
     pub(crate) fn of(disks: &Report) -> Result<Best<'_>, String> {
-        let winner = |table: &Table| Some((table.load.clone(), table.row(table.winner?)?.clone()));
-        let single = disks.tables.iter().filter(|table| table.closed() == Some((1, 1)));
-        let winner = single.chain(&disks.tables).find_map(winner);
-        let (load, Row { cell, figures, .. }) = winner.ok_or("has no durable configuration that was measured")?;
-        let cell = &disks.cells[cell];
+        let is_fit = |row: &&Row| disks.cells[row.cell].is_corral && disks.cells[row.cell].why_not_durable.is_none();
+        let mut tables: Vec<&Table> = disks.tables.iter().collect();
+        tables.sort_by_key(|table| (table.closed() != Some((1, 1)), table.is_noisy()));
+        let best = tables.into_iter().find_map(|table| {
+            let winner = table.row(table.winner?);
+            Some((table, winner.into_iter().chain(&table.rows).find(is_fit)?))
+        });
+        let (table, Row { cell, figures, .. }) = best.ok_or("has no durable Corral server that was measured")?;
+        let cell = &disks.cells[*cell];
         let place = cell.log_dirs.first().and_then(|dir| disks.places.iter().find(|place| place.dir == *dir));
         let device = place.and_then(|place| place.block_device.as_ref());
         Ok(Best {
@@ -45,12 +54,45 @@ impl Best<'_> {
             firmware: place.and_then(|place| place.devices.iter().find_map(|device| device.firmware.as_deref())),
             file_system: place.and_then(|place| place.file_system.as_ref()).map(|system| system.kind.as_str()),
             mode: cell.picked.as_ref().unwrap_or(&cell.mode),
-            load,
+            load: table.load.clone(),
+            unlike_others: unlike_others(disks, table),
             p50: (Some(figures.p50_us), figures.p50_interval_us),
             p99: (figures.p99_us, figures.p99_interval_us),
             p99_9: (figures.p99_9_us, figures.p99_9_interval_us),
             floor_us: place.and_then(|place| place.floor.as_ref()).map(|floor| floor.p50_us),
             version: &disks.environment.client_version,
         })
+    }
+}
+
+fn unlike_others(disks: &Report, table: &Table) -> Option<String> {
+    let (has, wanted) = match (&*table.load, disks.parameters.value_size) {
+        ("1x1", ROW_BYTES) if table.is_noisy() => (format!("the noise {}", table.noise), "none".to_owned()),
+        ("1x1", ROW_BYTES) => return None,
+        ("1x1", size) => (format!("values of {size} bytes"), ROW_BYTES.to_string()),
+        (load, _) => (format!("the load {load}"), "1x1".to_owned()),
+    };
+    Some(format!("has {has} and not {wanted}, for which the rows are"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disks::example;
+
+    #[test]
+    fn a_row_is_that_of_a_corral_server_with_the_usual_load() {
+        let mut disks = example();
+        let unlike = |disks: &Report| Best::of(disks).unwrap().unlike_others.unwrap_or_default();
+        assert_eq!((Best::of(&disks).unwrap().mode, &*unlike(&disks)), ("uring-direct/dsync", ""));
+        disks.cells[1].is_corral = false;
+        assert_eq!(Best::of(&disks).unwrap().mode, "pwrite/dsync", "another server has won");
+        let calm = disks.tables[0].clone();
+        disks.tables[0].noise = "writer".to_owned();
+        assert_eq!(unlike(&disks), "has the noise writer and not none, for which the rows are");
+        disks.tables.push(calm);
+        assert_eq!(unlike(&disks), "");
+        disks.parameters.value_size = 65_536;
+        assert_eq!(unlike(&disks), "has values of 65536 bytes and not 100, for which the rows are");
     }
 }

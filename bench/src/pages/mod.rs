@@ -40,7 +40,7 @@ mod verdict;
 use crate::load::report::Report;
 use crate::load::report::sweep::SweepReport;
 use crate::saved::{Figures, Saved};
-use crate::terminal::output::{Draw, PageFile, cannot_write, create, overwrite, print};
+use crate::terminal::output::{Draw, PageFile, cannot_write, create, overwrite, print, say};
 use best::Best;
 use markdown::HEAD;
 use serde::Serialize;
@@ -58,7 +58,7 @@ pub(crate) struct ReportOptions {
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 
-    /// Print a report of `disks` as one row of a Markdown table instead: its winner with one write at a time, with 95 %
+    /// Print a report of `disks` as one row of a Markdown table instead: its best Corral server with one write at a time, with 95 %
     /// intervals in parentheses
     #[arg(long, conflicts_with = "html")]
     pub row: bool,
@@ -74,16 +74,16 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
     if !options.row && options.svg.is_none() {
         return Ok(write(options, &saved));
     }
-    let best = match &saved.figures {
-        Figures::Disks(disks) => Best::of(disks),
-        _ => Err("is a report of a load; --row and --svg need one of `disks`".to_owned()),
+    let file = options.file.display();
+    let Figures::Disks(disks) = &saved.figures else {
+        return Err(format!("{file} is a report of a load; --row and --svg need one of `disks`"));
     };
-    let best = best.and_then(|best| match &*best.load {
-        "1x1" => Ok(best),
-        load if options.row => Err(format!("has the load {load} and not 1x1, for which the rows are")),
-        _ => Ok(best),
-    });
-    let best = best.map_err(|why| format!("{} {why}", options.file.display()))?;
+    let best = Best::of(disks).map_err(|why| format!("{file} {why}"))?;
+    if let Some(why) = best.unlike_others.as_ref().filter(|_| options.row) {
+        return Err(format!("{file} {why}"));
+    }
+    // Neither a row nor a picture has room for them.
+    disks.warnings.iter().for_each(|warning| say(&format!("WARNING: {warning}")));
     let drawn = options.svg.as_ref().map_or(Ok(()), |name| write_card(name, options, &best));
     Ok(drawn.and_then(|()| match options.row {
         true => print(&format!("{}\n", markdown::row(&best))),

@@ -43,6 +43,13 @@ fn a_comparison_of_disks_is_a_row_of_a_table() {
     fs::write(dir.path().join("many.json"), many).unwrap();
     let wrong = run(dir.path(), "report --row many.json");
     assert!(String::from_utf8(wrong.stderr).unwrap().contains("has the load 10x1 and not 1x1"));
+    let warned = fs::read_to_string(dir.path().join("disks.json")).unwrap();
+    let mut warned: serde_json::Value = serde_json::from_str(&warned).unwrap();
+    warned["warnings"] = ["interrupted: some rounds are missing"].into();
+    fs::write(dir.path().join("warned.json"), warned.to_string()).unwrap();
+    let warned = run(dir.path(), "report --row warned.json");
+    assert_eq!(warned.stdout, row.as_bytes());
+    assert_eq!(warned.stderr, b"corral-bench: WARNING: interrupted: some rounds are missing\n");
     fs::write(dir.path().join("load.json"), "{\"benchmark\": \"probe\"}").unwrap();
     let wrong = run(dir.path(), "report --row load.json");
     assert_eq!((wrong.status.code(), wrong.stdout.len()), (Some(2), 0), "{wrong:?}");
