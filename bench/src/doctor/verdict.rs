@@ -88,7 +88,8 @@ fn with_cost(finding: Finding, measured: &Measured) -> Finding {
     let Some(cost) = finding.part.and_then(|part| measured.cost_us(part)) else { return finding };
     let is_noise = finding.severity == Severity::Slow && measured.is_noise(cost);
     let severity = if is_noise { Severity::Note } else { finding.severity };
-    Finding { severity, ..finding }.costing(cost)
+    // By chance, a commit can be faster with the cause than without.
+    Finding { severity, ..finding }.costing(cost.max(0.0))
 }
 
 /// The log is not synced, or in a way that has no effect here.
@@ -107,7 +108,8 @@ fn unsynced(measured: &Measured, mode: &WriteMode, durability: &Durability) -> O
 fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<Finding> {
     let (best, mode_figures) = (&measured.checkup.floor.mode, measured.checkup.mode(&measured.log_mode)?);
     // Modes differ only if every repeat of one was slower than every repeat of the other.
-    if mode_figures.p50_us_low > measured.checkup.floor_range_us.1 {
+    let cost_us = mode_figures.p50_us - measured.checkup.floor.p50_us;
+    if mode_figures.p50_us_low > measured.checkup.floor_range_us.1 && cost_us >= NOISE_US {
         let remedy = best.split_once('/').map(|(io, sync)| format!("set log.io={io} and log.sync={sync}"));
         return Some(
             slow(
@@ -116,7 +118,7 @@ fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<
                 "each commit takes longer",
                 remedy.unwrap_or_default(),
             )
-            .costing(mode_figures.p50_us - measured.checkup.floor.p50_us),
+            .costing(cost_us),
         );
     }
     let has_cause = known.iter().any(|one| matches!(one.id.as_str(), "no-io-uring" | "journaled-data" | "in-memory"));
@@ -246,6 +248,8 @@ pub(crate) mod tests {
             ("deep-sleep", Note, Some(30.0)),
             "the repeats differ by 40"
         );
+        noisy.beside_snapshots_us = Some((87.5, None));
+        assert_eq!(costs(&by_default(known(), &noisy))[2], ("shared-disk", Note, Some(0.0)), "nothing costs less");
     }
 
     #[test]
@@ -255,6 +259,15 @@ pub(crate) mod tests {
         assert_eq!(costs(&by_default(known(), &free))[0], ("free-flush", Severity::Loss, None));
         let unflushed = [known(), vec![loss("no-barriers", "", "", "")]].concat();
         assert!(by_default(unflushed, &free).iter().all(|one| one.id != "free-flush"), "the cause is known");
+    }
+
+    #[test]
+    fn no_mode_is_changed_for_a_microsecond() {
+        let mut in_memory = measured();
+        (in_memory.checkup.floor.p50_us, in_memory.checkup.floor_range_us) = (2.4, (2.2, 2.6));
+        (in_memory.checkup.modes[2].p50_us, in_memory.checkup.modes[2].p50_us_low) = (3.2, 3.0);
+        let found = weighed(vec![], &in_memory, LogIo::Pwrite, LogSync::Fsync);
+        assert!(found.iter().all(|one| one.id != "slow-log-mode"), "{found:?}");
     }
 
     #[test]
