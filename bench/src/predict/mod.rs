@@ -112,15 +112,22 @@ impl PredictOptions {
     }
 
     fn hosts(&self) -> Result<Source, String> {
-        let host = |file: &PathBuf| {
-            let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            Ok(Host { name, service_times: saved_times(file)? })
-        };
-        let hosts = self.from.iter().map(host).collect::<Result<_, String>>()?;
+        let host = |(file, name): (&PathBuf, String)| Ok(Host { name, service_times: saved_times(file)? });
+        let hosts = self.from.iter().zip(host_names(&self.from)).map(host).collect::<Result<_, String>>()?;
         let links = self.between.iter().map(|file| saved_link(file)).collect::<Result<Vec<_>, String>>()?;
         // A single link stands for all.
         Ok(Source::Hosts(hosts, links.iter().cycle().take(MEASURED).cloned().collect()))
     }
+}
+
+/// Names each host after its file, so that they differ.
+fn host_names(files: &[PathBuf]) -> Vec<String> {
+    let name = |path: &Path| path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+    let stems: Vec<String> = files.iter().map(|file| name(file)).collect();
+    let paths = files.iter().map(|file| file.with_extension("").display().to_string()).collect();
+    let numbered = stems.iter().zip(1..).map(|(stem, number)| format!("{stem} {number}")).collect();
+    let differ = |names: &Vec<String>| (1..names.len()).all(|at| !names[..at].contains(&names[at]));
+    [stems, paths].into_iter().find(differ).unwrap_or(numbered)
 }
 
 fn saved_times(file: &Path) -> Result<ServiceTimes, String> {
@@ -217,4 +224,17 @@ fn predict(
     let rows = loads.map(|load| run(load, seed).map(|measured| Row::new(load, &measured)));
     let knee = Knee { p99_bound_us: options.p99.as_secs_f64() * 1e6, sustained_per_s, broken_per_s };
     Ok(Prediction { servers: hosts.len(), leader, rows: rows.collect::<Result<_, _>>()?, knee })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_have_different_names() {
+        let names = |files: [&str; 3]| host_names(&files.map(PathBuf::from));
+        assert_eq!(names(["x/zk1.json", "x/zk2.json", "zk3.json"]), ["zk1", "zk2", "zk3"]);
+        assert_eq!(names(["a/probe.json", "b/probe.json", "c/probe.json"]), ["a/probe", "b/probe", "c/probe"]);
+        assert_eq!(names(["ssd.json", "ssd.json", "hdd.json"]), ["ssd 1", "ssd 2", "hdd 3"]);
+    }
 }
