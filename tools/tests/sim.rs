@@ -76,18 +76,20 @@ fn a_seed_gives_the_same_run_each_time() {
 
 /// Seeds that notice mutations which few seeds notice. After a change of the server another seed may notice them. The hunt
 /// finds it, which takes longer, and prints it with `--nocapture`.
-const KNOWN: [(Mutation, u64); 11] = [
-    (Mutation::RequestsKeepTheirClientsNumbers, 287),
-    (Mutation::EpochsAreEstablishedWithoutAQuorum, 45),
+const KNOWN: [(Mutation, u64); 13] = [
+    (Mutation::RequestsKeepTheirClientsNumbers, 185),
+    (Mutation::EpochsAreEstablishedWithoutAQuorum, 23),
     (Mutation::CurrentEpochIsNotStored, 68),
-    (Mutation::TruncationIsSkipped, 17),
+    (Mutation::TruncationIsSkipped, 23),
     (Mutation::AcknowledgementsOutliveTheirLink, 150),
     (Mutation::HistoryIsAcknowledgedBeforeItIsDurable, 121),
-    (Mutation::LostHistoriesVote, 20),
-    (Mutation::WipedMembersCount, 693),
-    (Mutation::NewcomersElectEachOther, 15),
+    (Mutation::LostHistoriesVote, 186),
+    (Mutation::WipedMembersCount, 755),
+    (Mutation::NewcomersElectEachOther, 82),
     (Mutation::DamagedLogsAreDeletedWithoutASnapshot, 186),
-    (Mutation::CoresReadBeforeTheyAreTold, 446),
+    (Mutation::CoresReadBeforeTheyAreTold, 373),
+    (Mutation::SessionsHaveManyOwners, 26),
+    (Mutation::VotesIgnoreHistories, 15),
 ];
 
 /// Each member in turn is heard by no other for a moment, less than `syncLimit`. Its clients go on elsewhere, and their

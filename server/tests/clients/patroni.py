@@ -94,7 +94,8 @@ class Coordination:
         jars = os.environ.get("ZOOKEEPER_JARS")
         if jars:
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-            self.command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-cp", f"{jars}/*", main, f"{work}/zoo.cfg"]
+            self.command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+            self.command += ["-cp", f"{jars}/*", main, f"{work}/zoo.cfg"]
         else:
             self.command = [os.environ["CORRAL_SERVER"], "--config", f"{work}/zoo.cfg"]
 

@@ -32,6 +32,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+/// Several JVMs run at once and not for long, so each gets little memory, a cheap collector and only the quick compiler.
+pub(crate) const CHEAP_JVM: [&str; 3] = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+
 /// Short ticks keep timeouts short.
 pub(crate) const TICK: Duration = Duration::from_millis(250);
 pub(crate) const SYNC_LIMIT: u32 = 6;
@@ -245,8 +248,7 @@ impl Ensemble {
             }
             Implementation::Apache(class_path) => {
                 let mut command = program("java");
-                // Several JVMs run at once, so each gets little memory and a cheap collector.
-                command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+                command.args(CHEAP_JVM);
                 // Newer releases use Log4j, which logs only errors unless it is configured.
                 command.arg("-Dorg.apache.logging.log4j.level=INFO");
                 // No txns of its own. This is one of the few settings that Apache reads from a system property

@@ -5,7 +5,7 @@
 //! The programs are in `tests/clients`. They also run by hand, and against Apache ZooKeeper; the head of each
 //! one says what it proves. If a language or library is not installed, its test is ignored.
 
-use crate::common::ensemble::{Ensemble, Implementation};
+use crate::common::ensemble::{CHEAP_JVM, Ensemble, Implementation};
 use crate::common::tls::{self, Ca};
 use crate::common::trials::{Test, test};
 use crate::common::{Server, temp_dir};
@@ -109,9 +109,10 @@ fn java(jars: &Path, prefix: &str, class: &str, servers: &str, options: &[String
         let name = path.file_name()?.to_str()?;
         (name.starts_with(prefix) || name == "Suite.java").then(|| path.clone())
     });
-    run(Command::new("javac").args(["-cp", &class_path, "-d"]).arg(&classes).args(sources))?;
+    let cheap = CHEAP_JVM.map(|option| format!("-J{option}"));
+    run(Command::new("javac").args(cheap).args(["-cp", &class_path, "-d"]).arg(&classes).args(sources))?;
     let mut command = Command::new("java");
-    run(command.args(["-Xmx256m", "-cp", &class_path, class, servers]).env("JAVA_TOOL_OPTIONS", options.join(" ")))
+    run(command.args(CHEAP_JVM).args(["-cp", &class_path, class, servers]).env("JAVA_TOOL_OPTIONS", options.join(" ")))
 }
 
 fn a_client_in_javascript(modules: &Path) -> Result<(), Failed> {

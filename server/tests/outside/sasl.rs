@@ -2,7 +2,7 @@
 //! Kerberos server, and ensembles in which a login counts at members of the other kind, too.
 
 use crate::clients::{python, succeeds};
-use crate::common::ensemble::{Ensemble, Implementation, connect, debians_zookeeper, other_zookeeper};
+use crate::common::ensemble::{CHEAP_JVM, Ensemble, Implementation, connect, debians_zookeeper, other_zookeeper};
 use crate::common::kdc::Kdc;
 use crate::common::sasl::{PROVIDER, bobs_sections, log_in, write_jaas};
 use crate::common::trials::{Test, test};
@@ -71,7 +71,7 @@ fn start_with_tickets(client: &str, settings: &[&str]) -> (Server, Kdc, tempfile
 fn java_shell(class_path: &str, dir: &Path, server: &Server) -> Command {
     let mut command = Command::new("java");
     // The shell needs a library that only Debian's packages have.
-    command.args(["-Xmx256m", "-cp", &format!("{class_path}:/usr/share/java/*"), "-Dzookeeper.fips-mode=false"]);
+    command.args(CHEAP_JVM).args(["-cp", &format!("{class_path}:/usr/share/java/*"), "-Dzookeeper.fips-mode=false"]);
     command.arg(format!("-Djava.security.auth.login.config={}", dir.join("jaas.conf").display()));
     command.arg(format!("-Djava.security.krb5.conf={}", dir.join("krb5.conf").display()));
     command.args(["org.apache.zookeeper.ZooKeeperMain", "-waitforconnection", "-server"]);

@@ -2,7 +2,7 @@
 //! ensembles in which a certificate counts at members of the other kind, too, and such whose members use TLS and SASL.
 
 use crate::clients::{python, succeeds};
-use crate::common::ensemble::{Ensemble, Implementation, Writers, connect, debians_zookeeper};
+use crate::common::ensemble::{CHEAP_JVM, Ensemble, Implementation, Writers, connect, debians_zookeeper};
 use crate::common::tls::{self, Ca, config, give_to_members, options};
 use crate::common::trials::{Test, test};
 use crate::common::{Server, eventually, temp_dir};
@@ -111,7 +111,7 @@ fn java_client(class_path: &str) {
     let (_server, dir, address) = start();
     let at = |name: &str| dir.path().join(name).display().to_string();
     let mut command = Command::new("java");
-    command.args(["-Xmx256m", "-cp", class_path, "-Dzookeeper.client.secure=true"]);
+    command.args(CHEAP_JVM).args(["-cp", class_path, "-Dzookeeper.client.secure=true"]);
     command.arg("-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty");
     command.arg(format!("-Dzookeeper.ssl.keyStore.location={}", at("bob.pem")));
     command.arg(format!("-Dzookeeper.ssl.trustStore.location={}", at("ca.pem")));
