@@ -177,15 +177,19 @@ impl Report {
         })
     }
 
-    /// Finds the conditions that make the figures misleading.
-    pub(crate) fn with_warnings(mut self) -> Report {
+    /// Returns true if some table has no intervals, so that all of its cells count as equal.
+    pub(crate) fn has_too_few_rounds(&self) -> bool {
         // What is not durable cannot win, however many rounds there are.
         let is_durable = |row: &&Row| self.cells[row.cell].why_not_durable.is_none();
         let is_unsure = |row: &Row| row.to_winner.is_some_and(|ratio| ratio.interval.is_none());
-        let is_table_unsure = |table: &Table| {
+        self.tables.iter().any(|table| {
             let durable = || table.rows.iter().filter(is_durable);
             durable().count() > 1 && durable().any(is_unsure)
-        };
+        })
+    }
+
+    /// Finds the conditions that make the figures misleading.
+    pub(crate) fn with_warnings(mut self) -> Report {
         let load = self.load_average.parse::<f64>().unwrap_or(0.0);
         let (disturbed, all) = (self.disturbed, self.measurements);
         let warnings = [
@@ -205,10 +209,7 @@ impl Report {
                 ),
             ),
             (self.interrupted, "interrupted: some rounds are missing".to_owned()),
-            (
-                self.tables.iter().any(is_table_unsure),
-                "too few rounds to tell any cells apart: use more --rounds".to_owned(),
-            ),
+            (self.has_too_few_rounds(), "too few rounds to tell any cells apart: use more --rounds".to_owned()),
         ];
         let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning);
         self.warnings = warnings.chain(self.shared_disks()).chain(self.doubts()).collect();

@@ -14,7 +14,7 @@ use super::steady::{Course, length};
 use crate::load::slow_writes;
 use crate::load::stalls::ENOUGH;
 use crate::probe::floors;
-use crate::terminal::numbers::grouped;
+use crate::terminal::numbers::{counted, grouped};
 use std::fmt::{Arguments, Write};
 
 /// Marks in front of a row.
@@ -55,7 +55,11 @@ impl Report {
         let (m, p) = (&self.environment, &self.parameters);
         let (cells, size, rounds, seconds, seed) = (self.cells.len(), p.value_size, p.rounds, p.duration_s, p.seed);
         let extent = match self.courses.is_empty() {
-            true => format!("{cells} cells in {rounds} rounds, each load {seconds} s"),
+            true => format!(
+                "{} in {}, each load {seconds} s",
+                counted(cells, "cell", "cells"),
+                counted(rounds, "round", "rounds")
+            ),
             false => format!("{} with each cell", length(seconds)),
         };
         line("disks", format_args!("set of {size} bytes; {extent}; seed {seed}"));
@@ -229,6 +233,9 @@ impl Report {
     /// What goes into `zoo.cfg`.
     fn put_advice(&self, out: &mut String) {
         let Some(Advice { cell, zoo_cfg, is_best_everywhere }) = &self.advice else { return };
+        if self.has_too_few_rounds() {
+            return writeln!(out, "{:<10} no advice yet: the rounds are too few", "zoo.cfg").expect("a string grows");
+        }
         let CellReport { mode, picked, .. } = &self.cells[*cell];
         let mode = picked.as_ref().unwrap_or(mode);
         let load = self.tables.first().map_or(String::new(), title);
@@ -337,6 +344,16 @@ mod tests {
         assert_eq!([says_so("16x64", 0.05), says_so("16x64", 3.0), says_so("1x1", 0.05)], [true, false, false]);
     }
 
+    /// Regression: after one round, a default that took 18 times as long as the winner was "as good as any".
+    #[test]
+    fn too_few_rounds_give_no_advice() {
+        let mut report = report();
+        report.advice = Some(Advice { cell: 2, zoo_cfg: vec![], is_best_everywhere: true });
+        report.tables[0].rows.iter_mut().flat_map(|row| &mut row.to_winner).for_each(|ratio| ratio.interval = None);
+        let end = report.text();
+        assert!(end.ends_with("\nzoo.cfg    no advice yet: the rounds are too few\n"), "{end}");
+    }
+
     #[test]
     fn the_end_names_what_to_do() {
         let mut report = report();
@@ -356,7 +373,7 @@ mod tests {
         };
         report.floors = vec![floor("nvme", 74.0, 1.0), floor("ext4", 143.0, 1.7)];
         let end = report.text();
-        let floor_line = "floor      nvme is the fastest disk: it makes 4 KiB durable in 74.0 us; ext4 takes 143.0 us, 1.93 times as long\n";
+        let floor_line = "floor      nvme is the fastest disk: it makes 4 KiB durable in 74.0 us; ext4 takes 143.0 us (round by round 1.93 times as long)\n";
         assert!(end.contains(floor_line) && end.contains("\n           # the best under 1x1; other loads"), "{end}");
         report.floors[1] = floor("ext4", 75.0, 0.9);
         assert!(

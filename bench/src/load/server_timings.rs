@@ -15,7 +15,7 @@ use std::fmt::Write;
 pub(crate) const STAGES: [&str; 7] = ["decode", "queue", "sequence", "log", "quorum", "apply", "reply"];
 
 /// A summary of one of the server's histograms, for the window.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Distribution {
     /// The server's name for it, without `zk_` and the unit.
     pub name: String,

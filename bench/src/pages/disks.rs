@@ -8,7 +8,7 @@
 //! **Not here**: drawing; the top of the page ([`super::verdict`]); the judgement, which the report already has.
 
 use super::axis::Axis;
-use super::numbers::{counted, per_second, percentile, sentence, short, time};
+use super::numbers::{per_second, percentile, sentence, short, time};
 use super::page::{Page, Section};
 use super::rows::{self, Rank, Row, Spread};
 use super::table::{NONE, Table, number};
@@ -17,7 +17,7 @@ use super::{budget, course, curves, environment, matrix, rates, slow_writes, sta
 use crate::disks::{self, Advice, Course, Figures, Phase, Place, Report, TOO_SHORT, modes, noise};
 use crate::load::events::Event;
 use crate::statistics::percentiles::points;
-use crate::terminal::numbers::grouped;
+use crate::terminal::numbers::{counted, grouped};
 use maud::html;
 use serde_json::Value;
 
@@ -307,7 +307,7 @@ fn over_time(disks: &Report, it: &Course) -> [Option<Section>; 2] {
 
 /// What goes into `zoo.cfg`.
 fn settings(disks: &Report) -> Option<Section> {
-    let Advice { cell, zoo_cfg, is_best_everywhere } = disks.advice.as_ref()?;
+    let Advice { cell, zoo_cfg, is_best_everywhere } = disks.advice.as_ref().filter(|_| !disks.has_too_few_rounds())?;
     let name = disks.full_name(*cell);
     let default = disks.sufficient_default(*cell).filter(|_| !zoo_cfg.is_empty() && *is_best_everywhere);
     Some(Section {

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: drawing.
 
-use super::numbers::{counted, listed, percentile, sentence, short, time};
+use super::numbers::{listed, percentile, sentence, short, time};
 use super::page::{Lead, Page, Section};
 use super::rows::Rank;
 use super::table::{Table, number};
@@ -10,6 +10,7 @@ use super::{budget, course, curves, environment, slow_writes, stalls};
 use crate::load::observe::Server;
 use crate::load::report::{Environment, Latency, Parameters, Report, Steadiness};
 use crate::statistics::percentiles::points;
+use crate::terminal::numbers::counted;
 use maud::html;
 use serde_json::Value;
 

@@ -44,11 +44,6 @@ pub(crate) fn percentile(one_in: f64) -> String {
     format!("{}{SPACE}%", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// A number of things, with its noun in the right form.
-pub(crate) fn counted(count: usize, one: &str, many: &str) -> String {
-    if count == 1 { format!("one {one}") } else { format!("{count} {many}") }
-}
-
 /// A message as a sentence: with a capital letter and a full stop.
 pub(crate) fn sentence(message: &str) -> String {
     let mut letters = message.chars();

@@ -2,11 +2,12 @@
 //!
 //! **Not here**: drawing; the search.
 
-use super::numbers::{counted, short, time};
+use super::numbers::{short, time};
 use super::page::{Lead, Page};
 use super::{environment, load, rates};
 use crate::load::report::sweep::{Point, SweepReport};
 use crate::statistics::median;
+use crate::terminal::numbers::counted;
 use serde_json::Value;
 
 /// The page of a report.

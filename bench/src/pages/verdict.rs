@@ -2,11 +2,12 @@
 //!
 //! **Not here**: the judgement, which the report already has; the charts ([`super::disks`]).
 
-use super::numbers::{SPACE, counted, listed, percentile, short, time};
+use super::numbers::{SPACE, listed, percentile, short, time};
 use super::page::{KeyFigure, Lead};
 use crate::disks::{Figures, Place, Report, Row, Table};
 use crate::load::stalls::ENOUGH;
 use crate::statistics::Ratio;
+use crate::terminal::numbers::counted;
 
 /// More configurations than this are counted instead of named.
 const NAMED: usize = 3;

@@ -95,9 +95,10 @@ impl Verdict {
     /// The lines for the user, the verdict first. `mode` is how the run has written.
     pub(super) fn text(&self, mode: &str) -> String {
         let Verdict { noted, checked, gone, torn, disordered, first } = self;
+        let part = if checked < noted { format!("; the last ones of {noted}") } else { String::new() };
         let Some(first) = first else {
             return format!(
-                "KEPT    {checked} of {checked} acknowledged writes are there ({mode}; the last ones of {noted})\n        \
+                "KEPT    {checked} of {checked} acknowledged writes are there ({mode}{part})\n        \
                  One power cut proves little: cut the power several times\n"
             );
         };
@@ -109,7 +110,7 @@ impl Verdict {
         };
         format!(
             "LOST    {} of {checked} acknowledged writes: {gone} are gone, {torn} are torn, {disordered} of these are out of order \
-             ({mode}; the last ones of {noted})\n        The first lost one is number {first}: {why}\n",
+             ({mode}{part})\n        The first lost one is number {first}: {why}\n",
             gone + torn
         )
     }
@@ -159,6 +160,10 @@ mod tests {
         assert_eq!((hole.gone, hole.torn, hole.disordered, hole.first), (1, 2, 2, Some(8000)));
         let text = hole.text("uring-direct/dsync");
         assert!(text.starts_with("LOST    3 of 3072 acknowledged writes: 1 are gone, 2 are torn, 2 of"), "{text}");
+        assert!(text.contains("(uring-direct/dsync; the last ones of 9000)"), "{text}");
+        assert!(
+            verdict(9, |_| None).text("pwrite/dsync").contains("9 of 9 acknowledged writes are there (pwrite/dsync)")
+        );
         assert!(text.contains("A server here loses data") && hole.text("pwrite/none").contains("to be expected"));
     }
 

@@ -60,7 +60,12 @@ pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
         ),
     };
     for DiskFloor { dir, p50_us, to_fastest } in slower {
-        let _ = write!(text, "; {} takes {p50_us:.1} us, {:.2} times as long", dir.display(), to_fastest.ratio);
+        let _ = write!(
+            text,
+            "; {} takes {p50_us:.1} us (round by round {:.2} times as long)",
+            dir.display(),
+            to_fastest.ratio
+        );
     }
     Some(text)
 }
@@ -170,7 +175,7 @@ mod tests {
             [times, [75.0, 78.0, 155.0, 72.0, 77.0, 72.0, 75.0, 76.0], times.map(|us| us * 2.0)].map(floor);
         let all = [("slow", &slow), ("fast", &fast), ("equal", &equal)].map(|(dir, floor)| (Path::new(dir), floor));
         let said = |floors| verdict(&compare(floors)).unwrap_or_default();
-        let slower = "slow takes 148.0 us, 2.00 times as long";
+        let slower = "slow takes 148.0 us (round by round 2.00 times as long)";
         assert_eq!(said(&all[..2]), format!("fast is the fastest disk: it makes 4 KiB durable in 74.0 us; {slower}"));
         let both = "fast makes 4 KiB durable in 74.0 us, and the rounds cannot tell it from equal";
         assert_eq!(said(&all), format!("{both}; {slower}"));

@@ -1,6 +1,6 @@
 //! Numbers in tables: with a comma between thousands, and a dash for a figure that does not exist.
 //!
-//! **Not here**: numbers in sentences, with units ([`crate::pages`]).
+//! **Not here**: numbers with units ([`crate::pages`]).
 
 /// Formats a figure with a comma between thousands; a dash if it does not exist.
 pub(crate) fn cell(figure: Option<f64>, decimals: usize) -> String {
@@ -28,6 +28,11 @@ pub(crate) fn grouped(value: f64, decimals: usize) -> String {
 pub(crate) fn rate(value: f64) -> String {
     let text = grouped(value, 2);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+/// A number of things, with its noun in the right form.
+pub(crate) fn counted(count: usize, one: &str, many: &str) -> String {
+    if count == 1 { format!("one {one}") } else { format!("{count} {many}") }
 }
 
 #[cfg(test)]

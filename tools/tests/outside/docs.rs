@@ -22,8 +22,8 @@ program=target/release/$4; shift 4
 exec "$program" "$@"
 "#;
 
-/// These lines of a verdict need more writes than the short run here has.
-const OF_LONG_RUNS: [&str; 2] = ["stalls ", "best p99 "];
+/// These lines of a verdict need more writes or rounds than the short run here has.
+const OF_LONG_RUNS: [&str; 3] = ["stalls ", "best p99 ", "zoo.cfg "];
 const PROGRAMS: [&str; 4] = ["corral-server", "corral-bench", "corral-cli", "corral-tool"];
 
 /// The tests of this module.

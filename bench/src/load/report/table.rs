@@ -5,8 +5,11 @@ use super::long_stalls;
 use super::{Errors, Report, Steadiness};
 use crate::load::measure::Kinds;
 use crate::load::slow_writes;
-use crate::terminal::numbers::{cell, grouped, rate};
+use crate::terminal::numbers::{cell, counted, grouped, rate};
 use std::fmt::Write;
+
+/// Parts of the names of metrics that say nothing about the load beside a server's histograms. Only the JSON has them then.
+const IN_TIMINGS: [&str; 5] = ["fsynctime", "batch", "records", "bytes", "io_uring"];
 
 impl Report {
     /// The report as text. The verdict comes first.
@@ -44,7 +47,7 @@ impl Report {
             (Some(mean), None) => format!("open loop, {} requests a second, at their recorded times", rate(mean)),
             _ => format!("closed loop, always {} in flight on each", p.outstanding),
         };
-        line("load", &format!("{} connections, {pace}", p.connections));
+        line("load", &format!("{}, {pace}", counted(p.connections, "connection", "connections")));
         if let Some(recording) = &p.replay {
             let speed =
                 if recording.speed == 1.0 { String::new() } else { format!(", {} times as fast", recording.speed) };
@@ -96,7 +99,9 @@ impl Report {
             if !server.slowest_writes.is_empty() {
                 write!(out, "\n{}", slow_writes::table(&server.slowest_writes)).expect("a string grows");
             }
-            let mut telling = server.metrics.iter().filter(|(_, value)| value.as_f64() != Some(0.0)).peekable();
+            let is_news = |name: &str| server.timings.is_empty() || !IN_TIMINGS.iter().any(|part| name.contains(part));
+            let mut telling =
+                server.metrics.iter().filter(|(name, value)| value.as_f64() != Some(0.0) && is_news(name)).peekable();
             if telling.peek().is_some() {
                 let address = &server.address;
                 writeln!(out, "\nother metrics of {address} (counters: growth in the measured time)")
@@ -147,14 +152,15 @@ impl Report {
         let g = &self.generator;
         let percent = |share: Option<f64>| cell(share.map(|share| share * 100.0), 0);
         let mut text = format!(
-            "{} threads; the busiest used {} % of a core and waited {} % for one",
-            g.threads,
+            "{}; {} used {} % of a core and waited {} % for one",
+            counted(g.threads, "thread", "threads"),
+            if g.threads == 1 { "it" } else { "the busiest" },
             percent(g.cpu_share),
             percent(g.core_wait_share)
         );
         if let Some(late) = &g.lateness_us {
-            write!(text, "; sent {} us late (p50), {} us (p99)", cell(late.p50, 0), cell(late.p99, 0))
-                .expect("a string grows");
+            write!(text, "; sent {} us late (p50)", cell(late.p50, 0)).expect("a string grows");
+            text.extend(late.p99.map(|us| format!(", {} us (p99)", grouped(us, 0))));
         }
         line("generator", &text);
         let cpu = &self.cpu_us_per_op;
@@ -207,6 +213,7 @@ fn counts(by_kind: &Kinds) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::tests::report;
+    use crate::load::server_timings::Distribution;
 
     #[test]
     fn the_table_is_aligned_and_has_the_important_parts() {
@@ -231,6 +238,17 @@ mod tests {
         for part in parts {
             assert!(table.contains(part), "{part} is not in\n{table}");
         }
+    }
+
+    #[test]
+    fn metrics_do_not_repeat_the_histograms() {
+        let mut report = report(None, |_| {});
+        let metrics = ["zk_avg_fsynctime", "zk_log_batches", "zk_log_segment_waits"];
+        report.servers[0].metrics = metrics.iter().map(|name| (name.to_string(), 3.into())).collect();
+        let shown = |table: String| metrics.map(|name| table.contains(name));
+        assert_eq!(shown(report.table()), [true; 3]);
+        report.servers[0].timings.stages.push(Distribution { count: 1, ..Distribution::default() });
+        assert_eq!(shown(report.table()), [false, false, true]);
     }
 
     #[test]

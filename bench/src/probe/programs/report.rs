@@ -56,7 +56,8 @@ pub(super) struct Measured<'a> {
 
 /// A time in µs as a text with the decimals that it needs.
 fn ms(us: f64) -> String {
-    let text = format!("{:.2}", us / 1e3);
+    let decimals = if us < 100.0 { 3 } else { 2 };
+    let text = format!("{:.decimals$}", us / 1e3);
     format!("{} ms", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
@@ -129,6 +130,11 @@ mod tests {
         let why_volatile = why_volatile.map(str::to_owned);
         let measured = Measured { dir: "/disk", latencies: &latencies, why_volatile, limit };
         Report::new(&Program::Etcd.needs(), measured, Machine::look())
+    }
+
+    #[test]
+    fn the_fastest_disks_do_not_take_0_ms() {
+        assert_eq!([2.1, 14.0, 280.0, 10_000.0].map(ms), ["0.002 ms", "0.014 ms", "0.28 ms", "10 ms"]);
     }
 
     #[test]
