@@ -111,7 +111,7 @@ enum Command {
 
 /// What to type first. All options are in `--help`.
 const FIRST: &str = "\
-corral-bench disks                   the fastest way to write the log here (20 s for a first verdict, 2 min for all)
+corral-bench disks                   the fastest way to write the log here (20 s for a first verdict, 3 min for all)
 corral-bench disks DIR DIR           the better one of two disks (1 min)
 corral-bench probe --quick DIR...    the least time of a durable write on each disk (5 s each)
 corral-bench load --hosts HOST:2181  how fast a running server is (12 s)
