@@ -17,6 +17,8 @@ pub struct ByteQueue {
 
 /// A buffer with more bytes than this is large.
 const KEEP: usize = 64 << 10;
+/// Larger buffers are not shared. A client that does not read a short reply would keep one in memory.
+const SHARED_MAX: usize = 4 << 20;
 
 impl ByteQueue {
     /// Appends a frame with this body.
@@ -98,9 +100,9 @@ impl SpareBuffers {
         }
     }
 
-    /// Takes the large buffer of a queue that is empty. Frees it if there is no room.
+    /// Takes the large buffer of a queue that is empty. Frees it if it is too large, or if there is no room.
     pub(super) fn take_from(&mut self, queue: &mut ByteQueue) {
-        let room = self.held.max() - self.held.held();
+        let room = SHARED_MAX.min(self.held.max() - self.held.held());
         if let Some(bytes) = queue.take_large_buffer().filter(|bytes| bytes.capacity() <= room) {
             self.held.hold(bytes.capacity());
             self.buffers.push(bytes);

@@ -399,4 +399,9 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     assert_eq!(spare(&rig), 250_000 / one * one);
     rig.worker.free_spare_buffers();
     assert_eq!(spare(&rig), 0);
+
+    rig.worker.spare_buffers = queue::SpareBuffers::new(usize::MAX);
+    rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&vec![b'x'; 5 << 20]), version: -1 }));
+    rig.ask(a, 2, get("/a"));
+    assert!(rig.bytes(a).len() > 5 << 20 && spare(&rig) == 0, "nobody else gets a buffer that large");
 }
