@@ -192,6 +192,10 @@ impl Report {
     pub(crate) fn with_warnings(mut self) -> Report {
         let load = self.load_average.parse::<f64>().unwrap_or(0.0);
         let (disturbed, all) = (self.disturbed, self.measurements);
+        let too_few = match self.courses.is_empty() {
+            true => "too few rounds to tell any cells apart: use more --rounds",
+            false => "--steady measures each cell once, which cannot tell them apart: to compare them, leave it out",
+        };
         let warnings = [
             (
                 self.environment.build_profile == "debug",
@@ -209,7 +213,7 @@ impl Report {
                 ),
             ),
             (self.interrupted, "interrupted: some rounds are missing".to_owned()),
-            (self.has_too_few_rounds(), "too few rounds to tell any cells apart: use more --rounds".to_owned()),
+            (self.has_too_few_rounds(), too_few.to_owned()),
         ];
         let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning);
         self.warnings = warnings.chain(self.shared_disks()).chain(self.doubts()).collect();
@@ -398,6 +402,15 @@ pub(crate) mod tests {
         let warns =
             |report: &Report| report.clone().with_warnings().warnings.iter().any(|it| it.contains("too few rounds"));
         assert!(warns(&report));
+        let mut steady = report.clone();
+        let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
+        let (phases, intervals, longest_stalls) = (vec![], vec![], vec![]);
+        steady.courses.push(Course { cell: 0, nodes: 0, noise, load, phases, summary, intervals, longest_stalls });
+        let warnings = steady.with_warnings().warnings.concat();
+        assert!(
+            warnings.contains("--steady measures") && !warnings.contains("use more"),
+            "it refuses --rounds: {warnings}"
+        );
         report.tables[0].rows.truncate(2);
         assert!(!warns(&report), "the first one is not durable, and the second one has won");
     }

@@ -234,7 +234,8 @@ impl Report {
     fn put_advice(&self, out: &mut String) {
         let Some(Advice { cell, zoo_cfg, is_best_everywhere }) = &self.advice else { return };
         if self.has_too_few_rounds() {
-            return writeln!(out, "{:<10} no advice yet: the rounds are too few", "zoo.cfg").expect("a string grows");
+            return writeln!(out, "{:<10} no advice: the cells cannot be told apart yet", "zoo.cfg")
+                .expect("a string grows");
         }
         let CellReport { mode, picked, .. } = &self.cells[*cell];
         let mode = picked.as_ref().unwrap_or(mode);
@@ -351,7 +352,7 @@ mod tests {
         report.advice = Some(Advice { cell: 2, zoo_cfg: vec![], is_best_everywhere: true });
         report.tables[0].rows.iter_mut().flat_map(|row| &mut row.to_winner).for_each(|ratio| ratio.interval = None);
         let end = report.text();
-        assert!(end.ends_with("\nzoo.cfg    no advice yet: the rounds are too few\n"), "{end}");
+        assert!(end.ends_with("\nzoo.cfg    no advice: the cells cannot be told apart yet\n"), "{end}");
     }
 
     #[test]
