@@ -44,7 +44,9 @@ fn comparison() {
 
 fn load() {
     let dir = temp_dir();
-    run(dir.path(), &[&["load", "--connections", "2", "--json", "run.json", "--html", "run.html"][..], &TINY].concat());
+    // A curve needs some dozens of writes, also from a disk that stalls.
+    let load = "load --connections 2 --outstanding 32 --duration 900ms --warmup 10ms --json run.json --html run.html";
+    run(dir.path(), &load.split(' ').collect::<Vec<_>>());
     let headings = check(&dir.path().join("run.html"));
     assert!(headings.contains(&json!("The slow requests")), "{headings:?}");
     let before = std::fs::read(dir.path().join("run.html")).unwrap();

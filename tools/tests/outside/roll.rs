@@ -181,13 +181,16 @@ fn clients_are_spread_over_the_members_again() {
     let _running = Running(&dir);
     tool(&["start", "--port", &port.to_string()], &dir).unwrap();
     let is_over = AtomicBool::new(false);
-    let write = |client: usize| {
+    // All have a session before the first member stops.
+    let writers: [Writer; CLIENTS] = std::array::from_fn(|client| {
         let mut members = addresses(port);
         members.rotate_left(client % 3);
         if client / 3 % 2 == 1 {
             members.swap(1, 2);
         }
-        let mut writer = Writer::new(members);
+        Writer::new(members)
+    });
+    let write = |client: usize, mut writer: Writer| {
         writer.create(&format!("/alive{client}"), 1);
         let session = writer.client.session().id;
         for number in 0.. {
@@ -201,8 +204,8 @@ fn clients_are_spread_over_the_members_again() {
     };
     // Nothing in here may panic, because the clients would go on.
     let (said, counts) = std::thread::scope(|scope| {
-        for client in 0..CLIENTS {
-            scope.spawn(move || write(client));
+        for (client, writer) in writers.into_iter().enumerate() {
+            scope.spawn(move || write(client, writer));
         }
         let hosts: Vec<String> = addresses(port).iter().map(SocketAddr::to_string).collect();
         let hosts = hosts.join(",");
@@ -227,7 +230,6 @@ fn clients_are_spread_over_the_members_again() {
     let is_even = |clients: &[usize]| clients.iter().all(|count| *count >= FEWEST);
     let (rolled, left) = (rolled.unwrap(), left.unwrap());
     assert!(is_even(&after_roll), "{rolled}{after_roll:?}");
-    // Some clients may still be on their way when the roll begins.
     assert!(rolled.contains("  clients of 1, 2, 3: ") && rolled.contains(" before the restarts, "), "{rolled}");
     assert!(!is_even(&after_left) && !left.contains("clients of"), "{left}{after_left:?}");
     let refused = refused.expect_success();
