@@ -10,8 +10,10 @@
 //!
 //! **Not here**: sockets, client connections, peers, and permission checks.
 
+pub mod coverage;
 pub mod error;
 pub mod histogram;
+pub mod mutation;
 
 pub mod disk;
 pub mod txnlog;

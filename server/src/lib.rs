@@ -13,6 +13,7 @@
 //! engine. The clippy configuration enforces this.
 
 pub mod budget;
+pub mod coverage;
 pub mod mutation;
 mod sync;
 

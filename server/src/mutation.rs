@@ -71,6 +71,11 @@ impl Mutation {
     /// these have a test of their own (`tests/interleavings`).
     pub const BETWEEN_CORES: [Mutation; 3] =
         [Mutation::RefusedRequestsAreDropped, Mutation::NobodyAsksForRoom, Mutation::TheTreeIsFreeBeforeCoresAreTold];
+
+    /// The engine's name for this mutation, if the bug is in the engine.
+    pub fn in_engine(self) -> Option<corral_engine::mutation::Mutation> {
+        None
+    }
 }
 
 /// Returns true if `mutation` is on in this thread.
@@ -94,6 +99,7 @@ mod switch {
 
     /// Turns on one mutation in this thread, or turns it off with `None`.
     pub fn set(mutation: Option<Mutation>) {
+        corral_engine::mutation::set(mutation.and_then(Mutation::in_engine));
         ON.set(mutation);
     }
 

@@ -31,6 +31,7 @@ pub const LAYERS: [(&str, &[&str]); 2] = [
         "server",
         &[
             "mutation",
+            "coverage",
             "sync",
             "budget",
             "stages",

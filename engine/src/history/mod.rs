@@ -37,6 +37,7 @@ pub use places::Places;
 pub use snapshot_dir::SnapshotDir;
 pub use stored::{Hold, StoredHistory, find_log};
 
+use crate::coverage::Probe;
 use crate::disk::files::Files;
 use crate::disk::place::OpenedDir;
 use crate::disk::removal;
@@ -152,6 +153,7 @@ impl History {
     pub fn restore(&mut self, seed: u64, mut progress: impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
         match self.restore_here(seed, &mut progress) {
             Err(damage @ StorageError::Corrupt { .. }) if self.places.has_others => {
+                Probe::CorruptHistorySetAside.hit();
                 let what = damage.to_string();
                 let aside = set_aside::damaged(&self.files, &self.places, damage)?;
                 tracing::error!(
@@ -169,6 +171,7 @@ impl History {
     fn restore_here(&mut self, seed: u64, progress: &mut impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
         let (snapshots, log) = (self.places.snapshot_dir(), self.places.log_dir());
         if let Some(zxid) = adoption::finish(&*self.files, &snapshots, &log)? {
+            Probe::SnapshotInstallResumed.hit();
             tracing::info!("finished replacing the history by the leader's snapshot of {zxid}");
         }
         let restored = restore::restore(&snapshots, &log, seed, progress)?;
@@ -184,6 +187,7 @@ impl History {
         if known.history != self.identity || !known.is_missing_from(recovered.last) {
             return Ok(());
         }
+        Probe::LogEndMissing.hit();
         if places.are_set_aside()? {
             // The member knows that it lacks something.
             return KnownEnd::forget(&*self.files, &places.data_dir);

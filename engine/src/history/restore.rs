@@ -14,6 +14,7 @@
 //!
 //! **Not here**: what may be deleted by these rules ([`super::retention`]).
 
+use crate::coverage::Probe;
 use crate::error::{Damage, StorageError};
 use crate::snapshot;
 use crate::snapshot::reader::{self, ReadProgress};
@@ -93,12 +94,15 @@ pub fn restore(
         Some((tree, path, nodes)) => (tree, Some((path, nodes))),
         None => (Tree::new(seed), None),
     };
+    Probe::CorruptSnapshotSkipped.hit_if(!unusable.is_empty());
     let from = tree.last_applied();
     let replayed = replay(log, &mut tree, |replayed| progress(Progress::Replayed(replayed)));
     let (recovered, newest) = replayed.map_err(|error| match unusable.first().filter(|_| snapshot.is_none()) {
         Some(newest) => without_snapshots(newest, unusable.len(), error),
         None => error,
     })?;
+    Probe::TornTail.hit_if(recovered.torn.is_some());
+    Probe::CoveredCorruptionSkipped.hit_if(!recovered.covered.is_empty());
     if let Err(why) = tree.is_whole() {
         let file = snapshot.map_or_else(|| log.to_owned(), |(path, _)| path);
         return Err(StorageError::Corrupt { file, offset: 0, why });

@@ -20,6 +20,7 @@
 //!
 //! **Not here**: the decision to truncate, and the tree, which must be restored again.
 
+use crate::coverage::Probe;
 use crate::disk::replace_file::sync_dir;
 use crate::disk::{removal, round_up};
 use crate::error::StorageError;
@@ -112,6 +113,7 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
     // An earlier attempt may have ended before its deletions were durable.
     sync_dir(&*options.files, snapshots)?;
     for path in &release_log_upto {
+        Probe::TruncationDeletedSnapshot.hit();
         removal::remove(&*options.files, path).map_err(StorageError::io("delete the snapshot", path))?;
         // Delete the newest first and make each deletion durable: an older snapshot alone is always valid.
         sync_dir(&*options.files, snapshots)?;
@@ -152,6 +154,7 @@ fn judge_snapshots(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>),
 /// Writes the kept records of the truncated batch into a new segment. The truncation takes effect when this
 /// write is durable.
 fn go_on(options: &LogOptions, recovered: &Recovered, cut: TruncatedBatch) -> Result<(), StorageError> {
+    Probe::TruncatedWithinLog.hit();
     let mut factory = SegmentFactory::new(options, SmallRng::from_os_rng());
     // The new segment continues the recovered log, so that must be durable first.
     factory.adopt(&Recovered { unused: Vec::new(), ..recovered.clone() })?;
@@ -172,6 +175,7 @@ fn go_on(options: &LogOptions, recovered: &Recovered, cut: TruncatedBatch) -> Re
 /// tree. Deleting the segments one by one is not safe. They may still hold batches that an earlier truncation
 /// replaced, and these would come back. So the snapshot is adopted in one step, like one from a leader.
 fn start_over(snapshots: &Path, log: &LogOptions, base: Zxid) -> Result<(), StorageError> {
+    Probe::TruncatedWholeLog.hit();
     if base > Zxid::ZERO {
         return adoption::keep_only(&*log.files, snapshots, &log.dir, base);
     }

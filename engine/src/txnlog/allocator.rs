@@ -15,6 +15,7 @@ use super::format::FIRST_BATCH;
 use super::preparation::{STEP, Share};
 use super::segment::{SEGMENT_BYTES_MAX, Segment};
 use super::segment_factory::SegmentFactory;
+use crate::coverage::Probe;
 use crate::disk::round_up;
 use crate::error::StorageError;
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
@@ -281,6 +282,7 @@ impl SegmentAllocator {
             match result {
                 Ok(segment) => (self.made, self.shortage) = (Some(segment), None),
                 Err(error) => {
+                    Probe::SegmentAllocationFailed.hit();
                     self.failures += 1;
                     self.shortage = Some(AllocationFailure { error, bytes, retry_at: now + RETRY });
                 }

@@ -14,6 +14,7 @@ use super::options::LogOptions;
 use super::preparation::{Preparation, Share};
 use super::recovery::Recovered;
 use super::segment::{Segment, closed_name, file_name, parse_name};
+use crate::coverage::Probe;
 use crate::disk::bulk::BulkFile;
 use crate::disk::files::Files;
 use crate::disk::removal::{self, Shrinking};
@@ -285,6 +286,7 @@ impl SegmentFactory {
         let spare = self.dir.join(format!("spare-{name}"));
         let kept = self.files.rename(path, &spare).and_then(|()| self.files.sync_dir(&self.dir));
         if kept.is_ok() {
+            Probe::SegmentRecycled.hit();
             self.spares.push(spare);
         }
         kept.is_ok()

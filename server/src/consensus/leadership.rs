@@ -26,6 +26,7 @@ use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
 use super::message::{EPOCH_MAX, MemberEpochs, Message, Record};
 use super::{AckTracker, Ensemble};
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::PacketKind;
@@ -385,6 +386,7 @@ impl Leadership {
         {
             self.synchronized.remove(&gone.sid);
             if gone.votes && gone.stage >= Stage::Promised && !self.has_quorum() {
+                Probe::QuorumLostDuringSync.hit();
                 out.push(LeaderAction::GiveUp(format!(
                     "server {} disconnected before the epoch was established, and no quorum is left",
                     gone.sid
@@ -430,10 +432,12 @@ impl Leadership {
                     Phase::Discovery => self.discover(out),
                     // It promised a later epoch to another leader that was never established. It can never
                     // follow this one.
-                    _ if epoch > self.epochs.accepted && learner.votes => out.push(LeaderAction::GiveUp(format!(
-                        "server {} has promised epoch {epoch}, so it can only follow a leader of a later epoch",
-                        info.sid
-                    ))),
+                    _ if Probe::LaterEpochPromised.hit_if(epoch > self.epochs.accepted && learner.votes) => {
+                        out.push(LeaderAction::GiveUp(format!(
+                            "server {} has promised epoch {epoch}, so it can only follow a leader of a later epoch",
+                            info.sid
+                        )))
+                    }
                     _ => out.push(LeaderAction::Send(link, self.leader_info())),
                 }
             }
@@ -446,6 +450,7 @@ impl Leadership {
                         // of it.
                         let is_ahead = (current, said.zxid) > (self.epochs.current, self.epochs.last);
                         if is_ahead && !mutation::is_on(Mutation::HistoriesAreIgnored) {
+                            Probe::LearnerAhead.hit();
                             return Err(format!(
                                 "server {sid} is ahead: epoch {current} and transaction {}, this leader has {} and {}",
                                 said.zxid, self.epochs.current, self.epochs.last

@@ -15,6 +15,7 @@ use super::{CoreEnvironment, PeerEvent, Sent, StreamPiece, TurnEvent};
 use crate::consensus::leadership::LinkId;
 use crate::consensus::message::Message;
 use crate::consensus::transfer::SnapshotDecoder;
+use crate::coverage::Probe;
 use crate::replica::{Command, Now};
 use bytes::Buf;
 use corral_engine::disk::Disk;
@@ -58,7 +59,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if std::mem::take(&mut self.peers().is_knocked) {
             self.accept(now, environment);
         }
-        if !self.is_behind() {
+        if !Probe::BacklogPausesLink.hit_if(self.is_behind()) {
             for link in self.peers().links.take_dirty() {
                 self.hear_link(now, link, environment)?;
             }

@@ -8,6 +8,7 @@
 use super::{CoreEnvironment, Member, TurnEvent};
 use crate::consensus::message::MemberEpochs;
 use crate::consensus::transfer;
+use crate::coverage::Probe;
 use crate::replica::Now;
 use corral_engine::disk::Disk;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
@@ -44,6 +45,7 @@ pub(super) fn with_room<D: Disk, S, R>(
     loop {
         match work(environment)? {
             Err(error @ StorageError::Full { .. }) if environment.wait_for_room(&error, pause) => {
+                Probe::HistoryWaitsForSpace.hit();
                 pause = longest.min(2 * pause);
             }
             done => return done.map_err(said),
@@ -139,6 +141,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.close_log(environment)?;
         if !knows || self.replica.has_diverged() {
             let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;
+            Probe::HistoryGivenUp.hit();
             environment.observe(TurnEvent::GivesUpHistory);
             let history = &mut self.history;
             let aside = with_room(environment, |_| Ok(history.give_up(epochs)))?;

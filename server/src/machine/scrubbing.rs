@@ -21,6 +21,7 @@
 use super::Member;
 use super::jobs::ScrubEvent;
 use crate::admin::report::ScrubFigures;
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use corral_engine::disk::Disk;
@@ -182,6 +183,7 @@ impl Scrubbing {
     }
 
     fn is_repaired(&mut self) {
+        Probe::CorruptFileRepaired.hit();
         let damaged = std::mem::take(&mut self.damaged);
         let what = if self.options.deletes { "deleted" } else { "left where they are" };
         tracing::info!("repaired: a new snapshot replaces {} damaged files, which are {what}", damaged.len());

@@ -6,6 +6,7 @@
 
 use super::jobs::{Job, JobEvent};
 use super::{CoreEnvironment, Member};
+use crate::coverage::Probe;
 use crate::replica::Now;
 use corral_engine::disk::{Disk, LogSync};
 use corral_engine::histogram::Histogram;
@@ -156,6 +157,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 }
             }
             SnapshotOutcome::Failed(error) => {
+                Probe::SnapshotFailed.hit();
                 upkeep.failures += 1;
                 let pause = upkeep.schedule.failed(now).as_secs();
                 self.scrubbing.snapshot_failed();

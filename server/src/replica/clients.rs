@@ -13,6 +13,7 @@ use super::{Command, Now, PendingClient, Replica, Role, TxnOrigin, millis};
 use crate::clients::delivery::Item;
 use crate::consensus::leadership::{self, LinkId};
 use crate::consensus::message::Message;
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::identity::Identities;
 use crate::requests::sequencer::TxnContext;
@@ -162,6 +163,7 @@ impl Replica {
     ) {
         let Role::Leading(leading) = &mut self.role else { unreachable!("only a leader assigns zxids") };
         let Some(zxid) = leading.leadership.assign_zxid(self.options.epoch_max) else {
+            Probe::EpochExhausted.hit();
             return self.look(now.uptime, "all zxids of the epoch are used");
         };
         let header = TxnHeader { session, cxid, zxid, time_ms: now.wall_ms };

@@ -17,6 +17,7 @@
 use super::{LogState, PendingClient, ReplicaOptions, millis};
 use crate::consensus::leadership::{LeaderAction, Leadership, LinkId};
 use crate::consensus::message::{Message, Record};
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
@@ -190,6 +191,7 @@ impl LeaderState {
         let stays = mutation::is_on(Mutation::LeadersWithoutADiskStay);
         let is_late = |since: &Duration| !stays && now.saturating_sub(*since) >= self.patience;
         if let Some(since) = log.waits_since.filter(is_late) {
+            Probe::LeaderDiskStalled.hit();
             let waited = (now - since).as_millis();
             let is = if log.is_full { "is full or refuses new files" } else { "hangs" };
             return out.push(LeaderAction::GiveUp(format!(
@@ -198,6 +200,7 @@ impl LeaderState {
         }
         self.behind_since = self.behind_since.or(Some(now)).filter(|_| log.is_behind);
         if self.behind_since.as_ref().is_some_and(is_late) {
+            Probe::LeaderDiskTooSlow.hit();
             return out.push(LeaderAction::GiveUp(
                 "the disk of its log was slower than the others for syncLimit ticks, so another server should lead"
                     .to_owned(),
@@ -232,6 +235,7 @@ impl LeaderState {
                 let tries = self.late.entry(sid).or_default();
                 *tries = (*tries + 1).min(TRIES_MAX);
             }
+            Probe::LearnerTimedOut.hit_if(why.is_some());
             out.extend(why.map(|why| LeaderAction::Drop(*link, why.to_owned())));
         }
         out.extend(

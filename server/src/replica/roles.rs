@@ -14,6 +14,7 @@ use crate::consensus::election::{Elected, LOST_HISTORY, Outbox};
 use crate::consensus::leadership::{self, Leadership, LinkId};
 use crate::consensus::learner::{self, Learner};
 use crate::consensus::message::Message;
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::Tree;
 use corral_engine::txnlog::{Durable, GroupCommit};
@@ -60,6 +61,7 @@ impl Replica {
         }
         match self.role {
             Role::Looking if state.is_full => {
+                Probe::FullLogStopsVoting.hit();
                 tracing::warn!(
                     "this server does not vote while the disk of its log is full or refuses new files, because it could not lead"
                 );

@@ -9,6 +9,7 @@ use super::Worker;
 use super::conn::{Conn, PendingRequest, Phase, UnsentReplies};
 use super::queue::ByteQueue;
 use crate::clients::delivery::{Delivery, Item};
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::{goes_to_replica, is_write};
@@ -149,6 +150,7 @@ impl Worker {
             self.counters.event_bytes += bytes as u64;
             conn.events.hold(bytes);
             if conn.events.is_exceeded() {
+                Probe::SlowWatcherClosed.hit();
                 self.counters.slow_watchers += 1;
                 conn.out = ByteQueue::default();
                 conn.phase = Phase::Closing;

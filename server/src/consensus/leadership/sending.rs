@@ -23,6 +23,7 @@ use super::{LeaderAction, Leadership, Learner, LinkId, Phase, Stage};
 use crate::consensus::log_range::LogRange;
 use crate::consensus::message::Message;
 use crate::consensus::sync::{Sync, decide};
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -61,6 +62,7 @@ impl Leadership {
     /// The log does not have the range that was to be sent on `link`, and nothing of it was sent yet. The learner
     /// gets a snapshot instead. If it has a part of the history already, it must connect again for that.
     pub fn log_lacks(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
+        Probe::SyncLogLacksRange.hit();
         self.log_failed(link);
         match self.learners.get(&link) {
             Some(learner) if learner.has_begun => {
@@ -127,6 +129,7 @@ impl Leadership {
         };
         let gets_snapshot = decided == Sync::Snap && log_range.is_none();
         if is_observer && !self.has_room(gets_snapshot) {
+            Probe::SyncThrottled.hit();
             tracing::info!("observer {sid} waits until other learners are synchronized");
             self.learners.get_mut(&link).expect("the learner is connected").stage = Stage::Promised;
             return;
@@ -135,10 +138,12 @@ impl Leadership {
         learner.gets_snapshot = gets_snapshot;
         let (from, how) = match decided {
             Sync::Diff { have } => {
+                Probe::SyncByDiff.hit();
                 out.push(LeaderAction::Send(link, Message::about(PacketKind::Diff, newest)));
                 (Some(have), "DIFF from memory".to_owned())
             }
             Sync::Trunc { to } => {
+                Probe::SyncByTrunc.hit();
                 out.push(LeaderAction::Send(link, Message::about(PacketKind::Trunc, to)));
                 (Some(to), format!("TRUNC to {to}"))
             }
@@ -146,11 +151,13 @@ impl Leadership {
                 learner.stage = Stage::Streaming;
                 let how = match log_range {
                     Some(log_range) => {
+                        Probe::SyncFromLog.hit();
                         learner.streams_to = Some(log_range.upto);
                         out.push(LeaderAction::SendLogRange(link, log_range));
                         format!("the log up to {}", log_range.upto)
                     }
                     None => {
+                        Probe::SyncBySnap.hit();
                         (learner.have, learner.streams_to) = (self.committed, Some(self.committed));
                         self.log_sync_failed.remove(&sid);
                         out.push(LeaderAction::Snapshot(link, self.committed));
@@ -198,9 +205,11 @@ impl Leadership {
         let upto = if self.durable.counter() > 0 { self.durable.min(newest) } else { self.epochs.last.min(newest) };
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
         if upto <= have {
+            Probe::SyncPaused.hit();
             learner.stage = Stage::Pausing;
             return;
         }
+        Probe::SyncContinuedFromLog.hit();
         (learner.stage, learner.streams_to) = (Stage::Streaming, Some(upto));
         let log_range = LogRange { sid, have, have_crc: None, upto, newest, continues: true };
         out.push(LeaderAction::SendLogRange(link, log_range));
