@@ -63,6 +63,8 @@ probes! {
     TruncatedWholeLog,
     /// A truncation has deleted a snapshot.
     TruncationDeletedSnapshot,
+    /// A truncation was refused, because the rest would not have reached its target.
+    TruncationRefused,
     /// A segment could not be created.
     SegmentAllocationFailed,
     /// A segment's file was kept for reuse.

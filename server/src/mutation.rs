@@ -64,6 +64,7 @@ mutations! {
     ActivityIsLostOnTheWay,
     SessionsEndEarly,
     ClosingTakesTheNodesOfOthers,
+    TruncationNeedsNoProof,
 }
 
 impl Mutation {
@@ -74,7 +75,11 @@ impl Mutation {
 
     /// The engine's name for this mutation, if the bug is in the engine.
     pub fn in_engine(self) -> Option<corral_engine::mutation::Mutation> {
-        None
+        use corral_engine::mutation::Mutation as Engine;
+        match self {
+            Mutation::TruncationNeedsNoProof => Some(Engine::TruncationNeedsNoProof),
+            _ => None,
+        }
     }
 }
 

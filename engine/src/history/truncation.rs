@@ -8,8 +8,9 @@
 //!
 //! Snapshots that hold dropped transactions are deleted *first*: one that survived would bring them back.
 //! (Apache ZooKeeper loads such a snapshot again after a truncation; the divergence was reproduced on 3.8.0 and
-//! 3.9.5.) This is safe only if the rest is enough for a restore, so that is checked before anything is
-//! touched.
+//! 3.9.5.) This is safe only if the rest restores to the requested zxid, so that is proved before anything is
+//! touched. A readable log is no such proof: a member that has installed a leader's snapshot has an empty one, and that
+//! snapshot may hold transactions that were never committed.
 //!
 //! A snapshot of the beginning of an epoch counts as one of the last transaction before that epoch. A server
 //! that serves in an epoch has started with everything committed before it. A leader without any transaction of
@@ -26,6 +27,7 @@ use crate::disk::{removal, round_up};
 use crate::error::StorageError;
 use crate::history::adoption;
 use crate::history::restore::is_before;
+use crate::mutation::{self, Mutation};
 use crate::snapshot::format::Compression;
 use crate::snapshot::writer::SnapshotOptions;
 use crate::snapshot::{self, reader};
@@ -73,13 +75,13 @@ impl TruncatedBatch {
 /// or more if the kept records need it.
 ///
 /// # Errors
-/// [`StorageError::Refused`] when every snapshot holds more than `upto` and the log does not reach back to its
-/// beginning; nothing was changed then. [`StorageError::Corrupt`] and [`StorageError::Io`] as for a restore.
+/// [`StorageError::Refused`] when what would remain does not restore to `upto`; nothing was changed then.
+/// [`StorageError::Io`] and [`StorageError::Newer`] as for a restore.
 pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Truncated, StorageError> {
     // An earlier attempt may have met a full disk after it had made a snapshot the whole history ([`start_over`]). The next
     // start would complete that, and delete everything that was logged since.
     adoption::finish(&*options.files, snapshots, &options.dir)?;
-    let (base, release_log_upto) = judge_snapshots(snapshots, upto)?;
+    let (base, dropped) = judge_snapshots(snapshots, upto)?;
     let mut cut: Option<TruncatedBatch> = None;
     let mut beyond = 0;
     let followed = follow(&options.dir, base, |batch, record| {
@@ -99,20 +101,22 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
         };
         cut.kept.push((zxid, record.bytes.to_vec()));
     });
+    let refuse = |path: PathBuf, why: String| {
+        Probe::TruncationRefused.hit();
+        StorageError::Refused { path, why: format!("the history cannot be truncated to {upto}: {why}") }
+    };
     let recovered = followed.map_err(|error| match error {
-        StorageError::Corrupt { file, why, .. } if base == Zxid::ZERO && !release_log_upto.is_empty() => {
-            StorageError::Refused {
-                path: file,
-                why: format!(
-                    "the history cannot be truncated to {upto}: every snapshot holds later transactions, and {why}"
-                ),
-            }
-        }
+        StorageError::Corrupt { file, why, .. } => refuse(file, why),
         error => error,
     })?;
+    let end = cut.as_ref().and_then(TruncatedBatch::last).map_or(base, |last| last.max(base));
+    let drops_anything = beyond > 0 || !dropped.is_empty();
+    if drops_anything && !reaches(end, upto, beyond > 0) && !mutation::is_on(Mutation::TruncationNeedsNoProof) {
+        return Err(refuse(snapshots.to_owned(), format!("what would remain ends with transaction {end}")));
+    }
     // An earlier attempt may have ended before its deletions were durable.
     sync_dir(&*options.files, snapshots)?;
-    for path in &release_log_upto {
+    for path in &dropped {
         Probe::TruncationDeletedSnapshot.hit();
         removal::remove(&*options.files, path).map_err(StorageError::io("delete the snapshot", path))?;
         // Delete the newest first and make each deletion durable: an older snapshot alone is always valid.
@@ -128,27 +132,37 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
         // The same holds for the batch that has cut off the rest.
         SegmentFactory::new(options, SmallRng::from_os_rng()).adopt(&Recovered { unused: Vec::new(), ..recovered })?;
     }
-    Ok(Truncated { records: beyond, snapshots: release_log_upto, base })
+    Ok(Truncated { records: beyond, snapshots: dropped, base })
+}
+
+/// Returns true if a history that ends with `end` is the state at `upto`. `log_continues` says that the log has records after
+/// `upto` which follow `end` without a gap.
+///
+/// No log holds the beginning of an epoch, but an Apache leader with nothing in memory names one as the target. Only a log that
+/// continues across it shows that nothing is missing before it.
+fn reaches(end: Zxid, upto: Zxid, log_continues: bool) -> bool {
+    let is_later_epoch_start = end.counter() == 0 && end > upto;
+    end == upto || is_later_epoch_start || upto.counter() == 0 && log_continues
 }
 
 /// Finds the newest snapshot that holds nothing after `upto`. Returns its zxid (zero if there is none) and all
 /// newer snapshots, newest first. Those hold more, or are damaged.
 fn judge_snapshots(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>), StorageError> {
-    let mut release_log_upto = Vec::new();
+    let mut dropped = Vec::new();
     for (start, path) in snapshot::list(snapshots)? {
         if snapshot::holds_more(start, upto) {
-            release_log_upto.push(path);
+            dropped.push(path);
             continue;
         }
         match reader::read(&path, |_| Ok(())) {
-            Ok(summary) if summary.footer.end <= upto.max(start) => return Ok((start, release_log_upto)),
+            Ok(summary) if summary.footer.end <= upto.max(start) => return Ok((start, dropped)),
             // Delete a damaged snapshot too. Another version of the program might be able to read it, and would
             // bring dropped transactions back.
-            Ok(_) | Err(StorageError::Corrupt { .. }) => release_log_upto.push(path),
+            Ok(_) | Err(StorageError::Corrupt { .. }) => dropped.push(path),
             Err(error) => return Err(error),
         }
     }
-    Ok((Zxid::ZERO, release_log_upto))
+    Ok((Zxid::ZERO, dropped))
 }
 
 /// Writes the kept records of the truncated batch into a new segment. The truncation takes effect when this
@@ -182,4 +196,18 @@ fn start_over(snapshots: &Path, log: &LogOptions, base: Zxid) -> Result<(), Stor
     let (dir, files) = (snapshots.to_owned(), log.files.clone());
     let options = SnapshotOptions { files, dir, compression: Compression::None, rate_limit: 0 };
     adoption::adopt(&options, &log.dir, &RwLock::new(Tree::new(0)), 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_may_end_before_the_beginning_of_an_epoch_but_not_before_a_transaction() {
+        let z = Zxid::new;
+        assert!(reaches(z(1, 7), z(1, 7), false) && reaches(z(2, 0), z(1, 7), false));
+        assert!(reaches(z(1, 7), z(2, 0), true) && reaches(z(1, 7), z(3, 0), true));
+        assert!(!reaches(z(1, 7), z(1, 8), true) && !reaches(z(1, 7), z(2, 1), true));
+        assert!(!reaches(Zxid::ZERO, z(1, 7), false) && !reaches(Zxid::ZERO, z(2, 0), false));
+    }
 }

@@ -205,6 +205,23 @@ fn a_log_without_its_beginning_is_cut_back_no_further_than_to_a_snapshot() {
     assert_eq!((restored.tree.last_applied(), restored.recovered.records), (Zxid(6), 0));
 }
 
+/// Regression: an empty log counted as a log that reaches back to its beginning, so the only snapshot was deleted, and the
+/// member went on with an empty tree.
+#[test]
+fn a_leaders_snapshot_is_not_deleted_by_a_truncation_below_it() {
+    let mut store = Store::new();
+    store.write(&[(1, 100); 4]);
+    let mut tree = Tree::new(1);
+    store.history.iter().for_each(|record| drop(tree.apply(&TxnEntry::decode(record).unwrap(), None)));
+    adopt(&snapshots_in(store.snapshots.path()), store.log.path(), &RwLock::new(tree), 0).unwrap();
+    let before = (contents(store.log.path()), store.snapshots());
+    let refused = truncate(store.snapshots.path(), &store.options(), Zxid(3)).unwrap_err();
+    assert!(matches!(&refused, StorageError::Refused { why, .. } if why.contains("truncated to 0x3")), "{refused}");
+    assert_eq!((contents(store.log.path()), store.snapshots()), before, "nothing was changed");
+    let restored = restore(store.snapshots.path(), store.log.path(), 1, |_| ()).unwrap();
+    assert_eq!(restored.tree.last_applied(), Zxid(4));
+}
+
 /// Regression: the log then ended before the damage, and the server refused it: the snapshot held more.
 #[test]
 fn a_cut_right_behind_damage_that_a_snapshot_covers_keeps_the_snapshot() {

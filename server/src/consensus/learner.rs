@@ -99,8 +99,7 @@ pub struct Learner {
     is_observer: bool,
     /// False if this member has lost its history.
     has_history: bool,
-    /// True if the tree differs from the leader's, so that the learner asks for a snapshot whatever its log
-    /// has.
+    /// True if the learner asks for a snapshot whatever its log has.
     wants_all: bool,
     /// The CRC-32C of its last transaction. `None` if unknown.
     last_crc: Option<u32>,
@@ -174,7 +173,7 @@ impl Learner {
         Learner { last_crc: Some(crc32c::crc32c(record)), ..self }
     }
 
-    /// Asks for a snapshot although the log is correct, because the tree differs from the leader's.
+    /// Asks for a snapshot whatever the log has, because the tree differs from the leader's or the log cannot be truncated.
     ///
     /// The learner reports an empty history. Apache's leaders then send a snapshot. A Corral leader would
     /// send all transactions if it has them. The checksum of an empty record tells it to send a snapshot

@@ -236,7 +236,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 let arrival = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
                 self.peers().arrival = Some((link, arrival));
             }
-            Command::Truncate(upto) => self.truncate(upto, environment)?,
+            Command::Truncate(upto) => self.truncate(upto, now, environment)?,
             Command::Serve => {
                 // The epoch was stored before, which may have taken long. Sessions get their full timeout from here on.
                 let now = environment.now().uptime;

@@ -58,23 +58,24 @@ fn said(error: StorageError) -> String {
     error.to_string()
 }
 
-/// Returns true if a history that ends with `end` after it was cut back to `upto` has everything up to there. `base` is its
-/// newest snapshot. No log holds the beginning of an epoch, but an Apache leader that has nothing in memory names it. Whoever
-/// has a transaction of that epoch has everything before the epoch.
-fn has_all(end: Zxid, upto: Zxid, base: Zxid) -> bool {
-    end == upto || end == base || upto.counter() == 0 && end.epoch() < upto.epoch()
-}
-
 impl<D: Disk, S: Read + Write> Member<D, S> {
-    /// Truncates the log and rebuilds the tree from what remains.
-    pub(super) fn truncate(&mut self, upto: Zxid, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    /// Truncates the log and rebuilds the tree from what remains. If that would not reach `upto`, this member keeps everything
+    /// and asks for a snapshot instead. It must not end: the leader may need it for its quorum, and would send the same `TRUNC`
+    /// after every restart.
+    pub(super) fn truncate(
+        &mut self,
+        upto: Zxid,
+        now: Now,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), String> {
         if upto < self.replica.epochs().last {
             self.keep_standalone_data()?;
         }
         self.close_log(environment)?;
         let (snapshots, log) = (self.options.snapshots.dir.clone(), self.options.log.dir.clone());
         let newest = snapshot::list(&snapshots).map_err(said)?.first().map_or(Zxid::ZERO, |(start, _)| *start);
-        let committed = self.served.max(newest);
+        // A leader's snapshot is known to be committed only when this member has served with it.
+        let committed = if self.peers().epochs.is_incomplete() { self.served } else { self.served.max(newest) };
         if snapshot::holds_more(committed, upto) {
             environment.observe(TurnEvent::LosesCommitted(upto));
             let aside = with_room(environment, |_| Ok(self.history.keep_copy()))?;
@@ -84,28 +85,29 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 aside.display()
             );
         }
-        self.served = self.served.min(upto);
         let (options, seed) = (&self.options.log, self.options.seed);
         let (cut, restored) = aside(environment, || {
-            let cut = truncation::truncate(&snapshots, options, upto)?;
+            let cut = match truncation::truncate(&snapshots, options, upto) {
+                Err(refused @ StorageError::Refused { .. }) => Err(refused),
+                cut => Ok(cut?),
+            };
             restore(&snapshots, &log, seed, |_| ()).map(|restored| (cut, restored))
         })?;
-        tracing::info!(
-            "cut the history back to {upto}: the leader does not have what came after it here. {} transactions were removed",
-            cut.records
-        );
         let end = restored.recovered.last;
-        if !has_all(end, upto, cut.base) {
-            return Err(format!(
-                "{}: the leader wants the log truncated to {upto}, but it then ends with {end}; move the data away \
-                 and restart, and the leader sends a new copy",
-                log.display()
-            ));
-        }
         *self.exchange.tree.write() = restored.tree;
         self.open_log(&restored.recovered, environment)?;
-        self.replica.truncated(end);
-        environment.observe(TurnEvent::Truncated(end));
+        match cut {
+            Ok(cut) => {
+                tracing::info!(
+                    "cut the history back to {upto}: the leader does not have what came after it here. {} transactions were removed",
+                    cut.records
+                );
+                self.served = self.served.min(upto);
+                self.replica.truncated(end);
+                environment.observe(TurnEvent::Truncated(end));
+            }
+            Err(refused) => self.replica.truncation_refused(now.uptime, end, &refused.to_string()),
+        }
         Ok(())
     }
 
@@ -187,20 +189,5 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     fn open_log(&mut self, recovered: &Recovered, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         self.log = Some(environment.open_log(&self.options.log, recovered)?);
         self.begin_upkeep()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Regression: a server stopped when an Apache leader had it cut back to the beginning of the epoch.
-    #[test]
-    fn a_history_may_end_before_the_beginning_of_an_epoch_but_not_before_a_transaction() {
-        let z = Zxid::new;
-        let (last, base) = (z(1, 7), z(1, 2));
-        assert!(has_all(last, last, base) && has_all(base, last, base));
-        assert!(has_all(last, z(2, 0), base) && has_all(last, z(3, 0), base));
-        assert!(!has_all(last, z(1, 8), base) && !has_all(last, z(2, 1), base));
     }
 }

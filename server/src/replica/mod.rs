@@ -155,7 +155,8 @@ pub enum Command {
     Promise(u32),
     /// Store this epoch as the epoch of this member's history.
     AdoptEpoch(u32),
-    /// Truncate the log to this transaction and restore the tree from it. Then call [`Replica::truncated`].
+    /// Truncate the log to this transaction and restore the tree from it. Then call [`Replica::truncated`], or
+    /// [`Replica::truncation_refused`].
     Truncate(Zxid),
     /// Load the snapshot of this transaction, which follows on this link. It replaces the tree, the snapshots
     /// and the log. When it is durable, call [`Replica::loaded`].
@@ -213,6 +214,9 @@ pub struct Replica {
     /// The epoch in which it last asked for such a snapshot. To ask twice in one epoch would not help,
     /// whichever member is wrong.
     resynced_in_epoch: Option<u32>,
+    /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the request
+    /// hides the end of the log, and any other leader has yet to compare that with its own.
+    needs_snapshot_from: Option<ServerId>,
     log_state: LogState,
     role: Role,
     /// True while clients are served. Read-only clients do not count.
@@ -303,6 +307,7 @@ impl Replica {
             epochs,
             condition: if is_lost { HistoryCondition::Lost } else { HistoryCondition::Whole },
             resynced_in_epoch: None,
+            needs_snapshot_from: None,
             log_state: LogState::default(),
             role: Role::AwaitingLog,
             serving: false,

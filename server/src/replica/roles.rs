@@ -165,11 +165,14 @@ impl Replica {
                 let is_observer = !self.options.ensemble.is_voter(self.options.me);
                 let learner = Learner::new(self.options.me, is_observer, self.epochs, &mut actions);
                 let last = self.history.iter().next_back().filter(|(zxid, _)| *zxid == self.epochs.last);
-                let learner = match (self.condition, last) {
-                    _ if self.is_lost() || !self.election.may_count() => learner.with_lost_history(),
-                    (HistoryCondition::Diverged, _) => learner.requesting_snapshot(),
-                    (_, Some((_, record))) => learner.with_last(record),
-                    (_, None) => learner,
+                let is_uncounted = self.is_lost() || !self.election.may_count();
+                let learner = if is_uncounted { learner.with_lost_history() } else { learner };
+                let learner = match last {
+                    _ if self.has_diverged() || self.needs_snapshot_from == Some(leader) => {
+                        learner.requesting_snapshot()
+                    }
+                    Some((_, record)) if !is_uncounted => learner.with_last(record),
+                    _ => learner,
                 };
                 self.role = Role::Following(Box::new(FollowerState::new(learner, link, &self.options, now)));
                 let sends = actions.into_iter().map(|action| match action {
@@ -325,6 +328,7 @@ impl Replica {
         if self.has_diverged() {
             self.condition = HistoryCondition::Whole;
         }
+        self.needs_snapshot_from = None;
         self.begin_at(end);
         self.history.forget();
         self.withhold_tree();
@@ -340,6 +344,14 @@ impl Replica {
             // in memory.
             self.history.forget();
         }
+    }
+
+    /// The history cannot be truncated as the leader wants, for this reason. It is unchanged and ends with `end`, and the tree
+    /// was restored from it.
+    pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
+        self.truncated(end);
+        self.needs_snapshot_from = Some(self.election.vote().leader);
+        self.look(now, &format!("{why}. Nothing was changed, and this server asks for a snapshot instead"));
     }
 
     /// Adds logged transactions to the history in memory before they are applied. This member may be the next
@@ -568,6 +580,7 @@ impl Replica {
 
     fn take_over(&mut self, epoch: u32) {
         self.epochs.current = epoch;
+        self.needs_snapshot_from = None;
         if self.is_lost() {
             self.condition = HistoryCondition::Whole;
         }

@@ -33,5 +33,6 @@ mod shedding;
 mod stages;
 mod start;
 mod storm;
+mod synchronization;
 mod tls;
 mod words;

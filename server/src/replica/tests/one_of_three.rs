@@ -230,6 +230,25 @@ fn zookeeper_2845_what_was_logged_counts_in_the_vote_and_is_cut_off_if_it_must_b
     assert_eq!((member.replica.epochs().last, member.log.last()), (START, START));
 }
 
+/// The leader may need this member for its quorum, so the member must come back, and must not get the same `TRUNC` again.
+#[test]
+fn a_member_that_cannot_truncate_asks_that_leader_for_a_snapshot() {
+    let mut member = Member::new();
+    let reported = |member: &mut Member, leader: ServerId, epoch: u32| {
+        member.elect(leader, (1, Zxid::new(1, 9)));
+        let link = member.link();
+        member.replica.dialed(member.now, leader, Some(link));
+        member.hear(link, Message::with(PacketKind::LeaderInfo, Zxid::new(epoch, 0), vec![0; 4]));
+        (link, member.told.iter().rfind(|said| said.kind == PacketKind::AckEpoch).expect("it has promised").zxid)
+    };
+    assert_eq!(reported(&mut member, LEADER, 2).1, START);
+    member.replica.truncation_refused(member.now, START, "no snapshot is old enough");
+    let (link, last) = reported(&mut member, ServerId(2), 3);
+    assert_eq!(last, START, "another leader must see the end of the log");
+    member.replica.lost(member.now, link, "the link broke");
+    assert_eq!(reported(&mut member, LEADER, 4).1, Zxid::ZERO);
+}
+
 /// Regression: an Apache leader closed the link to a member with 175,000 active clients, again and again.
 #[test]
 fn many_active_sessions_are_reported_in_several_packets() {

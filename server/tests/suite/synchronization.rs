@@ -1,0 +1,55 @@
+//! Members that synchronize with a leader from an awkward state: they must end with the leader's tree, and must never hand on
+//! another one.
+
+use crate::common::ensemble::{Ensemble, Implementation, connect};
+use crate::common::{create, get};
+use corral_engine::disk::files;
+use corral_engine::history::adoption::adopt;
+use corral_engine::history::epochs::Epochs;
+use corral_engine::history::restore::restore;
+use corral_engine::snapshot::format::Compression;
+use corral_engine::snapshot::writer::SnapshotOptions;
+use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use parking_lot::RwLock;
+
+const CORRAL: Implementation = Implementation::Corral;
+
+/// Leaves member `id` as a crash does right after it has installed a snapshot from a leader that was never established. That
+/// leader had the history of member `from` and one more transaction, which no quorum has.
+fn install_uncommitted_snapshot(ensemble: &Ensemble, id: usize, from: usize) {
+    let places = |id| (ensemble.dir(id).join("corral-snapshots"), ensemble.dir(id).join("corral-log"));
+    let (snapshots, log) = places(from);
+    let mut tree = restore(&snapshots, &log, 1, |_| ()).unwrap().tree;
+    let zxid = tree.last_applied().next().unwrap();
+    let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid, time_ms: 1 };
+    tree.apply(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 4000 }, digest: None }, None);
+    let mut epochs = Epochs::open(files::real(), ensemble.dir(id), Zxid::ZERO).unwrap();
+    epochs.promise(zxid.epoch() + 1).unwrap();
+    epochs.set_incomplete(true).unwrap();
+    let (dir, log) = places(id);
+    let options = SnapshotOptions { files: files::real(), dir, compression: Compression::None, rate_limit: 0 };
+    adopt(&options, &log, &RwLock::new(tree), 0).unwrap();
+}
+
+/// Regression: the member deleted its only snapshot, served an empty tree, and later handed that tree to the others.
+#[test]
+fn a_truncation_below_the_only_snapshot_loses_nothing() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_each(&[&CORRAL; 3]);
+    ensemble.kill(1);
+    // The others go on in a later epoch, so that either of them wins an election against member 1.
+    ensemble.kill(3);
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
+    let mut client = connect(&[ensemble.address(2)]);
+    create(&mut client, "/kept", b"acknowledged").unwrap();
+    ensemble.kill(3);
+    ensemble.kill(2);
+    install_uncommitted_snapshot(&ensemble, 1, 2);
+    ensemble.start(1, &CORRAL);
+    ensemble.start(2, &CORRAL);
+    ensemble.await_all();
+    let log = ensemble.log_text(1);
+    assert!(log.contains("cannot be truncated") && !log.contains("was committed"), "{log}");
+    assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/kept").as_deref(), Some(&b"acknowledged"[..]));
+}
