@@ -47,6 +47,12 @@ corral_engine::probes! {
     BacklogPausesLink,
     /// A client was disconnected because it did not read its watch events.
     SlowWatcherClosed,
+    /// A learner's tree differed from the leader's digest at the end of its synchronization.
+    DigestDiffersAfterSync,
+    /// A member has learned that its tree is wrong, and has stopped being a candidate.
+    TreeDiverged,
+    /// A snapshot transfer has broken off, and the member has restored its own tree again.
+    TreeReloaded,
 }
 
 /// The name of every probe of the engine and the server, with its hits in this thread since the last call.

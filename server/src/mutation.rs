@@ -65,6 +65,8 @@ mutations! {
     SessionsEndEarly,
     ClosingTakesTheNodesOfOthers,
     TruncationNeedsNoProof,
+    DivergedMembersLead,
+    RecoveryKeepsTheOldTree,
 }
 
 impl Mutation {

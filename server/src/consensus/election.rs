@@ -17,12 +17,16 @@
 //! have been replaced, and with the old one it may have acknowledged what only the missing voter has now
 //! ([`Election::may_count`]).
 //!
+//! A member whose tree is known to be wrong is no candidate, but it still has acknowledged transactions in its log. So it
+//! starts with a placeholder that nobody adopts, and then supports only a history that is at least as new as its own
+//! ([`Election::set_candidate`]).
+//!
 //! An election alone guarantees little. Messages may be late, and two members may both believe that they were
 //! elected. The next step, discovery, makes this harmless. The election only has to end, and to prefer the
 //! newest history.
 //!
 //! **Invariants**: rounds never go back. During an election, a member's vote only gets better within a round,
-//! and it is never worse than the member's own history. Members that do not vote never count.
+//! and it supports no history that is older than its own. Members that do not vote never count.
 //!
 //! **Not here**: connections between members, the history itself, and what an elected leader does.
 
@@ -61,6 +65,9 @@ const ANSWER_AGAIN: Duration = Duration::from_millis(50);
 /// The zxid in the votes of a member that has lost its history. Such a member must not vote. (Apache's
 /// servers use it for an empty disk that is not known to have been empty before.)
 pub const LOST_HISTORY: Zxid = Zxid(-1);
+
+/// The epoch in the placeholder vote of a member that is no candidate. It loses against every real vote.
+const NO_CANDIDATE: i64 = -1;
 
 /// What the operator has said about a member that never had a leader's history. It is new, or its disks were
 /// replaced.
@@ -114,7 +121,7 @@ impl ReceivedVote {
     /// nothing about its history: it may have joined a leader with an older one.
     fn has_no_more_than(&self, vote: Vote) -> bool {
         match self.state {
-            PeerState::Looking => self.vote <= vote,
+            PeerState::Looking => self.vote <= vote && self.vote.epoch != NO_CANDIDATE,
             PeerState::Leading => self.vote.leader == vote.leader,
             PeerState::Following | PeerState::Observing => false,
         }
@@ -129,8 +136,9 @@ pub struct Election {
     patience: ElectionTimeouts,
     state: PeerState,
     round: i64,
-    /// The vote for this member itself, with which it starts a round.
+    /// The vote for this member itself, with which a candidate starts a round.
     own: Vote,
+    is_candidate: bool,
     /// During an election the current vote, afterwards the winning vote.
     vote: Vote,
     /// The votes of this round, including this member's own.
@@ -163,6 +171,7 @@ impl Election {
             state: PeerState::Looking,
             round: 0,
             own: Vote::NONE,
+            is_candidate: true,
             vote: Vote::NONE,
             ballots: BTreeMap::new(),
             settled: BTreeMap::new(),
@@ -181,6 +190,11 @@ impl Election {
     /// The operator says that the whole ensemble is new: a quorum of newcomers may elect one of them.
     pub fn declare_new(&mut self) {
         self.is_declared_new = true;
+    }
+
+    /// Sets whether this member may be elected, from its next [`Election::look`] on.
+    pub fn set_candidate(&mut self, is_candidate: bool) {
+        self.is_candidate = is_candidate;
     }
 
     /// The voters that a quorum of newcomers waits for. Empty in any other case.
@@ -230,7 +244,7 @@ impl Election {
     /// its leader's history already, but not an epoch.
     fn may_end(&self) -> bool {
         // A server may have been declared new long before it starts.
-        let has_data = |ballot: &ReceivedVote| ballot.vote.epoch > 0;
+        let has_data = |ballot: &ReceivedVote| ballot.vote.epoch != 0;
         self.vote.epoch > 0
             || (self.is_declared_new && !self.ballots.values().chain(self.settled.values()).any(has_data))
             || mutation::is_on(Mutation::NewcomersElectEachOther)
@@ -264,7 +278,7 @@ impl Election {
         self.settled.clear();
         self.heard.clear();
         self.gone.clear();
-        self.begin(self.own);
+        self.begin();
         // A sole voter is a quorum, and no notification arrives that would end its election.
         let is_decided = !self.is_lost() && self.agree(&self.ballots, &self.ballot());
         self.finish_at = is_decided.then(|| now + self.patience.finish);
@@ -371,14 +385,17 @@ impl Election {
         let before = (self.round, self.vote);
         if ballot.round > self.round {
             self.round = ballot.round;
-            self.begin(self.own);
+            self.begin();
         }
         let ignores = mutation::is_on(Mutation::VotesIgnoreHistories) || mutation::is_on(Mutation::HistoriesAreIgnored);
         let is_better = match ignores {
             true => ballot.vote.leader > self.vote.leader,
             false => ballot.vote > self.vote,
         };
-        if self.ensemble.may_lead(ballot.vote.leader) && is_better {
+        let is_acceptable = self.is_candidate
+            || ballot.vote.leader != self.me
+                && (ballot.vote.epoch, ballot.vote.zxid) >= (self.own.epoch, self.own.zxid);
+        if self.ensemble.may_lead(ballot.vote.leader) && is_better && is_acceptable {
             self.cast(ballot.vote);
         }
         if (self.round, self.vote) != before {
@@ -428,7 +445,7 @@ impl Election {
     fn leads(&self, ballots: &BTreeMap<ServerId, ReceivedVote>, named: &ReceivedVote) -> bool {
         match named.vote.leader {
             // A member that has lost its history cannot lead, whatever the others remember.
-            leader if leader == self.me => named.round == self.round && !self.is_lost(),
+            leader if leader == self.me => named.round == self.round && !self.is_lost() && self.is_candidate,
             leader => ballots.get(&leader).is_some_and(|ballot| ballot.state == PeerState::Leading),
         }
     }
@@ -437,10 +454,11 @@ impl Election {
         self.own.zxid == LOST_HISTORY
     }
 
-    fn begin(&mut self, vote: Vote) {
+    fn begin(&mut self) {
         self.ballots.clear();
         (self.finish_at, self.is_held_back) = (None, false);
-        self.cast(vote);
+        let abstains = !self.is_candidate && !self.is_lost() && self.ensemble.is_voter(self.me);
+        self.cast(if abstains { Vote { zxid: Zxid::ZERO, epoch: NO_CANDIDATE, ..self.own } } else { self.own });
     }
 
     fn cast(&mut self, vote: Vote) {

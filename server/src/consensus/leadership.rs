@@ -24,7 +24,7 @@ pub use sending::SyncLimits;
 use super::committed_log::CommittedLog;
 use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
-use super::message::{EPOCH_MAX, MemberEpochs, Message, Record};
+use super::message::{EPOCH_MAX, Extension, MemberEpochs, Message, Record};
 use super::{AckTracker, Ensemble};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -448,12 +448,13 @@ impl Leadership {
                     (Some(current), Phase::Promising) => {
                         // The learner has a newer history. The members that elected this leader did not know
                         // of it.
-                        let is_ahead = (current, said.zxid) > (self.epochs.current, self.epochs.last);
+                        let last = said.extension(Extension::LogEnd).map_or(said.zxid, |last| Zxid(last as i64));
+                        let is_ahead = (current, last) > (self.epochs.current, self.epochs.last);
                         if is_ahead && !mutation::is_on(Mutation::HistoriesAreIgnored) {
                             Probe::LearnerAhead.hit();
                             return Err(format!(
-                                "server {sid} is ahead: epoch {current} and transaction {}, this leader has {} and {}",
-                                said.zxid, self.epochs.current, self.epochs.last
+                                "server {sid} is ahead: epoch {current} and transaction {last}, this leader has {} and {}",
+                                self.epochs.current, self.epochs.last
                             ));
                         }
                         if votes {

@@ -7,7 +7,8 @@
 //!    been made to another leader, and there would be two in one epoch.
 //! 2. **Synchronization**: the learner truncates its log, loads a snapshot, or keeps what it has. Then it
 //!    receives the transactions that it lacks, and logs them as they come. `NEWLEADER` ends them. The learner makes
-//!    everything durable, adopts the epoch, and only *then* acknowledges `NEWLEADER`. (To acknowledge first loses
+//!    everything durable, compares its tree with the leader's digest if it was sent one, adopts the epoch, and only *then*
+//!    acknowledges `NEWLEADER`. (To acknowledge first loses
 //!    acknowledged writes: ZOOKEEPER-3911, 4643, 4646, 4785.) If the link breaks before, what it has logged is the
 //!    beginning of the leader's history. It does not vote with the leader's epoch yet.
 //! 3. **Broadcast**: the learner logs every proposal and acknowledges it when it is durable. It applies a
@@ -23,14 +24,14 @@
 //!
 //! **Not here**: the link and its time-outs, the log, decoding snapshots, clients.
 
-use super::message::{EPOCH_MAX, MemberEpochs, Message};
+use super::message::{EPOCH_MAX, Extension, MemberEpochs, Message};
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
 use corral_proto::jute::Decoder;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ALREADY_PROMISED, LearnerInfo, PROTOCOL};
-use corral_proto::{Jute, ServerId, Zxid};
+use corral_proto::{Jute, ServerId, TreeDigest, Zxid};
 use std::collections::VecDeque;
 
 /// An instruction to the caller. Instructions are carried out in order. Each is complete before the next
@@ -48,6 +49,9 @@ pub enum LearnerAction {
     /// Load the snapshot of this transaction, which follows on the link. It replaces the whole history. Call
     /// [`Learner::loaded`] when it is durable.
     Load(Zxid),
+    /// Apply everything up to this transaction, and compare the tree with the leader's digest. Call [`Learner::verified`] to go
+    /// on.
+    Verify(Zxid, TreeDigest),
     /// Append this transaction to the log.
     Append(Zxid, Bytes),
     /// Everything up to here may be applied.
@@ -75,6 +79,8 @@ enum Phase {
     Collecting,
     /// `NEWLEADER` has arrived. Waiting until the history is durable.
     Flushing,
+    /// The history is durable. Waiting until the tree was compared with the leader's.
+    Verifying,
     /// `NEWLEADER` is acknowledged. Waiting for `UPTODATE`.
     Waiting,
     Broadcast,
@@ -129,6 +135,8 @@ pub struct Learner {
     repeated_upto: Option<Zxid>,
     /// `UPTODATE` has come before `NEWLEADER` was acknowledged.
     is_up_to_date: bool,
+    /// The last transaction committed before `NEWLEADER` and the leader's digest after it, until they are compared.
+    leaders_digest: Option<(Zxid, u64)>,
 }
 
 impl Learner {
@@ -157,6 +165,7 @@ impl Learner {
             serves_from: None,
             repeated_upto: None,
             is_up_to_date: false,
+            leaders_digest: None,
         }
     }
 
@@ -203,9 +212,14 @@ impl Learner {
         self.applicable
     }
 
+    /// The end of the log, as the leader has been led to believe.
+    pub fn logged(&self) -> Zxid {
+        self.appended.checked_sub(1).map_or(self.applicable, |at| self.proposals[at].zxid)
+    }
+
     /// Returns true from `NEWLEADER` on. From then on the time-out is `syncLimit` instead of `initLimit`.
     pub fn is_synchronized(&self) -> bool {
-        matches!(self.phase, Phase::Flushing | Phase::Waiting | Phase::Broadcast)
+        matches!(self.phase, Phase::Flushing | Phase::Verifying | Phase::Waiting | Phase::Broadcast)
     }
 
     /// Handles a packet from the leader.
@@ -235,16 +249,16 @@ impl Learner {
                 self.has_history &= !self.wants_all;
                 out.push(LearnerAction::Load(zxid));
             }
-            (Phase::Collecting | Phase::Flushing | Phase::Waiting, PacketKind::Proposal | PacketKind::Inform) => {
-                self.propose(said)?;
-                self.collect(out);
-            }
             (Phase::Broadcast, PacketKind::Proposal | PacketKind::Inform) => {
                 self.propose(said)?;
                 self.append_all(out);
                 self.tell(out);
             }
-            (Phase::Collecting | Phase::Flushing | Phase::Waiting | Phase::Broadcast, PacketKind::Commit) => {
+            (_, PacketKind::Proposal | PacketKind::Inform) if self.takes_transactions() => {
+                self.propose(said)?;
+                self.collect(out);
+            }
+            (_, PacketKind::Commit) if self.takes_transactions() => {
                 self.commit(zxid)?;
                 self.collect(out);
                 self.tell(out);
@@ -259,6 +273,7 @@ impl Learner {
                 }
                 self.phase = Phase::Flushing;
                 self.repeated_upto = None;
+                self.leaders_digest = said.extension(Extension::TreeDigest).map(|digest| (self.committed, digest));
                 // Apache's leaders still count acknowledgements from an earlier link for proposals that are
                 // not committed yet. A member that has lost these proposals must log them again before it
                 // acknowledges `NEWLEADER`.
@@ -267,7 +282,7 @@ impl Learner {
                 }
                 self.acknowledge_history(out);
             }
-            (Phase::Flushing, PacketKind::UpToDate) => self.is_up_to_date = true,
+            (Phase::Flushing | Phase::Verifying, PacketKind::UpToDate) => self.is_up_to_date = true,
             (Phase::Waiting, PacketKind::UpToDate) => self.begin_broadcast(out),
             (Phase::Broadcast, PacketKind::Ping | PacketKind::Revalidate | PacketKind::Sync) => {
                 out.push(LearnerAction::Pass(said));
@@ -278,9 +293,13 @@ impl Learner {
         Ok(())
     }
 
+    fn takes_transactions(&self) -> bool {
+        !matches!(self.phase, Phase::Discovery | Phase::Choosing | Phase::Loading(_))
+    }
+
     /// Returns true for a packet that has no meaning where it comes, and takes nothing away. Apache's learners ignore it, too.
     fn is_void(&self, said: &Message) -> bool {
-        if matches!(self.phase, Phase::Discovery | Phase::Choosing | Phase::Loading(_)) {
+        if !self.takes_transactions() {
             return false;
         }
         match said.kind {
@@ -303,6 +322,12 @@ impl Learner {
         self.repeated_upto = Some(upto);
     }
 
+    /// The tree was compared as [`LearnerAction::Verify`] asked, and the learner may acknowledge `NEWLEADER`.
+    pub fn verified(&mut self, out: &mut Vec<LearnerAction>) {
+        assert!(self.phase == Phase::Verifying, "a comparison was requested");
+        self.acknowledge_history(out);
+    }
+
     /// The log is durable up to `durable`.
     pub fn durable(&mut self, durable: Durable, out: &mut Vec<LearnerAction>) {
         self.durable = self.durable.max(durable.upto());
@@ -318,7 +343,6 @@ impl Learner {
 
     fn promise(&mut self, epoch: u32, out: &mut Vec<LearnerAction>) -> Result<(), String> {
         let MemberEpochs { accepted, current, last } = self.epochs;
-        let has = if self.wants_all { Zxid::ZERO } else { last };
         if epoch > EPOCH_MAX {
             return Err(format!("the leader starts the impossible epoch {epoch}"));
         }
@@ -340,7 +364,12 @@ impl Learner {
         // Apache's leaders read only the first four bytes.
         let mut answer = answer.to_be_bytes().to_vec();
         answer.extend(self.last_crc.into_iter().flat_map(u32::to_be_bytes));
-        out.push(LearnerAction::Send(Message::with(PacketKind::AckEpoch, has, answer)));
+        out.push(LearnerAction::Send(match self.wants_all {
+            true => {
+                Message::with(PacketKind::AckEpoch, Zxid::ZERO, answer).with_extension(Extension::LogEnd, last.0 as u64)
+            }
+            false => Message::with(PacketKind::AckEpoch, last, answer),
+        }));
         self.phase = Phase::Choosing;
         Ok(())
     }
@@ -420,6 +449,10 @@ impl Learner {
         let is_late = newest.is_some_and(|newest| newest > self.durable);
         if is_late && !mutation::is_on(Mutation::HistoryIsAcknowledgedBeforeItIsDurable) {
             return;
+        }
+        if let Some((upto, digest)) = self.leaders_digest.take() {
+            self.phase = Phase::Verifying;
+            return out.push(LearnerAction::Verify(upto, TreeDigest(digest)));
         }
         let epoch = self.epoch;
         out.push(LearnerAction::AdoptEpoch(epoch));

@@ -3,7 +3,9 @@
 //! **Not here**: the encoding ([`corral_proto::peer::packet`]); links, which keep messages in order.
 
 use bytes::Bytes;
+use corral_proto::IdList;
 use corral_proto::Zxid;
+use corral_proto::identity::encode_ids;
 use corral_proto::peer::PacketKind;
 
 /// A packet to send, or one that was received. The data of a proposal is a slice of the memory that the log
@@ -16,12 +18,30 @@ pub struct Message {
     pub zxid: Zxid,
     /// The payload. `None` if the packet has none.
     pub data: Option<Bytes>,
-    /// The identities of the client whose request is forwarded: an encoded [`corral_proto::IdList`]. The
-    /// consensus code does not decode it.
+    /// An encoded [`IdList`]: the identities of the client whose request is forwarded, or an [`Extension`].
     pub auth: Option<Bytes>,
     /// Bytes of memory that `data` keeps allocated. For a slice of a log batch this includes its share of the
     /// batch's header and padding.
     pub held: usize,
+}
+
+/// A number that only Corral members read. It travels in a packet's list of identities, which Apache's members and earlier
+/// releases ignore in these packets, so it needs no negotiation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extension {
+    /// In `ACKEPOCH`: the real end of the log of a learner that reports an empty one to get a snapshot.
+    LogEnd,
+    /// In `NEWLEADER`: the digest of the leader's tree after the last transaction committed before it.
+    TreeDigest,
+}
+
+impl Extension {
+    fn scheme(self) -> &'static str {
+        match self {
+            Extension::LogEnd => "corral-log-end",
+            Extension::TreeDigest => "corral-digest",
+        }
+    }
 }
 
 impl Message {
@@ -44,6 +64,18 @@ impl Message {
     /// A packet with a transaction.
     pub fn carrying(kind: PacketKind, zxid: Zxid, record: Record) -> Message {
         Message { kind, zxid, data: Some(record.bytes), auth: None, held: record.held }
+    }
+
+    /// The same packet with an extension.
+    pub fn with_extension(self, extension: Extension, value: u64) -> Message {
+        let ids = encode_ids([(extension.scheme(), format!("{value:x}").as_str())].into_iter());
+        Message { auth: Some(ids.into()), ..self }
+    }
+
+    /// The value of an extension. `None` if the sender has not added it.
+    pub fn extension(&self, extension: Extension) -> Option<u64> {
+        let mut ids = IdList::from_encoded(self.auth.as_deref()?).ok()?.iter();
+        u64::from_str_radix(ids.find(|(scheme, _)| *scheme == extension.scheme())?.1, 16).ok()
     }
 
     /// The data. Empty if there is none.

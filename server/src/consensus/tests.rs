@@ -384,6 +384,7 @@ impl Cluster {
                     member.election.established(learner.epoch().into());
                     self.count("served");
                 }
+                learner::LearnerAction::Verify(..) => unreachable!("these leaders have no tree, and send no digest"),
                 learner::LearnerAction::Pass(_) => {}
                 learner::LearnerAction::Leave(_) => {
                     self.count("left");

@@ -220,19 +220,45 @@ impl SnapshotDecoder {
     }
 }
 
-/// Returns true if the tree `theirs` can be a later state of the tree `own`: a node exists in both with the
-/// same creating transaction, or `own` has no node that a transaction created. (If all nodes were deleted
-/// since, the relation is not recognized.)
-pub fn is_later_state(theirs: &Tree, own: &Tree) -> bool {
-    let (mut is_known, mut has_any) = (false, false);
-    own.walk(0, usize::MAX, |path, image| {
-        if image.stat.czxid > Zxid::ZERO {
-            has_any = true;
-            is_known = theirs.find(path).is_some_and(|id| theirs.stat(id).czxid == image.stat.czxid);
+/// Some nodes of a tree, each with the transaction that created it. They identify the tree's history after the tree is gone.
+pub struct TreeSample(Vec<(String, Zxid)>);
+
+impl TreeSample {
+    /// The first nodes, which are the oldest or the topmost, and as many again from all over the tree.
+    const NODES: usize = 2048;
+    /// Upper bound in bytes for the paths.
+    const BYTES_MAX: usize = 1 << 20;
+
+    /// Takes a sample of the nodes that a transaction has created.
+    pub fn of(tree: &Tree) -> TreeSample {
+        let (mut nodes, mut bytes, mut next) = (Vec::new(), 0, Some(0));
+        while let Some(slot) = next.filter(|_| bytes < TreeSample::BYTES_MAX) {
+            let before = nodes.len();
+            next = tree.walk(slot, 1, |path, image| {
+                if image.stat.czxid > Zxid::ZERO {
+                    bytes += path.len();
+                    nodes.push((path.to_owned(), image.stat.czxid));
+                }
+                true
+            });
+            if nodes.len() > before.max(TreeSample::NODES) {
+                next = next.map(|slot| slot.saturating_add((tree.len() / TreeSample::NODES) as u32));
+            }
         }
-        !is_known
-    });
-    is_known || !has_any
+        TreeSample(nodes)
+    }
+
+    /// Returns true if `tree` can be a later state of the sampled one: it has one of these nodes with the same creating
+    /// transaction, or there was no node to lose. If all of them were deleted since, the relation is not recognized.
+    pub fn is_continued_by(&self, tree: &Tree) -> bool {
+        let is_there = |(path, czxid): &(String, Zxid)| tree.find(path).is_some_and(|id| tree.stat(id).czxid == *czxid);
+        self.0.is_empty() || self.0.iter().any(is_there)
+    }
+}
+
+/// Returns true if the tree `theirs` can be a later state of the tree `own` ([`TreeSample::is_continued_by`]).
+pub fn is_later_state(theirs: &Tree, own: &Tree) -> bool {
+    TreeSample::of(own).is_continued_by(theirs)
 }
 
 /// Adds a node of the stream to a tree. `acls` are the access control lists that came before the nodes.

@@ -9,18 +9,16 @@
 
 use super::links::{LINKS_MAX, LinkEvent};
 use super::member::Member;
-use super::peers::Peers;
+use super::peers::{Arrival, Peers};
 use super::replacement::with_room;
 use super::{CoreEnvironment, PeerEvent, Sent, StreamPiece, TurnEvent};
 use crate::consensus::leadership::LinkId;
 use crate::consensus::message::Message;
-use crate::consensus::transfer::SnapshotDecoder;
 use crate::coverage::Probe;
 use crate::replica::{Command, Now};
 use bytes::Buf;
 use corral_engine::disk::Disk;
-use corral_engine::history::restore::is_before;
-use corral_proto::peer::PacketKind;
+use corral_proto::peer::{PacketKind, PeerState};
 use crossbeam::channel::{Sender, bounded};
 use std::io::{Read, Write};
 use std::sync::{Arc, Weak};
@@ -113,12 +111,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         loop {
             let peers = self.peers();
             let came = match &mut peers.arrival {
-                Some((from, arrival)) if *from == link => match peers.links.raw(link) {
+                Some(Arrival { link: from, decoder, .. }) if *from == link => match peers.links.raw(link) {
                     None => None,
-                    Some(bytes) => match arrival.take(bytes) {
+                    Some(bytes) => match decoder.take(bytes) {
                         Ok(used) => {
                             bytes.advance(used);
-                            if arrival.is_complete() {
+                            if decoder.is_complete() {
                                 self.adopt_snapshot(now, environment)?;
                                 continue;
                             }
@@ -195,7 +193,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.figures.synchronized.0 += u64::from(is_sync);
                 self.peers().links.send(link, message);
             }
-            Command::Notify(to, said) => environment.notify(to, said),
+            Command::Notify(to, said) => {
+                if said.state == PeerState::Looking {
+                    self.check_position();
+                }
+                environment.notify(to, said);
+            }
             Command::Dial(leader) => {
                 if !environment.dial(leader) {
                     self.replica.dialed(now.uptime, leader, None);
@@ -211,17 +214,23 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     tracing::info!("closing the link to {remote}: {why}");
                     peers.links.close(link);
                 }
-                peers.arrival.take_if(|(from, _)| *from == link);
+                self.abandon_snapshot(link, environment)?;
             }
             Command::Promise(epoch) => with_room(environment, |_| Ok(self.peers().epochs.promise(epoch)))?,
             Command::AdoptEpoch(epoch) => {
+                self.check_position();
                 with_room(environment, |_| Ok(self.peers().epochs.take_over(epoch)))?;
                 environment.observe(TurnEvent::TookOver(epoch));
             }
             Command::Snapshot(link, zxid) => {
                 if self.replica.state().is_none() {
                     // No client is served yet, so no worker needs to hear of these changes.
-                    self.replica.catch_up(&mut self.exchange.tree.write(), zxid, now.uptime);
+                    let mut tree = self.exchange.tree.write();
+                    self.replica.catch_up(&mut tree, zxid, now.uptime);
+                    self.replica.compare(&tree, now.uptime);
+                }
+                if self.replica.leadership().is_none() {
+                    return Ok(());
                 }
                 self.figures.synchronized.1 += 1;
                 self.peers().links.send(link, Message::about(PacketKind::Snap, zxid));
@@ -231,41 +240,51 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.figures.synchronized.0 += u64::from(!log_range.continues);
                 self.stream(link, |pieces, wanted| environment.send(Sent::Log(log_range), pieces, wanted))?;
             }
-            Command::Load(link, zxid) => {
-                tracing::info!("taking a snapshot of {zxid} from the leader");
-                let arrival = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
-                self.peers().arrival = Some((link, arrival));
+            Command::Load(link, zxid) => self.expect_snapshot(link, zxid, environment)?,
+            Command::Verify(link, upto, digest) => {
+                let (exchange, now) = (self.exchange.clone(), environment.now());
+                let direct = self.direct(now);
+                direct.replica.verify(&mut exchange.tree.write(), direct.log, now.uptime, link, (upto, digest));
             }
             Command::Truncate(upto) => self.truncate(upto, now, environment)?,
-            Command::Serve => {
-                // The epoch was stored before, which may have taken long. Sessions get their full timeout from here on.
-                let now = environment.now().uptime;
-                self.replica.serve(&mut self.exchange.tree.write(), now);
-                self.served = self.exchange.tree.read().last_applied();
-                if let Some(peers) = &mut self.peers
-                    && let Err(error) = peers.epochs.set_incomplete(false)
-                {
-                    tracing::warn!(
-                        "after a restart without a quorum, this server will serve no read-only clients: {error}"
-                    );
-                }
-                if let Some(last) = self.history.take_from_backup()
-                    && self.replica.leadership().is_none()
-                    && is_before(last, self.served)
-                {
-                    tracing::warn!(
-                        "the data of this server was restored from a backup, up to {last}. It has taken over what the other members have, \
-                         up to {}. To restore an ensemble, restore the same backup for each member",
-                        self.served
-                    );
-                }
-                self.timeline.clear();
-                let epochs = self.replica.epochs();
-                tracing::info!("serving in epoch {}, from {}", epochs.current, epochs.last);
-                environment.observe(TurnEvent::Serves(&self.replica, &self.exchange.tree.read()));
-            }
+            Command::Serve => self.serve(environment),
         }
         Ok(())
+    }
+
+    /// See [`crate::replica::Replica::check_position`].
+    fn check_position(&mut self) {
+        if self.peers().arrival.is_none() {
+            self.replica.check_position(&self.exchange.tree.read());
+        }
+    }
+
+    fn serve(&mut self, environment: &mut dyn CoreEnvironment<D, S>) {
+        // The epoch was stored before, which may have taken long. Sessions get their full timeout from here on.
+        let now = environment.now().uptime;
+        self.replica.serve(&mut self.exchange.tree.write(), now);
+        self.served = self.exchange.tree.read().last_applied();
+        self.timeline.clear();
+        if self.replica.state().is_none() {
+            // Its tree has turned out to be wrong.
+            return;
+        }
+        if let Err(error) = self.peers().epochs.set_incomplete(false) {
+            tracing::warn!("after a restart without a quorum, this server will serve no read-only clients: {error}");
+        }
+        let epochs = self.replica.epochs();
+        // The tree may be at the beginning of an epoch, which says nothing about the transactions before it. The log does.
+        if let Some(last) =
+            self.history.take_from_backup().filter(|last| self.replica.follows() && *last != epochs.last)
+        {
+            tracing::warn!(
+                "the data of this server was restored from a backup, up to {last}. It has taken over what the other members have, \
+                 up to {}. To restore an ensemble, restore the same backup for each member",
+                epochs.last
+            );
+        }
+        tracing::info!("serving in epoch {}, from {}", epochs.current, epochs.last);
+        environment.observe(TurnEvent::Serves(&self.replica, &self.exchange.tree.read()));
     }
 
     /// Queues a stream on a link. Another thread makes its pieces.

@@ -117,6 +117,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     ) -> Result<Member<D, S>, String> {
         if epochs.as_ref().is_some_and(Epochs::is_incomplete) {
             replica.withhold_tree();
+        } else {
+            replica.check_restored(&exchange.tree.read(), exchange.host.uptime());
         }
         let (count, bytes) = options.snapshot_after;
         let links = Links::new(options.piece_max, options.bounds.learner);

@@ -5,16 +5,24 @@
 
 use super::links::{FlushProgress, Links};
 use crate::consensus::leadership::LinkId;
-use crate::consensus::transfer::SnapshotDecoder;
+use crate::consensus::transfer::{SnapshotDecoder, TreeSample};
 use crate::replica::{Now, Replica};
 use corral_engine::history::epochs::Epochs;
 use std::io::{Read, Write};
+
+/// A snapshot that is being received. Meanwhile the member has no tree of its own in memory.
+pub(super) struct Arrival {
+    pub(super) link: LinkId,
+    pub(super) decoder: SnapshotDecoder,
+    /// What is left of the tree that the snapshot replaces.
+    pub(super) replaced: TreeSample,
+}
 
 /// The links to other members, and the state that belongs to them.
 pub(super) struct Peers<S> {
     pub(super) links: Links<S>,
     pub(super) epochs: Epochs,
-    pub(super) arrival: Option<(LinkId, SnapshotDecoder)>,
+    pub(super) arrival: Option<Arrival>,
     /// A learner may have connected and must be accepted.
     pub(super) is_knocked: bool,
 }

@@ -1,21 +1,26 @@
 //! What a leader orders that changes the whole history of this member: to cut it back, or to replace it by a snapshot.
 //!
 //! **Invariants**: the log is closed and no job runs while the files change; a history that the others may need is kept under
-//! another name; a full disk makes the member wait, and ends nothing.
+//! another name; a full disk makes the member wait, and ends nothing; the old tree is freed before
+//! another one is built, so that a recovery needs no more memory than the tree.
 //!
 //! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`crate::consensus::sync`]).
 
-use super::{CoreEnvironment, Member, TurnEvent};
+use super::peers::Arrival;
+use super::{CoreEnvironment, Member, MemberOptions, TurnEvent};
+use crate::consensus::leadership::LinkId;
 use crate::consensus::message::MemberEpochs;
-use crate::consensus::transfer;
+use crate::consensus::transfer::{SnapshotDecoder, TreeSample};
 use crate::coverage::Probe;
+use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use corral_engine::disk::Disk;
+use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, truncation};
 use corral_engine::txnlog::{Recovered, recover_after};
-use corral_engine::{StorageError, snapshot};
+use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
 use std::io::{Read, Write};
 use std::time::Duration;
@@ -72,7 +77,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.keep_standalone_data()?;
         }
         self.close_log(environment)?;
-        let (snapshots, log) = (self.options.snapshots.dir.clone(), self.options.log.dir.clone());
+        let snapshots = self.options.snapshots.dir.clone();
         let newest = snapshot::list(&snapshots).map_err(said)?.first().map_or(Zxid::ZERO, |(start, _)| *start);
         // A leader's snapshot is known to be committed only when this member has served with it.
         let committed = if self.peers().epochs.is_incomplete() { self.served } else { self.served.max(newest) };
@@ -85,17 +90,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 aside.display()
             );
         }
-        let (options, seed) = (&self.options.log, self.options.seed);
-        let (cut, restored) = aside(environment, || {
-            let cut = match truncation::truncate(&snapshots, options, upto) {
-                Err(refused @ StorageError::Refused { .. }) => Err(refused),
-                cut => Ok(cut?),
-            };
-            restore(&snapshots, &log, seed, |_| ()).map(|restored| (cut, restored))
+        let options = &self.options.log;
+        let cut = aside(environment, || match truncation::truncate(&snapshots, options, upto) {
+            Err(refused @ StorageError::Refused { .. }) => Ok(Err(refused)),
+            cut => cut.map(Ok),
         })?;
-        let end = restored.recovered.last;
-        *self.exchange.tree.write() = restored.tree;
-        self.open_log(&restored.recovered, environment)?;
+        let end = self.restore_tree(environment)?;
         match cut {
             Ok(cut) => {
                 tracing::info!(
@@ -104,10 +104,76 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 );
                 self.served = self.served.min(upto);
                 self.replica.truncated(end);
+                self.replica.check_position(&self.exchange.tree.read());
                 environment.observe(TurnEvent::Truncated(end));
             }
             Err(refused) => self.replica.truncation_refused(now.uptime, end, &refused.to_string()),
         }
+        Ok(())
+    }
+
+    /// Builds the tree from the history on the disk, and opens the log again. Returns the end of the log.
+    fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, String> {
+        self.free_tree(environment)?;
+        let MemberOptions { snapshots, log, seed, .. } = &self.options;
+        let restored = aside(environment, || restore(&snapshots.dir, &log.dir, *seed, |_| ()))?;
+        let damage = restored.damage();
+        *self.exchange.tree.write() = restored.tree;
+        self.open_log(&restored.recovered, environment)?;
+        self.found_damage(damage);
+        Ok(restored.recovered.last)
+    }
+
+    /// Leaves an empty tree in the place of this member's. No client is served, and no job may run.
+    fn free_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+        if mutation::is_on(Mutation::RecoveryKeepsTheOldTree) {
+            return Ok(());
+        }
+        let mut old = Some(std::mem::replace(&mut *self.exchange.tree.write(), Tree::new(self.options.seed)));
+        environment.work_aside(&mut || {
+            drop(old.take());
+            release_free_memory();
+        })
+    }
+
+    /// Makes room for the snapshot of `zxid`, which follows on `link`. The history on the disk stays until it is complete.
+    pub(super) fn expect_snapshot(
+        &mut self,
+        link: LinkId,
+        zxid: Zxid,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), String> {
+        tracing::info!("taking a snapshot of {zxid} from the leader");
+        let replaced = TreeSample::of(&self.exchange.tree.read());
+        environment.cancel_jobs(&mut self.history);
+        self.free_tree(environment)?;
+        let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
+        self.peers().arrival = Some(Arrival { link, decoder, replaced });
+        Ok(())
+    }
+
+    /// Restores this member's own tree if `link` has ended in the middle of a snapshot.
+    pub(super) fn abandon_snapshot(
+        &mut self,
+        link: LinkId,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), String> {
+        if self.peers().arrival.take_if(|arrival| arrival.link == link).is_none() {
+            return Ok(());
+        }
+        Probe::TreeReloaded.hit();
+        tracing::warn!(
+            "the leader's snapshot has not arrived completely, so this server restores its own tree from the disk"
+        );
+        self.close_log(environment)?;
+        let (end, last) = (self.restore_tree(environment)?, self.replica.epochs().last);
+        if end != last {
+            return Err(format!(
+                "{}: the log ends with {end}, but it had all up to {last}; restart this server",
+                self.options.log.dir.display()
+            ));
+        }
+        self.replica.truncated(end);
         Ok(())
     }
 
@@ -132,11 +198,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), String> {
-        let (link, arrival) = self.peers().arrival.take().expect("called only when a snapshot is complete");
-        let tree = arrival.finish();
+        let Arrival { link, decoder, replaced } =
+            self.peers().arrival.take().expect("called only when a snapshot is complete");
+        let tree = decoder.finish();
         let (zxid, last) = (tree.last_applied(), self.replica.epochs().last);
         tracing::info!("the leader's snapshot of {zxid} has arrived: {} nodes", tree.len());
-        let knows = transfer::is_later_state(&tree, &self.exchange.tree.read());
+        let knows = replaced.is_continued_by(&tree);
         if !knows {
             self.keep_standalone_data()?;
         }
@@ -158,10 +225,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 aside.display()
             );
         } else if last.counter() > 0 {
-            tracing::info!(
-                "the leader's snapshot replaces the history here, which ended with {last}. This also undoes the restore of a \
-                 backup: for that, restore all members"
-            );
+            tracing::info!("the leader's snapshot replaces the history here, which ended with {last}");
         }
         with_room(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
         *self.exchange.tree.write() = tree;

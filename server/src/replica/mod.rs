@@ -4,7 +4,8 @@
 //!
 //! A member looks for a leader, follows one ([`following`]), or leads ([`leading`]). [`roles`] has the
 //! changes between these roles. A standalone server always leads, and its writes take the same path. Without a
-//! quorum, a member can serve reads ([`read_only`]). [`figures`] has what operators ask for.
+//! quorum, a member can serve reads ([`read_only`]). [`verification`] checks that the tree is what the member
+//! claims. [`figures`] has what operators ask for.
 //!
 //! A write takes these steps on the leader:
 //!
@@ -32,6 +33,7 @@ mod leading;
 mod read_only;
 mod roles;
 mod txn_ages;
+mod verification;
 
 pub use figures::ReplicaCounters;
 pub use txn_ages::TxnTimes;
@@ -61,7 +63,7 @@ use corral_engine::txnlog::group::RecordSlice;
 use corral_net::{put_frame, split_frames};
 use corral_proto::peer::Notification;
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, ServerId, SessionId, Txn, TxnEntry, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, ServerId, SessionId, TreeDigest, Txn, TxnEntry, Xid, Zxid};
 use following::{FollowerState, RequestNumbers};
 use leading::LeaderState;
 use read_only::ReadOnly;
@@ -161,6 +163,8 @@ pub enum Command {
     /// Load the snapshot of this transaction, which follows on this link. It replaces the tree, the snapshots
     /// and the log. When it is durable, call [`Replica::loaded`].
     Load(LinkId, Zxid),
+    /// Compare the tree after this transaction with the digest of the leader on this link: call [`Replica::verify`].
+    Verify(LinkId, Zxid, TreeDigest),
     /// Apply what is committed and start to serve clients: call [`Replica::serve`].
     Serve,
 }
@@ -194,24 +198,18 @@ enum Role {
     Leading(Box<LeaderState>),
 }
 
-/// What a member knows about its own history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum HistoryCondition {
-    /// It has everything that this member has acknowledged.
-    Whole,
-    /// Its log has lost transactions that it had acknowledged. It does not vote until it has a leader's history.
-    Lost,
-    /// Its tree differs from the leader's. It asks for a snapshot when it follows a leader again.
-    Diverged,
-}
-
 /// The state machine of a member.
 pub struct Replica {
     options: ReplicaOptions,
     election: Election,
     epochs: MemberEpochs,
-    condition: HistoryCondition,
-    /// The epoch in which it last asked for such a snapshot. To ask twice in one epoch would not help,
+    /// Its log has lost transactions that it had acknowledged. It does not vote until it has a leader's history.
+    is_lost: bool,
+    /// Its tree differs from the leader's. It asks for a snapshot when it follows a leader again.
+    is_diverged: bool,
+    /// The digest of the tree after the last applied transaction.
+    applied_digest: TreeDigest,
+    /// The epoch in which it last took such a snapshot. To ask twice in one epoch would not help,
     /// whichever member is wrong.
     resynced_in_epoch: Option<u32>,
     /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the request
@@ -305,7 +303,9 @@ impl Replica {
         let mut replica = Replica {
             election,
             epochs,
-            condition: if is_lost { HistoryCondition::Lost } else { HistoryCondition::Whole },
+            is_lost,
+            is_diverged: false,
+            applied_digest: tree.digest(),
             resynced_in_epoch: None,
             needs_snapshot_from: None,
             log_state: LogState::default(),
@@ -411,6 +411,7 @@ impl Replica {
             tree.begin_epoch(Zxid::new(self.epochs.current, 0));
         }
         self.add_members(tree);
+        self.check_position(tree);
         match &mut self.role {
             Role::Leading(leading) => leading.serve(tree, now),
             Role::Following(_) => {}
@@ -425,27 +426,6 @@ impl Replica {
     fn add_members(&self, tree: &mut Tree) {
         if let Some(members) = &self.options.members {
             tree.set_config(members);
-        }
-    }
-
-    /// Checks whether the tree equals the leader's. If a learner's tree differs, the learner leaves the
-    /// leader and asks for a snapshot when it follows again.
-    fn compare(&mut self, tree: &Tree, now: Duration) {
-        let Some(difference) = tree.difference() else { return };
-        let Role::Following(following) = &self.role else {
-            // A leader compares its own transactions when it applies them, so this difference is from before.
-            return tracing::error!("{difference}. This server leads now, so its learners will adopt its tree");
-        };
-        let epoch = following.learner.epoch();
-        if self.resynced_in_epoch != Some(epoch) {
-            (self.resynced_in_epoch, self.condition) = (Some(epoch), HistoryCondition::Diverged);
-            tracing::error!("the tree is not the leader's: {difference}. The leader will send a snapshot");
-            self.look(now, "it needs a snapshot, because its tree differs from the leader's");
-        } else if difference.zxid == tree.last_applied() {
-            tracing::error!(
-                "the tree is not the leader's, even after a snapshot from it: {difference}. One of the members is wrong. \
-                 Compare their digests with the four-letter word `hash`"
-            );
         }
     }
 
@@ -493,6 +473,7 @@ impl Replica {
             "after {} the tree has the digest that the leader predicted",
             proposal.zxid
         );
+        self.applied_digest = tree.digest();
         reads.into_iter().for_each(|reads| self.answer_reads(tree, reads));
         let session = entry.header.session;
         if let Txn::Reconfig { data, .. } = entry.txn {
@@ -611,15 +592,9 @@ impl Replica {
         }
     }
 
-    /// Returns true if the tree differs from the leader's, so that the next snapshot also replaces
-    /// acknowledged transactions.
-    pub fn has_diverged(&self) -> bool {
-        self.condition == HistoryCondition::Diverged
-    }
-
     /// Returns true if the member has lost its history and has not taken over another yet.
     pub fn is_lost(&self) -> bool {
-        self.condition == HistoryCondition::Lost
+        self.is_lost
     }
 
     /// The epochs and the end of the log.

@@ -13,7 +13,7 @@
 //!
 //! **Not here**: handshakes and reads ([`crate::clients::worker`]).
 
-use super::{HistoryCondition, Now, PendingClient, Replica, Role, millis};
+use super::{Now, PendingClient, Replica, Role, millis};
 use crate::clients::delivery::Item;
 use crate::mutation::{self, Mutation};
 use crate::requests::session::{ConnId, Owner, Sessions};
@@ -37,7 +37,7 @@ impl Replica {
     /// This member has no quorum from now on. Its tree is the one that it has served or restored.
     pub(super) fn plan_read_only(&mut self, now: Duration) {
         let has_history = self.epochs.current > 0 || self.epochs.last > Zxid::ZERO;
-        let may_serve = has_history && self.condition == HistoryCondition::Whole;
+        let may_serve = has_history && !self.is_lost && !self.is_diverged;
         self.read_only = match self.options.read_only_after {
             Some(after) if may_serve => ReadOnly::From(now + after),
             _ => ReadOnly::Off,

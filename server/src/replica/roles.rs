@@ -9,7 +9,7 @@
 
 use super::following::FollowerState;
 use super::leading::LeaderState;
-use super::{Command, HistoryCondition, LogState, Now, Replica, Role, TxnOrigin};
+use super::{Command, LogState, Now, Replica, Role, TxnOrigin};
 use crate::consensus::election::{Elected, LOST_HISTORY, Outbox};
 use crate::consensus::leadership::{self, Leadership, LinkId};
 use crate::consensus::learner::{self, Learner};
@@ -325,8 +325,8 @@ impl Replica {
         let Role::Following(following) = &mut self.role else { return };
         following.learner.loaded();
         let end = following.learner.applicable();
-        if self.has_diverged() {
-            self.condition = HistoryCondition::Whole;
+        if std::mem::take(&mut self.is_diverged) {
+            self.resynced_in_epoch = Some(following.learner.epoch());
         }
         self.needs_snapshot_from = None;
         self.begin_at(end);
@@ -334,7 +334,7 @@ impl Replica {
         self.withhold_tree();
     }
 
-    /// The log was truncated to `end`, and the tree was restored from it.
+    /// The log ends with `end`, perhaps after a truncation, and the tree was restored from it.
     pub fn truncated(&mut self, end: Zxid) {
         self.remember(end);
         self.begin_at(end);
@@ -405,6 +405,7 @@ impl Replica {
         (self.elections.since, self.elections.leads_since) = (Some(now), None);
         let mut out = Outbox::new();
         let last = if self.is_lost() { LOST_HISTORY } else { self.epochs.last };
+        self.election.set_candidate(self.is_candidate());
         self.election.look(now, last, self.epochs.current.into(), &mut out);
         let (round, current) = (self.election.round(), self.epochs.current);
         match self.is_lost() {
@@ -457,6 +458,9 @@ impl Replica {
         let mut passed = Vec::new();
         for action in actions {
             match action {
+                leadership::LeaderAction::Send(link, message) if message.kind == PacketKind::NewLeader => {
+                    self.commands.push(Command::Send(link, self.with_digest(message)));
+                }
                 leadership::LeaderAction::Send(link, message) => self.commands.push(Command::Send(link, message)),
                 leadership::LeaderAction::Snapshot(link, zxid) => self.commands.push(Command::Snapshot(link, zxid)),
                 leadership::LeaderAction::SendLogRange(link, log_range) => {
@@ -501,7 +505,7 @@ impl Replica {
     }
 
     /// Carries out the instructions of the learner.
-    fn follow(&mut self, log: &mut GroupCommit, now: Duration, actions: Vec<learner::LearnerAction>) {
+    pub(super) fn follow(&mut self, log: &mut GroupCommit, now: Duration, actions: Vec<learner::LearnerAction>) {
         for action in actions {
             let Role::Following(following) = &mut self.role else { return };
             let link = following.link;
@@ -511,6 +515,7 @@ impl Replica {
                 learner::LearnerAction::AdoptEpoch(epoch) => self.take_over(epoch),
                 learner::LearnerAction::Truncate(upto) => self.commands.push(Command::Truncate(upto)),
                 learner::LearnerAction::Load(zxid) => self.commands.push(Command::Load(link, zxid)),
+                learner::LearnerAction::Verify(upto, digest) => self.commands.push(Command::Verify(link, upto, digest)),
                 learner::LearnerAction::Append(zxid, record) => match TxnEntry::decode(&record) {
                     Ok(entry) if entry.header.zxid == zxid => {
                         let (from, reads) = match following.asker(&entry.header) {
@@ -581,9 +586,7 @@ impl Replica {
     fn take_over(&mut self, epoch: u32) {
         self.epochs.current = epoch;
         self.needs_snapshot_from = None;
-        if self.is_lost() {
-            self.condition = HistoryCondition::Whole;
-        }
+        self.is_lost = false;
         if !mutation::is_on(Mutation::CurrentEpochIsNotStored) {
             self.commands.push(Command::AdoptEpoch(epoch));
         }

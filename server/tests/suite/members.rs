@@ -169,6 +169,10 @@ fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
     create(&mut client, "/before", b"").unwrap();
     ensemble.kill(1);
     (0..10).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+    // In a new epoch without writes, the tree's zxid says nothing about the transactions that the member is sent.
+    ensemble.kill(3);
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
     let restored = Zxid::new(1, 2);
     from_backup::note(&RealFiles, ensemble.dir(1), restored).unwrap();
     let words = format!("was restored from a backup, up to {restored}. It has taken over what the other members have");

@@ -2,7 +2,7 @@
 //! another one.
 
 use crate::common::ensemble::{Ensemble, Implementation, connect};
-use crate::common::{create, get};
+use crate::common::{create, eventually, get};
 use corral_engine::disk::files;
 use corral_engine::history::adoption::adopt;
 use corral_engine::history::epochs::Epochs;
@@ -52,4 +52,47 @@ fn a_truncation_below_the_only_snapshot_loses_nothing() {
     let log = ensemble.log_text(1);
     assert!(log.contains("cannot be truncated") && !log.contains("was committed"), "{log}");
     assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/kept").as_deref(), Some(&b"acknowledged"[..]));
+}
+
+/// Regression: the difference showed only at the next write, and until then the member served its own tree.
+#[test]
+fn a_wrong_tree_is_replaced_before_the_member_serves() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_each(&[&CORRAL; 3]);
+    let mut client = connect(&[ensemble.address(1)]);
+    create(&mut client, "/node", b"right").unwrap();
+    ensemble.kill(1);
+    ensemble.alter_tree(1, "/node");
+    ensemble.start(1, &CORRAL);
+    ensemble.await_serving(1);
+    let log = ensemble.log_text(1);
+    assert!(
+        log.rfind("the tree here was not the leader's").is_some_and(|at| log[..at].matches("serving in").count() == 1),
+        "{log}"
+    );
+    assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/node").as_deref(), Some(&b"right"[..]));
+}
+
+/// Regression: the member was elected for its higher id, and the others took over its tree.
+#[test]
+fn a_member_that_knows_its_tree_is_wrong_votes_for_another_one() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_each(&[&CORRAL; 3]);
+    let mut client = connect(&[ensemble.address(3)]);
+    create(&mut client, "/node", b"right").unwrap();
+    ensemble.kill(1);
+    create(&mut client, "/later", b"").unwrap();
+    ensemble.kill(3);
+    ensemble.kill(2);
+    // Member 3 gets a wrong snapshot from before its last transaction, whose digest then shows the difference.
+    let (own, older) = (ensemble.dir(3).join("corral-snapshots"), ensemble.dir(1).join("corral-snapshots"));
+    ensemble.alter_tree(1, "/");
+    let (_, snapshot) = corral_engine::snapshot::list(&older).unwrap().remove(0);
+    std::fs::copy(&snapshot, own.join(snapshot.file_name().unwrap())).unwrap();
+    ensemble.start(3, &CORRAL);
+    eventually("the member notices", || ensemble.log_text(3).contains("This server will not lead").then_some(()));
+    ensemble.start(2, &CORRAL);
+    ensemble.await_all();
+    assert_eq!(ensemble.leader(), 2);
+    assert_eq!(get(&mut connect(&[ensemble.address(3)]), "/"), get(&mut connect(&[ensemble.address(2)]), "/"));
 }

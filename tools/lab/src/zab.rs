@@ -516,6 +516,7 @@ impl Zab {
                     self.commit(self.upto(upto), out);
                 }
                 LearnerAction::Leave(_) => return self.look(out),
+                LearnerAction::Verify(..) => unreachable!("these leaders have no tree, and send no digest"),
                 LearnerAction::CatchUp(_) | LearnerAction::Pass(_) => {}
             }
         }

@@ -367,6 +367,7 @@ impl Cluster {
                     }
                 }
                 LearnerAction::Commit(upto) => self.apply(index, upto),
+                LearnerAction::Verify(..) => unreachable!("these leaders have no tree, and send no digest"),
                 LearnerAction::CatchUp(_) | LearnerAction::Serve | LearnerAction::Pass(_) => {}
                 LearnerAction::Leave(_) => return self.look(index),
             }

@@ -1,0 +1,153 @@
+//! Checks that a member's tree is what the member claims, before anybody relies on it.
+//!
+//! The tree must be at the zxid that the member votes with or acknowledges, and its digest must be the leader's: at the end of
+//! a synchronization with a Corral leader, and after every transaction that carries a digest.
+//!
+//! **Invariants**: a member whose tree is known to differ is no candidate, serves no read-only clients, and asks its next leader
+//! for a snapshot. It asks once: if the leader's own snapshot does not help, another one would not either.
+//!
+//! **Not here**: computing digests ([`corral_engine::tree::digest`]), and replacing the tree ([`crate::machine`]).
+
+use super::{Command, Replica, Role};
+use crate::consensus::leadership::LinkId;
+use crate::consensus::message::{Extension, Message};
+use crate::coverage::Probe;
+use crate::mutation::{self, Mutation};
+use corral_engine::Tree;
+use corral_engine::tree::digest::Difference;
+use corral_engine::txnlog::GroupCommit;
+use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
+use std::time::Duration;
+
+/// Returns true if both zxids can name the same state. The beginning of an epoch is no transaction, so it stands for whatever
+/// was committed before.
+fn is_same_state(one: Zxid, other: Zxid) -> bool {
+    one == other || one.max(other).counter() == 0
+}
+
+impl Replica {
+    /// Asserts that `tree` and the transactions that wait for it end where this member says that its history ends, both in its
+    /// votes and to its leader. Call this before the member votes, acknowledges `NEWLEADER` or serves.
+    pub fn check_position(&mut self, tree: &Tree) {
+        let (applied, last) = (tree.last_applied(), self.epochs.last);
+        let is_right = match self.proposals.front() {
+            Some(next) => {
+                applied < next.zxid && (applied.next() == Some(next.zxid) || next.zxid.epoch() > applied.epoch())
+            }
+            None => applied >= last && is_same_state(applied, last),
+        };
+        assert!(is_right, "the tree is at {applied}, but the history of this server ends with {last}");
+        if let Role::Following(following) = &self.role {
+            let claimed = following.learner.logged();
+            assert!(is_same_state(claimed, last), "the history ends with {last}, but the leader is told {claimed}");
+        }
+        self.applied_digest = tree.digest();
+    }
+
+    /// Checks the tree that startup has restored, which must not be a leader's incomplete snapshot. Call this before the first
+    /// commands are carried out.
+    pub fn check_restored(&mut self, tree: &Tree, now: Duration) {
+        if let Some(difference) = tree.difference().filter(|_| self.options.rules.digests && self.has_rivals()) {
+            self.commands.retain(|command| !matches!(command, Command::Notify(..)));
+            self.diverge(now, difference);
+        }
+    }
+
+    /// Applies everything up to `upto`, and compares the tree with the digest that the leader on `link` has sent with `NEWLEADER`.
+    /// The learner acknowledges `NEWLEADER` only if they agree.
+    pub fn verify(
+        &mut self,
+        tree: &mut Tree,
+        log: &mut GroupCommit,
+        now: Duration,
+        link: LinkId,
+        (upto, leaders): (Zxid, TreeDigest),
+    ) {
+        if !matches!(&self.role, Role::Following(following) if following.link == link) {
+            return;
+        }
+        self.catch_up(tree, upto, now);
+        if self.options.rules.digests && tree.digest() != leaders {
+            Probe::DigestDiffersAfterSync.hit();
+            self.differs_from_leader(now, Difference { zxid: upto, here: tree.digest(), leaders }, true);
+        }
+        if let Role::Following(following) = &mut self.role {
+            let mut actions = Vec::new();
+            following.learner.verified(&mut actions);
+            self.follow(log, now, actions);
+        }
+    }
+
+    /// Adds to `NEWLEADER` the digest that this leader's tree has after everything committed, if that is known.
+    pub(super) fn with_digest(&self, new_leader: Message) -> Message {
+        let Some(leadership) = self.leadership().filter(|_| self.options.rules.digests) else { return new_leader };
+        let unapplied = self.proposals.iter().rev().filter(|proposal| proposal.zxid <= leadership.committed());
+        let mut entries =
+            unapplied.map(|proposal| TxnEntry::decode(&proposal.record).expect("it was checked or encoded here"));
+        match entries
+            .find(|entry| !matches!(entry.txn, Txn::Error(_)))
+            .map_or(Some(self.applied_digest), |entry| entry.digest)
+        {
+            Some(digest) => new_leader.with_extension(Extension::TreeDigest, digest.0),
+            None => new_leader,
+        }
+    }
+
+    /// Acts on a difference that the tree has found while it applied transactions.
+    pub fn compare(&mut self, tree: &Tree, now: Duration) {
+        let Some(difference) = tree.difference() else { return };
+        let is_leaders_copy = self.resynced_in_epoch.is_some_and(|epoch| epoch >= difference.zxid.epoch());
+        match self.role {
+            Role::Following(_) => self.differs_from_leader(now, difference, difference.zxid == tree.last_applied()),
+            // A leader compares its own transactions when it applies them, so this difference is from before.
+            Role::Leading(_) if self.options.rules.digests && self.has_rivals() && !is_leaders_copy => {
+                self.diverge(now, difference)
+            }
+            Role::Leading(_) => {
+                tracing::error!("{difference}. This server leads now, so its learners will adopt its tree")
+            }
+            _ => {}
+        }
+    }
+
+    fn differs_from_leader(&mut self, now: Duration, difference: Difference, is_new: bool) {
+        let Role::Following(following) = &self.role else { unreachable!("only a learner has a leader") };
+        if self.resynced_in_epoch != Some(following.learner.epoch()) {
+            self.diverge(now, difference);
+        } else if is_new {
+            tracing::error!(
+                "the tree is not the leader's, even after a snapshot from it: {difference}. One of the members is wrong. \
+                 Compare their digests with the four-letter word `hash`"
+            );
+        }
+    }
+
+    /// Leaves the current role, and stays out of the lead until a leader has replaced the tree.
+    fn diverge(&mut self, now: Duration, difference: Difference) {
+        Probe::TreeDiverged.hit();
+        tracing::error!(
+            "the tree is not the leader's: {difference}. This server will not lead, and asks its next leader for a snapshot. If all \
+             members say this, start the one to trust with digest.enabled=false"
+        );
+        self.is_diverged = true;
+        self.withhold_tree();
+        self.look(now, "it needs a snapshot, because its tree differs from the leader's");
+    }
+
+    /// Returns true if another member could lead instead of this one.
+    fn has_rivals(&self) -> bool {
+        let (me, ensemble) = (self.options.me, &self.options.ensemble);
+        !ensemble.is_quorum(|voter| voter == me) && !mutation::is_on(Mutation::DivergedMembersLead)
+    }
+
+    /// Returns true if this member may be elected.
+    pub(super) fn is_candidate(&self) -> bool {
+        !self.is_diverged || !self.has_rivals()
+    }
+
+    /// Returns true if the tree differs from the leader's, so that the next snapshot also replaces
+    /// acknowledged transactions.
+    pub fn has_diverged(&self) -> bool {
+        self.is_diverged
+    }
+}
