@@ -31,9 +31,9 @@ pub struct Bounds {
     /// The newest txns, which a leader keeps in memory for learners that miss no more than these. Must be far
     /// smaller than `learner`, or a learner could never finish its synchronization.
     pub recent_txns: usize,
-    /// Data waiting to be sent to one learner.
+    /// Committed data waiting to be sent to one learner. Also its forwarded requests that wait for admission.
     pub learner: usize,
-    /// Data waiting to be written to a follower's log.
+    /// Data waiting to be written to the log.
     pub backlog: usize,
 }
 
@@ -50,6 +50,17 @@ impl Bounds {
         learner: 128 << 20,
         backlog: 64 << 20,
     };
+
+    /// The write window: writes that a leader has sequenced and not applied, or that a learner has forwarded and not got back.
+    /// It is far below the bound of a link, and a link that can carry it within `syncLimit` stays up under any load.
+    pub const fn window(&self) -> usize {
+        self.learner / 8
+    }
+
+    /// Log on the disk that a leader keeps only for learners that are being synchronized, with a newest snapshot of this size.
+    pub fn learner_log(&self, snapshot_bytes: u64) -> u64 {
+        (32 * self.learner as u64).max(4 * snapshot_bytes)
+    }
 }
 
 /// The state of one budget, for tests and the simulator, which check the bounds.

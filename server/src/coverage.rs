@@ -53,6 +53,20 @@ corral_engine::probes! {
     TreeDiverged,
     /// A snapshot transfer has broken off, and the member has restored its own tree again.
     TreeReloaded,
+    /// A write of a client of `core-0` has waited for admission.
+    WriteWaitsForAdmission,
+    /// A request that a learner had forwarded has waited for admission.
+    ForwardedWriteWaitsForAdmission,
+    /// A link was closed because too much committed data waited for it.
+    SlowLearnerDropped,
+    /// A learner has stopped serving because its tree was too stale.
+    LeaseExpired,
+    /// A leader has kept log that its snapshots cover, for a learner.
+    LogKeptForLearner,
+    /// A learner was dropped because too much log was kept for it.
+    LearnerLogLimit,
+    /// A member has released log that was covered when it opened the log.
+    LogReleasedAtStartup,
 }
 
 /// The name of every probe of the engine and the server, with its hits in this thread since the last call.

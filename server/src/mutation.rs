@@ -67,6 +67,13 @@ mutations! {
     TruncationNeedsNoProof,
     DivergedMembersLead,
     RecoveryKeepsTheOldTree,
+    SlowLearnersPinTheLog,
+    BurstsCloseLinks,
+    StaleLearnersServe,
+    RetriedWritesPileUp,
+    JoiningLearnersHoldProposals,
+    PaddingIsNotCharged,
+    TransfersWaitForATimer,
 }
 
 impl Mutation {
@@ -80,6 +87,7 @@ impl Mutation {
         use corral_engine::mutation::Mutation as Engine;
         match self {
             Mutation::TruncationNeedsNoProof => Some(Engine::TruncationNeedsNoProof),
+            Mutation::PaddingIsNotCharged => Some(Engine::PaddingIsNotCharged),
             _ => None,
         }
     }

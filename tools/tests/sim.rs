@@ -129,7 +129,14 @@ fn every_mutation_is_noticed() {
     // These violate no guarantee, they only delay commits and elections. The next tests cover them.
     const SLOW: [Mutation; 2] = [Mutation::LeadersWithoutADiskStay, Mutation::LostVotesAreNotSentAgain];
     // The simulator does not alter trees, and does not measure memory or disk space yet.
-    const NEED_NEW_CHECKS: &[Mutation] = &[Mutation::DivergedMembersLead, Mutation::RecoveryKeepsTheOldTree];
+    const NEED_NEW_CHECKS: &[Mutation] = &[
+        Mutation::DivergedMembersLead,
+        Mutation::RecoveryKeepsTheOldTree,
+        Mutation::SlowLearnersPinTheLog,
+        Mutation::RetriedWritesPileUp,
+        Mutation::JoiningLearnersHoldProposals,
+        Mutation::PaddingIsNotCharged,
+    ];
     let wanted = |mutation: &Mutation| {
         !SLOW.contains(mutation)
             && !NEED_NEW_CHECKS.contains(mutation)

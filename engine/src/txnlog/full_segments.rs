@@ -2,7 +2,7 @@
 //!
 //! | who deletes segments | which |
 //! |---|---|
-//! | the server after a snapshot, with [`super::Log::release`] | those that the oldest kept snapshot holds, and no learner needs |
+//! | the server after a snapshot and at a start, with [`super::Log::release`] | those that the oldest kept snapshot holds, and no learner needs |
 //! | the server after a repair, in the same way | those before the mark ([`super::Log::renew`]) |
 //! | a start, and a truncation | those behind the end of the chain |
 //! | a leader's snapshot ([`crate::history::adoption`]) | all |
@@ -61,7 +61,13 @@ impl FullSegments {
             let (number, _) = parse_name(path).expect("recovery returns segments");
             FullSegment { number, path: path.clone(), last: *last, extent: *extent }
         };
-        let inherited = recovered.used.iter().zip(&recovered.extents).map(full).collect();
+        let mut inherited: VecDeque<_> = recovered.used.iter().zip(&recovered.extents).map(full).collect();
+        // Recovery knows only an upper bound for the segments that it has skipped. The next segment says where each one ends.
+        let mut next_after = None;
+        for segment in inherited.iter_mut().rev() {
+            segment.last = next_after.map_or(segment.last, |after| segment.last.min(after));
+            next_after = segment.extent.after.or(next_after);
+        }
         FullSegments { inherited, retired: VecDeque::new() }
     }
 

@@ -17,6 +17,7 @@
 use super::format::{BatchHeader, Position, RECORD_HEAD, record_head};
 use crate::disk::BlockSize;
 use crate::disk::aligned::{Pool, Region};
+use crate::mutation::{self, Mutation};
 use bytes::Bytes;
 use corral_proto::{Jute, TxnEntry, Zxid};
 use std::collections::VecDeque;
@@ -43,7 +44,13 @@ pub struct GroupCommit {
     taken: Option<Duration>,
     open: Option<OpenBatch>,
     sealed: VecDeque<SealedBatch>,
+    /// The padded size of all sealed batches.
+    sealed_bytes: usize,
     last: Zxid,
+    /// [`RecordSlice::held`] of the newest record.
+    last_held: usize,
+    /// Padding since the newest record, which is charged to the next one.
+    uncharged: usize,
 }
 
 struct OpenBatch {
@@ -72,6 +79,7 @@ struct Record {
     zxid: Zxid,
     start: usize,
     end: usize,
+    held: usize,
 }
 
 /// A transaction as a slice of the memory that is written to the disk.
@@ -81,9 +89,9 @@ pub struct RecordSlice {
     pub zxid: Zxid,
     /// The encoded transaction.
     pub bytes: Bytes,
-    /// Bytes of memory that the slice keeps alive. It keeps the whole batch in memory, so each transaction counts with its
-    /// own bytes and those before it. The last one also counts with the padding, unless it is cut before the batch is
-    /// sealed.
+    /// Bytes of memory that the slice keeps alive. It keeps a whole chunk of batches in memory, so each transaction counts with
+    /// everything since the one before it: its own bytes, headers, and the padding of the previous batch. Its own batch's
+    /// padding is not known yet when it is cut early.
     pub held: usize,
 }
 
@@ -94,25 +102,19 @@ impl Records {
         self.cut == self.all.len()
     }
 
-    /// Where the memory ends that counts for the records that were cut.
-    fn counted_upto(&self) -> usize {
-        self.cut.checked_sub(1).map_or(0, |last| self.all[last].end)
-    }
-
     /// The records that were not cut yet, as slices of `bytes`, which begin at `offset` in the batch.
     fn uncut(&self, bytes: Bytes, offset: usize) -> impl Iterator<Item = RecordSlice> + '_ {
-        let (mut counted, count) = (self.counted_upto(), self.all.len());
-        self.all.iter().enumerate().skip(self.cut).map(move |(place, &Record { zxid, start, end })| {
-            let upto = if place + 1 == count { offset + bytes.len() } else { end };
-            let held = upto - std::mem::replace(&mut counted, upto);
-            RecordSlice { zxid, bytes: bytes.slice(start - offset..end - offset), held }
+        self.all[self.cut..].iter().map(move |&Record { zxid, start, end, held }| RecordSlice {
+            zxid,
+            bytes: bytes.slice(start - offset..end - offset),
+            held,
         })
     }
 }
 
 impl Batch {
     fn cut(&mut self, each: impl FnMut(RecordSlice)) {
-        let begin = self.records.counted_upto().max(BatchHeader::LEN);
+        let begin = self.records.all[self.records.cut].start;
         self.records.uncut(self.buf.share(begin..self.len), begin).for_each(each);
         self.records.cut = self.records.all.len();
     }
@@ -131,7 +133,10 @@ impl GroupCommit {
             taken: None,
             open: None,
             sealed: VecDeque::new(),
+            sealed_bytes: 0,
             last,
+            last_held: 0,
+            uncharged: 0,
         }
     }
 
@@ -170,12 +175,19 @@ impl GroupCommit {
         place.copy_from_slice(&head);
         batch.heads_crc = crc32c::crc32c_append(batch.heads_crc, &head);
         batch.len = end;
-        batch.records.all.push(Record { zxid, start, end });
+        let before = batch.records.all.last().map_or(0, |record| record.end);
+        self.last_held = end - before + std::mem::take(&mut self.uncharged);
+        batch.records.all.push(Record { zxid, start, end, held: self.last_held });
     }
 
     /// The zxid of the newest record.
     pub fn last(&self) -> Zxid {
         self.last
+    }
+
+    /// The bytes of memory that count for the newest record ([`RecordSlice::held`]).
+    pub fn last_held(&self) -> usize {
+        self.last_held
     }
 
     /// Returns true if nothing waits to be written.
@@ -185,7 +197,7 @@ impl GroupCommit {
 
     /// Bytes in memory that wait to be written.
     pub fn bytes(&self) -> usize {
-        self.bytes_upto(Zxid(i64::MAX))
+        self.sealed_bytes + self.open.as_ref().map_or(0, |open| open.batch.len)
     }
 
     /// Bytes of the batches that wait to be written and begin with a transaction up to `upto`.
@@ -225,7 +237,7 @@ impl GroupCommit {
             self.seal();
         }
         self.taken = Some(now);
-        self.sealed.pop_front()
+        self.sealed.pop_front().inspect(|batch| self.sealed_bytes -= batch.padded)
     }
 
     /// From now on, a batch that is not full is taken at least this long after the one before. One that comes later than that
@@ -249,12 +261,14 @@ impl GroupCommit {
 
     /// Returns a batch that could not be written yet. It stays the oldest.
     pub fn put_back(&mut self, batch: SealedBatch) {
+        self.sealed_bytes += batch.padded;
         self.sealed.push_front(batch);
     }
 
     fn seal(&mut self) {
         if let Some(open) = self.open.take() {
             let sealed = self.finish(open.batch);
+            self.sealed_bytes += sealed.padded;
             self.sealed.push_back(sealed);
         }
     }
@@ -263,6 +277,9 @@ impl GroupCommit {
     fn finish(&mut self, mut batch: Batch) -> SealedBatch {
         let padded = self.block.round_up(batch.len);
         batch.buf.slice_mut(batch.len..padded).fill(0);
+        if !mutation::is_on(Mutation::PaddingIsNotCharged) {
+            self.uncharged += padded - batch.len;
+        }
         self.rest = Some(batch.buf.split_off(padded)).filter(|rest| rest.len() >= BATCH_ROOM_MIN);
         SealedBatch { batch, padded }
     }
@@ -382,9 +399,8 @@ mod tests {
             }
             let begins: Vec<usize> = placed.iter().map(|batch| batch.bytes.as_ptr() as usize).collect();
             assert_eq!([begins[1] - begins[0], begins[2] - begins[1]], [block, block]);
-            assert!(placed.iter().all(|batch| {
-                batch.uncut().count() == 3 && batch.uncut().map(|record| record.held).sum::<usize>() == block
-            }));
+            let held = |batch: &PlacedBatch| batch.uncut().map(|record| record.held).sum::<usize>();
+            assert!(placed[1..].iter().all(|batch| batch.uncut().count() == 3 && held(batch) == block));
         }
     }
 
@@ -466,7 +482,20 @@ mod tests {
         }
         let (held, all): (usize, usize) =
             (cut.iter().map(|record| record.held).sum(), placed.iter().map(|batch| batch.bytes.len()).sum());
-        assert!(held <= all && held + 2 * 4096 > all, "only padding may be missing: {held} of {all}");
+        assert!(held <= all && held + 4096 > all, "only the last padding may be missing: {held} of {all}");
+    }
+
+    /// Regression: with `pwrite` every record is cut early, and a leader counted 5 MiB for a learner while it held 207.
+    #[test]
+    fn records_that_are_cut_before_their_batch_is_sealed_count_its_padding() {
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let mut held = Vec::new();
+        for zxid in 1..=4 {
+            group.append(&set(zxid, b"small"), Duration::ZERO);
+            group.cut(|record| held.push(record.held));
+            assert!(group.take(Duration::ZERO).is_some());
+        }
+        assert_eq!(held[1..], [BlockSize::MAX.bytes(); 3]);
     }
 
     #[test]

@@ -165,6 +165,12 @@ pub struct ReplicaReport {
     pub log_bytes_free: u64,
     /// Bytes that wait to be written to the log.
     pub log_backlog: u64,
+    /// Bytes that are charged for writes in flight.
+    pub write_window: u64,
+    /// Bytes of the writes that wait for admission on `core-0`.
+    pub waiting_writes: u64,
+    /// Bytes of the log that are kept only for learners.
+    pub learner_log: u64,
     /// The shortest time between two log writes.
     pub log_distance: Duration,
     /// How long the oldest batch has waited for the disk, in ms.

@@ -40,6 +40,20 @@ fn hear(election: &mut Election, from: i64, said: Notification<'_>) -> (Option<E
 use PeerState::{Following, Leading, Looking, Observing};
 
 #[test]
+fn a_member_that_is_no_candidate_supports_only_a_history_as_new_as_its_own() {
+    let mut election = Election::new(ServerId(3), ensemble(3), ElectionTimeouts::default());
+    election.set_candidate(false);
+    election.look(NOW, Zxid(10), 1, &mut vec![]);
+    assert!(election.vote() < vote(1, 0, 0), "nobody adopts its placeholder");
+    for unfit in [vote(1, 9, 1), vote(3, 10, 1)] {
+        hear(&mut election, 1, says(Looking, unfit, 1));
+        assert_eq!(election.tick(NOW * 2, &mut vec![]), None);
+    }
+    hear(&mut election, 2, says(Looking, vote(2, 10, 1), 1));
+    assert_eq!(election.tick(NOW * 2, &mut vec![]), Some(Elected { state: Following, vote: vote(2, 10, 1) }));
+}
+
+#[test]
 fn a_better_vote_is_adopted_and_sent_on_and_a_worse_one_is_not() {
     let mut election = looking();
     // The other member may not know this vote yet, but it is told only once.

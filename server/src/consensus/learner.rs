@@ -135,6 +135,8 @@ pub struct Learner {
     repeated_upto: Option<Zxid>,
     /// `UPTODATE` has come before `NEWLEADER` was acknowledged.
     is_up_to_date: bool,
+    /// The last transaction that must be durable before `NEWLEADER` is acknowledged.
+    history_end: Zxid,
     /// The last transaction committed before `NEWLEADER` and the leader's digest after it, until they are compared.
     leaders_digest: Option<(Zxid, u64)>,
 }
@@ -165,6 +167,7 @@ impl Learner {
             serves_from: None,
             repeated_upto: None,
             is_up_to_date: false,
+            history_end: last,
             leaders_digest: None,
         }
     }
@@ -280,6 +283,7 @@ impl Learner {
                 if !self.has_history {
                     self.append_all(out);
                 }
+                self.history_end = self.logged();
                 self.acknowledge_history(out);
             }
             (Phase::Flushing | Phase::Verifying, PacketKind::UpToDate) => self.is_up_to_date = true,
@@ -419,14 +423,16 @@ impl Learner {
         Ok(())
     }
 
-    /// Logs what the leader has committed before `NEWLEADER`, which is its history. The acknowledgement of `NEWLEADER`
-    /// covers it.
+    /// Logs what the leader has committed, so that it counts for the log's backlog and does not collect here. What comes before
+    /// `NEWLEADER` is the leader's history, and the acknowledgement of `NEWLEADER` covers it.
     fn collect(&mut self, out: &mut Vec<LearnerAction>) {
         if self.phase == Phase::Collecting {
             let history = self.proposals.range_mut(self.appended..self.committed_count);
             history.for_each(|proposal| proposal.to_ack = false);
             self.append(self.committed, out);
             self.acked_count = self.appended;
+        } else if !mutation::is_on(Mutation::JoiningLearnersHoldProposals) {
+            self.append(self.committed, out);
         }
     }
 
@@ -445,8 +451,7 @@ impl Learner {
     /// Acknowledges `NEWLEADER` if everything appended before it is durable. Before that, the learner adopts
     /// the epoch.
     fn acknowledge_history(&mut self, out: &mut Vec<LearnerAction>) {
-        let newest = self.appended.checked_sub(1).map(|at| self.proposals[at].zxid);
-        let is_late = newest.is_some_and(|newest| newest > self.durable);
+        let is_late = self.history_end > self.durable;
         if is_late && !mutation::is_on(Mutation::HistoryIsAcknowledgedBeforeItIsDurable) {
             return;
         }
@@ -494,16 +499,19 @@ impl Learner {
             true => self.committed,
             false => self.committed.min(self.durable),
         };
-        if !matches!(self.phase, Phase::Collecting | Phase::Broadcast) {
+        if !matches!(self.phase, Phase::Collecting | Phase::Waiting | Phase::Broadcast) {
             return;
         }
         if upto > self.applicable {
             self.applicable = upto;
-            self.forget(upto);
             out.push(match self.phase {
                 Phase::Broadcast => LearnerAction::Commit(upto),
                 _ => LearnerAction::CatchUp(upto),
             });
+        }
+        // Acknowledgements are held back until `UPTODATE`.
+        if self.phase != Phase::Waiting {
+            self.forget(upto);
         }
         if self.serves_from.take_if(|from| *from <= upto).is_some() {
             out.push(LearnerAction::Serve);

@@ -71,6 +71,27 @@ fn with_history() -> Rig {
     rig
 }
 
+/// Regression: it kept them in a list of its own, which no bound counted, and grew by 580 MiB while its disk was full.
+#[test]
+fn transactions_that_are_committed_before_uptodate_go_to_the_log() {
+    let mut rig = with_history();
+    assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0))), []);
+    assert_eq!(rig.hear(about(PacketKind::Commit, z(2))), [append(z(2))]);
+    assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0)), CatchUp(z(1))], "only the history delays the ACK");
+    assert_eq!(rig.durable(z(2)), [CatchUp(z(2))]);
+    assert_eq!(rig.hear(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), ack(z(2)), Serve]);
+}
+
+#[test]
+fn newleader_is_acknowledged_only_after_the_digests_were_compared() {
+    let mut rig = with_history();
+    assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0)).with_extension(Extension::TreeDigest, u64::MAX)), []);
+    assert_eq!(rig.durable(z(1)), [Verify(z(1), TreeDigest(u64::MAX))]);
+    let mut out = vec![];
+    rig.0.verified(&mut out);
+    assert_eq!(out, [AdoptEpoch(EPOCH), ack(z(0))]);
+}
+
 /// The member keeps its promise. But if a leader counted on it, that leader might lack transactions that the
 /// member had acknowledged.
 #[test]

@@ -33,6 +33,8 @@ pub enum Extension {
     LogEnd,
     /// In `NEWLEADER`: the digest of the leader's tree after the last transaction committed before it.
     TreeDigest,
+    /// In a learner's `PING` and its `ACK` of an epoch: its clock in µs. In a leader's `PING`: the newest of these.
+    Stamp,
 }
 
 impl Extension {
@@ -40,6 +42,7 @@ impl Extension {
         match self {
             Extension::LogEnd => "corral-log-end",
             Extension::TreeDigest => "corral-digest",
+            Extension::Stamp => "corral-stamp",
         }
     }
 }

@@ -23,8 +23,9 @@ use std::sync::atomic::Ordering;
 pub struct Clients {
     core: usize,
     exchange: Arc<CoreExchange>,
-    /// The next batch of requests for the replica, if the replica runs on another core.
+    /// The next batches of requests for the replica, if the replica runs on another core: one for each inbox.
     request_batch: RequestBatch,
+    session_batch: RequestBatch,
     /// The replica is to be told which sessions were active.
     owes_activity: bool,
     /// The worker that handles the clients' connections.
@@ -36,9 +37,9 @@ pub struct Clients {
 impl Clients {
     pub(super) fn new(exchange: Arc<CoreExchange>, options: WorkerOptions) -> Clients {
         let core = usize::from(options.core);
-        let request_batch = RequestBatch::new(options.bounds.request_batch);
+        let [request_batch, session_batch] = [(); 2].map(|()| RequestBatch::new(options.bounds.request_batch));
         let (worker, stages) = (Worker::new(options), Stages::default());
-        Clients { core, exchange, request_batch, owes_activity: false, worker, stages }
+        Clients { core, exchange, request_batch, session_batch, owes_activity: false, worker, stages }
     }
 
     /// Runs `work` on the replica's own core. The tree does not change while `work` runs. The worker already
@@ -64,7 +65,8 @@ impl Clients {
     ) -> R {
         self.hand_over();
         let tree = self.exchange.tree.read();
-        let mut port = ReplicaPort::new(&self.exchange, &mut self.stages, Route::Queue(&mut self.request_batch));
+        let route = Route::Queue { writes: &mut self.request_batch, sessions: &mut self.session_batch };
+        let mut port = ReplicaPort::new(&self.exchange, &mut self.stages, route);
         let catch_up = |worker: &mut Worker, port: &mut ReplicaPort<'_>| {
             while let Some(delivery) = self.exchange.queues[self.core].deliveries.pop() {
                 worker.deliver(now.uptime, &delivery);
@@ -88,7 +90,8 @@ impl Clients {
 
     /// Sends the collected requests to the replica on another core, if its queue has room.
     pub(super) fn hand_over(&mut self) {
-        self.exchange.push(&mut self.request_batch);
+        self.exchange.push(&self.exchange.inbox, &mut self.request_batch);
+        self.exchange.push(&self.exchange.session_inbox, &mut self.session_batch);
     }
 
     /// On the replica's core, gives the worker the results that were just applied, and continues with
@@ -107,12 +110,16 @@ impl Clients {
     }
 
     /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if collected
-    /// requests can be handed over.
-    pub(super) fn has_work(&self) -> bool {
-        let worker = &self.worker;
-        let goes_on =
-            worker.has_ready() || worker.has_long_work() || worker.is_stalled() && !self.request_batch.is_full();
-        goes_on || self.has_deliveries() || !self.request_batch.messages.is_empty() && self.exchange.has_inbox_room()
+    /// requests can be handed over. `own` is where writes wait on the replica's own core.
+    pub(super) fn has_work(&self, own: Option<&RequestBatch>) -> bool {
+        let Clients { worker, exchange, request_batch, session_batch, .. } = self;
+        worker.has_ready()
+            || worker.has_long_work()
+            || worker.waits_to_write() && !own.unwrap_or(request_batch).is_full()
+            || worker.waits_to_renew() && !session_batch.is_full()
+            || self.has_deliveries()
+            || exchange.can_push(&exchange.inbox, request_batch)
+            || exchange.can_push(&exchange.session_inbox, session_batch)
     }
 
     /// Memory held for this core's clients, each with its upper bound.
@@ -130,13 +137,13 @@ impl Clients {
     pub(super) fn hand_over_activity(&mut self, is_time: bool) {
         self.owes_activity |= is_time;
         self.hand_over();
-        if self.request_batch.is_full() {
+        if self.session_batch.is_full() {
             return;
         }
         let all = std::mem::take(&mut self.owes_activity);
         let heard = self.take_heard(all);
         if !heard.is_empty() {
-            self.request_batch.put(ReplicaRequest::Heard(heard));
+            self.session_batch.put(ReplicaRequest::Heard(heard));
             self.hand_over();
         }
     }
@@ -188,15 +195,15 @@ mod tests {
     #[test]
     fn a_busy_core_tells_which_sessions_were_active_as_soon_as_there_is_room() {
         let (exchange, mut clients) = second_core(Bounds { request_batch: 1, ..Bounds::PRODUCTION });
-        let fill = |clients: &mut Clients| clients.request_batch.put(ReplicaRequest::Heard(Vec::new()));
-        while !exchange.inbox.is_full() {
+        let fill = |clients: &mut Clients| clients.session_batch.put(ReplicaRequest::Heard(Vec::new()));
+        while !exchange.session_inbox.is_full() {
             fill(&mut clients);
             clients.hand_over();
         }
         fill(&mut clients);
         clients.hand_over_activity(true);
         assert!(clients.owes_activity, "the replica takes nothing");
-        exchange.inbox.pop();
+        exchange.session_inbox.pop();
         clients.hand_over_activity(false);
         assert!(!clients.owes_activity);
     }
@@ -212,7 +219,7 @@ mod tests {
             let items = opened.map(|_| Item::Session { conn, opened }).into_iter().collect();
             clients.worker.deliver(now.uptime, &Delivery { items, ..Delivery::default() });
             clients.hand_over_activity(false);
-            let batches = std::iter::from_fn(|| exchange.inbox.pop());
+            let batches = std::iter::from_fn(|| exchange.session_inbox.pop());
             let heard = batches.flat_map(|batch| batch.messages).filter_map(|message| match message {
                 ReplicaRequest::Heard(sessions) => Some(sessions),
                 _ => None,

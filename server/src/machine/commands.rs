@@ -15,6 +15,7 @@ use super::{CoreEnvironment, PeerEvent, Sent, StreamPiece, TurnEvent};
 use crate::consensus::leadership::LinkId;
 use crate::consensus::message::Message;
 use crate::coverage::Probe;
+use crate::mutation::{self, Mutation};
 use crate::replica::{Command, Now};
 use bytes::Buf;
 use corral_engine::disk::Disk;
@@ -59,7 +60,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         if !Probe::BacklogPausesLink.hit_if(self.is_behind()) {
             for link in self.peers().links.take_dirty() {
-                self.hear_link(now, link, environment)?;
+                match self.peers().links.is_paused(link) {
+                    true => self.peers().links.event(link, false, false),
+                    false => self.hear_link(now, link, environment)?,
+                }
             }
         }
         self.replica.tick(now.uptime);
@@ -93,7 +97,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Returns true if other members need work that no event announces.
     pub(super) fn has_peer_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
         self.peers.as_ref().is_some_and(|peers| {
-            peers.is_knocked || environment.has_peer_events() || (peers.links.has_dirty() && !self.is_behind())
+            let has_pieces = || peers.links.has_pieces() && !mutation::is_on(Mutation::TransfersWaitForATimer);
+            peers.is_knocked
+                || environment.has_peer_events()
+                || peers.links.has_dirty() && !self.is_behind()
+                || has_pieces()
         })
     }
 
@@ -132,7 +140,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             };
             match came {
                 None => return Ok(()),
+                Some(LinkEvent::Message(message)) if self.must_wait(link, message.kind) => {
+                    Probe::ForwardedWriteWaitsForAdmission.hit();
+                    self.admission.has_deferred = true;
+                    self.peers().links.defer(link, message);
+                }
                 Some(LinkEvent::Message(message)) => {
+                    // A snapshot or a truncation before it may have taken long.
+                    let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
                     if message.kind == PacketKind::AckEpoch {
                         self.replica.set_log_reach(self.reach());
                     }
@@ -151,6 +166,21 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 }
             }
         }
+    }
+
+    /// Returns true if a learner's packet must wait for admission. The question about a session writes nothing, but it must not
+    /// overtake the session's requests.
+    fn must_wait(&mut self, link: LinkId, kind: PacketKind) -> bool {
+        match kind {
+            PacketKind::Request => self.leads() && !self.admission.is_clear(&self.replica, &self.log().group),
+            PacketKind::Revalidate => self.peers().links.has_deferred(link),
+            _ => false,
+        }
+    }
+
+    fn send_on(&mut self, link: LinkId, message: Message) {
+        let in_flight = if mutation::is_on(Mutation::BurstsCloseLinks) { 0 } else { self.replica.in_flight_bytes() };
+        self.peers().links.send(link, message, in_flight);
     }
 
     /// Carries out the replica's commands and flushes the links. The disk gets its batch first and writes
@@ -191,7 +221,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             Command::Send(link, message) => {
                 let is_sync = matches!(message.kind, PacketKind::Diff | PacketKind::Trunc);
                 self.figures.synchronized.0 += u64::from(is_sync);
-                self.peers().links.send(link, message);
+                self.send_on(link, message);
             }
             Command::Notify(to, said) => {
                 if said.state == PeerState::Looking {
@@ -233,7 +263,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     return Ok(());
                 }
                 self.figures.synchronized.1 += 1;
-                self.peers().links.send(link, Message::about(PacketKind::Snap, zxid));
+                self.send_on(link, Message::about(PacketKind::Snap, zxid));
                 self.stream(link, |pieces, wanted| environment.send(Sent::Tree(link, zxid), pieces, wanted))?;
             }
             Command::SendLogRange(link, log_range) => {

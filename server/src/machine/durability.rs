@@ -55,7 +55,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     fn propose_waiting(&mut self, environment: &mut dyn CoreEnvironment<D, S>) {
         let has_learners = self.peers.is_some() && self.leads();
         let group = &mut self.log.as_mut().expect(OPEN).group;
-        if has_learners && !group.is_empty() && group.bytes() <= self.options.bounds.backlog {
+        if has_learners && !group.is_empty() {
             let mut waiting = Vec::new();
             group.cut(|record| waiting.push(record));
             waiting.iter().for_each(|record| environment.observe(TurnEvent::Logged(record, true)));
@@ -91,8 +91,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         Ok(())
     }
 
-    /// Bytes that the log still has to write. At the bound, a learner reads no more from its leader, and a leader proposes no
-    /// more than its disk takes.
+    /// Bytes that the log still has to write. At the bound, a learner reads no more from its leader, and no write is
+    /// admitted.
     pub(super) fn backlog(&self) -> BudgetState {
         BudgetState { what: "backlog", bytes: self.log().group.bytes(), max: self.options.bounds.backlog }
     }

@@ -5,7 +5,8 @@
 //! Before it sleeps, it sets a flag ([`CoreExchange::inbox_waits`], [`CoreExchange::apply_waits`]) and looks at the
 //! queue once more. The core that makes room later sees the flag and sends a wake-up.
 //!
-//! Requests travel in batches. With a message for each write, the threads meet in the memory allocator.
+//! Requests travel in batches. With a message for each write, the threads meet in the memory allocator. Session activity and
+//! reconnects have a queue of their own, because they must get through while writes wait ([`super::admission`]).
 //!
 //! **Invariants**: only `core-0` writes the tree, and it queues the results for every core before it releases
 //! the lock; queues are bounded, and a full queue makes the sender wait. It never grows and never drops
@@ -22,6 +23,7 @@ use crate::requests::session::ConnId;
 use crate::sync::{ArrayQueue, AtomicBool, AtomicI64, Ordering, RwLock};
 use corral_engine::Tree;
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Request batches that may wait for the replica, per core. A batch that finds the queue full grows until
@@ -45,8 +47,11 @@ pub struct CoreExchange {
     pub tree: RwLock<Tree>,
     /// The newest transaction in the on-disk log. The tree of a leader may be ahead of it.
     pub(super) durable: AtomicI64,
+    /// Writes and new sessions.
     pub(super) inbox: ArrayQueue<RequestBatch>,
-    /// Set while some core waits for room in the inbox.
+    /// Requests that write nothing: resumed sessions and session activity.
+    pub(super) session_inbox: ArrayQueue<RequestBatch>,
+    /// Set while some core waits for room in an inbox.
     pub(super) inbox_waits: AtomicBool,
     /// Set while the replica waits for some core to take its deliveries.
     pub(super) apply_waits: AtomicBool,
@@ -69,6 +74,7 @@ impl CoreExchange {
             durable: AtomicI64::new(tree.last_applied().0),
             tree: RwLock::new(tree),
             inbox: ArrayQueue::new(REQUEST_BATCHES * cores),
+            session_inbox: ArrayQueue::new(REQUEST_BATCHES * cores),
             inbox_waits: AtomicBool::new(false),
             apply_waits: AtomicBool::new(false),
             queues: (0..cores).map(|_| of_core()).collect(),
@@ -92,21 +98,28 @@ impl CoreExchange {
     }
 
     /// Hands a batch of requests to the replica. If the queue is full, the requests stay in `request_batch`.
-    pub(super) fn push(&self, request_batch: &mut RequestBatch) {
-        if request_batch.messages.is_empty() {
+    pub(super) fn push(&self, inbox: &ArrayQueue<RequestBatch>, request_batch: &mut RequestBatch) {
+        if request_batch.is_empty() {
             return;
         }
         let next = RequestBatch::new(request_batch.held.max());
-        match self.inbox.push(std::mem::replace(request_batch, next)) {
+        match inbox.push(std::mem::replace(request_batch, next)) {
             Ok(()) => self.host.wake(0),
             Err(_) if mutation::is_on(Mutation::RefusedRequestsAreDropped) => {}
             Err(refused) => *request_batch = refused,
         }
     }
 
-    /// Returns true if the replica has room for a batch of requests. If not, all cores are woken when it has.
-    pub(super) fn has_inbox_room(&self) -> bool {
-        has_room(&self.inbox_waits, || !self.inbox.is_full())
+    /// Returns true if `request_batch` has requests and `inbox` has room for it. If it has none, all cores are woken when it has.
+    pub(super) fn can_push(&self, inbox: &ArrayQueue<RequestBatch>, request_batch: &RequestBatch) -> bool {
+        !request_batch.is_empty() && has_room(&self.inbox_waits, || !inbox.is_full())
+    }
+
+    /// Called after `core-0` has taken batches from an inbox. Wakes the cores that wait for that.
+    pub(super) fn took_batches(&self) {
+        if self.inbox_waits.swap(false, Ordering::SeqCst) {
+            self.wake_all();
+        }
     }
 
     /// Returns true if every core but `core-0` has room for a delivery. If not, `core-0` is woken when a core
@@ -137,16 +150,22 @@ fn has_room(waits: &AtomicBool, is_free: impl Fn() -> bool) -> bool {
 
 /// A batch of requests from one core to the replica, in order. It passes through the queue as one item.
 pub(super) struct RequestBatch {
-    pub(super) messages: Vec<ReplicaRequest>,
+    pub(super) messages: VecDeque<ReplicaRequest>,
     /// For each write, its body and then the reads that go along with it.
     pub(super) bytes: Vec<u8>,
+    /// How many of these belong to requests that the replica has taken.
+    pub(super) taken: usize,
     held: Budget,
 }
 
 impl RequestBatch {
     /// An empty batch that counts as full at `max` bytes.
     pub(super) fn new(max: usize) -> RequestBatch {
-        RequestBatch { messages: Vec::new(), bytes: Vec::new(), held: Budget::new(max) }
+        RequestBatch { messages: VecDeque::new(), bytes: Vec::new(), taken: 0, held: Budget::new(max) }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
     }
 
     /// Returns true if nothing more should be added.
@@ -161,7 +180,7 @@ impl RequestBatch {
 
     pub(super) fn put(&mut self, message: ReplicaRequest) {
         self.held.hold(size_of::<ReplicaRequest>());
-        self.messages.push(message);
+        self.messages.push_back(message);
     }
 
     pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming) {

@@ -53,6 +53,10 @@ pub trait Jobs {
     fn begin(&mut self, job: Job) -> bool;
     /// What a job has found or done next.
     fn next_job_event(&mut self) -> Option<JobEvent>;
+    /// How many snapshots [`Job::Snapshot`] retains. `None` if it deletes none.
+    fn retained_snapshots(&self) -> Option<usize> {
+        None
+    }
     /// Cancels all jobs, and waits until nobody else uses the files of the history.
     fn cancel_jobs(&mut self, history: &mut History);
     /// Does slow work that a member must wait for, such as writing a whole history. Until it is done the member takes

@@ -1,21 +1,25 @@
 //! The links between learners and their leader on `core-0`: their streams, received bytes and send queues.
 //!
-//! The send queue of a link ([`super::send_queue`]) is bounded. A learner that reads too slowly is
-//! disconnected.
+//! Writes in flight do not count against the bound of a send queue ([`super::send_queue`]), because admission control
+//! ([`super::admission`]) bounds them. Everything else in a leader's queue was committed without that learner. So a learner is
+//! disconnected for its queue only if the quorum can do without it.
+//!
+//! Requests that a learner has forwarded wait here for admission, while the acknowledgements behind them are read on.
 //!
 //! **Invariants**: packets of a link arrive in order or not at all; a link's number is never reused.
 //!
 //! **Not here**: what packets mean ([`crate::replica`]), dialling and listening ([`super::CoreEnvironment`]).
 
 use super::send_queue::{SendQueue, StreamPiece};
-use crate::budget::BudgetState;
+use crate::budget::{Budget, BudgetState};
 use crate::consensus::leadership::LinkId;
 use crate::consensus::message::Message;
-use bytes::{Buf, BytesMut};
+use crate::coverage::Probe;
+use bytes::{Buf, Bytes, BytesMut};
 use corral_proto::Jute;
 use corral_proto::peer::{Packet, PacketKind, Parsed};
 use crossbeam::channel::Receiver;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -43,12 +47,28 @@ struct Link<S> {
     remote: SocketAddr,
     inbound: BytesMut,
     outbound: SendQueue,
+    /// Forwarded requests that wait for admission, in order. At the bound the link is not read.
+    deferred: VecDeque<Message>,
+    deferred_bytes: Budget,
     /// Upper bound in bytes for the data of the next packet.
     data_max: usize,
     readable: bool,
     /// The other side will send no more. Bytes that it sent before may still be unread.
     half_closed: bool,
     ended: Option<String>,
+}
+
+impl<S> Link<S> {
+    /// The part of the send queue that counts against its bound.
+    fn lag(&self, in_flight: usize) -> BudgetState {
+        let queue = self.outbound.held.of("learner");
+        BudgetState { bytes: queue.bytes.saturating_sub(in_flight), ..queue }
+    }
+}
+
+/// The memory of a deferred request.
+fn bytes_of(message: &Message) -> usize {
+    size_of::<Message>() + message.bytes().len() + message.auth.as_ref().map_or(0, Bytes::len)
 }
 
 /// Registers the stream of a new link for events.
@@ -73,6 +93,8 @@ pub(super) struct Links<S> {
     held_max: usize,
     /// Links that must be written or read although no event announces it.
     dirty: Vec<LinkId>,
+    /// The link whose deferred request was admitted last.
+    admitted: LinkId,
     scratch: Box<[u8]>,
 }
 
@@ -80,7 +102,15 @@ impl<S: Read + Write> Links<S> {
     /// No links yet. `data_max` bounds the data of one packet, `held_max` the memory of one send queue, both
     /// in bytes.
     pub(super) fn new(data_max: usize, held_max: usize) -> Links<S> {
-        Links { links: BTreeMap::new(), next: 1, data_max, held_max, dirty: Vec::new(), scratch: vec![0; READ].into() }
+        Links {
+            links: BTreeMap::new(),
+            next: 1,
+            data_max,
+            held_max,
+            dirty: Vec::new(),
+            admitted: LinkId(0),
+            scratch: vec![0; READ].into(),
+        }
     }
 
     /// The number of open links.
@@ -108,8 +138,23 @@ impl<S: Read + Write> Links<S> {
         watch(&mut stream, id)?;
         self.next += 1;
         let (inbound, outbound) = (BytesMut::new(), SendQueue::new(self.held_max));
+        let (deferred, deferred_bytes) = (VecDeque::new(), Budget::new(self.held_max));
         let (readable, half_closed) = (true, false);
-        self.links.insert(id, Link { stream, remote, inbound, outbound, data_max, readable, half_closed, ended: None });
+        self.links.insert(
+            id,
+            Link {
+                stream,
+                remote,
+                inbound,
+                outbound,
+                deferred,
+                deferred_bytes,
+                data_max,
+                readable,
+                half_closed,
+                ended: None,
+            },
+        );
         self.dirty.push(id);
         Ok(id)
     }
@@ -139,17 +184,52 @@ impl<S: Read + Write> Links<S> {
         self.dirty.extend(self.links.iter().filter(|(_, link)| streams(link)).map(|(id, _)| *id));
     }
 
-    /// Queues a packet on a link.
-    pub(super) fn send(&mut self, id: LinkId, message: Message) {
-        let Some(link) = self.links.get_mut(&id) else { return };
+    /// Returns true if a stream has a piece that could be sent now. Its thread cannot wake a core that is still awake.
+    pub(super) fn has_pieces(&self) -> bool {
+        self.links.values().any(|link| link.outbound.has_piece() && link.ended.is_none())
+    }
+
+    /// Queues a packet on a link. `in_flight` are the bytes of this member's writes in flight.
+    pub(super) fn send(&mut self, id: LinkId, message: Message, in_flight: usize) {
+        let Some(link) = self.links.get_mut(&id).filter(|link| link.ended.is_none()) else { return };
         if link.outbound.is_empty() {
             self.dirty.push(id);
         }
         link.outbound.packet(message);
-        if link.outbound.held.is_exceeded() && link.ended.is_none() {
+        if link.lag(in_flight).is_exceeded() {
+            Probe::SlowLearnerDropped.hit();
             link.ended = Some(format!("it reads too slowly: {} KiB are queued", link.outbound.held.held() >> 10));
             self.dirty.push(id);
         }
+    }
+
+    /// Keeps a forwarded request until it is admitted.
+    pub(super) fn defer(&mut self, id: LinkId, message: Message) {
+        let Some(link) = self.links.get_mut(&id) else { return };
+        // A slice would keep the link's whole receive buffer alive.
+        let copy = |bytes: Option<Bytes>| bytes.as_deref().map(Bytes::copy_from_slice);
+        link.deferred_bytes.hold(bytes_of(&message));
+        link.deferred.push_back(Message { data: copy(message.data), auth: copy(message.auth), ..message });
+    }
+
+    /// Returns true if requests of this link wait for admission.
+    pub(super) fn has_deferred(&self, id: LinkId) -> bool {
+        self.links.get(&id).is_some_and(|link| !link.deferred.is_empty())
+    }
+
+    /// Bytes of the requests that wait for admission on all links.
+    pub(super) fn deferred_bytes(&self) -> usize {
+        self.links.values().map(|link| link.deferred_bytes.held()).sum()
+    }
+
+    /// The next request that waits for admission. The links take turns.
+    pub(super) fn next_deferred(&mut self) -> Option<(LinkId, Message)> {
+        let in_turn = self.links.range(LinkId(self.admitted.0 + 1)..).chain(self.links.range(..=self.admitted));
+        self.admitted = in_turn.filter(|(_, link)| !link.deferred.is_empty()).map(|(id, _)| *id).next()?;
+        let link = self.links.get_mut(&self.admitted)?;
+        let message = link.deferred.pop_front()?;
+        link.deferred_bytes.release(bytes_of(&message));
+        Some((self.admitted, message))
     }
 
     /// Queues a stream on a link. `wanted` lives as long as the stream is queued.
@@ -175,6 +255,12 @@ impl<S: Read + Write> Links<S> {
         dirty
     }
 
+    /// Returns true if a link must not be read, because too many of its requests wait. Only a learner that does not bound what it
+    /// forwards gets that far.
+    pub(super) fn is_paused(&self, id: LinkId) -> bool {
+        self.links.get(&id).is_some_and(|link| link.deferred_bytes.is_full() && link.ended.is_none())
+    }
+
     /// Keeps a link on the list after it was flushed, if it may have something to read.
     pub(super) fn keep_dirty(&mut self, id: LinkId) {
         if self.links.get(&id).is_some_and(|link| link.readable || link.ended.is_some()) {
@@ -184,7 +270,7 @@ impl<S: Read + Write> Links<S> {
 
     /// Returns true if a link must be written or read although no event announces it.
     pub(super) fn has_dirty(&self) -> bool {
-        !self.dirty.is_empty()
+        self.dirty.iter().any(|id| !self.is_paused(*id))
     }
 
     /// Sends what is queued on a link, as far as the socket takes it.
@@ -204,11 +290,10 @@ impl<S: Read + Write> Links<S> {
         }
     }
 
-    /// The memory that each send queue holds, in bytes. Links that have ended are left out, because they are
-    /// about to be closed.
-    pub(super) fn held(&self) -> impl Iterator<Item = BudgetState> {
-        let links = self.links.values().filter(|link| link.ended.is_none());
-        links.map(|link| link.outbound.held.of("learner"))
+    /// The memory that each send queue holds beside the writes `in_flight`, in bytes. Links that have ended are left out, because
+    /// they are about to be closed.
+    pub(super) fn held(&self, in_flight: usize) -> impl Iterator<Item = BudgetState> {
+        self.links.values().filter(|link| link.ended.is_none()).map(move |link| link.lag(in_flight))
     }
 
     /// Reads from a link. True if any bytes arrived.
@@ -328,14 +413,32 @@ mod tests {
         // The record is shared, not copied, so only the queue grows.
         let record = Bytes::from(vec![7; 1 << 20]);
         for sent in 1..=(QUEUE_MAX >> 20) + 8 {
-            links.send(slow, Message::with(PacketKind::Proposal, Zxid(sent as i64), record.clone()));
+            links.send(slow, Message::with(PacketKind::Proposal, Zxid(sent as i64), record.clone()), sent << 20);
             links.flush(slow);
         }
+        assert!(links.next(slow).is_none(), "the quorum may need it for what is not committed yet");
+        links.send(slow, Message::about(PacketKind::Commit, Zxid(1)), 0);
         assert!(matches!(links.next(slow), Some(LinkEvent::End(why)) if why.contains("reads too slowly")));
         assert!(!links.links.contains_key(&slow), "its queue is gone");
-        links.send(other, Message::about(PacketKind::Ping, Zxid(1)));
+        links.send(other, Message::about(PacketKind::Ping, Zxid(1)), 0);
         links.flush(other);
         reads.read_exact(&mut [0; 20]).unwrap();
+    }
+
+    /// Regression: the piece came while the core was awake, so no wake-up was sent, and it waited for a timer.
+    #[test]
+    fn a_piece_that_arrives_after_the_last_write_is_work() {
+        let mut links = Links::new(1 << 20, QUEUE_MAX);
+        let remote = SocketAddr::from(([127, 0, 0, 1], 2888));
+        let link = links.dialed(io::Cursor::new(Vec::new()), remote, &mut |_, _| Ok(())).unwrap();
+        let (pieces, stream) = crossbeam::channel::bounded(1);
+        links.stream(link, stream, Arc::new(()));
+        links.flush(link);
+        assert!(!links.has_pieces());
+        pieces.send(StreamPiece::End).unwrap();
+        assert!(links.has_pieces());
+        links.flush(link);
+        assert!(!links.has_pieces() && links.has_streamed(link));
     }
 
     /// An unidentified peer cannot make this member buffer megabytes for a first packet.

@@ -8,11 +8,13 @@
 //! **Not here**: decisions ([`crate::replica`]), the log's disk ([`super::durability`]), messages from and to other members ([`super::commands`]), what the history on
 //! the disk needs meanwhile ([`super::upkeep`]).
 
+use super::admission::Admission;
 use super::alarm::Alarm;
-use super::exchange::CoreExchange;
+use super::exchange::{CoreExchange, RequestBatch};
 use super::links::Links;
 use super::peers::Peers;
 use super::port::DirectPort;
+use super::retention::Retention;
 use super::scrubbing::{ScrubOptions, Scrubbing};
 use super::upkeep::Upkeep;
 use super::{CoreEnvironment, TurnEvent};
@@ -21,6 +23,7 @@ use crate::clients::delivery::Delivery;
 use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
 use crate::stages::Timeline;
+use crate::sync::ArrayQueue;
 use corral_engine::disk::Disk;
 use corral_engine::histogram::Histogram;
 use corral_engine::history::epochs::Epochs;
@@ -38,7 +41,7 @@ use std::time::Duration;
 
 /// Transactions applied while the tree's lock is held once, and their bytes. One transaction can change thousands of nodes.
 const APPLY: (usize, usize) = (256, 256 << 10);
-/// Batches of requests that are taken from other cores in one turn.
+/// Batches of requests that are taken from other cores in one turn. Those that write nothing may take half of them.
 const INBOX_STEP: usize = 16;
 
 /// Options of a member.
@@ -79,6 +82,8 @@ pub struct Member<D: Disk, S> {
     /// What is on the disk, and where.
     pub(super) history: History,
     pub(super) timeline: Timeline,
+    pub(super) admission: Admission,
+    pub(super) retention: Retention,
     pub(super) peers: Option<Peers<S>>,
     pub(super) upkeep: Upkeep,
     pub(super) scrubbing: Scrubbing,
@@ -126,6 +131,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             exchange,
             upkeep: Upkeep::new(Schedule::new(count, bytes, options.seed)),
             scrubbing: Scrubbing::new(options.scrub, options.seed),
+            admission: Admission::new(options.bounds),
+            retention: Retention::default(),
             options,
             replica,
             log: Some(log),
@@ -180,23 +187,68 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// The direct way to the replica, for requests on this core.
     pub(super) fn direct(&mut self, now: Now) -> DirectPort<'_> {
         let log = &mut self.log.as_mut().expect(OPEN).group;
-        DirectPort { replica: &mut self.replica, log, timeline: &mut self.timeline, now }
+        DirectPort {
+            replica: &mut self.replica,
+            log,
+            timeline: &mut self.timeline,
+            admission: &mut self.admission,
+            now,
+        }
     }
 
-    /// Takes batches of requests from other cores.
-    pub(super) fn take_inbox(&mut self, now: Now) {
-        let exchange = self.exchange.clone();
-        if !exchange.inbox.is_empty() {
-            let tree = exchange.tree.read();
-            let mut direct = self.direct(now);
-            for _ in 0..INBOX_STEP {
-                let Some(request_batch) = exchange.inbox.pop() else { break };
-                request_batch.deliver(&exchange, &tree, &mut direct, exchange.host.uptime());
+    /// Takes the requests of other cores that write nothing, and as many waiting writes as [`Admission`] allows.
+    pub(super) fn admit(&mut self, now: Now) {
+        if !self.has_admissions() {
+            return;
+        }
+        let Member { exchange, replica, log, timeline, admission, peers, .. } = self;
+        let mut direct = DirectPort { replica, log: &mut log.as_mut().expect(OPEN).group, timeline, admission, now };
+        let tree = exchange.tree.read();
+        let (mut at, mut batches) = (exchange.host.uptime(), 0);
+        let mut pop = |inbox: &ArrayQueue<RequestBatch>, most: usize| {
+            (batches < most).then(|| inbox.pop()).flatten().inspect(|_| batches += 1)
+        };
+        while let Some(batch) = pop(&exchange.session_inbox, INBOX_STEP / 2) {
+            batch
+                .messages
+                .into_iter()
+                .for_each(|request| _ = direct.deliver(exchange, &tree, request, &mut &[][..], at));
+        }
+        loop {
+            direct.admission.refill(|| pop(&exchange.inbox, INBOX_STEP));
+            let Admission { current, has_deferred, is_learners_turn, .. } = &*direct.admission;
+            if current.is_empty() && !has_deferred || !direct.is_open() {
+                break;
+            }
+            let is_learners_turn = *has_deferred && (*is_learners_turn || current.is_empty());
+            direct.admission.is_learners_turn = !is_learners_turn;
+            if !is_learners_turn {
+                at = direct.admit_next(exchange, &tree, at);
+            } else if let Some((link, message)) = peers.as_mut().and_then(|peers| peers.links.next_deferred()) {
+                direct.replica.hear(&tree, direct.log, now, link, message);
+            } else {
+                direct.admission.has_deferred = false;
             }
         }
-        if exchange.inbox_waits.swap(false, Ordering::SeqCst) {
-            exchange.wake_all();
+        drop(tree);
+        if batches > 0 {
+            exchange.took_batches();
         }
+    }
+
+    /// Returns true if [`Member::admit`] has something to do.
+    fn has_admissions(&self) -> bool {
+        let Admission { own, current, has_deferred, .. } = &self.admission;
+        !self.exchange.session_inbox.is_empty()
+            || current.is_empty() && !(own.is_empty() && self.exchange.inbox.is_empty())
+            || (!current.is_empty() || *has_deferred) && self.admission.is_open(&self.replica, &self.log().group)
+    }
+
+    /// Bytes of the writes that wait for admission on `core-0` and on the links of learners.
+    pub(super) fn waiting_bytes(&self) -> usize {
+        let Admission { own, current, .. } = &self.admission;
+        let deferred = self.peers.as_ref().map_or(0, |peers| peers.links.deferred_bytes());
+        own.bytes.len() + current.bytes.len().saturating_sub(current.taken) + deferred
     }
 
     /// Closes expired sessions.
@@ -298,7 +350,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if mutation::is_on(Mutation::PendingWorkWaitsForATimer) {
             return false;
         }
-        !self.exchange.inbox.is_empty()
+        self.has_admissions()
             || applies && self.exchange.has_delivery_room()
             || self.has_commands()
             || self.has_peer_work(environment)
@@ -325,7 +377,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Bytes queued for each learner.
     pub(super) fn held_for_learners(&self) -> impl Iterator<Item = BudgetState> {
-        self.peers.iter().flat_map(|peers| peers.links.held())
+        self.peers.iter().flat_map(|peers| peers.links.held(self.replica.in_flight_bytes()))
     }
 
     /// The times that writes spent in the stages from the log to the tree.

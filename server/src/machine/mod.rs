@@ -15,6 +15,7 @@
 //!
 //! **Not here**: threads, sockets, clocks.
 
+mod admission;
 mod alarm;
 mod clients;
 mod commands;
@@ -27,6 +28,7 @@ mod peers;
 mod port;
 mod replacement;
 mod report;
+mod retention;
 mod scrubbing;
 mod send_queue;
 mod unreached;
@@ -213,7 +215,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             // A session that was active during this turn must not expire in it, however long the previous turn took.
             let is_due = is_heard || member.replica.next_expiry().is_some_and(|at| at <= now.uptime);
             member.replica.touch(&clients.take_heard(is_due), now.uptime);
-            member.take_inbox(now);
+            member.admit(now);
             member.expire(now);
             member.reap(now);
             member.hear(now, environment)?;
@@ -266,7 +268,10 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
 
     /// Returns true if another turn would find work at once that no event announces.
     pub fn has_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
-        self.clients.has_work() || self.member.as_ref().is_some_and(|member| member.has_work(environment))
+        match &self.member {
+            Some(member) => self.clients.has_work(Some(&member.admission.own)) || member.has_work(environment),
+            None => self.clients.has_work(None),
+        }
     }
 
     /// The time of the next turn if no event comes first, measured from the server's start.

@@ -2,8 +2,10 @@
 //! cores. Both time the stages of a write before the log, with two clock reads per write, or one for most of the writes that
 //! come together.
 
+use super::admission::Admission;
 use super::exchange::{CoreExchange, HandOverTiming, ReplicaRequest, RequestBatch};
 use crate::clients::worker::Port;
+use crate::coverage::Probe;
 use crate::replica::{Now, Replica};
 use crate::requests::WriteRequest;
 use crate::requests::session::ConnId;
@@ -14,15 +16,71 @@ use corral_engine::txnlog::GroupCommit;
 use corral_proto::SessionId;
 use std::time::Duration;
 
-/// The way on the replica's own core: no queue and no copy.
+/// The way on the replica's own core: no queue and no copy, unless the write must wait for admission.
 pub(super) struct DirectPort<'a> {
     pub(super) replica: &'a mut Replica,
     pub(super) log: &'a mut GroupCommit,
     pub(super) timeline: &'a mut Timeline,
+    pub(super) admission: &'a mut Admission,
     pub(super) now: Now,
 }
 
 impl DirectPort<'_> {
+    /// See [`Admission::is_open`].
+    pub(super) fn is_open(&self) -> bool {
+        self.admission.is_open(self.replica, self.log)
+    }
+
+    /// See [`Admission::is_clear`].
+    pub(super) fn is_clear(&self) -> bool {
+        self.admission.is_clear(self.replica, self.log)
+    }
+
+    /// Gives the replica the next request of the batch that is being admitted. `now` is the time at which the request before it
+    /// was done, and so is the result.
+    pub(super) fn admit_next(&mut self, exchange: &CoreExchange, tree: &Tree, now: Duration) -> Duration {
+        let current = &mut self.admission.current;
+        let Some(request) = current.messages.pop_front() else { return now };
+        let (bytes, taken) = (std::mem::take(&mut current.bytes), current.taken);
+        let mut rest = &bytes[taken..];
+        let done = self.deliver(exchange, tree, request, &mut rest, now);
+        let current = &mut self.admission.current;
+        current.taken = bytes.len() - rest.len();
+        if !current.is_empty() {
+            current.bytes = bytes;
+        }
+        done
+    }
+
+    /// Gives the replica a request of another core, whose bytes are at the front of `bytes`.
+    pub(super) fn deliver(
+        &mut self,
+        exchange: &CoreExchange,
+        tree: &Tree,
+        request: ReplicaRequest,
+        bytes: &mut &[u8],
+        now: Duration,
+    ) -> Duration {
+        match request {
+            ReplicaRequest::Write { conn, session, who, xid, op, since, body, reads, handed } => {
+                let waited = handed.waited + now.saturating_sub(handed.at);
+                let body = bytes.split_off(..body).expect("the batch holds the body of each write");
+                let reads = bytes.split_off(..reads).expect("the batch holds the reads of each write");
+                let request =
+                    WriteRequest { conn, session, identities: &who, xid, op, body, received_at: since, reads };
+                return self.write(exchange, tree, &request, HandOverTiming { at: now, waited, ..handed });
+            }
+            ReplicaRequest::Open { conn, timeout_ms } => {
+                self.replica.open_session(tree, self.log, self.now, conn, timeout_ms)
+            }
+            ReplicaRequest::Renew { conn, id, password, timeout_ms } => {
+                self.replica.renew_session(self.now, conn, id, &password, timeout_ms);
+            }
+            ReplicaRequest::Heard(sessions) => self.replica.touch(&sessions, self.now.uptime),
+        }
+        now
+    }
+
     /// Sequences a write that was `handed` over. Returns the time at which that was done.
     fn write(
         &mut self,
@@ -65,7 +123,10 @@ const PASSWORD_BYTES: usize = 17;
 pub(super) enum Route<'a> {
     Direct(DirectPort<'a>),
     /// Requests collected for the replica, handed over at the end of the run.
-    Queue(&'a mut RequestBatch),
+    Queue {
+        writes: &'a mut RequestBatch,
+        sessions: &'a mut RequestBatch,
+    },
 }
 
 /// The way to the replica for one run of requests. It measures the stages of each write.
@@ -101,8 +162,15 @@ impl<'a> ReplicaPort<'a> {
 impl Port for ReplicaPort<'_> {
     fn has_room(&self) -> bool {
         match &self.route {
+            Route::Direct(direct) => !direct.admission.own.is_full(),
+            Route::Queue { writes, .. } => !writes.is_full(),
+        }
+    }
+
+    fn has_room_to_renew(&self) -> bool {
+        match &self.route {
             Route::Direct(_) => true,
-            Route::Queue(request_batch) => !request_batch.is_full(),
+            Route::Queue { sessions, .. } => !sessions.is_full(),
         }
     }
 
@@ -119,9 +187,14 @@ impl Port for ReplicaPort<'_> {
         let waited = at.saturating_sub(request.received_at).saturating_sub(decoded);
         let handed = HandOverTiming { at, decode: decoded, waited };
         self.mark = match &mut self.route {
-            Route::Direct(direct) => direct.write(self.exchange, tree, request, handed),
-            Route::Queue(request_batch) => {
-                request_batch.write(request, handed);
+            Route::Direct(direct) if direct.is_clear() => direct.write(self.exchange, tree, request, handed),
+            Route::Direct(DirectPort { admission: Admission { own: writes, .. }, .. }) => {
+                Probe::WriteWaitsForAdmission.hit();
+                writes.write(request, handed);
+                self.exchange.host.uptime()
+            }
+            Route::Queue { writes, .. } => {
+                writes.write(request, handed);
                 self.exchange.host.uptime()
             }
         };
@@ -132,10 +205,11 @@ impl Port for ReplicaPort<'_> {
 
     fn open_session(&mut self, tree: &Tree, conn: ConnId, timeout_ms: i32) {
         match &mut self.route {
-            Route::Direct(DirectPort { replica, log, now, .. }) => {
-                replica.open_session(tree, log, *now, conn, timeout_ms)
+            Route::Direct(direct) if direct.is_clear() => {
+                direct.replica.open_session(tree, direct.log, direct.now, conn, timeout_ms)
             }
-            Route::Queue(request_batch) => request_batch.put(ReplicaRequest::Open { conn, timeout_ms }),
+            Route::Direct(direct) => direct.admission.own.put(ReplicaRequest::Open { conn, timeout_ms }),
+            Route::Queue { writes, .. } => writes.put(ReplicaRequest::Open { conn, timeout_ms }),
         }
     }
 
@@ -144,35 +218,9 @@ impl Port for ReplicaPort<'_> {
             Route::Direct(DirectPort { replica, now, .. }) => {
                 replica.renew_session(*now, conn, id, password, timeout_ms)
             }
-            Route::Queue(request_batch) => {
+            Route::Queue { sessions, .. } => {
                 let password = password[..password.len().min(PASSWORD_BYTES)].into();
-                request_batch.put(ReplicaRequest::Renew { conn, id, password, timeout_ms });
-            }
-        }
-    }
-}
-
-impl RequestBatch {
-    /// Gives the requests to the replica. `now` is the time of arrival.
-    pub(super) fn deliver(self, exchange: &CoreExchange, tree: &Tree, direct: &mut DirectPort<'_>, mut now: Duration) {
-        let mut bytes = &self.bytes[..];
-        for message in self.messages {
-            match message {
-                ReplicaRequest::Write { conn, session, who, xid, op, since, body, reads, handed } => {
-                    let waited = handed.waited + now.saturating_sub(handed.at);
-                    let body = bytes.split_off(..body).expect("the batch holds the body of each write");
-                    let reads = bytes.split_off(..reads).expect("the batch holds the reads of each write");
-                    let request =
-                        WriteRequest { conn, session, identities: &who, xid, op, body, received_at: since, reads };
-                    now = direct.write(exchange, tree, &request, HandOverTiming { at: now, waited, ..handed });
-                }
-                ReplicaRequest::Open { conn, timeout_ms } => {
-                    direct.replica.open_session(tree, direct.log, direct.now, conn, timeout_ms);
-                }
-                ReplicaRequest::Renew { conn, id, password, timeout_ms } => {
-                    direct.replica.renew_session(direct.now, conn, id, &password, timeout_ms);
-                }
-                ReplicaRequest::Heard(sessions) => direct.replica.touch(&sessions, direct.now.uptime),
+                sessions.put(ReplicaRequest::Renew { conn, id, password, timeout_ms });
             }
         }
     }

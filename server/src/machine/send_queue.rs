@@ -116,6 +116,11 @@ impl SendQueue {
         matches!(self.parts.front(), Some(Part::Stream(..)))
     }
 
+    /// Returns true if the stream at the front of the queue has a piece that no write has taken yet.
+    pub(super) fn has_piece(&self) -> bool {
+        matches!(self.parts.front(), Some(Part::Stream(pieces, _)) if !pieces.is_empty())
+    }
+
     /// Queues a packet.
     pub(super) fn packet(&mut self, message: Message) {
         let Message { kind, zxid, data, auth, held } = message;

@@ -1,10 +1,11 @@
-//! Looks after the history of a running member: takes a snapshot when one is due, releases the log that no restart needs,
+//! Looks after the history of a running member: takes a snapshot when one is due,
 //! notes how far the log has reached, and has the files checked.
 //!
 //! **Not here**: how often snapshots are due ([`corral_engine::snapshot::schedule`]); what follows damage
-//! ([`super::scrubbing`]); the threads that do the work ([`super::jobs`]).
+//! ([`super::scrubbing`]); how much of the log stays ([`super::retention`]); the threads that do the work ([`super::jobs`]).
 
 use super::jobs::{Job, JobEvent};
+use super::retention::Retention;
 use super::{CoreEnvironment, Member};
 use crate::coverage::Probe;
 use crate::replica::Now;
@@ -12,7 +13,6 @@ use corral_engine::disk::{Disk, LogSync};
 use corral_engine::histogram::Histogram;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::snapshot::schedule::Schedule;
-use corral_engine::txnlog::Released;
 use corral_engine::txnlog::log::LogCounters;
 use corral_engine::txnlog::reach::REACH_MAX;
 use corral_engine::{StorageError, snapshot};
@@ -28,7 +28,7 @@ pub(super) struct Upkeep {
     schedule: Schedule,
     /// The newest snapshot, by the transaction in its name, and its size in bytes.
     pub(super) newest: Option<Zxid>,
-    newest_bytes: Option<u64>,
+    pub(super) newest_bytes: Option<u64>,
     /// The newest transaction for which a note of the log's end was requested, and the time of the next note.
     noted: (Zxid, Duration),
     /// What the schedule knows of the log.
@@ -89,7 +89,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// # Errors
     /// One line for the operator: the directory cannot be read.
     pub(super) fn begin_upkeep(&mut self) -> Result<(), String> {
-        let newest = snapshot::list(&self.options.snapshots.dir).map_err(|error| error.to_string())?.into_iter().next();
+        let snapshots = snapshot::list(&self.options.snapshots.dir).map_err(|error| error.to_string())?;
+        let newest = snapshots.first().cloned();
+        self.retention = Retention::new(snapshots);
         let start = newest.as_ref().map(|(start, _)| *start);
         // Bytes logged before the restart count too. Otherwise the log of a server that restarts often would
         // grow without bound.
@@ -121,6 +123,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 JobEvent::Snapshot(outcome) => self.snapshot_ended(outcome, now.uptime),
             }
         }
+        self.release_log(now.uptime, environment);
         if let Some(order) = self.scrub_order(now.uptime)
             && environment.begin(Job::Scrub(order))
         {
@@ -149,17 +152,15 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 (upkeep.newest, upkeep.newest_bytes) = (Some(start), Some(bytes));
                 upkeep.snapshots.time(took);
                 self.scrubbing.snapshot_taken();
-                if let Some(upto) = release_log_upto {
-                    // A learner that takes a snapshot will be sent what follows it in the log. On a full disk it has to begin
-                    // again.
-                    let needed = self.replica.log_needed_from().filter(|_| self.log().shortage().is_none());
-                    self.open_log_mut().release(needed.map_or(upto, |needed| needed.min(upto)), Released::Reused);
-                }
+                self.retention.snapshot_taken(release_log_upto);
             }
             SnapshotOutcome::Failed(error) => {
                 Probe::SnapshotFailed.hit();
                 upkeep.failures += 1;
                 let pause = upkeep.schedule.failed(now).as_secs();
+                if matches!(error, StorageError::Full { .. }) {
+                    self.retention.snapshot_lacked_space();
+                }
                 self.scrubbing.snapshot_failed();
                 tracing::error!(
                     "no snapshot was taken: {error}; the log is kept, so nothing is lost, but it grows. Trying again in {pause} s"

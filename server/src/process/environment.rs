@@ -378,6 +378,10 @@ impl Jobs for ThreadEnvironment {
         self.own().jobs.next_event()
     }
 
+    fn retained_snapshots(&self) -> Option<usize> {
+        self.shared.config.snapshots.retain
+    }
+
     fn cancel_jobs(&mut self, history: &mut History) {
         let own = self.own();
         own.jobs.interrupt();

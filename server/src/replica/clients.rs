@@ -7,9 +7,10 @@
 //! **Not here**: how a request becomes a transaction ([`crate::requests::sequencer`]), connections
 //! ([`crate::clients::worker`]).
 
+use super::following::Forwarded;
 use super::leading::LeaderState;
 use super::read_only::ReadOnly;
-use super::{Command, Now, PendingClient, Replica, Role, TxnOrigin, millis};
+use super::{Command, Now, PendingClient, Replica, Role, TxnOrigin, charge, millis};
 use crate::clients::delivery::Item;
 use crate::consensus::leadership::{self, LinkId};
 use crate::consensus::message::Message;
@@ -79,11 +80,13 @@ impl Replica {
                 following.touched_sessions.insert(session, *timeout_ms);
                 let is_numbered = !mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers);
                 let number = if is_numbered { self.request_numbers.next() } else { xid };
+                let bytes = body.len() + who.encoded().len();
                 if op == OpCode::Sync {
-                    following.syncs.push_back((asker, sync_path(body).map(Box::from)));
+                    following.forward_sync(asker, sync_path(body).map(Box::from), charge(bytes, None));
                 } else {
                     let reads = ReadsWithWrite::of(request, &mut self.room_for_reads);
-                    following.forwarded.entry(session).or_default().push_back((number, asker, reads));
+                    following
+                        .forward(session, Forwarded { number, asker, charge: charge(bytes, reads.as_ref()), reads });
                 }
                 self.forward(ForwardedRequest { session, xid: number, op: op.code(), body }, Some(who));
             }
@@ -94,7 +97,11 @@ impl Replica {
     /// Replies to a `sync` of a leader's own client when everything that was ordered before it is applied.
     fn sync(&mut self, tree: &Tree, asker: PendingClient, path: Option<&str>) {
         let waits = !mutation::is_on(Mutation::SyncsAreAnsweredAtOnce);
-        if let (Some(newest), Role::Leading(leading), true) = (self.proposals.back(), &mut self.role, waits) {
+        if let (Some(newest), Role::Leading(leading), true) = (self.proposals.back_mut(), &mut self.role, waits) {
+            // It is answered when that transaction is applied.
+            let charge = charge(path.map_or(0, str::len), None);
+            newest.charge += charge;
+            self.proposals_charge += charge;
             leading.syncs.push_back((newest.zxid, asker, path.map(Box::from)));
         } else {
             self.answer(asker, tree.last_applied(), 0, &Response::Sync(path), false);
@@ -168,7 +175,7 @@ impl Replica {
         };
         let header = TxnHeader { session, cxid, zxid, time_ms: now.wall_ms };
         decide(leading, zxid, &mut |txn, digest| log.append(&TxnEntry { header, txn, digest }, now.uptime));
-        self.logged(zxid, now.wall_ms, from, reads);
+        self.logged(log, now.wall_ms, from, reads);
     }
 
     /// Forwards a request to the leader. Apache's leaders need the client's identities (`who`). Requests of
@@ -192,7 +199,7 @@ impl Replica {
             Role::Following(following) => {
                 // The id of a new session is unique by itself.
                 let (xid, op, body) = (asker.xid, asker.op.code(), &timeout_ms.to_be_bytes());
-                following.forwarded.entry(session).or_default().push_back((xid, asker, None));
+                following.forward(session, Forwarded { number: xid, asker, reads: None, charge: charge(0, None) });
                 self.forward(ForwardedRequest { session, xid, op, body }, None);
             }
             _ => self.open_read_only(now, conn, session, timeout_ms),
@@ -473,6 +480,7 @@ impl Replica {
             },
             Role::Following(following) => {
                 following.touched_sessions.remove(&session);
+                following.forget(session);
                 following.clients.remove(&session).map(|(conn, _)| conn)
             }
             _ => None,

@@ -9,6 +9,7 @@
 //!
 //! **Not here**: the protocol on the link ([`Learner`]), and when transactions are applied.
 
+use super::lease::Lease;
 use super::{PendingClient, ReplicaOptions};
 use crate::consensus::leadership::LinkId;
 use crate::consensus::learner::Learner;
@@ -24,14 +25,15 @@ pub(super) struct FollowerState {
     pub(super) is_observer: bool,
     /// The sessions of the clients connected here, with their timeouts in ms.
     pub(super) clients: BTreeMap<SessionId, (ConnId, i32)>,
-    /// Requests that were forwarded to the leader, by session and in order. Each has its number, and the reads that are
-    /// answered before it.
-    pub(super) forwarded: BTreeMap<SessionId, VecDeque<(Xid, PendingClient, Option<ReadsWithWrite>)>>,
+    /// Requests that were forwarded to the leader, by session and in order.
+    forwarded: BTreeMap<SessionId, VecDeque<Forwarded>>,
+    /// The sum of the charges for these and for `syncs`.
+    pub(super) forwarded_charge: usize,
     /// Clients that want to resume a session, and that wait until the leader confirms it. With the timeout in
     /// ms.
     pub(super) renewals: BTreeMap<SessionId, VecDeque<(ConnId, i32)>>,
-    /// Clients that wait for the leader's reply to their `sync`.
-    pub(super) syncs: VecDeque<(PendingClient, Option<Box<str>>)>,
+    /// Clients that wait for the leader's reply to their `sync`, each with its path and its charge.
+    syncs: VecDeque<(PendingClient, Option<Box<str>>, usize)>,
     /// Clients whose `sync` the leader has answered. They wait until everything up to the zxid is applied
     /// here.
     pub(super) synced: VecDeque<(Zxid, PendingClient, Option<Box<str>>)>,
@@ -42,6 +44,17 @@ pub(super) struct FollowerState {
     /// How long the leader may be silent before it has synchronized this learner, and after that.
     patience: (Duration, Duration),
     silent_until: Duration,
+    pub(super) lease: Lease,
+}
+
+/// A request that was forwarded to the leader and has not come back.
+pub(super) struct Forwarded {
+    pub(super) number: Xid,
+    pub(super) asker: PendingClient,
+    /// The reads that are answered before it.
+    pub(super) reads: Option<ReadsWithWrite>,
+    /// The memory that it takes here, on the link and at the leader, in bytes.
+    pub(super) charge: usize,
 }
 
 impl FollowerState {
@@ -53,6 +66,7 @@ impl FollowerState {
             is_observer: !options.ensemble.is_voter(options.me),
             clients: BTreeMap::new(),
             forwarded: BTreeMap::new(),
+            forwarded_charge: 0,
             renewals: BTreeMap::new(),
             syncs: VecDeque::new(),
             synced: VecDeque::new(),
@@ -60,6 +74,7 @@ impl FollowerState {
             synchronizes_since: None,
             patience,
             silent_until: now + patience.0,
+            lease: Lease::new(patience.1 + options.tick),
         }
     }
 
@@ -79,15 +94,43 @@ impl FollowerState {
         if self.learner.is_synchronized() { "syncLimit" } else { "initLimit" }
     }
 
+    /// Records a request of `session` that is sent to the leader.
+    pub(super) fn forward(&mut self, session: SessionId, request: Forwarded) {
+        self.forwarded_charge += request.charge;
+        self.forwarded.entry(session).or_default().push_back(request);
+    }
+
+    /// Records a `sync` that is sent to the leader.
+    pub(super) fn forward_sync(&mut self, asker: PendingClient, path: Option<Box<str>>, charge: usize) {
+        self.forwarded_charge += charge;
+        self.syncs.push_back((asker, path, charge));
+    }
+
+    /// The leader has answered the oldest `sync`.
+    pub(super) fn sync_answered(&mut self) {
+        if let Some((asker, path, charge)) = self.syncs.pop_front() {
+            self.forwarded_charge -= charge;
+            self.synced.push_back((self.learner.committed(), asker, path));
+        }
+    }
+
+    /// Forgets the requests of a session that has ended. If a leader has left one of them unanswered, its charge ends here.
+    pub(super) fn forget(&mut self, session: SessionId) {
+        let requests = self.forwarded.remove(&session).unwrap_or_default();
+        self.forwarded_charge -= requests.iter().map(|request| request.charge).sum::<usize>();
+    }
+
     /// The local client that requested this transaction, with the reads to answer before it. `None` if no
     /// local client did.
     pub(super) fn asker(&mut self, header: &TxnHeader) -> Option<(PendingClient, Option<ReadsWithWrite>)> {
         let waiting = self.forwarded.get_mut(&header.session)?;
-        let asker = waiting.pop_front_if(|(number, ..)| *number == header.cxid);
+        let asker = waiting.pop_front_if(|request| request.number == header.cxid);
         if waiting.is_empty() {
             self.forwarded.remove(&header.session);
         }
-        asker.map(|(_, asker, reads)| (asker, reads))
+        let Forwarded { asker, reads, charge, .. } = asker?;
+        self.forwarded_charge -= charge;
+        Some((asker, reads))
     }
 }
 

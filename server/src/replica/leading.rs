@@ -16,7 +16,7 @@
 
 use super::{LogState, PendingClient, ReplicaOptions, millis};
 use crate::consensus::leadership::{LeaderAction, Leadership, LinkId};
-use crate::consensus::message::{Message, Record};
+use crate::consensus::message::{Extension, Message, Record};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
@@ -75,6 +75,8 @@ struct LinkTimeouts {
     awaited_ack: Option<(Zxid, Duration)>,
     /// True if it has read everything that it lacked, but has not yet acknowledged that it is durable.
     has_taken_all: bool,
+    /// The newest stamp of its clock, which pings return to it ([`super::lease`]).
+    stamp: Option<u64>,
 }
 
 impl LeaderState {
@@ -130,7 +132,10 @@ impl LeaderState {
     pub(super) fn connected(&mut self, link: LinkId, now: Duration) {
         self.leadership.connected(link);
         let silent_until = now + self.beginning;
-        self.links.insert(link, LinkTimeouts { heard_at: now, silent_until, awaited_ack: None, has_taken_all: false });
+        self.links.insert(
+            link,
+            LinkTimeouts { heard_at: now, silent_until, awaited_ack: None, has_taken_all: false, stamp: None },
+        );
     }
 
     /// The epoch is established. From now on the synchronized learners answer pings.
@@ -172,6 +177,15 @@ impl LeaderState {
             watched.heard_at = now;
             watched.silent_until = now + self.patience.max(watched.silent_until.saturating_sub(now));
             self.progress(link, now);
+        }
+    }
+
+    /// Keeps the stamp in a learner's packet, if it has one.
+    pub(super) fn stamped(&mut self, link: LinkId, message: &Message) {
+        if let Some(stamp) = message.extension(Extension::Stamp)
+            && let Some(watched) = self.links.get_mut(&link)
+        {
+            watched.stamp = Some(stamp);
         }
     }
 
@@ -238,9 +252,14 @@ impl LeaderState {
             Probe::LearnerTimedOut.hit_if(why.is_some());
             out.extend(why.map(|why| LeaderAction::Drop(*link, why.to_owned())));
         }
-        out.extend(
-            self.leadership.served().map(|link| LeaderAction::Send(link, Message::about(PacketKind::Ping, proposed))),
-        );
+        for link in self.leadership.served() {
+            let stamp = self.links.get(&link).and_then(|watched| watched.stamp);
+            let ping = Message::about(PacketKind::Ping, proposed);
+            out.push(LeaderAction::Send(
+                link,
+                stamp.map_or(ping.clone(), |stamp| ping.with_extension(Extension::Stamp, stamp)),
+            ));
+        }
         let is_whole_tick = self.beats.is_multiple_of(2);
         if is_whole_tick && self.leadership.is_established() && !self.leadership.has_quorum() {
             out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));

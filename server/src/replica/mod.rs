@@ -30,6 +30,7 @@ mod clients;
 mod figures;
 mod following;
 mod leading;
+mod lease;
 mod read_only;
 mod roles;
 mod txn_ages;
@@ -59,6 +60,7 @@ use bytes::{Bytes, BytesMut};
 use corral_engine::Tree;
 use corral_engine::histogram::Histogram;
 use corral_engine::tree::Change;
+use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_net::{put_frame, split_frames};
 use corral_proto::peer::Notification;
@@ -71,6 +73,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use txn_ages::TxnAges;
+
+/// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and the links.
+const WRITE_OVERHEAD: usize = 256;
 
 /// The time of a step. The caller reads both clocks once per step.
 #[derive(Clone, Copy, Debug)]
@@ -223,6 +228,8 @@ pub struct Replica {
     /// The newest transactions. While this member leads, its leadership has them instead.
     history: CommittedLog,
     proposals: VecDeque<Proposal>,
+    /// The sum of their charges.
+    proposals_charge: usize,
     /// For [`ReadsWithWrite::of`].
     room_for_reads: BytesMut,
     /// How many proposals at the front of `proposals` have their record.
@@ -264,6 +271,8 @@ struct Proposal {
     record: Bytes,
     /// Reads that are answered right before it is applied.
     reads: Option<ReadsWithWrite>,
+    /// The memory that is held until it is applied, in bytes.
+    charge: usize,
 }
 
 /// Where a transaction came from, as far as this member must know.
@@ -314,6 +323,7 @@ impl Replica {
             read_only: ReadOnly::Off,
             history,
             proposals: VecDeque::new(),
+            proposals_charge: 0,
             room_for_reads: BytesMut::new(),
             cut: 0,
             durable: epochs.last,
@@ -456,6 +466,7 @@ impl Replica {
         let leads = matches!(self.role, Role::Leading(_));
         assert!(self.cut > 0 && (leads || proposal.zxid <= self.durable), "committed transactions are in the log");
         self.cut -= 1;
+        self.proposals_charge -= proposal.charge;
         let entry = TxnEntry::decode(&proposal.record).expect("it was checked when received, or encoded here");
         assert!(entry.header.zxid == proposal.zxid, "the record has the zxid of its proposal");
         self.ages.others += u64::from(!matches!(proposal.from, TxnOrigin::Client(_)));
@@ -549,13 +560,24 @@ impl Replica {
         outbox.items.push(Item::Reply { conn, xid, op, zxid, frame: start..outbox.bytes.len(), last });
     }
 
-    /// Records that a transaction was appended to the log. Its leader has created it at `created_ms`. `reads` are answered right
+    /// Records that a transaction was appended to `log`. Its leader has created it at `created_ms`. `reads` are answered right
     /// before it is applied.
-    fn logged(&mut self, zxid: Zxid, created_ms: i64, from: TxnOrigin, reads: Option<ReadsWithWrite>) {
+    fn logged(&mut self, log: &GroupCommit, created_ms: i64, from: TxnOrigin, reads: Option<ReadsWithWrite>) {
+        let (zxid, charge) = (log.last(), charge(log.last_held(), reads.as_ref()));
+        self.proposals_charge += charge;
         self.counters.logged += 1;
         self.ages.logged(zxid, created_ms);
         self.epochs.last = zxid;
-        self.proposals.push_back(Proposal { zxid, from, record: Bytes::new(), reads });
+        self.proposals.push_back(Proposal { zxid, from, record: Bytes::new(), reads, charge });
+    }
+
+    /// The bytes that are charged for writes in flight: on a leader those that are not applied yet, on a learner those that it has
+    /// forwarded and that have not come back. The charge does not end with a write's connection.
+    pub fn in_flight_bytes(&self) -> usize {
+        match &self.role {
+            Role::Following(following) => following.forwarded_charge,
+            _ => self.proposals_charge,
+        }
     }
 
     /// Returns true if there are commands to carry out.
@@ -611,6 +633,11 @@ impl Replica {
 /// another connection or is gone.
 fn ends_connection(code: i32) -> bool {
     matches!(ErrorCode::from_code(code), Some(ErrorCode::SessionMoved | ErrorCode::SessionExpired))
+}
+
+/// The charge for a write of this size, and for the reads that go with it.
+fn charge(bytes: usize, reads: Option<&ReadsWithWrite>) -> usize {
+    WRITE_OVERHEAD + bytes + reads.map_or(0, |reads| reads.frames.len())
 }
 
 fn millis(ms: i32) -> Duration {

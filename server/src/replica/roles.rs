@@ -13,7 +13,7 @@ use super::{Command, LogState, Now, Replica, Role, TxnOrigin};
 use crate::consensus::election::{Elected, LOST_HISTORY, Outbox};
 use crate::consensus::leadership::{self, Leadership, LinkId};
 use crate::consensus::learner::{self, Learner};
-use crate::consensus::message::Message;
+use crate::consensus::message::{Extension, Message};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::Tree;
@@ -132,6 +132,8 @@ impl Replica {
                     let limit = following.limit();
                     let hint = if self.serving || self.election.may_count() { "" } else { NEWCOMER_HINT };
                     self.look(now, &format!("the leader was silent for {limit} ticks{hint}"));
+                } else if self.serving {
+                    self.check_lease(now);
                 }
             }
             Role::Leading(leading) => {
@@ -150,11 +152,36 @@ impl Replica {
             Role::AwaitingLog => None,
             Role::Looking => self.election.deadline(),
             Role::Connecting { again_at, by, .. } => Some(again_at.map_or(*by, |at| at.min(*by))),
-            Role::Following(following) => Some(following.deadline()),
+            Role::Following(following) => {
+                Some(self.lease_end().map_or(following.deadline(), |end| end.min(following.deadline())))
+            }
             Role::Leading(_) if self.options.ensemble.is_alone(self.options.me) => None,
             Role::Leading(leading) => Some(leading.deadline()),
         };
         role.into_iter().chain(self.read_only_from()).min()
+    }
+
+    /// When this learner must stop serving unless its lease is renewed.
+    fn lease_end(&self) -> Option<Duration> {
+        let Role::Following(following) = &self.role else { return None };
+        (self.serving && !mutation::is_on(Mutation::StaleLearnersServe)).then(|| following.lease.end())
+    }
+
+    /// Leaves the leader if the tree may be too stale to serve. Returns false if so.
+    fn check_lease(&mut self, now: Duration) -> bool {
+        let Role::Following(following) = &mut self.role else { return false };
+        following.lease.advance(following.learner.applicable());
+        if now < following.lease.end() || mutation::is_on(Mutation::StaleLearnersServe) {
+            return true;
+        }
+        Probe::LeaseExpired.hit();
+        let cause = match following.learner.applicable() < following.learner.committed() {
+            true if self.log_state.is_full => "the disk of its log is full or refuses new files",
+            true => "the disk of its log hangs or is too slow",
+            false => "the link to the leader is too slow",
+        };
+        self.look(now, &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"));
+        false
     }
 
     /// Reports the result of connecting to `leader`. `link` is `None` if it failed.
@@ -205,6 +232,9 @@ impl Replica {
     pub fn lost(&mut self, now: Duration, link: LinkId, why: &str) {
         match &mut self.role {
             Role::Leading(leading) => {
+                if let Some(sid) = leading.leadership.learner(link) {
+                    tracing::warn!("the link to server {sid} was closed: {why}");
+                }
                 let mut actions = Vec::new();
                 leading.disconnected(link, &mut actions);
                 self.lead(now, actions);
@@ -255,6 +285,15 @@ impl Replica {
         self.leadership().and_then(Leadership::needed_from)
     }
 
+    /// Drops the learners that need the log from before `zxid`, for this reason.
+    pub fn drop_learners_before(&mut self, now: Duration, zxid: Zxid, why: &str) {
+        let readers = self.leadership().into_iter().flat_map(Leadership::log_readers);
+        let drops = readers
+            .filter(|(_, have)| *have < zxid)
+            .map(|(link, _)| leadership::LeaderAction::Drop(link, why.to_owned()));
+        self.lead(now, drops.collect());
+    }
+
     /// The transfer from the log failed after something was sent, and the link is closed.
     pub fn log_failed(&mut self, now: Duration, link: LinkId, why: &str) {
         if let Role::Leading(leading) = &mut self.role {
@@ -295,6 +334,9 @@ impl Replica {
         }
         match &mut self.role {
             Role::Leading(leading) => {
+                if matches!(said.kind, PacketKind::Ping | PacketKind::Ack) {
+                    leading.stamped(link, &said);
+                }
                 let mut actions = Vec::new();
                 leading.leadership.hear(link, said, &mut actions);
                 for (link, said) in self.lead(now.uptime, actions) {
@@ -367,7 +409,7 @@ impl Replica {
     /// The log ends with `end`, and the tree has all of it.
     fn begin_at(&mut self, end: Zxid) {
         self.proposals.clear();
-        self.cut = 0;
+        (self.cut, self.proposals_charge) = (0, 0);
         (self.epochs.last, self.durable, self.committed) = (end, end, end);
         self.catches_up_to = end;
     }
@@ -488,6 +530,9 @@ impl Replica {
                     break;
                 }
                 leadership::LeaderAction::Drop(link, why) => {
+                    if let Some(sid) = self.leadership().and_then(|leadership| leadership.learner(link)) {
+                        tracing::warn!("server {sid} is dropped: {why}");
+                    }
                     self.commands.push(Command::Drop(link, why));
                     let mut more = Vec::new();
                     if let Role::Leading(leading) = &mut self.role {
@@ -510,9 +555,15 @@ impl Replica {
             let Role::Following(following) = &mut self.role else { return };
             let link = following.link;
             match action {
-                learner::LearnerAction::Send(message) => self.commands.push(Command::Send(link, message)),
+                learner::LearnerAction::Send(message) => {
+                    let is_stamped = message.kind == PacketKind::Ack && message.zxid.counter() == 0;
+                    self.commands.push(Command::Send(link, if is_stamped { stamp(message, now) } else { message }));
+                }
                 learner::LearnerAction::Promise(epoch) => self.promise(epoch),
-                learner::LearnerAction::AdoptEpoch(epoch) => self.take_over(epoch),
+                learner::LearnerAction::AdoptEpoch(epoch) => {
+                    following.lease.acknowledged(following.learner.committed(), now);
+                    self.take_over(epoch);
+                }
                 learner::LearnerAction::Truncate(upto) => self.commands.push(Command::Truncate(upto)),
                 learner::LearnerAction::Load(zxid) => self.commands.push(Command::Load(link, zxid)),
                 learner::LearnerAction::Verify(upto, digest) => self.commands.push(Command::Verify(link, upto, digest)),
@@ -523,7 +574,7 @@ impl Replica {
                             None => (TxnOrigin::Nobody, None),
                         };
                         log.append_encoded(zxid, &record, now);
-                        self.logged(zxid, entry.header.time_ms, from, reads);
+                        self.logged(log, entry.header.time_ms, from, reads);
                     }
                     Ok(entry) => {
                         let why = format!("proposal {zxid} contains transaction {}", entry.header.zxid);
@@ -541,25 +592,31 @@ impl Replica {
                 learner::LearnerAction::Serve => {
                     self.election.established(following.learner.epoch().into());
                     self.committed = following.learner.applicable();
-                    self.commands.push(Command::Serve);
+                    following.lease.begin(following.learner.committed(), now);
+                    if self.check_lease(now) {
+                        self.commands.push(Command::Serve);
+                    }
                 }
-                learner::LearnerAction::Pass(message) => self.on_session_packet(message),
+                learner::LearnerAction::Pass(message) => self.on_session_packet(now, message),
                 learner::LearnerAction::Leave(why) => return self.look(now, &why),
             }
         }
     }
 
     /// Handles a packet from the leader about sessions or clients.
-    fn on_session_packet(&mut self, message: Message) {
+    fn on_session_packet(&mut self, now: Duration, message: Message) {
         let Role::Following(following) = &mut self.role else { return };
         match message.kind {
             PacketKind::Ping => {
+                let sent = message.extension(Extension::Stamp).map_or(now, |us| Duration::from_micros(us).min(now));
+                following.lease.renew(following.learner.committed(), sent);
+                following.lease.advance(following.learner.applicable());
                 let heard = std::mem::take(&mut following.touched_sessions);
                 let heard = heard.into_iter().map(|(session, timeout_ms)| ActiveSession { session, timeout_ms });
                 let mut data: Vec<u8> = heard.flat_map(|touched| touched.to_vec()).collect();
                 loop {
                     let rest = data.split_off(data.len().min(HEARD_BYTES_MAX));
-                    let pong = Message::with(PacketKind::Ping, message.zxid, data);
+                    let pong = stamp(Message::with(PacketKind::Ping, message.zxid, data), now);
                     self.commands.push(Command::Send(following.link, pong));
                     if rest.is_empty() {
                         break;
@@ -567,11 +624,7 @@ impl Replica {
                     data = rest;
                 }
             }
-            PacketKind::Sync => {
-                if let Some((asker, path)) = following.syncs.pop_front() {
-                    following.synced.push_back((following.learner.committed(), asker, path));
-                }
-            }
+            PacketKind::Sync => following.sync_answered(),
             _ => self.revalidated(&message),
         }
     }
@@ -591,6 +644,11 @@ impl Replica {
             self.commands.push(Command::AdoptEpoch(epoch));
         }
     }
+}
+
+/// Adds a learner's clock to its packet ([`super::lease`]).
+fn stamp(message: Message, now: Duration) -> Message {
+    message.with_extension(Extension::Stamp, now.as_micros() as u64)
 }
 
 /// Said when a leader gives up while this member has no data.

@@ -386,9 +386,7 @@ fn sessions_that_expire_at_once_do_not_block_other_clients() {
 }
 
 fn metric(ensemble: &Ensemble, id: usize, name: &str) -> u64 {
-    let mntr = four_letter_word(ensemble.address(id), "mntr", WAIT_MAX).expect("the member replies");
-    let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
-    line.expect("the metric exists").parse().expect("a number")
+    crate::common::metric(ensemble.address(id), name) as u64
 }
 
 /// Sets the flag when dropped, so that the threads of a scope stop even after a panic.

@@ -5,6 +5,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod backpressure;
 mod crowds;
 mod memory;
 mod slow_followers;
@@ -13,7 +14,11 @@ use common::trials::run;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let modules =
-        [("crowds", crowds::tests()), ("memory", memory::tests()), ("slow_followers", slow_followers::tests())];
+    let modules = [
+        ("backpressure", backpressure::tests()),
+        ("crowds", crowds::tests()),
+        ("memory", memory::tests()),
+        ("slow_followers", slow_followers::tests()),
+    ];
     run(Some(1), modules)
 }

@@ -171,9 +171,7 @@ impl Server {
 
     /// Returns the value of one line of `mntr`.
     pub(crate) fn metric(&self, name: &str) -> f64 {
-        let mntr = four_letter_word(self.address, "mntr", WAIT_MAX).expect("the server answers");
-        let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
-        line.unwrap_or_else(|| panic!("{name} is missing: {mntr}")).parse().expect("a number")
+        metric(self.address, name)
     }
 
     /// Pauses the server while `act` runs. Its files do not change meanwhile.
@@ -202,6 +200,13 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Returns the value of one line of a server's `mntr`.
+pub(crate) fn metric(address: SocketAddr, name: &str) -> f64 {
+    let mntr = four_letter_word(address, "mntr", WAIT_MAX).expect("the server answers");
+    let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
+    line.unwrap_or_else(|| panic!("{name} is missing: {mntr}")).parse().expect("a number")
 }
 
 pub(crate) fn create(client: &mut BlockingClient, path: &str, data: &[u8]) -> Result<(), ClientError> {

@@ -12,6 +12,7 @@ mod addresses;
 mod clients;
 mod disks;
 mod kerberos_members;
+mod learners;
 mod mixed;
 mod mounts;
 mod oracle;
@@ -37,6 +38,7 @@ fn main() -> ExitCode {
         ("programs", programs::tests()),
         ("mixed", mixed::tests()),
         ("disks", disks::tests(mounts.as_ref())),
+        ("learners", learners::tests(mounts.as_ref())),
         ("partition", partition::tests(network.as_ref())),
         ("mounts", mounts::tests(mounts.as_ref())),
         ("addresses", addresses::tests(network.as_ref(), mounts.as_ref())),

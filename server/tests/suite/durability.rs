@@ -240,3 +240,22 @@ fn raw_session(server: &Server) -> std::net::TcpStream {
     stream.read_exact(&mut [0; 41]).unwrap();
     stream
 }
+
+/// Regression: a member whose log was full took no snapshot, so it never released the log that its snapshots covered.
+#[test]
+fn startup_releases_the_log_that_the_retained_snapshots_cover() {
+    let dir = temp_dir();
+    let settings = ["preAllocSize=64", "snapCount=40"];
+    let server = Server::start(dir.path(), &[&settings[..], &["autopurge.purgeInterval=0"]].concat());
+    let mut client = server.client();
+    eventually("there are many snapshots", || {
+        (0..40).for_each(|_| set(&mut client, "/", &[7; 3000]).unwrap());
+        (corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).unwrap().len() >= 12).then_some(())
+    });
+    server.kill();
+    let before = segments(dir.path()).len();
+    let server = Server::start(dir.path(), &["preAllocSize=64", "snapCount=1000000", "snapSizeLimitInKb=0"]);
+    eventually("the covered segments are gone", || (segments(dir.path()).len() < before * 2 / 3).then_some(()));
+    server.kill();
+    assert_eq!(get(&mut Server::start(dir.path(), &settings).client(), "/"), Some(vec![7; 3000]));
+}

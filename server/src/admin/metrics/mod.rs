@@ -343,6 +343,13 @@ fn storage(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) 
         gauge("log_io_uring", "1 if the log is written with io_uring.", u8::from(replica.log_uses_io_uring)),
         gauge("log_bytes_left", "Bytes that fit into the log before it needs another segment.", replica.log_bytes_free),
         gauge("log_backlog_bytes", "Bytes that wait to be written to the log.", replica.log_backlog),
+        gauge(
+            "write_window_bytes",
+            "Bytes of the writes in flight. At 16 MiB further writes wait.",
+            replica.write_window,
+        ),
+        gauge("write_admission_bytes", "Bytes of the writes that wait for admission.", replica.waiting_writes),
+        gauge("log_learner_bytes", "Bytes of the log that are kept only for learners.", replica.learner_log),
         gauge("log_waits_ms", "How long the oldest log write has been waiting, in ms.", replica.oldest_batch_wait_ms),
         gauge("log_disk_bytes_left", "Free space on the volume of the log.", report.storage.log.free),
         gauge("data_disk_bytes_left", "Free space on the volume of the snapshots.", report.storage.data.free),

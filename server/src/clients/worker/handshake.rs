@@ -42,9 +42,13 @@ impl Worker {
         if self.read_only && needs_quorum() {
             return self.hang_up(slot);
         }
-        if !port.has_room() {
+        let (has_room, stalled) = match request.session_id {
+            SessionId::NONE => (port.has_room(), &mut self.stalled),
+            _ => (port.has_room_to_renew(), &mut self.stalled_renewals),
+        };
+        if !has_room {
             conn.phase = Phase::Queued;
-            self.stalled.push(slot);
+            stalled.push(slot);
             return self.hold(slot, RequestKind::Handshake, Incoming { xid: Xid(0), op: None, frame }, now);
         }
         let (shortest, longest) = self.options.timeouts_ms;
@@ -57,11 +61,8 @@ impl Worker {
         }
     }
 
-    /// Offers the replica a handshake that was held.
+    /// Offers the replica a handshake that was held. It is held again if there is still no room.
     pub(super) fn shake_hands_again(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) {
-        if !port.has_room() {
-            return self.stalled.push(slot);
-        }
         let conn = &mut self.conns[slot as usize];
         let frames = std::mem::take(&mut conn.frames);
         let held = conn.waiting.pop_front().expect("the handshake is held");

@@ -91,6 +91,10 @@ pub struct WorkerOptions {
 pub trait Port {
     /// Returns true if there is room for another request. If not, the worker offers the request again later.
     fn has_room(&self) -> bool;
+    /// Returns true if there is room to resume a session. That writes nothing, so it need not wait behind writes.
+    fn has_room_to_renew(&self) -> bool {
+        self.has_room()
+    }
     /// Sends a write to the replica. The caller has checked for room.
     fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>);
     /// Asks for a new session. The caller has checked for room.
@@ -122,6 +126,8 @@ pub struct Worker {
     spare_buffers: SpareBuffers,
     /// Connections with held requests for which the replica had no room.
     stalled: Vec<u32>,
+    /// The same for handshakes that resume a session.
+    stalled_renewals: Vec<u32>,
     /// Connections whose held requests can continue now.
     ready: Vec<u32>,
     counters: WorkerCounters,
@@ -156,6 +162,7 @@ impl Worker {
             dirty: Vec::new(),
             spare_buffers,
             stalled: Vec::new(),
+            stalled_renewals: Vec::new(),
             ready: Vec::new(),
             counters: WorkerCounters::default(),
             figures: WorkerFigures::default(),
@@ -435,6 +442,7 @@ impl Worker {
     /// reply or for the client to read.
     pub fn retry(&mut self, tree: &Tree, port: &mut impl Port, now: Duration) {
         let mut slots = std::mem::take(&mut self.stalled);
+        slots.append(&mut self.stalled_renewals);
         slots.append(&mut self.ready);
         for slot in slots {
             if self.conns.contains(slot as usize) {
@@ -451,7 +459,17 @@ impl Worker {
 
     /// Returns true if [`Worker::retry`] has any work.
     pub fn is_stalled(&self) -> bool {
-        !self.stalled.is_empty() || self.has_ready()
+        self.waits_to_write() || self.waits_to_renew() || self.has_ready()
+    }
+
+    /// Returns true if a request waits for [`Port::has_room`].
+    pub fn waits_to_write(&self) -> bool {
+        !self.stalled.is_empty()
+    }
+
+    /// Returns true if a handshake waits for [`Port::has_room_to_renew`].
+    pub fn waits_to_renew(&self) -> bool {
+        !self.stalled_renewals.is_empty()
     }
 
     fn slot(&self, id: ConnId) -> Option<u32> {

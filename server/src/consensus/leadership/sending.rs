@@ -257,8 +257,13 @@ impl Leadership {
 
     /// The log must keep what follows this transaction, because a learner will be sent it. `None` if no learner needs it.
     pub fn needed_from(&self) -> Option<Zxid> {
-        let reads = |learner: &&Learner| learner.stage == Stage::Pausing || learner.streams_to.is_some();
-        self.learners.values().filter(reads).map(|learner| learner.have).min()
+        self.log_readers().map(|(_, have)| have).min()
+    }
+
+    /// The learners that will be sent the log on disk, each with the transaction after which it needs it.
+    pub fn log_readers(&self) -> impl Iterator<Item = (LinkId, Zxid)> + '_ {
+        let reads = |learner: &Learner| learner.stage == Stage::Pausing || learner.streams_to.is_some();
+        self.learners.iter().filter(move |(_, learner)| reads(learner)).map(|(link, learner)| (*link, learner.have))
     }
 
     /// The range of the log to send to a learner that is behind the oldest transaction in memory. `None` if

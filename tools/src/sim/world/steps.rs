@@ -599,6 +599,10 @@ impl Jobs for SimulatedEnvironment<'_> {
         self.process.job_events.pop_front()
     }
 
+    fn retained_snapshots(&self) -> Option<usize> {
+        Some(KEEP)
+    }
+
     fn cancel_jobs(&mut self, _: &mut History) {
         self.changes_history = true;
         self.process.snapshot_job = None;

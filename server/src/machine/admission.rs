@@ -1,0 +1,73 @@
+//! Admission control: decides when the replica takes the next write. This is the one place where backpressure on writes begins.
+//!
+//! A write is charged from its admission until it is applied, or on a learner until it comes back from the leader, whatever
+//! happens to its connection. While the charges fill the window ([`Bounds::window`]), or the log's backlog is at its bound, writes
+//! wait where they are: in the bounded queues of the cores, and on the links of learners. When those are full, sockets are not
+//! read. Reads, acknowledgements, session activity and reconnects do not wait.
+//!
+//! **Invariants**: at most one write exceeds the window; the writes of a core, and the requests of a link, keep their order;
+//! `core-0`, the other cores and the learners take turns, so none of them starves.
+//!
+//! **Not here**: the charges ([`crate::replica`]), the queues ([`super::exchange`], [`super::links`]).
+
+use super::exchange::RequestBatch;
+use crate::budget::Bounds;
+use crate::mutation::{self, Mutation};
+use crate::replica::Replica;
+use corral_engine::txnlog::GroupCommit;
+
+/// The writes of this member's clients that wait on `core-0`.
+pub(super) struct Admission {
+    bounds: Bounds,
+    /// Writes of the clients of `core-0` that could not be admitted at once.
+    pub(super) own: RequestBatch,
+    /// The batch that is being admitted, from any core.
+    pub(super) current: RequestBatch,
+    /// Forwarded requests wait on a link, or did so at the last look.
+    pub(super) has_deferred: bool,
+    /// Whose turn it is: the learners' or the cores', and among the cores that of `core-0` or of the others.
+    pub(super) is_learners_turn: bool,
+    is_own_turn: bool,
+}
+
+impl Admission {
+    pub(super) fn new(bounds: Bounds) -> Admission {
+        let batch = || RequestBatch::new(bounds.request_batch);
+        Admission {
+            bounds,
+            own: batch(),
+            current: batch(),
+            has_deferred: false,
+            is_learners_turn: false,
+            is_own_turn: false,
+        }
+    }
+
+    /// Returns true if the replica may take another write. One that does not serve refuses writes, which takes no memory.
+    pub(super) fn is_open(&self, replica: &Replica, log: &GroupCommit) -> bool {
+        let has_room = replica.in_flight_bytes() < self.bounds.window() && log.bytes() < self.bounds.backlog;
+        has_room
+            || replica.state().is_none()
+            || mutation::is_on(Mutation::RetriedWritesPileUp)
+            || mutation::is_on(Mutation::BurstsCloseLinks)
+    }
+
+    /// Returns true if a write that has just arrived may be admitted without waiting for its turn.
+    pub(super) fn is_clear(&self, replica: &Replica, log: &GroupCommit) -> bool {
+        self.own.is_empty() && self.current.is_empty() && !self.has_deferred && self.is_open(replica, log)
+    }
+
+    /// Makes the next waiting batch the current one, if that is used up. `other` takes the next batch of another core.
+    pub(super) fn refill(&mut self, other: impl FnOnce() -> Option<RequestBatch>) {
+        if !self.current.is_empty() {
+            return;
+        }
+        let next = if self.is_own_turn && !self.own.is_empty() { None } else { other() };
+        self.is_own_turn = next.is_some();
+        match next {
+            Some(batch) => self.current = batch,
+            None if self.own.is_empty() => {}
+            None => self.current = std::mem::replace(&mut self.own, RequestBatch::new(self.bounds.request_batch)),
+        }
+    }
+}

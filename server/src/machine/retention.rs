@@ -1,0 +1,125 @@
+//! Decides how much of the log stays on the disk.
+//!
+//! A restart needs the log after the oldest retained snapshot. Anything older is released as soon as that is known: after a
+//! snapshot, and at startup, in every role. A learner that is being synchronized may hold it back, but only within
+//! [`Bounds::learner_log`](crate::budget::Bounds::learner_log), only as long as twice as much stays free, and not at all once a
+//! disk is full. Beyond that it is dropped, and starts again with a snapshot.
+//!
+//! **Invariant**: no log is released while a snapshot is known to be corrupt.
+//!
+//! **Not here**: which snapshots are retained ([`corral_engine::history::retention`]), and when one is taken
+//! ([`super::upkeep`]).
+
+use super::{CoreEnvironment, Member};
+use crate::coverage::Probe;
+use crate::mutation::{self, Mutation};
+use corral_engine::disk::Disk;
+use corral_engine::history::retention::retain;
+use corral_engine::txnlog::Released;
+use corral_proto::Zxid;
+use std::io::{Read, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// How far the log may be released, and how far it was.
+#[derive(Default)]
+pub(super) struct Retention {
+    /// The snapshots that were found when the log was opened, newest first, until [`Retention::covered`] is derived from them.
+    found: Vec<(Zxid, PathBuf)>,
+    /// Every retained snapshot holds all transactions up to this one.
+    covered: Zxid,
+    released: Zxid,
+    /// The log that learners hold back has grown, so it must be compared with its bounds.
+    is_unchecked: bool,
+    /// A snapshot has failed for lack of space.
+    is_short_of_space: bool,
+}
+
+impl Retention {
+    /// Begins with a log that was just opened beside these snapshots, of which the newest was read.
+    pub(super) fn new(found: Vec<(Zxid, PathBuf)>) -> Retention {
+        Retention { found, ..Retention::default() }
+    }
+
+    /// A snapshot was taken, and all retained ones hold everything up to `covered`.
+    pub(super) fn snapshot_taken(&mut self, covered: Option<Zxid>) {
+        *self = Retention { covered: covered.unwrap_or(Zxid::ZERO), is_unchecked: true, ..Retention::default() };
+    }
+
+    /// A snapshot has failed for lack of space.
+    pub(super) fn snapshot_lacked_space(&mut self) {
+        self.is_short_of_space = true;
+    }
+}
+
+/// Why learners may not hold back `held` bytes of the log. `None` if they may.
+fn objection(held: u64, most: u64, free: u64) -> Option<String> {
+    let mib = |bytes: u64| bytes.div_ceil(1 << 20);
+    match held {
+        held if held > most => Some(format!("{} MiB, and the limit is {} MiB", mib(held), mib(most))),
+        held if held > free / 2 => Some(format!("{} MiB, and only {} MiB are free", mib(held), mib(free))),
+        _ => None,
+    }
+}
+
+impl<D: Disk, S: Read + Write> Member<D, S> {
+    /// Releases the log that neither a restart nor a learner needs, and drops learners that need too much of it.
+    pub(super) fn release_log(&mut self, now: Duration, environment: &dyn CoreEnvironment<D, S>) {
+        let retention = &mut self.retention;
+        let is_settled = retention.found.is_empty() && retention.released >= retention.covered;
+        if is_settled || !self.scrubbing.damaged_snapshots().is_empty() {
+            return;
+        }
+        let found = std::mem::take(&mut retention.found);
+        if let Some(keep) = environment.retained_snapshots().filter(|_| !found.is_empty()) {
+            retention.covered = retain(&found, &[], keep).1.unwrap_or(Zxid::ZERO);
+        }
+        let covered = retention.covered;
+        let is_full = std::mem::take(&mut retention.is_short_of_space) || self.log().shortage().is_some();
+        if let Some(why) = self.objection_to_learners(is_full) {
+            Probe::LearnerLogLimit.hit();
+            let why = format!(
+                "it is too slow to catch up: the log that is kept only for it takes {why}. It needs a faster link or disk"
+            );
+            self.replica.drop_learners_before(now, covered, &why);
+        }
+        let upto = self.replica.log_needed_from().map_or(covered, |needed| needed.min(covered));
+        if Probe::LogKeptForLearner.hit_if(upto < covered) && upto <= self.retention.released || upto == Zxid::ZERO {
+            return;
+        }
+        Probe::LogReleasedAtStartup.hit_if(!found.is_empty());
+        self.retention.released = upto;
+        // Files that are kept for reuse would take the space that a snapshot lacks.
+        self.open_log_mut().release(upto, if is_full { Released::Deleted } else { Released::Reused });
+    }
+
+    /// Bytes of the log that are kept only for learners.
+    pub(super) fn learner_log_bytes(&self) -> u64 {
+        let needed = self.replica.log_needed_from().filter(|needed| *needed < self.retention.covered);
+        needed.map_or(0, |needed| self.log().bytes_after(needed) - self.log().bytes_after(self.retention.covered))
+    }
+
+    fn objection_to_learners(&mut self, is_full: bool) -> Option<String> {
+        let is_due = std::mem::take(&mut self.retention.is_unchecked) || is_full;
+        if !is_due || mutation::is_on(Mutation::SlowLearnersPinTheLog) {
+            return None;
+        }
+        let held = Some(self.learner_log_bytes()).filter(|held| *held > 0)?;
+        let log = &self.options.log;
+        let free = if is_full { 0 } else { log.files.room(&log.dir).unwrap_or(0) };
+        objection(held, self.options.bounds.learner_log(self.upkeep.newest_bytes.unwrap_or(0)), free)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn learners_keep_the_log_within_a_limit_and_within_half_of_the_free_space() {
+        let mib = 1 << 20;
+        assert_eq!(objection(40 * mib, 40 * mib, 80 * mib), None);
+        assert_eq!(objection(41 * mib, 40 * mib, u64::MAX).as_deref(), Some("41 MiB, and the limit is 40 MiB"));
+        assert_eq!(objection(40 * mib, 4096 * mib, 79 * mib).as_deref(), Some("40 MiB, and only 79 MiB are free"));
+    }
+}

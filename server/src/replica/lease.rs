@@ -1,0 +1,90 @@
+//! Bounds how stale a learner's tree may be while it serves: a follower or an observer serves only on a lease.
+//!
+//! A ping travels behind everything that the leader had committed when it sent the ping. So once the learner has applied all
+//! that, its tree is as fresh as the ping. To know the ping's age, the learner stamps its own packets with its clock, and a Corral
+//! leader returns the newest stamp with each ping. An Apache leader returns none, and then the ping counts as sent when it
+//! arrived. That still covers the learner's own disk, but not a slow link.
+//!
+//! **Invariant**: while the lease holds, the tree has every transaction that the leader had committed one term ago.
+//!
+//! **Not here**: leaving the leader when the lease ends ([`super::roles`]).
+
+use corral_proto::Zxid;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// A learner's lease. All times are on its own clock.
+pub(super) struct Lease {
+    term: Duration,
+    /// The tree has everything that the leader had committed at this time.
+    fresh_as_of: Duration,
+    /// The same will hold for each of these times once the transaction beside it is applied.
+    renewals: VecDeque<(Zxid, Duration)>,
+    /// The leader's commit point when the learner acknowledged `NEWLEADER`.
+    synchronized: Zxid,
+}
+
+impl Lease {
+    /// A lease that lasts for `term` after each renewal. That is `syncLimit`, and a tick for a stamp's way to the leader and back.
+    pub(super) fn new(term: Duration) -> Lease {
+        Lease { term, fresh_as_of: Duration::ZERO, renewals: VecDeque::new(), synchronized: Zxid::ZERO }
+    }
+
+    /// The learner acknowledges `NEWLEADER`. The leader's reply travels behind everything that is committed by now.
+    pub(super) fn acknowledged(&mut self, committed: Zxid, now: Duration) {
+        (self.synchronized, self.fresh_as_of) = (committed, now);
+    }
+
+    /// The learner begins to serve. If nothing was committed since its acknowledgement, the leader may have waited for its quorum,
+    /// and its reply was behind nothing.
+    pub(super) fn begin(&mut self, committed: Zxid, now: Duration) {
+        if committed == self.synchronized {
+            self.fresh_as_of = now;
+        }
+    }
+
+    /// A ping has arrived that was sent at `sent` or later, when the leader had committed everything up to `committed`.
+    pub(super) fn renew(&mut self, committed: Zxid, sent: Duration) {
+        self.renewals.push_back((committed, sent));
+    }
+
+    /// Everything up to `applied` is committed and durable here.
+    pub(super) fn advance(&mut self, applied: Zxid) {
+        while let Some((_, sent)) = self.renewals.pop_front_if(|(committed, _)| *committed <= applied) {
+            self.fresh_as_of = self.fresh_as_of.max(sent);
+        }
+    }
+
+    /// The time from which the learner must not serve.
+    pub(super) fn end(&self) -> Duration {
+        self.fresh_as_of + self.term
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ping_renews_the_lease_from_its_stamp_and_only_when_its_commits_are_applied() {
+        let s = Duration::from_secs;
+        let mut lease = Lease::new(s(10));
+        lease.acknowledged(Zxid(5), s(1));
+        lease.begin(Zxid(6), s(3));
+        assert_eq!(lease.end(), s(11), "the leader's reply was behind a commit");
+        lease.renew(Zxid(8), s(4));
+        lease.advance(Zxid(7));
+        assert_eq!(lease.end(), s(11));
+        lease.advance(Zxid(8));
+        assert_eq!(lease.end(), s(14));
+    }
+
+    #[test]
+    fn the_wait_for_the_leaders_quorum_does_not_use_up_the_lease() {
+        let s = Duration::from_secs;
+        let mut lease = Lease::new(s(10));
+        lease.acknowledged(Zxid(5), s(1));
+        lease.begin(Zxid(5), s(60));
+        assert_eq!(lease.end(), s(70));
+    }
+}

@@ -1,0 +1,125 @@
+//! The memory of members whose clients write more than the ensemble can commit, and of members that replace their tree.
+
+use crate::common::ensemble::{Ensemble, Implementation, connect};
+use crate::common::trials::{Test, test, tests};
+use crate::common::{WAIT_MAX, create, eventually, get, metric, set};
+use corral_net::client::{BlockingClient, Session};
+use corral_proto::request::{Request, SetDataRequest};
+use corral_proto::{ConnectRequest, Jute, RequestHeader, Xid};
+use corral_server::budget::Bounds;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+const CORRAL: Implementation = Implementation::Corral;
+const VALUE: usize = 1_000_000;
+
+/// The tests of this module.
+pub(crate) fn tests() -> Vec<Test> {
+    tests![
+        a_burst_of_large_writes_waits_and_closes_no_link,
+        clients_that_reconnect_and_retry_do_not_use_up_the_memory,
+        a_member_that_takes_a_snapshot_holds_one_tree,
+    ]
+}
+
+/// Three members, of which the last leads, and which wait for a paused one as long as a test takes.
+fn patient_ensemble() -> Ensemble {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_each(&[&CORRAL; 3]);
+    create(&mut connect(&[ensemble.address(3)]), "/large", b"").unwrap();
+    ensemble
+}
+
+fn client(address: SocketAddr) -> BlockingClient {
+    BlockingClient::connect(address, Session::new(2 * WAIT_MAX), WAIT_MAX).expect("the member takes a session")
+}
+
+fn await_full_window(address: SocketAddr) {
+    let window = Bounds::PRODUCTION.window() as f64;
+    let bytes = eventually("the window is full", || {
+        Some(metric(address, "zk_write_window_bytes")).filter(|bytes| *bytes >= window)
+    });
+    assert!(bytes < window + 1.1 * VALUE as f64, "{bytes} bytes are in flight");
+}
+
+/// Regression: a follower cut its own link when 128 MiB waited for it, and a leader dropped both followers.
+fn a_burst_of_large_writes_waits_and_closes_no_link() {
+    let ensemble = patient_ensemble();
+    let value = vec![7; VALUE];
+    for (target, paused) in [(1, &[3][..]), (3, &[1, 2])] {
+        let clients: Vec<_> =
+            (0..(Bounds::PRODUCTION.learner >> 20) + 20).map(|_| client(ensemble.address(target))).collect();
+        paused.iter().for_each(|id| ensemble.pause(*id));
+        std::thread::scope(|scope| {
+            let value = &value;
+            for mut client in clients {
+                scope.spawn(move || set(&mut client, "/large", value).expect("the write is answered"));
+            }
+            await_full_window(ensemble.address(target));
+            paused.iter().for_each(|id| ensemble.resume(*id));
+        });
+    }
+    for id in 1..=3 {
+        assert_eq!(ensemble.log_text(id).matches("serving in epoch").count(), 1, "{}", ensemble.log_text(id));
+    }
+}
+
+/// Resumes a session, and sends a large write without waiting for its reply.
+fn retry(address: SocketAddr, session: Session, value: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
+    let hello = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: session.last_zxid_seen,
+        timeout_ms: session.timeout_ms,
+        session_id: session.id,
+        password: Some(&session.password),
+        read_only: None,
+    };
+    let framed = |frame: Vec<u8>| [&(frame.len() as u32).to_be_bytes()[..], &frame].concat();
+    stream.write_all(&framed(hello.to_vec())).unwrap();
+    stream.read_exact(&mut [0; 40]).expect("a session is resumed while writes wait");
+    let write = Request::SetData(SetDataRequest { path: "/large", data: Some(value), version: -1 });
+    stream
+        .write_all(&framed([RequestHeader { xid: Xid(1), op: write.op().code() }.to_vec(), write.to_vec()].concat()))
+        .unwrap();
+    stream
+}
+
+/// Regression: a write's charge ended with its connection, so every retry added its bytes again.
+fn clients_that_reconnect_and_retry_do_not_use_up_the_memory() {
+    let ensemble = patient_ensemble();
+    let leader = ensemble.address(3);
+    let (session, mut reader, value) = (client(leader).session(), client(leader), vec![7; VALUE]);
+    [1, 2].into_iter().for_each(|id| ensemble.pause(id));
+    for _ in 0..200 {
+        let received = metric(leader, "zk_packets_received");
+        let _connection = retry(leader, session, &value);
+        eventually("the write is read", || (metric(leader, "zk_packets_received") > received).then_some(()));
+    }
+    await_full_window(leader);
+    assert_eq!(get(&mut reader, "/large"), Some(Vec::new()), "reads go on");
+    let high = ensemble.high_water_mib(3);
+    assert!(high < 90, "{high} MiB after 200 retries of 1 MB");
+}
+
+/// Regression: it held its old tree beside the new one, and was killed at every start under a memory limit.
+fn a_member_that_takes_a_snapshot_holds_one_tree() {
+    const TREE_MIB: u64 = 120;
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set("snapshotSizeFactor=-1\ncommitLogCount=10");
+    ensemble.start_each(&[&CORRAL; 3]);
+    let mut writer = client(ensemble.address(1));
+    (0..TREE_MIB * 16).for_each(|n| create(&mut writer, &format!("/n{n}"), &[7; 64 << 10]).unwrap());
+    let mut restart = |missed: usize| {
+        ensemble.kill(1);
+        let mut writer = client(ensemble.address(3));
+        (0..missed).for_each(|_| set(&mut writer, "/", b"later").unwrap());
+        ensemble.start(1, &CORRAL);
+        ensemble.await_serving(1);
+        (ensemble.high_water_mib(1), ensemble.log_text(1).matches("has arrived").count())
+    };
+    let ((plain, before), (with_snapshot, after)) = (restart(0), restart(1100));
+    assert_eq!(after, before + 1, "it was sent a snapshot");
+    assert!(with_snapshot < plain + TREE_MIB / 4, "{with_snapshot} MiB with a snapshot, {plain} MiB without");
+}
