@@ -114,7 +114,7 @@ impl Records {
 
 impl Batch {
     fn cut(&mut self, each: impl FnMut(RecordSlice)) {
-        let begin = self.records.all[self.records.cut].start;
+        let begin = self.records.all[self.records.cut].start - RECORD_HEAD;
         self.records.uncut(self.buf.share(begin..self.len), begin).for_each(each);
         self.records.cut = self.records.all.len();
     }

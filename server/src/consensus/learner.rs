@@ -397,7 +397,7 @@ impl Learner {
             return self.commit(zxid);
         }
         let follows = zxid.epoch() == self.proposed.epoch() && Some(zxid) == self.proposed.next();
-        if !follows && zxid.epoch() <= self.proposed.epoch() {
+        if !follows && zxid.epoch() <= self.proposed.epoch() || zxid <= self.proposed {
             return Err(format!("transactions are missing: {zxid} was proposed after {}", self.proposed));
         }
         let to_ack = !is_committed && !self.is_observer;
@@ -499,7 +499,9 @@ impl Learner {
             true => self.committed,
             false => self.committed.min(self.durable),
         };
-        if !matches!(self.phase, Phase::Collecting | Phase::Waiting | Phase::Broadcast) {
+        // While it waits for `UPTODATE`, what is committed after the history would otherwise collect in memory.
+        let goes_on = self.phase == Phase::Waiting && upto > self.history_end;
+        if !matches!(self.phase, Phase::Collecting | Phase::Broadcast) && !goes_on {
             return;
         }
         if upto > self.applicable {

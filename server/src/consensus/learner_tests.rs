@@ -77,7 +77,7 @@ fn transactions_that_are_committed_before_uptodate_go_to_the_log() {
     let mut rig = with_history();
     assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0))), []);
     assert_eq!(rig.hear(about(PacketKind::Commit, z(2))), [append(z(2))]);
-    assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0)), CatchUp(z(1))], "only the history delays the ACK");
+    assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0))], "only the history delays the ACK");
     assert_eq!(rig.durable(z(2)), [CatchUp(z(2))]);
     assert_eq!(rig.hear(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), ack(z(2)), Serve]);
 }
@@ -140,10 +140,10 @@ fn zookeeper_4394_what_is_not_committed_at_newleader_is_kept_and_a_commit_right_
     let mut rig = with_history();
     rig.hear(about(PacketKind::NewLeader, z(0)));
     rig.durable(z(1));
-    assert_eq!(rig.hear(about(PacketKind::Commit, z(2))), [], "it does not serve clients yet");
+    assert_eq!(rig.hear(about(PacketKind::Commit, z(2))), [append(z(2))], "it does not serve clients yet");
     assert_eq!(rig.hear(proposal(z(3))), []);
     let actions = rig.hear(about(PacketKind::UpToDate, Zxid(-1)));
-    assert_eq!(actions, [ack(z(0)), append(z(2)), append(z(3)), Commit(z(1))]);
+    assert_eq!(actions, [ack(z(0)), append(z(3)), Commit(z(1))]);
     assert_eq!(
         rig.durable(z(2)),
         [ack(z(2)), Commit(z(2)), Serve],

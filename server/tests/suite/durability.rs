@@ -3,7 +3,7 @@
 //! **Not here**: a power loss that keeps any part of the unsynced blocks. The engine's own tests cover that
 //! without a process.
 
-use crate::common::{self, Server, create, get, overwrite, segments, set, temp_dir};
+use crate::common::{self, Server, create, eventually, get, overwrite, segments, set, temp_dir};
 use corral_engine::txnlog::{Position, recover};
 use corral_proto::request::{PathWatch, Request, SetDataRequest};
 use rand::rngs::SmallRng;

@@ -2,6 +2,7 @@
 //! interrupted, and it passes its history on to others.
 
 use super::*;
+use crate::consensus::message::Extension;
 use corral_engine::disk::BlockSize;
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::{Durable, GroupCommit, Position};
@@ -436,7 +437,7 @@ fn a_member_whose_log_is_full_does_not_vote() {
 /// Regression: a new member that got its history faster than its disk could take it left its leader, and began again.
 #[test]
 fn a_member_that_waits_for_its_own_disk_does_not_take_its_leader_for_silent() {
-    let (mut member, link) = hostile::follows(9);
+    let (mut member, link) = hostile::follows(3);
     for is_connected in [true, true, true, false] {
         member.pass(Duration::from_millis(4 * TICK_MS));
         if is_connected {
@@ -447,6 +448,25 @@ fn a_member_that_waits_for_its_own_disk_does_not_take_its_leader_for_silent() {
         if is_connected {
             member.replica.reads_later(member.now);
         }
+    }
+}
+
+/// Regression: an observer that went on hearing from its leader served an old tree for as long as its link lagged.
+#[test]
+fn a_learner_whose_pings_are_late_stops_serving() {
+    let tick = Duration::from_millis(TICK_MS);
+    for lag_per_tick in [Duration::ZERO, tick * 3 / 4] {
+        let (mut member, link) = hostile::follows(9);
+        let began = member.now;
+        for ticks in 1..=12 {
+            member.pass(tick);
+            let sent = began + (tick - lag_per_tick) * ticks;
+            member.hear(
+                link,
+                Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, sent.as_micros() as u64),
+            );
+        }
+        assert_eq!(member.replica.state().is_some(), lag_per_tick.is_zero());
     }
 }
 
