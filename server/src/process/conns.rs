@@ -413,28 +413,21 @@ impl Conns {
         self.slowest.read(self.shared.uptime()).to_vec()
     }
 
-    /// Closes connections that sent no handshake in time, did not read their last bytes in time, or have been
-    /// drained long enough. Also those that were silent for longer than their session allows: the client is gone, and its
-    /// session goes on at another member.
+    /// Closes connections that have timed out ([`Worker::timeout_at`]), did not read their last bytes in time, or have been
+    /// drained long enough.
     pub(super) fn close_late(&mut self, worker: &mut Worker, now: Now) {
         // After a pause of the whole server, what clients sent meanwhile is still to be read.
         let before = std::mem::replace(&mut self.looked_at, now.uptime);
-        let patience = Duration::from_millis(self.shared.config.sessionless_cnxn_timeout_ms.into());
+        let handshake_timeout = Duration::from_millis(self.shared.config.sessionless_cnxn_timeout_ms.into());
         for slot in 0..self.sockets.len() as u32 {
             let Some(socket) = self.sockets[slot as usize].as_ref() else { continue };
             let late = match socket.state {
                 State::Draining(until) => now.uptime >= until,
                 State::Open => {
-                    let (session, counters, _) = worker.describe(slot);
-                    let silent = match session {
-                        None => now.uptime >= socket.since + patience && !worker.has_session(slot),
-                        Some((_, timeout_ms)) => {
-                            let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
-                            !worker.owes_replies(slot)
-                                && before >= socket.since.max(counters.active_at) + timeout + patience
-                        }
-                    };
-                    silent || socket.close_by.is_some_and(|by| now.uptime >= by)
+                    let timeout_at =
+                        worker.timeout_at(slot, socket.since, socket.half_closed || socket.ended, handshake_timeout);
+                    let read_until = if worker.has_session(slot) { before } else { now.uptime };
+                    timeout_at.is_some_and(|at| read_until >= at) || socket.close_by.is_some_and(|by| now.uptime >= by)
                 }
             };
             if late {

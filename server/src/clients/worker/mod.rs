@@ -33,6 +33,7 @@ mod long_work;
 mod output;
 mod queue;
 mod reads;
+mod timeouts;
 
 pub use conn::{ConnCounters, Latencies, UnsentReplies};
 pub use figures::{WorkerCounters, WorkerFigures};
@@ -476,14 +477,17 @@ impl Worker {
         self.conns.get(id.slot as usize).filter(|conn| conn.generation == id.generation).map(|_| id.slot)
     }
 
-    /// The sessions with requests since the last call, also if their connections are closing or closed by now.
+    /// The sessions with requests since the last call, also if their connections are closing or closed by now, and those whose
+    /// pings the server does not read because of its own backpressure.
     pub fn take_active_sessions(&mut self) -> Vec<SessionId> {
         self.returned.clear();
+        let mut sessions = std::mem::take(&mut self.left);
+        let paused = self.paused_slots();
+        paused.into_iter().for_each(|slot| self.conns[slot].heard = true);
         let heard = |conn: &mut Conn| {
             let (session, _) = conn.session?;
             std::mem::take(&mut conn.heard).then_some(session)
         };
-        let mut sessions = std::mem::take(&mut self.left);
         sessions.extend(self.conns.iter_mut().filter_map(|(_, conn)| heard(conn)));
         sessions
     }

@@ -41,6 +41,7 @@ mod long_lists;
 mod order;
 mod properties;
 mod protocol;
+mod timeouts;
 
 const SOMEBODY: SessionId = SessionId(0x9999);
 const TIMEOUT_MS: i32 = 9000;

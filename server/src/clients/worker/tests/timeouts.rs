@@ -1,0 +1,62 @@
+//! Timeouts of sessions and connections while requests wait for the replica.
+
+use super::*;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS as u64);
+
+/// When the connection times out while its client's side is open, and after the client has closed it.
+fn timeouts(rig: &Rig, slot: u32) -> [Option<Duration>; 2] {
+    [false, true].map(|is_half_closed| rig.worker.timeout_at(slot, Duration::ZERO, is_half_closed, HANDSHAKE_TIMEOUT))
+}
+
+/// Regression: the session expired, because its pings were not read.
+#[test]
+fn a_session_is_active_while_backpressure_keeps_its_connection_from_being_read() {
+    let mut rig = Rig::with_outstanding_max(1);
+    let (a, _idle) = (rig.connect(), rig.connect());
+    assert!(!rig.ask(a, 1, create("/a")), "the replica has too many requests");
+    for _ in 0..3 {
+        assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
+    }
+    rig.settle();
+    assert_eq!(rig.worker.take_active_sessions(), []);
+}
+
+#[test]
+fn a_session_is_not_active_while_its_client_does_not_read_its_replies() {
+    let mut rig = Rig::new();
+    let a = rig.connect();
+    rig.worker.output(a).unwrap().0.extend(&vec![0; Bounds::PRODUCTION.replies]);
+    assert!(!rig.worker.wants_more(a));
+    assert_eq!(rig.worker.take_active_sessions(), []);
+}
+
+/// Regression: on a full disk, each client that gave up left a connection behind.
+#[test]
+fn a_waiting_handshake_times_out_only_after_its_client_has_closed() {
+    let mut rig = Rig::new();
+    for room in [0, 1] {
+        rig.port.room = room;
+        let slot = rig.accept();
+        assert_eq!(timeouts(&rig, slot), [Some(HANDSHAKE_TIMEOUT); 2]);
+        rig.raw(slot, &hello(SessionId::NONE).to_vec());
+        assert_eq!(timeouts(&rig, slot), [None, Some(HANDSHAKE_TIMEOUT)]);
+    }
+}
+
+#[test]
+fn waiting_requests_time_out_only_after_their_client_has_closed_and_each_reply_restarts_the_timeout() {
+    let mut rig = Rig::new();
+    let a = rig.connect();
+    rig.ask(a, 1, create("/a"));
+    rig.ask(a, 2, create("/b"));
+    assert_eq!(timeouts(&rig, a), [None, Some(rig.now + TIMEOUT)]);
+    rig.now += 10 * TIMEOUT;
+    rig.apply();
+    rig.hand_over();
+    assert_eq!(timeouts(&rig, a), [None, Some(rig.now + TIMEOUT)]);
+    rig.now += 10 * TIMEOUT;
+    rig.settle();
+    assert_eq!(timeouts(&rig, a), [Some(rig.now + TIMEOUT + HANDSHAKE_TIMEOUT); 2]);
+}
