@@ -74,6 +74,7 @@ mutations! {
     JoiningLearnersHoldProposals,
     PaddingIsNotCharged,
     TransfersWaitForATimer,
+    SessionsExpireDuringShutdown,
 }
 
 impl Mutation {

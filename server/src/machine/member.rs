@@ -91,7 +91,7 @@ pub struct Member<D: Disk, S> {
     /// The newest committed transaction that was applied since the start, or since the history was replaced.
     pub(super) served: Zxid,
     last_turn: Duration,
-    no_expiry_before: Duration,
+    pub(super) no_expiry_before: Duration,
     pub(super) figures: Figures,
 }
 
@@ -256,7 +256,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         // After this core or the whole host has paused, no session expires for one tick. Clients get that
         // time to be heard.
         if now.uptime.saturating_sub(self.last_turn) > self.options.tick {
-            self.no_expiry_before = now.uptime + self.options.tick;
+            self.no_expiry_before = self.no_expiry_before.max(now.uptime + self.options.tick);
         }
         self.last_turn = now.uptime;
         if self.replica.next_expiry().is_some_and(|at| at.max(self.no_expiry_before) <= now.uptime) {

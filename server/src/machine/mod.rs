@@ -31,6 +31,7 @@ mod report;
 mod retention;
 mod scrubbing;
 mod send_queue;
+mod shutdown;
 mod unreached;
 mod upkeep;
 mod votes;
@@ -164,6 +165,7 @@ pub struct Machine<D: Disk, S> {
     /// How often the replica is told which sessions were active, and when it is told next.
     heard_every: Duration,
     next_heard: Duration,
+    shutdown: Option<shutdown::Shutdown>,
 }
 
 impl<D: Disk, S: Read + Write> Machine<D, S> {
@@ -175,7 +177,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         tick: Duration,
     ) -> Machine<D, S> {
         let clients = Clients::new(exchange, options);
-        Machine { clients, member, heard_every: half_tick(tick), next_heard: Duration::ZERO }
+        Machine { clients, member, heard_every: half_tick(tick), next_heard: Duration::ZERO, shutdown: None }
     }
 
     /// Runs `work` with the worker, the tree and the way to the replica. The tree does not change while
@@ -257,6 +259,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             self.with_tree(now, |worker, tree, _| worker.go_on_with_long_work(tree, now.uptime));
             environment.flush(&mut self.clients.worker, now);
         }
+        self.continue_shutdown(now, environment);
         Ok(())
     }
 

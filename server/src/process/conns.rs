@@ -249,7 +249,7 @@ impl Conns {
             }
             return;
         }
-        if socket.asked || self.shared.stopping() || !machine.clients.worker.wants_more(slot) {
+        if socket.asked || !machine.clients.worker.wants_more(slot) {
             return;
         }
         let mut chunk = 0..0;
@@ -474,12 +474,6 @@ impl Conns {
         self.shedding.as_ref().map(Part::deadline)
     }
 
-    /// Returns true if any connection has unsent output.
-    pub(super) fn has_unsent(&self, worker: &mut Worker) -> bool {
-        let is_unsent = |slot: usize| worker.output(slot as u32).is_some_and(|(out, _)| !out.rest().is_empty());
-        (0..self.sockets.len()).filter(|slot| self.sockets[*slot].is_some()).any(is_unsent)
-    }
-
     /// Closes all connections.
     pub(super) fn close_all(&mut self, worker: &mut Worker) {
         (0..self.sockets.len() as u32).for_each(|slot| self.close(worker, slot));
@@ -487,7 +481,8 @@ impl Conns {
 }
 
 fn say(worker: &mut Worker, slot: u32, text: &str) {
-    if let Some((out, _)) = worker.output(slot) {
+    // A shutdown may have closed the connection while its reply was being made.
+    if let Some((out, false)) = worker.output(slot) {
         out.extend(text.as_bytes());
         worker.hang_up(slot);
     }

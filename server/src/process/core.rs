@@ -34,8 +34,6 @@ use std::time::Duration;
 const POLL_STEP: Duration = Duration::from_millis(1);
 /// While the server stops, a core checks at this interval whether it has finished.
 const STOP_STEP: Duration = Duration::from_millis(5);
-/// How long a stop waits for requests in flight.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct Core {
     index: usize,
@@ -50,7 +48,8 @@ pub(super) struct Core {
     lists: ListMaker,
     housekeeping: Duration,
     next_housekeeping: Duration,
-    stop_by: Option<Duration>,
+    /// This core is counted in [`Shared::finished`].
+    is_finished: bool,
     busy_poll: BusyPoll,
     /// See [`Core::give_way`].
     gives_way_from: Duration,
@@ -113,7 +112,7 @@ impl Core {
             reported: None,
             lists: ListMaker::default(),
             next_housekeeping: Duration::ZERO,
-            stop_by: None,
+            is_finished: false,
             gives_way_from: Duration::ZERO,
             refused: 0,
         })
@@ -129,6 +128,11 @@ impl Core {
         loop {
             self.wait(&mut events)?;
             let now = self.shared.now();
+            let is_stopping = self.shared.stopping();
+            if is_stopping {
+                self.listener = None;
+                self.machine.begin_shutdown(now);
+            }
             if let Some(ring) = ring_of(&mut self.machine) {
                 ring.take_events(&mut ring_events);
             }
@@ -175,7 +179,7 @@ impl Core {
             if now.uptime >= self.next_housekeeping {
                 self.housekeeping_step(now);
             }
-            if self.shared.stopping() {
+            if is_stopping {
                 if let Some(failure) = self.shared.failure.lock().take() {
                     return Err(failure);
                 }
@@ -378,23 +382,19 @@ impl Core {
         }
     }
 
-    /// One step of stopping. Returns true when this core has finished.
+    /// One step of the shutdown. Returns true when this core may exit.
     fn stop_step(&mut self, now: Now) -> bool {
-        let by = *self.stop_by.get_or_insert(now.uptime + STOP_PATIENCE);
-        self.listener = None;
-        let (worker, conns) = (&mut self.machine.clients.worker, &mut self.environment.conns);
-        let busy = worker.outstanding() > 0 || conns.has_unsent(worker);
-        let last = self.machine.member.as_ref().is_none_or(|member| {
-            member.is_idle() && self.shared.finished.load(Ordering::SeqCst) == self.shared.cores.len() - 1
-        });
-        if (busy || !last) && now.uptime < by {
-            return false;
-        }
-        conns.close_all(worker);
-        if self.machine.member.is_none() {
+        // The other cores count as finished when they are drained, and `core-0` when it exits.
+        let others_finished = self.shared.finished.load(Ordering::SeqCst) - usize::from(self.is_finished);
+        let may_exit = self.machine.may_exit(now, others_finished >= self.shared.cores.len() - 1);
+        let is_finished = may_exit || self.machine.member.is_none() && self.machine.is_drained();
+        if is_finished && !std::mem::replace(&mut self.is_finished, true) {
             self.shared.finished.fetch_add(1, Ordering::SeqCst);
-            self.shared.cores[0].wake_up.wake();
+            self.shared.wake_all();
         }
-        true
+        if may_exit {
+            self.environment.conns.close_all(&mut self.machine.clients.worker);
+        }
+        may_exit
     }
 }

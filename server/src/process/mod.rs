@@ -155,7 +155,7 @@ struct Shared {
     failure: Mutex<Option<String>>,
     /// A core has failed.
     has_failed: AtomicBool,
-    /// The number of cores other than `core-0` that have finished stopping.
+    /// The number of cores that a shutdown no longer waits for.
     finished: AtomicUsize,
     reports: Reports,
     /// What the directories hold, as it was found last.

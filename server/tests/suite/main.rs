@@ -30,6 +30,7 @@ mod scrubbing;
 mod secure_members;
 mod service;
 mod shedding;
+mod shutdown;
 mod stages;
 mod start;
 mod storm;

@@ -33,6 +33,7 @@ mod long_work;
 mod output;
 mod queue;
 mod reads;
+mod shutdown;
 mod timeouts;
 
 pub use conn::{ConnCounters, Latencies, UnsentReplies};
@@ -139,6 +140,8 @@ pub struct Worker {
     logins: u64,
     /// This member has no quorum and serves only clients that accept a read-only server.
     read_only: bool,
+    /// The server is shutting down, and no connection is read any more.
+    is_shutting_down: bool,
 }
 
 impl Worker {
@@ -170,6 +173,7 @@ impl Worker {
             login_steps: Vec::new(),
             logins: 0,
             read_only: false,
+            is_shutting_down: false,
         }
     }
 
@@ -191,11 +195,11 @@ impl Worker {
     }
 
     /// Returns true if the socket should be read. It is not read while the session is being opened, nor while
-    /// too many requests wait.
+    /// too many requests wait, nor during a shutdown.
     pub fn wants_more(&self, slot: u32) -> bool {
         let conn = &self.conns[slot as usize];
         let full = conn.waiting.len() >= HELD_MAX || conn.held.is_full() || conn.has_unread_replies();
-        matches!(conn.phase, Phase::New | Phase::Open(_)) && !full && !self.is_crowded(conn)
+        matches!(conn.phase, Phase::New | Phase::Open(_)) && !full && !self.is_crowded(conn) && !self.is_shutting_down
     }
 
     /// Returns true if the connection must wait, because the replica has too many requests.

@@ -60,3 +60,21 @@ fn waiting_requests_time_out_only_after_their_client_has_closed_and_each_reply_r
     rig.settle();
     assert_eq!(timeouts(&rig, a), [Some(rig.now + TIMEOUT + HANDSHAKE_TIMEOUT); 2]);
 }
+
+#[test]
+fn a_shutdown_closes_each_connection_when_it_is_owed_nothing_and_keeps_its_session_active_until_then() {
+    let mut rig = Rig::new();
+    let (writer, idle, new) = (rig.connect(), rig.connect(), rig.accept());
+    rig.ask(writer, 1, create("/a"));
+    rig.worker.take_active_sessions();
+    rig.worker.begin_shutdown();
+    rig.worker.hang_up_answered();
+    assert_eq!([writer, idle, new].map(|slot| rig.is_closing(slot)), [false, true, true]);
+    assert!(!rig.worker.wants_more(writer) && !rig.worker.is_drained());
+    assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
+    rig.settle();
+    rig.worker.hang_up_answered();
+    assert!(rig.is_closing(writer) && !rig.worker.is_drained(), "the reply is not sent yet");
+    assert_eq!(rig.told(writer), ["1: ok /a @1"]);
+    assert!(rig.worker.is_drained());
+}
