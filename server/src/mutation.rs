@@ -75,6 +75,7 @@ mutations! {
     PaddingIsNotCharged,
     TransfersWaitForATimer,
     SessionsExpireDuringShutdown,
+    ShutdownLeavesALogGap,
 }
 
 impl Mutation {
@@ -89,6 +90,7 @@ impl Mutation {
         match self {
             Mutation::TruncationNeedsNoProof => Some(Engine::TruncationNeedsNoProof),
             Mutation::PaddingIsNotCharged => Some(Engine::PaddingIsNotCharged),
+            Mutation::ShutdownLeavesALogGap => Some(Engine::ShutdownLeavesALogGap),
             _ => None,
         }
     }

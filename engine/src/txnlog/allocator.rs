@@ -16,7 +16,7 @@ use super::preparation::{STEP, Share};
 use super::segment::{SEGMENT_BYTES_MAX, Segment};
 use super::segment_factory::SegmentFactory;
 use crate::coverage::Probe;
-use crate::disk::round_up;
+use crate::disk::{removal, round_up};
 use crate::error::StorageError;
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use std::cell::Cell;
@@ -70,6 +70,13 @@ impl SegmentMaker {
         !self.inbox.is_empty() || self.has_chores.get()
     }
 
+    /// Carries out the remaining jobs and ends the work, as at every shutdown of a log. The deletion of a segment of more than
+    /// `long_bytes` takes too long for that, so it stays for the next run, with all later segments.
+    pub fn shut_down(&self, factory: &mut SegmentFactory, long_bytes: u64) {
+        self.inbox.try_iter().for_each(|job| _ = self.carry_out(job, factory));
+        factory.end(long_bytes);
+    }
+
     /// Returns true if a segment was handed over.
     fn carry_out(&self, job: Job, factory: &mut SegmentFactory) -> bool {
         let made = match job {
@@ -114,7 +121,7 @@ impl SegmentMaker {
                 next_chore = end + factory.pause_after(end - begin);
             }
         }
-        factory.end();
+        self.shut_down(&mut factory, removal::PIECE);
     }
 }
 
@@ -447,6 +454,22 @@ mod tests {
         assert_eq!(left(), 9);
         while maker.step(&mut factory) {}
         assert_eq!(left(), 0);
+    }
+
+    /// Regression: a shutdown skipped the long deletions and recycled the segments after them, which left a gap.
+    #[test]
+    fn a_shutdown_keeps_all_segments_from_the_first_long_deletion_on() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let mut factory = factory(dir.path());
+        let sizes = [8192, 16384, 8192, 8192, 8192];
+        let old: Vec<PathBuf> =
+            (1..).zip(sizes).map(|(number, size)| factory.make(number, size).unwrap().path).collect();
+        let (supply, maker) = SegmentAllocator::new(8192, 6);
+        supply.release(old[3..].to_vec(), old[..3].to_vec());
+        drop(supply);
+        maker.shut_down(&mut factory, 8192);
+        let left: Vec<_> = list(dir.path()).unwrap().into_iter().map(|(number, _)| number).collect();
+        assert_eq!(left, [2, 3, 4, 5, 6]);
     }
 
     fn order_of(job: Result<Job, crossbeam::channel::TryRecvError>) -> String {

@@ -4,7 +4,8 @@
 //!
 //! **Invariants**: contents are synced before they get a name that recovery reads; the directory is synced
 //! before a segment is handed out; nothing is built on recovered data before that data is synced
-//! ([`SegmentFactory::adopt`]); old segments lose their names from the oldest to the newest.
+//! ([`SegmentFactory::adopt`]); old segments lose their names from the oldest to the newest, so one that stays, after an
+//! error or at a shutdown, keeps all later ones.
 //!
 //! **Not here**: when a segment is created, and the thread that does it ([`super::allocator`]); how fast it is filled
 //! ([`super::preparation`]).
@@ -21,6 +22,7 @@ use crate::disk::removal::{self, Shrinking};
 use crate::disk::replace_file::{replace_file, sync_dir};
 use crate::disk::{BlockSize, WriteMode, damaged_files, in_place, round_up};
 use crate::error::StorageError;
+use crate::mutation::{self, Mutation};
 use rand::Rng;
 use rand::rngs::SmallRng;
 use std::collections::VecDeque;
@@ -52,6 +54,13 @@ enum Chore {
     Delete(PathBuf),
     /// Frees the rest of a file that has lost its name.
     Free(Shrinking),
+}
+
+impl Chore {
+    /// Returns true if the chore removes a segment from the log. Such chores must be done in order.
+    fn removes_segment(&self) -> bool {
+        matches!(self, Chore::Recycle(path) | Chore::Delete(path) if parse_name(path).is_some())
+    }
 }
 
 /// Closes one of these segments where it begins, because the others are about to be deleted: a snapshot holds everything. A
@@ -114,6 +123,8 @@ pub struct SegmentFactory {
     /// An empty segment that stays until there is another one ([`close_as_empty`]).
     placeholder: Option<PathBuf>,
     chores: VecDeque<Chore>,
+    /// A removal that has failed, and all later ones. They are retried at the next release, or when the disk is full.
+    deferred: Vec<Chore>,
     /// Chores that were there before the last release. Without pauses for these, the log could grow faster than old
     /// segments go.
     late_chores: usize,
@@ -148,6 +159,7 @@ impl SegmentFactory {
             making: None,
             placeholder: None,
             chores: VecDeque::new(),
+            deferred: Vec::new(),
             late_chores: 0,
             shrinking: None,
             may_be_small: true,
@@ -216,9 +228,14 @@ impl SegmentFactory {
     pub fn release(&mut self, recycle: Vec<PathBuf>, delete: Vec<PathBuf>) {
         let needed = std::mem::take(&mut self.made_since_release).max(recycle.len() + delete.len());
         self.spares_max = needed.max(SPARES_MIN);
+        self.retry_deferred();
         self.late_chores = self.chores.len();
         self.chores.extend(delete.into_iter().map(Chore::Delete));
         self.chores.extend(recycle.into_iter().map(Chore::Recycle));
+    }
+
+    fn retry_deferred(&mut self) {
+        self.deferred.drain(..).rev().for_each(|chore| self.chores.push_front(chore));
     }
 
     /// Returns true if there is something to do for [`SegmentFactory::chore`].
@@ -242,6 +259,11 @@ impl SegmentFactory {
         let surplus = || (self.spares.len() > self.spares_max).then(|| Chore::Delete(self.spares.remove(0)));
         let Some(chore) = self.chores.pop_front().or_else(surplus) else { return false };
         self.late_chores = self.late_chores.saturating_sub(1);
+        let removes_segment = chore.removes_segment();
+        if removes_segment && !self.deferred.is_empty() {
+            self.deferred.push(chore);
+            return true;
+        }
         let (path, done) = match chore {
             Chore::Free(rest) => {
                 self.shrinking = Some(rest);
@@ -263,10 +285,14 @@ impl SegmentFactory {
         };
         match done {
             Ok(rest) => self.shrinking = rest,
-            Err(error) => {
-                let path = path.display();
-                tracing::warn!("cannot free the room of the log segment {path}, which is not needed any more: {error}");
+            Err(error) if removes_segment => {
+                tracing::warn!(
+                    "cannot delete the log segment {}: {error}; the log grows until a retry after a later snapshot succeeds",
+                    path.display()
+                );
+                self.deferred.push(Chore::Delete(path));
             }
+            Err(error) => tracing::warn!("cannot free the unused space of {}: {error}", path.display()),
         }
         true
     }
@@ -304,12 +330,18 @@ impl SegmentFactory {
         while self.chore() {}
     }
 
-    /// Ends the work in the directory. Short work is finished; long work is left to the next run, which finds the same
-    /// files. What was prepared of a segment becomes a spare.
-    pub(super) fn end(&mut self) {
+    /// Ends the work in the directory. The first deletion of more than `long_bytes` and all later removals are left to the next
+    /// run, which finds the same files. What was prepared of a segment becomes a spare.
+    pub(super) fn end(&mut self, long_bytes: u64) {
         self.spares_max = usize::MAX;
-        let is_long = |path: &PathBuf| fs::metadata(path).is_ok_and(|data| data.len() > removal::PIECE);
-        self.chores.retain(|chore| !matches!(chore, Chore::Delete(path) if is_long(path)));
+        let is_long = |path: &PathBuf| fs::metadata(path).is_ok_and(|data| data.len() > long_bytes);
+        let mut has_skipped = false;
+        self.chores.retain(|chore| {
+            let is_skipped =
+                matches!(chore, Chore::Delete(path) if is_long(path)) || has_skipped && chore.removes_segment();
+            has_skipped |= is_skipped && !mutation::is_on(Mutation::ShutdownLeavesALogGap);
+            !is_skipped
+        });
         self.finish_chores();
         if let Some(Preparation { unnamed, file, written, .. }) = self.making.take() {
             // What is reserved behind that was never written.
@@ -411,6 +443,7 @@ impl SegmentFactory {
 
     /// Frees everything that is not needed. Returns false if there was nothing.
     fn make_room(&mut self) -> bool {
+        self.retry_deferred();
         let had_chores = self.has_chores();
         self.finish_chores();
         let had_spares = self.drop_spares();

@@ -171,3 +171,27 @@ fn a_start_does_not_sync_every_segment_of_a_long_log() {
     SegmentFactory::new(&options, SmallRng::seed_from_u64(1)).resume(&mut recovered).unwrap();
     assert!(disk.file_calls() < 20, "{} calls", disk.file_calls());
 }
+
+/// Regression: later segments were removed although an older one had stayed, which left a gap.
+#[test]
+fn a_failed_removal_keeps_all_later_segments_until_it_is_retried() {
+    let mut deferrals = 0;
+    for steps in 0..12 {
+        let dir = tempdir();
+        let disk = SimulatedDisk::new(dir.path(), steps.into());
+        let options = LogOptions { files: Arc::new(disk.clone()), ..options(dir.path(), SEGMENT) };
+        let mut factory = SegmentFactory::new(&options, SmallRng::seed_from_u64(1));
+        let old: Vec<PathBuf> = (1..=6).map(|number| factory.make(number, 8192).unwrap().path).collect();
+        disk.set_fault(Some((steps, std::io::ErrorKind::PermissionDenied)));
+        factory.release(old[3..5].to_vec(), old[..3].to_vec());
+        while factory.chore() {}
+        let left = named(dir.path(), "log-");
+        assert!(old.ends_with(&left), "a fault after {steps} steps leaves {left:?}");
+        deferrals += usize::from(left.len() > 1);
+        disk.set_fault(None);
+        factory.release(old[5..].to_vec(), Vec::new());
+        while factory.chore() {}
+        assert_eq!(named(dir.path(), "log-"), [] as [PathBuf; 0]);
+    }
+    assert!(deferrals >= 3, "each of the three deletions has failed once");
+}
