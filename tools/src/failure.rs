@@ -67,7 +67,10 @@ impl From<corral_lab::Failure> for Failure {
 impl From<StorageError> for Failure {
     fn from(error: StorageError) -> Failure {
         match &error {
-            StorageError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
+            // A server deletes a large file by truncating it in steps, so a reader that has it open finds it shorter.
+            StorageError::Io { source, .. }
+                if matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) =>
+            {
                 Failure::Missing(error.to_string())
             }
             _ => Failure::Failed(error.to_string()),

@@ -201,13 +201,28 @@ impl LiveLogReader {
             return Ok(Break(Stop::End(self.dir.clone(), 0)));
         }
         let (index, at) = self.chain.stop();
-        // The oldest go first, so a later one is not reused before these.
+        self.check_not_reused(index)?;
+        let found = self.diagnose(index, at)?;
+        if found.is_break() {
+            // The diagnosis is worthless if a file was reused during it.
+            self.check_not_reused(index)?;
+        }
+        Ok(found)
+    }
+
+    /// Fails if the segment at `index` or the next one was reused. The oldest go first, so a later one is not reused before these.
+    fn check_not_reused(&self, index: usize) -> Result<(), StorageError> {
         for segment in self.segments[index..].iter().take(2) {
             if segment.is_reused()? {
                 let why = "the server has deleted this segment while it was read".to_owned();
                 return Err(StorageError::Refused { path: segment.path().to_owned(), why });
             }
         }
+        Ok(())
+    }
+
+    /// Tells the end of the log from corruption at this place.
+    fn diagnose(&mut self, index: usize, at: u32) -> Result<ControlFlow<Stop, ChainedBatch>, StorageError> {
         if !self.is_durable_beyond(index, at)? {
             return self.end(index, at).map(Break);
         }

@@ -7,7 +7,8 @@
 //! is damaged.
 //!
 //! **Invariants**: nothing is written here; files are opened read-only; no read goes beyond the end of the
-//! file; no length is trusted before its checksum is verified.
+//! file; no length is trusted before its checksum is verified; a file that loses its name while it is opened is reported as missing, never
+//! as corrupt.
 //!
 //! **Not here**: the order of the batches, and the end of the log ([`super::recovery`]).
 
@@ -18,9 +19,10 @@ use crate::error::StorageError;
 use corral_proto::Zxid;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};
-use std::fs::File;
+use std::fs::{self, File};
+use std::io;
 use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// Bytes that are read of a batch at first. Most batches need no more.
@@ -209,6 +211,20 @@ impl OpenSegment {
     }
 
     fn examine(number: u32, path: PathBuf, file: File) -> Result<(OpenSegment, Option<String>), StorageError> {
+        let opened = file.metadata().map_err(StorageError::io("read the metadata of", &path))?;
+        let examined = OpenSegment::read_header(number, path.clone(), file);
+        if !matches!(examined, Ok((_, None))) {
+            // A server may have recycled or deleted the file since it was opened. It takes the name away before it changes
+            // the contents, so only a file that still has its name is corrupt.
+            let named = fs::metadata(&path).map_err(StorageError::io("open", &path))?;
+            if (named.dev(), named.ino()) != (opened.dev(), opened.ino()) {
+                return Err(StorageError::io("open", &path)(io::ErrorKind::NotFound.into()));
+            }
+        }
+        examined
+    }
+
+    fn read_header(number: u32, path: PathBuf, file: File) -> Result<(OpenSegment, Option<String>), StorageError> {
         let len = file.metadata().map_err(StorageError::io("read the size of", &path))?.len();
         let mut block = vec![0; u64::from(FIRST_BATCH).min(len) as usize];
         file.read_exact_at(&mut block, 0).map_err(StorageError::io("read", &path))?;
@@ -410,7 +426,6 @@ mod tests {
     use super::super::group::GroupCommit;
     use super::*;
     use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid};
-    use std::fs;
     use std::time::Duration;
 
     const SALT: u64 = 77;
@@ -488,6 +503,25 @@ mod tests {
         assert!(OpenSegment::open(1, path.clone()).is_err(), "cut off");
         fs::write(&path, b"").unwrap();
         assert!(OpenSegment::open_unchecked(1, path).unwrap().0.batch(FIRST).unwrap().is_err());
+    }
+
+    /// Regression: a backup reported that the header names another segment than the file name.
+    #[test]
+    fn a_segment_that_is_recycled_or_deleted_while_it_is_opened_is_missing_and_not_corrupt() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let (path, intact) = segment(dir.path());
+        let recycled = [&SegmentHeader { number: 9, ..HEADER }.encode()[..], &intact[BLOCK..]].concat();
+        for later in [&recycled[..], &intact[..2 * BLOCK], &[]] {
+            fs::write(&path, &intact).unwrap();
+            let (file, renamed) = (File::open(&path).unwrap(), dir.path().join("log-0000000009"));
+            fs::rename(&path, &renamed).unwrap();
+            fs::write(&renamed, later).unwrap();
+            let error = OpenSegment::examine(1, path.clone(), file).unwrap_err();
+            assert!(
+                matches!(&error, StorageError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound),
+                "{error}"
+            );
+        }
     }
 
     #[test]

@@ -97,8 +97,10 @@ fn chain(
             }
             continue;
         }
+        // A recycled segment can look like corruption, like a torn tail, and like the end of the log.
+        let stop = walk.stop().map_or(0, |(segment, _)| segment.number());
+        recycled(segments.iter().filter(|segment| segment.number() >= stop).take(2))?;
         if let Some(why) = claim {
-            recycled(segments)?;
             damage.get_or_insert(format!("{why}; the last transaction before it is {last}"));
         } else if let Some(place) = trailing {
             notes(&format!("torn tail: {place}: an unacknowledged write was cut off here; it is left out"));
@@ -114,7 +116,7 @@ fn chain(
 
 /// Fails if a server deleted or recycled a segment during the dump, as it does after a snapshot. Then the log
 /// is not damaged, but the dump is incomplete.
-fn recycled(segments: &[Segment]) -> Result<(), Failure> {
+fn recycled<'a>(segments: impl Iterator<Item = &'a Segment>) -> Result<(), Failure> {
     for segment in segments {
         let path = segment.open.path();
         let same = |(now, _): (OpenSegment, _)| now.header() == segment.open.header();

@@ -6,7 +6,7 @@
 use corral_engine::txnlog::{LiveLogReader, recover_after};
 use corral_engine::{StorageError, Tree};
 use corral_proto::Zxid;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 /// The most attempts to open all segments while a server deletes old ones.
@@ -26,14 +26,19 @@ pub fn replay(tree: &mut Tree, dir: &Path, upto: Option<Zxid>) -> Result<(), Sto
             }
         });
         return match recovered {
-            Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::NotFound && attempts < ATTEMPTS_MAX => {
-                continue;
-            }
+            Err(StorageError::Io { source, .. }) if is_deleted(&source) && attempts < ATTEMPTS_MAX => continue,
+            // A segment that is recycled during the replay looks corrupt, but the next attempt does not find it.
+            Err(StorageError::Corrupt { file, .. }) if !file.exists() && attempts < ATTEMPTS_MAX => continue,
             // Recovery stopped here because the next batch was not written yet, and then found a later one.
             Err(StorageError::Corrupt { .. }) if goes_on(dir, tree.last_applied()) => Ok(()),
             other => other.map(drop),
         };
     }
+}
+
+/// Returns true if a file is gone, or is being truncated on its way out.
+fn is_deleted(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
 }
 
 /// Returns true if the log has a readable transaction after `last`.
