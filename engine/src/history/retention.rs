@@ -1,7 +1,7 @@
 //! Takes one snapshot, and deletes the old ones. A restart needs the newest few snapshots, and the log after the oldest of
 //! them ([`retain`]).
 //!
-//! **Invariant**: a failed snapshot does not touch the log, so no data is lost.
+//! **Invariants**: a failed snapshot does not touch the log, so no data is lost; the snapshot that was just taken is always kept.
 //!
 //! **Not here**: when a snapshot is due ([`crate::snapshot::schedule`]), the thread that takes it, and the log, which its
 //! owner releases.
@@ -64,7 +64,10 @@ pub fn take_snapshot(
     // A damaged snapshot of the same transaction was replaced under its name.
     let damaged: Vec<PathBuf> = damaged.iter().filter(|path| **path != taken.path).cloned().collect();
     let release_log_upto = keep.and_then(|keep| match snapshot::list(&options.dir) {
-        Ok(snapshots) => {
+        Ok(mut snapshots) => {
+            // Somebody may have put newer snapshots into the directory. This server has neither written nor read them, so they
+            // replace nothing.
+            snapshots.retain(|(start, _)| *start <= taken.footer.start);
             let (old, release_log_upto) = retain(&snapshots, &damaged, keep);
             let old = old.iter().map(|(_, path)| path).filter(|path| !damaged.contains(path));
             for path in damaged.iter().chain(old) {
@@ -80,8 +83,7 @@ pub fn take_snapshot(
         }
     });
     let (start, took, bytes) = (taken.footer.start, taken.took, taken.file_bytes);
-    // Somebody may have put a newer snapshot into the directory, which this server has not read.
-    SnapshotOutcome::Taken { start, took, bytes, release_log_upto: release_log_upto.map(|upto| upto.min(start)) }
+    SnapshotOutcome::Taken { start, took, bytes, release_log_upto }
 }
 
 /// Decides what may be deleted when `keep` snapshots are kept. `snapshots` are sorted, newest first. Returns
@@ -115,6 +117,21 @@ mod tests {
         assert_eq!(retain(&all[..3], &[], 3), (&all[..0], Some(Zxid(5))));
         assert_eq!(retain(&all[..2], &[], 3), (&all[..0], None), "the whole log replaces the third snapshot");
         assert_eq!(retain(&[], &[], 3), (&[][..], None));
+    }
+
+    /// Regression: they displaced all of the server's own snapshots, and the log was released too.
+    #[test]
+    fn snapshots_from_the_future_do_not_count_as_kept() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        for start in 7..10 {
+            std::fs::write(dir.path().join(snapshot::file_name(Zxid(start))), "").unwrap();
+        }
+        let (files, compression) = (crate::disk::files::real(), snapshot::format::Compression::None);
+        let options = SnapshotOptions { files, dir: dir.path().to_owned(), compression, rate_limit: 0 };
+        let tree = RwLock::new(Tree::new(1));
+        let outcome = take_snapshot(&options, &tree, |_| true, &[], Some(3), 0, &AtomicBool::new(false));
+        assert!(dir.path().join(snapshot::file_name(Zxid::ZERO)).exists());
+        assert!(matches!(outcome, SnapshotOutcome::Taken { release_log_upto: None, .. }));
     }
 
     #[test]
