@@ -129,8 +129,19 @@ impl StoredHistory {
     /// # Errors
     /// When a file cannot be read.
     pub fn missing(&self, start: Zxid, last: Zxid) -> Result<Option<String>, StorageError> {
+        // A server keeps at least one segment beside its snapshots.
+        if let Some(newest) = self.newest_snapshot.filter(|_| self.identity.is_some())
+            && segment::list(&self.log)?.is_empty()
+        {
+            return Ok(Some(format!(
+                "the log in {} has no segments, so all writes after {newest} are missing",
+                self.log.display()
+            )));
+        }
         let known = self.known.map(|known| known.logged).filter(|known| restore::is_before(last.max(start), *known));
-        let named = self.newest_snapshot.filter(|newest| last > Zxid::ZERO && restore::is_before(last, *newest));
+        // An empty log is complete after a snapshot, but not by itself.
+        let is_comparable = last > Zxid::ZERO || start == Zxid::ZERO;
+        let named = self.newest_snapshot.filter(|newest| is_comparable && restore::is_before(last, *newest));
         let Some(reached) = known.max(named) else { return Ok(None) };
         // The note is deleted before a member drops a part of its history.
         if named.is_none() && KnownEnd::read(&self.data)?.is_none() {

@@ -74,6 +74,17 @@ impl Base {
         Ok(snapshot::list(&self.snapshots())?.into_iter().next().map(|(_, path)| path))
     }
 
+    /// Says in one sentence that its snapshot is missing, if its name shows that it had one.
+    ///
+    /// # Errors
+    /// When the directory cannot be read.
+    pub fn missing_snapshot(&self) -> Result<Option<String>, Failure> {
+        let name = self.dir.file_name().unwrap_or_default().to_string_lossy();
+        let start = name.split('-').find(|part| part.len() == 16).and_then(|part| i64::from_str_radix(part, 16).ok());
+        let is_missing = start.is_some_and(|start| start > 0) && self.snapshot()?.is_none();
+        Ok(is_missing.then(|| format!("{}: the snapshot of this base is missing", self.snapshots().display())))
+    }
+
     /// Where the last copied batch is in the server's log. A copy can go on from there without reading all before it. `None`
     /// if that is not known.
     pub fn place_in_log(&self) -> Option<Position> {

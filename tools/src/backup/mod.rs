@@ -64,7 +64,10 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     refuse_inside(to, &files.log)?;
     let source = Source { files };
     let _lock = claim(to, identity)?;
-    if let Some(base) = Base::list(to)?.first() {
+    let newest = Base::list(to)?.into_iter().next();
+    if let Some(why) = newest.as_ref().map(Base::missing_snapshot).transpose()?.flatten() {
+        notes(&format!("{why}: a new base begins"));
+    } else if let Some(base) = &newest {
         let start = base.start()?;
         match CopiedLog::open(&base.log(), start) {
             Ok(mut log) => {

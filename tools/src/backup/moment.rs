@@ -160,6 +160,9 @@ struct Scan {
 impl Scan {
     /// Reads a whole base, to find out when the clock passed `time_ms`.
     fn of(base: &Base, time_ms: i64) -> Result<Scan, Failure> {
+        if let Some(why) = base.missing_snapshot()? {
+            return Err(Failure::Failed(format!("{why}; move the base away to restore an earlier one")));
+        }
         let (tree, first, taken_ms) = match base.snapshot()? {
             Some(path) => {
                 let (tree, summary) = load(&path, 0, |_| ())?;

@@ -174,8 +174,10 @@ impl Source {
         };
         log.finish()?;
         match lacks {
-            // The snapshot holds parts of later transactions.
-            Some(why) if log.last() < end => Err(Failure::Failed(format!("nothing was copied: {why}"))),
+            // The snapshot holds parts of later transactions, or the base is empty and would hide the earlier ones.
+            Some(why) if log.last() < end || log.last() == Zxid::ZERO => {
+                Err(Failure::Failed(format!("nothing was copied: {why}")))
+            }
             None if log.last() < end => Ok(None),
             lacks => Ok(Some((start, log.last(), lacks))),
         }

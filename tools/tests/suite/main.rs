@@ -10,6 +10,7 @@ mod own_certificate;
 
 mod backup;
 mod bad_input;
+mod completeness;
 mod corpus;
 mod import;
 mod live;
