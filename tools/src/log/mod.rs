@@ -20,6 +20,7 @@ pub mod fault;
 pub mod ls;
 pub mod piece;
 pub mod repair;
+mod server;
 pub mod source;
 pub mod survey;
 pub mod transaction;

@@ -14,7 +14,7 @@ use super::survey::Survey;
 use super::verify;
 use super::walk::{FoundBatch, Scan, Walk};
 use super::writer::{self, SEGMENT_BYTES, Writer};
-use super::{counted, range};
+use super::{counted, range, server};
 use crate::failure::Failure;
 use corral_engine::txnlog::Position;
 use corral_proto::{Jute, Zxid};
@@ -78,7 +78,7 @@ impl Ranges {
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(&options.dir)?;
     refuse_inside(&options.to, &dir)?;
-    let (segments, survey) = Survey::of(&dir, options.after)?;
+    let (segments, survey, _) = server::survey(&dir, options.after, server::find(&options.dir, &dir).as_ref(), out)?;
     writer::prepare(&options.to)?;
     let sizes = segments.iter().filter(|segment| segment.wrong.is_none()).map(|segment| segment.open.header().size);
     let mut repair = Repair {

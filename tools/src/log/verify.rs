@@ -6,9 +6,11 @@
 use super::piece::Piece;
 use super::source::{Segment, file_name, log_dir};
 use super::survey::Survey;
-use super::{counted, range};
+use super::{counted, range, server};
 use crate::failure::Failure;
 use corral_engine::StorageError;
+use corral_engine::history::StoredHistory;
+use corral_engine::history::restore::is_before;
 use corral_engine::txnlog::reader::TailKind;
 use corral_engine::txnlog::{Recovered, recover_after};
 use corral_proto::Zxid;
@@ -35,12 +37,18 @@ pub struct Options {
 /// [`Failure::Failed`] when the log is damaged; see [`Failure`] for the others.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(&options.dir)?;
+    let server = server::find(&options.dir, &dir);
+    let mut after = options.after;
     for _ in 0..LOOKS_MAX {
-        let (segments, survey) = Survey::of(&dir, options.after)?;
-        let from = options.after.unwrap_or(survey.begin.after);
+        let (segments, survey, surveyed_after) = server::survey(&dir, after, server.as_ref(), out)?;
+        after = surveyed_after;
+        let from = after.unwrap_or(survey.begin.after);
         let verdict = recover_after(&dir, from, |_| ());
         match (verdict, survey.faults.is_empty()) {
-            (Ok(recovered), true) => return fine(&dir, &segments, &survey, &recovered, out),
+            (Ok(recovered), true) => {
+                check_end(&dir, recovered.log_last, from, server.as_ref())?;
+                return fine(&dir, &segments, &survey, &recovered, out);
+            }
             (Err(StorageError::Corrupt { file, offset, why }), false) => {
                 damaged(&dir, &segments, &survey, out)?;
                 return Err(Failure::Failed(format!(
@@ -61,6 +69,18 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         "{} changed during every check: a server is writing to it; stop the server, or try again",
         dir.display()
     )))
+}
+
+/// Fails if a log without corruption is too short: it ends with `last`, and a snapshot holds everything up to `from`.
+fn check_end(dir: &Path, last: Zxid, from: Zxid, server: Option<&StoredHistory>) -> Result<(), Failure> {
+    let missing = match server {
+        _ if last > Zxid::ZERO && is_before(last, from) => {
+            Some(format!("the log in {} ends with transaction {last}, before the snapshot of {from}", dir.display()))
+        }
+        Some(server) => server::missing_end(server, last)?,
+        None => None,
+    };
+    missing.map_or(Ok(()), |why| Err(Failure::Failed(format!("{why}; put the newest log back, or restore a backup"))))
 }
 
 fn fine(

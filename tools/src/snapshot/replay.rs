@@ -17,6 +17,11 @@ const ATTEMPTS_MAX: usize = 5;
 /// # Errors
 /// As [`recover_after`].
 pub fn replay(tree: &mut Tree, dir: &Path, upto: Option<Zxid>) -> Result<(), StorageError> {
+    replay_and_find_end(tree, dir, upto).map(drop)
+}
+
+/// Like [`replay`]. Returns the last transaction that was read, or zero if the log is empty.
+pub(super) fn replay_and_find_end(tree: &mut Tree, dir: &Path, upto: Option<Zxid>) -> Result<Zxid, StorageError> {
     let mut attempts = 0;
     loop {
         attempts += 1;
@@ -30,8 +35,8 @@ pub fn replay(tree: &mut Tree, dir: &Path, upto: Option<Zxid>) -> Result<(), Sto
             // A segment that is recycled during the replay looks corrupt, but the next attempt does not find it.
             Err(StorageError::Corrupt { file, .. }) if !file.exists() && attempts < ATTEMPTS_MAX => continue,
             // Recovery stopped here because the next batch was not written yet, and then found a later one.
-            Err(StorageError::Corrupt { .. }) if goes_on(dir, tree.last_applied()) => Ok(()),
-            other => other.map(drop),
+            Err(StorageError::Corrupt { .. }) if goes_on(dir, tree.last_applied()) => Ok(tree.last_applied()),
+            other => other.map(|recovered| recovered.log_last),
         };
     }
 }

@@ -5,12 +5,14 @@
 //! the verdict on the snapshot and the log together. A snapshot that a running server deletes meanwhile has no
 //! verdict.
 
-use super::replay::replay;
+use super::replay::replay_and_find_end;
 use super::source;
 use crate::failure::Failure;
 use crate::log::source::log_dir;
 use corral_engine::StorageError;
+use corral_engine::history::restore::is_before;
 use corral_engine::snapshot::reader::load;
+use corral_proto::Zxid;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -85,8 +87,12 @@ fn check(path: &Path, log: Option<&Path>) -> Result<String, StorageError> {
         source::fuzzy(&summary).into_iter().for_each(|note| text.push_str(&format!("; {note}")));
         return Ok(text);
     };
-    replay(&mut tree, log, None)?;
-    tree.is_whole().map_err(|why| StorageError::Corrupt {
+    let last = replay_and_find_end(&mut tree, log, None)?;
+    let is_complete = match last > Zxid::ZERO && is_before(last, footer.start) {
+        true => Err(format!("the log ends with transaction {last}, before the snapshot")),
+        false => tree.is_whole(),
+    };
+    is_complete.map_err(|why| StorageError::Corrupt {
         file: path.to_owned(),
         offset: summary.file_bytes,
         why: format!("{why}; the log in {} does not complete this snapshot", log.display()),

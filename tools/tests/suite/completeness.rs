@@ -7,13 +7,14 @@ use corral_engine::Tree;
 use corral_engine::disk::files::real;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::{History, Places, adoption};
-use corral_engine::snapshot::{self, format::Compression, writer::SnapshotOptions};
+use corral_engine::snapshot::{self, format::Compression, writer::SnapshotOptions, writer::take};
 use corral_engine::txnlog::segment;
 use corral_proto::{TxnEntry, Zxid};
 use parking_lot::RwLock;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::AtomicBool;
 use tempfile::TempDir;
 
 fn corral_tool(arguments: &[&str], paths: &[&Path]) -> Run {
@@ -57,6 +58,15 @@ impl Rig {
     fn adopt(&self, zxid: i64) -> PathBuf {
         adoption::adopt(&self.snapshots, &self.log, &tree(zxid), EPOCH_MS).unwrap();
         self.snapshots.dir.join(snapshot::file_name(Zxid(zxid)))
+    }
+
+    /// Writes a log of 40 transactions, 15 in each segment.
+    fn write_log(&self) {
+        write_log(&self.log, &(1..=40).map(|zxid| vec![set(zxid, 3000)]).collect::<Vec<_>>());
+    }
+
+    fn take_snapshot(&self, zxid: i64) -> PathBuf {
+        take(&self.snapshots, &tree(zxid), EPOCH_MS, &AtomicBool::new(false)).unwrap().unwrap().path
     }
 
     fn back_up(&self) -> Run {
@@ -115,7 +125,38 @@ fn a_snapshot_whose_log_was_deleted_is_not_complete() {
     let rig = Rig::new();
     rig.adopt(5);
     segment::list(&rig.log).unwrap().into_iter().for_each(|(_, path)| fs::remove_file(path).unwrap());
-    for run in [rig.back_up(), corral_tool(&["export"], &[&rig.data, &rig.new])] {
+    for run in [rig.back_up(), run_on_dir("verify", &rig.data, &[]), corral_tool(&["export"], &[&rig.data, &rig.new])] {
         assert!(run.expect_exit(1).contains("has no segments"), "{run:?}");
     }
+}
+
+/// Regression: `verify` reported lost transactions, and `repair` dropped everything after the gap.
+#[test]
+fn missing_segments_are_no_loss_if_an_intact_snapshot_covers_them() {
+    let (rig, into) = (Rig::new(), tempdir());
+    rig.write_log();
+    fs::remove_file(file(&rig.log, 2)).unwrap();
+    rig.take_snapshot(29);
+    run_on_dir("verify", &rig.data, &[]).expect_exit(1);
+    let covering = rig.take_snapshot(30);
+    for dir in [&rig.data, &rig.log] {
+        let out = run_on_dir("verify", dir, &[]).expect_success();
+        assert!(out.starts_with("gap: ") && out.contains("recovers 10 transactions up to 0x28"), "{out}");
+    }
+    assert_eq!(read_back(&repair(&rig.data, &into, &[]).0, 30).len(), 10);
+    flip(&covering, 20);
+    run_on_dir("verify", &rig.data, &[]).expect_exit(1);
+}
+
+/// Regression: both commands said that a server starts with it.
+#[test]
+fn a_log_that_ends_before_the_snapshot_does_not_verify() {
+    let rig = Rig::new();
+    rig.write_log();
+    run_on_dir("verify", &rig.data, &["--after", "40"]).expect_success();
+    assert!(run_on_dir("verify", &rig.data, &["--after", "41"]).expect_exit(1).contains("ends with transaction 0x28"));
+    rig.take_snapshot(41);
+    assert!(run_on_dir("verify", &rig.data, &[]).expect_exit(1).contains("ends with transaction 0x28"));
+    let run = corral_tool(&["snapshot", "verify", "--log"], &[&rig.data, &rig.data]);
+    assert!(run.code == Some(1) && run.out.contains("ends with transaction 0x28"), "{run:?}");
 }

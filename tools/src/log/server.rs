@@ -1,0 +1,68 @@
+//! What the other files of a server say about its log: which gaps a snapshot covers, and where the log must end.
+//!
+//! **Invariant**: a snapshot covers a gap only after it was read completely.
+//!
+//! **Not here**: the judgement of the log by itself ([`super::survey`]).
+
+use super::fault::{Fault, Lost};
+use super::source::Segment;
+use super::survey::Survey;
+use crate::backup::base;
+use crate::failure::Failure;
+use corral_engine::history::{History, StoredHistory};
+use corral_engine::snapshot;
+use corral_proto::Zxid;
+use std::io::Write;
+use std::path::Path;
+
+/// The files of the server that writes the log in `dir`, if the user has `named` its `dataDir` or the log is in that directory.
+pub(super) fn find(named: &Path, dir: &Path) -> Option<StoredHistory> {
+    let dir = dir.canonicalize().ok()?;
+    let mut histories = [named, dir.parent()?].into_iter().filter_map(|data| History::read(data, None).ok());
+    histories.find(|history| history.log.canonicalize().is_ok_and(|log| log == dir))
+}
+
+/// Like [`Survey::of`], but without `after` it skips the log before missing segments that a snapshot of `server` covers, and
+/// says so. A shutdown of an earlier release could leave such a gap. Also returns the zxid after which the log was surveyed.
+///
+/// # Errors
+/// As [`Survey::of`].
+pub(super) fn survey(
+    dir: &Path,
+    after: Option<Zxid>,
+    server: Option<&StoredHistory>,
+    out: &mut dyn Write,
+) -> Result<(Vec<Segment>, Survey, Option<Zxid>), Failure> {
+    let (segments, survey) = Survey::of(dir, after)?;
+    let Some(server) = server.filter(|_| after.is_none()) else { return Ok((segments, survey, after)) };
+    let snapshots = snapshot::list(&server.snapshots)?;
+    let gap_end = |fault: &Fault| match fault.lost {
+        Lost::Between { upto, .. } if !fault.file.exists() => Some(upto),
+        _ => None,
+    };
+    // The oldest snapshot leaves the longest part of the log to be checked.
+    let cover = |upto| snapshots.iter().rev().find(|(start, path)| *start >= upto && base::check(path).is_ok());
+    let Some((start, path)) = survey.faults.iter().rev().filter_map(gap_end).find_map(cover) else {
+        return Ok((segments, survey, None));
+    };
+    writeln!(
+        out,
+        "gap: old segments are missing, but {} has their transactions; only the log after it counts",
+        path.display()
+    )?;
+    let (segments, survey) = Survey::of(dir, Some(*start))?;
+    Ok((segments, survey, Some(*start)))
+}
+
+/// Says in one sentence what `server` has logged beyond `last`, the last transaction of its log.
+///
+/// # Errors
+/// When a file cannot be read.
+pub(super) fn missing_end(server: &StoredHistory, last: Zxid) -> Result<Option<String>, Failure> {
+    if server.is_given_up() {
+        return Ok(None);
+    }
+    // A log with transactions is measured by itself, because a running server may have taken a snapshot since it was read.
+    let newest = snapshot::list(&server.snapshots)?.first().filter(|_| last == Zxid::ZERO).map(|(start, _)| *start);
+    Ok(server.missing(newest.unwrap_or(last), last)?)
+}
