@@ -1,7 +1,7 @@
 //! Tests the simulator: seeds pass, a seed gives the same run each time, and deliberate protocol errors
 //! (mutations) are noticed.
 //!
-//! `CORRAL_SIM_SEEDS` sets the number of seeds, `CORRAL_SIM_MUTANT_SEEDS` the number of seeds for each
+//! `CORRAL_SIM_CASES` sets the number of enumerated crashes, up to all of them. `CORRAL_SIM_SEEDS` sets the number of seeds, `CORRAL_SIM_MUTANT_SEEDS` the number of seeds for each
 //! mutation. `CORRAL_SIM_MUTANT` selects a single mutation.
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
@@ -9,10 +9,15 @@
 mod common;
 
 use common::Run;
+use corral_server::budget::Bounds;
 use corral_server::mutation::{self, Mutation};
+use corral_tools::sim::aim::{Crash, Restart, Step, Trigger, Victims};
+use corral_tools::sim::coverage::Coverage;
+use corral_tools::sim::enumeration::{self, Setup, SyncKind};
 use corral_tools::sim::journal;
-use corral_tools::sim::plan::{Fault, Kind, Plan, Size};
-use corral_tools::sim::{Counts, simulate};
+use corral_tools::sim::plan::{Fault, Kind, Loss, Plan, Size};
+use corral_tools::sim::settings::Settings;
+use corral_tools::sim::{Counts, DEFAULT_STEPS, in_parallel, simulate};
 use std::iter::from_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -21,7 +26,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, available_parallelism};
 use std::time::Duration;
 
-const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps: 8000 };
+const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps: DEFAULT_STEPS };
+/// The last seed that is tried for a probe or a mutation.
+const SEARCH_MAX: u64 = 5000;
 
 fn number(name: &str, few: u64) -> u64 {
     std::env::var(name).map_or(few, |text| text.parse().expect("a number"))
@@ -34,28 +41,71 @@ fn scratch() -> tempfile::TempDir {
         .expect("the directory is writable")
 }
 
-#[test]
-fn ensembles_of_any_size_survive_random_faults() {
-    let scratch = scratch();
-    let seeds = number("CORRAL_SIM_SEEDS", 120);
-    let mut committed = 0;
-    for seed in 1..=seeds {
-        let (servers, observers) = [(3, 0), (3, 1), (5, 0), (1, 1), (2, 0), (4, 1), (1, 0)][seed as usize % 7];
-        let size = Size { servers, observers, ..SIZE };
-        committed += simulate(Plan::new(seed, size), scratch.path(), false).commits;
-    }
-    assert!(committed > 50 * seeds, "only {committed} commits in {seeds} seeds");
+fn threads() -> usize {
+    available_parallelism().map_or(1, usize::from)
 }
 
-/// Regression: a new member whose disk had been full gave up its vote at its next start, so two servers had no leader for ever.
-/// And a server alone that got no write after its last start did not count as serving.
+/// The plan that `corral-tool sim --seed` runs.
+fn default_plan(seed: u64) -> Plan {
+    Plan::new(seed, Size::draw(seed, DEFAULT_STEPS))
+}
+
+/// Seeds that reach probes which few seeds reach. After a change of the server other seeds may reach them. The test then
+/// searches on, which takes longer, and prints them with `--nocapture`.
+const RARE: [u64; 0] = [];
+
 #[test]
-fn seeds_that_once_failed_pass() {
+fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
     let scratch = scratch();
-    for (seed, servers) in [(50_005_141, 2), (50_010_087, 1)] {
-        let counts = simulate(Plan::new(seed, Size { servers, steps: 3000, ..SIZE }), scratch.path(), false);
-        assert!(counts.deaths > 0 && counts.commits > 0, "seed {seed}: {counts:?}");
+    let seeds = number("CORRAL_SIM_SEEDS", 60);
+    let run = |seed| simulate(default_plan(seed), scratch.path(), false);
+    let (counts, mut coverage) = in_parallel(1..seeds + 1, threads(), run);
+    assert!(counts.commits > 50 * seeds, "only {} commits in {seeds} seeds", counts.commits);
+    for seed in RARE.into_iter().chain(seeds + 1..=SEARCH_MAX) {
+        let unreached = coverage.unreached();
+        if unreached.is_empty() {
+            break;
+        }
+        run(seed);
+        coverage.add(&Coverage::take());
+        let still = coverage.unreached();
+        unreached.iter().filter(|probe| !still.contains(probe)).for_each(|probe| println!("{probe}: seed {seed}"));
     }
+    assert_eq!(coverage.unreached(), [""; 0], "no seed up to {SEARCH_MAX} reaches these probes");
+}
+
+/// Runs `count` of the enumerated cases, evenly spread.
+fn enumerate(count: u64, scratch: &Path) -> (u64, Counts) {
+    let cases = enumeration::cases(1, scratch);
+    let (all, count) = (cases.len() as u64, count.min(cases.len() as u64));
+    let run = |number| cases[(number * all / count) as usize].run(scratch, false);
+    (count, in_parallel(0..count, threads(), run).0)
+}
+
+#[test]
+fn three_members_survive_crashes_at_every_step_of_a_synchronization() {
+    let (cases, counts) = enumerate(number("CORRAL_SIM_CASES", 199), scratch().path());
+    assert_eq!(counts.aimed_crashes, cases);
+    assert!(counts.truncations > 0 && counts.snapshots > 0 && counts.log_ranges > 0, "{counts:?}");
+}
+
+/// The member installs the snapshot of a leader that is not established, and the next leader truncates below it.
+#[test]
+fn the_enumeration_finds_a_truncation_below_the_only_snapshot() {
+    let scratch = scratch();
+    let cases = enumeration::cases(1, scratch.path());
+    let snapshots = cases.iter().filter(|case| case.setup == Setup { kind: SyncKind::Snap, is_established: false });
+    mutation::set(Some(Mutation::TruncationNeedsNoProof));
+    let failure = snapshots.rev().step_by(5).find_map(|case| failure(|| case.run(scratch.path(), false)));
+    mutation::set(None);
+    assert!(failure.as_ref().is_some_and(|how| how.starts_with("R5")), "{failure:?}");
+}
+
+/// The message of the panic with which a run fails, if it does.
+fn failure(run: impl FnOnce() -> Counts) -> Option<String> {
+    let panic = catch_unwind(AssertUnwindSafe(run)).err()?;
+    let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    Some(message.unwrap_or("a panic without a message").to_owned())
 }
 
 #[test]
@@ -76,21 +126,7 @@ fn a_seed_gives_the_same_run_each_time() {
 
 /// Seeds that notice mutations which few seeds notice. After a change of the server another seed may notice them. The hunt
 /// finds it, which takes longer, and prints it with `--nocapture`.
-const KNOWN: [(Mutation, u64); 13] = [
-    (Mutation::RequestsKeepTheirClientsNumbers, 185),
-    (Mutation::EpochsAreEstablishedWithoutAQuorum, 23),
-    (Mutation::CurrentEpochIsNotStored, 68),
-    (Mutation::TruncationIsSkipped, 23),
-    (Mutation::AcknowledgementsOutliveTheirLink, 150),
-    (Mutation::HistoryIsAcknowledgedBeforeItIsDurable, 121),
-    (Mutation::LostHistoriesVote, 186),
-    (Mutation::WipedMembersCount, 755),
-    (Mutation::NewcomersElectEachOther, 82),
-    (Mutation::DamagedLogsAreDeletedWithoutASnapshot, 186),
-    (Mutation::CoresReadBeforeTheyAreTold, 373),
-    (Mutation::SessionsHaveManyOwners, 26),
-    (Mutation::VotesIgnoreHistories, 15),
-];
+const KNOWN: [(Mutation, u64); 0] = [];
 
 /// Each member in turn is heard by no other for a moment, less than `syncLimit`. Its clients go on elsewhere, and their
 /// last requests reach the leader later.
@@ -101,7 +137,51 @@ fn late_requests(seed: u64) -> Plan {
         let kind = Kind::OneWay(silent, (silent + 1 + number % 2) % 3);
         Fault { number, at: ms(at), kind, lasts: ms(60 + 10 * (seed % 12)) }
     });
-    Plan { seed, size: SIZE, grows: false, faults: faults.collect() }
+    let settings = Settings { client_timeout: ms(15), ..Settings::PLAIN };
+    Plan { seed, size: SIZE, grows: false, settings, faults: faults.collect() }
+}
+
+/// A plan in which the faults that `round` returns, each with its duration in ms, happen every `every_ms`.
+fn in_rounds(seed: u64, size: Size, every_ms: u64, round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
+    let ms = Duration::from_millis;
+    let rounds = (1..60).flat_map(|count| round(count).into_iter().map(move |fault| (count as u64 * every_ms, fault)));
+    let faults =
+        rounds.enumerate().map(|(number, (at, (kind, lasts)))| Fault { number, at: ms(at), kind, lasts: ms(lasts) });
+    Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: faults.collect() }
+}
+
+/// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would make
+/// this test slow, so these get only the kinds of faults that they need.
+fn plan_for(mutation: Mutation, seed: u64) -> Plan {
+    let member = |offset: usize| (seed as usize + offset) % 3;
+    let crash = |step, restart| {
+        let (trigger, delay) = (Trigger::After(step), Duration::ZERO);
+        Crash { trigger, skip: 0, delay, victims: Victims::All, power: true, corrupts: false, restart }
+    };
+    match mutation {
+        Mutation::RequestsKeepTheirClientsNumbers => late_requests(seed),
+        Mutation::CoresReadBeforeTheyAreTold => in_rounds(seed, Size { clients: 30, ..SIZE }, 0, |_| Vec::new()),
+        Mutation::HistoryIsAcknowledgedBeforeItIsDurable => in_rounds(seed, SIZE, 100, |count| {
+            let chain = vec![crash(Step::Proposed, Restart::FollowersLast), crash(Step::Serves, Restart::LeaderLast)];
+            vec![(Kind::SlowDisk(member(count)), 100), (Kind::Aimed(chain), 20)]
+        }),
+        Mutation::AcknowledgementsOutliveTheirLink => in_rounds(seed, SIZE, 40, |count| {
+            let broken = (0..3).map(|more| (Kind::BrokenConnection((count + more) as u32), 0));
+            broken
+                .chain([(Kind::SlowDisk(member(count / 8)), 300), (Kind::SlowDisk(member(count / 8 + 1)), 300)])
+                .collect()
+        }),
+        // One member is behind, the second loses its history, and the third is down.
+        Mutation::LostHistoriesVote | Mutation::WipedMembersCount => {
+            let loss = if mutation == Mutation::LostHistoriesVote { Loss::FlippedBit } else { Loss::EmptyDisk };
+            in_rounds(seed, Size { steps: 16_000, ..SIZE }, 200, |count| match count {
+                1 => vec![(Kind::Death(member(0)), 450)],
+                3 => vec![(Kind::LostHistory(member(1), loss), 5), (Kind::Death(member(2)), 60_000)],
+                _ => Vec::new(),
+            })
+        }
+        _ => default_plan(seed),
+    }
 }
 
 /// Runs seeds with a mutation until one fails. Returns that seed and the failure.
@@ -109,26 +189,21 @@ fn hunt(mutation: Mutation, seeds: u64, scratch: &Path) -> Option<(u64, String)>
     let known = KNOWN.iter().filter(|(known, _)| *known == mutation).map(|(_, seed)| *seed);
     known.chain(1..=seeds).find_map(|seed| {
         mutation::set(Some(mutation));
-        let plan = match mutation {
-            Mutation::RequestsKeepTheirClientsNumbers => late_requests(seed),
-            _ => Plan::new(seed, SIZE),
-        };
-        let outcome: Result<Counts, _> = catch_unwind(AssertUnwindSafe(|| simulate(plan, scratch, false)));
+        let failure = failure(|| simulate(plan_for(mutation, seed), scratch, false));
         mutation::set(None);
-        let panic = outcome.err()?;
-        let words = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-        Some((seed, words.unwrap_or("a panic without a message").to_owned()))
+        Some((seed, failure?))
     })
 }
 
 #[test]
 fn every_mutation_is_noticed() {
-    let seeds = number("CORRAL_SIM_MUTANT_SEEDS", 3000);
+    let seeds = number("CORRAL_SIM_MUTANT_SEEDS", SEARCH_MAX);
     let scratch = scratch();
     let only = std::env::var("CORRAL_SIM_MUTANT").ok();
     // These violate no guarantee, they only delay commits and elections. The next tests cover them.
     const SLOW: [Mutation; 2] = [Mutation::LeadersWithoutADiskStay, Mutation::LostVotesAreNotSentAgain];
-    // The simulator does not alter trees, and does not measure memory or disk space yet.
+    // The simulator alters only the trees of observers, and neither measures memory or disk space nor stops a
+    // member gracefully.
     const NEED_NEW_CHECKS: &[Mutation] = &[
         Mutation::DivergedMembersLead,
         Mutation::RecoveryKeepsTheOldTree,
@@ -136,6 +211,8 @@ fn every_mutation_is_noticed() {
         Mutation::RetriedWritesPileUp,
         Mutation::JoiningLearnersHoldProposals,
         Mutation::PaddingIsNotCharged,
+        Mutation::SessionsExpireDuringShutdown,
+        Mutation::ShutdownLeavesALogGap,
     ];
     let wanted = |mutation: &Mutation| {
         !SLOW.contains(mutation)
@@ -157,8 +234,7 @@ fn every_mutation_is_noticed() {
     };
     // Each thread has its own mutation.
     let missed: Vec<Mutation> = thread::scope(|scope| {
-        let threads = available_parallelism().map_or(1, usize::from);
-        let threads: Vec<_> = (0..threads).map(|_| scope.spawn(hunts)).collect();
+        let threads: Vec<_> = (0..threads()).map(|_| scope.spawn(hunts)).collect();
         threads.into_iter().flat_map(|thread| thread.join().expect("only simulations panic")).collect()
     });
     assert_eq!(missed, [], "not noticed in {seeds} seeds");
@@ -171,7 +247,9 @@ fn without_a_disk(seed: u64, scratch: &Path) -> Counts {
     let ms = Duration::from_millis;
     let fault = Fault { number: 0, at: ms(400), kind, lasts: ms(4000) };
     let size = Size { steps: 40_000, ..SIZE };
-    simulate(Plan { seed, size, grows: false, faults: vec![fault] }, scratch, false)
+    let bounds = Bounds { backlog: 1 << 10, ..Bounds::PRODUCTION };
+    let settings = Settings { bounds, ..Settings::PLAIN };
+    simulate(Plan { seed, size, grows: false, settings, faults: vec![fault] }, scratch, false)
 }
 
 /// The longest time without commits: four ticks of 50 ms until the leader steps down or the follower is
@@ -205,7 +283,7 @@ fn after_an_outage(seed: u64, scratch: &Path) -> Counts {
         Fault { number: member, at: ms(300), kind, lasts: ms(60_000) }
     };
     let size = Size { steps: 40_000, ..SIZE };
-    simulate(Plan { seed, size, grows: false, faults: vec![cut(0), cut(1)] }, scratch, false)
+    simulate(Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: vec![cut(0), cut(1)] }, scratch, false)
 }
 
 /// Members say their votes again as soon as the network is back, however long they have been looking for a leader.
@@ -241,9 +319,15 @@ fn the_command_reports_runs_and_wrong_arguments() {
     assert!(without.contains(" 0 faults, 0 deaths"), "{without}");
     let many = sim(&["--seed", "1", "--seeds", "4", "--steps", "1000"]).expect_success();
     assert!(many.starts_with("seeds 1 to 4: "), "{many}");
+    assert!(many.contains("\nprobes that no seed has reached: "), "{many}");
+    let hits = sim(&[&run[..], &["--probes"]].concat()).expect_success();
+    assert!(hits.starts_with(&quiet) && hits.contains(" SyncByDiff\n"), "{hits}");
+    let case = sim(&["--enumerate", "--case", "100"]).expect_success();
+    assert!(case.starts_with("case 100: ") && case.contains(" 1 aimed crashes"), "{case}");
     for (wrong, why) in [
         (&["--servers", "0"][..], "0 is not in 1..=9"),
         (&["--faults", "one"], "all, none, or numbers"),
+        (&["--enumerate", "--case", "1000000"], "the cases are numbered from 0 to"),
         (&["--minimize", "--seeds", "2"], "--minimize works on one seed"),
         (&["--minimize", "--steps", "1000", "--faults", "none"], "seed 1 does not fail"),
     ] {

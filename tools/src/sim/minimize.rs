@@ -39,17 +39,12 @@ pub(super) fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure
     let output = output.map_err(|error| Failure::Failed(format!("cannot run a simulation: {error}")))?;
     out.write_all(&output.stdout)?;
     Err(Failure::Failed(format!(
-        "{} of {} faults are enough: {} (step {}); reproduce it with: corral-tool sim --seed {} --servers {} --observers {} --clients {} \
-         --steps {} --faults {} --trace",
+        "{} of {} faults are enough: {} (step {}); reproduce it with: corral-tool sim {} --faults {} --trace",
         kept.len(),
         faults.len(),
         failed.why,
         failed.step,
-        options.seed,
-        options.servers,
-        options.observers,
-        options.clients,
-        options.steps,
+        options.arguments(options.seed),
         list(&kept)
     )))
 }
@@ -95,16 +90,7 @@ fn command(options: &Options, faults: &[usize]) -> Result<Command, Failure> {
     let program = std::env::current_exe();
     let program = program.map_err(|error| Failure::Failed(format!("cannot find the path of this program: {error}")))?;
     let mut command = Command::new(program);
-    command.arg("sim");
-    for (name, value) in [
-        ("--seed", options.seed),
-        ("--servers", options.servers),
-        ("--observers", options.observers),
-        ("--clients", options.clients),
-        ("--steps", options.steps),
-    ] {
-        command.arg(name).arg(value.to_string());
-    }
+    command.arg("sim").args(options.arguments(options.seed).split(' '));
     command.arg("--faults").arg(list(faults));
     Ok(command)
 }

@@ -4,9 +4,11 @@
 //! log, snapshots and recovery, the codecs of packets, records and frames, and the workers that serve
 //! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to
 //! R6 (listed in `client` and `history`) and the properties of ZAB. It also checks that no reply waits for
-//! nothing but a timer, and that no core spins.
+//! nothing but a timer, that no core spins, that no member serves stale data, and that load alone closes no link.
 //!
-//! - [`plan`]: the faults of a run, drawn before the run begins.
+//! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
+//! - [`aim`]: crashes that wait for a state change. [`enumeration`]: every crash during one synchronization.
+//! - [`coverage`]: the probes that the runs have reached.
 //! - `world`: the timeline, and what each event does. `network`, `member` and `start` are its parts.
 //! - `history`: what all members together must agree on. `client`: what each client is guaranteed.
 //! - [`journal`]: one line per event. `minimize`: fewer faults with the same failure.
@@ -14,11 +16,14 @@
 //! A failure is a panic: a failed check here, or an assertion in the production code. The program reports it
 //! and exits with 1.
 //!
-//! **Not here**: threads, sockets and real disks (`server/tests` covers them); a power loss during a snapshot
-//! or a truncation, which are single events here (`engine/tests/suite/power_cut.rs` covers it).
+//! **Not here**: threads, sockets and real disks (`server/tests` covers them).
 
+pub mod aim;
+pub mod coverage;
+pub mod enumeration;
 pub mod journal;
 pub mod plan;
+pub mod settings;
 
 mod client;
 mod history;
@@ -33,15 +38,21 @@ pub use world::Counts;
 
 use crate::failure::Failure;
 use clap::Args;
+use coverage::Coverage;
 use indicatif::{ProgressBar, ProgressStyle};
 use plan::{Plan, Size};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
 use world::World;
+
+/// The number of steps with faults if `--steps` is not given.
+pub const DEFAULT_STEPS: u64 = 8000;
 
 /// Options of `corral-tool sim`.
 #[derive(Clone, Debug, Args)]
@@ -52,17 +63,17 @@ pub struct Options {
     /// Number of seeds to run, counting up from the first
     #[arg(long, default_value_t = 1)]
     pub seeds: u64,
-    /// Number of voting servers
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
-    pub servers: u64,
-    /// Number of observers
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=9))]
-    pub observers: u64,
-    /// Number of clients
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
-    pub clients: u64,
+    /// Number of voting servers [default: drawn from the seed]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
+    pub servers: Option<u64>,
+    /// Number of observers [default: drawn from the seed]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(0..=9))]
+    pub observers: Option<u64>,
+    /// Number of clients [default: drawn from the seed]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100))]
+    pub clients: Option<u64>,
     /// Number of steps with faults; after them, the faults end and all servers must recover
-    #[arg(long, default_value_t = 12000)]
+    #[arg(long, default_value_t = DEFAULT_STEPS)]
     pub steps: u64,
     /// Faults to apply: `all`, `none`, or their numbers, separated by commas
     #[arg(long, default_value = "all", value_parser = faults)]
@@ -76,6 +87,15 @@ pub struct Options {
     /// Find a smaller set of faults that makes the seed fail in the same way
     #[arg(long)]
     pub minimize: bool,
+    /// Print the number of hits of every coverage probe
+    #[arg(long)]
+    pub probes: bool,
+    /// Instead of random faults, try every crash of three servers at every step of each kind of synchronization
+    #[arg(long, conflicts_with_all = ["seeds", "servers", "observers", "clients", "steps", "faults", "minimize"])]
+    pub enumerate: bool,
+    /// Run only the case with this number
+    #[arg(long, requires = "enumerate")]
+    pub case: Option<u64>,
 }
 
 /// The numbers of the faults to apply; `None` means all.
@@ -98,17 +118,24 @@ fn faults(text: &str) -> Result<Faults, String> {
 impl Options {
     /// The plan of a seed, with the selected faults.
     pub fn plan(&self, seed: u64) -> Plan {
+        let drawn = Size::draw(seed, self.steps);
         let size = Size {
-            servers: self.servers as usize,
-            observers: self.observers as usize,
-            clients: self.clients as usize,
-            steps: self.steps,
+            servers: self.servers.map_or(drawn.servers, |servers| servers as usize),
+            observers: self.observers.map_or(drawn.observers, |observers| observers as usize),
+            clients: self.clients.map_or(drawn.clients, |clients| clients as usize),
+            ..drawn
         };
         let plan = Plan::new(seed, size);
         match &self.faults {
             Faults(Some(numbers)) => plan.with_only(numbers),
             Faults(None) => plan,
         }
+    }
+
+    /// The arguments that select a seed and the size of its run.
+    fn arguments(&self, seed: u64) -> String {
+        let Size { servers, observers, clients, steps } = self.plan(seed).size;
+        format!("--seed {seed} --servers {servers} --observers {observers} --clients {clients} --steps {steps}")
     }
 }
 
@@ -125,56 +152,92 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
     }
     let scratch = Scratch::new()
         .map_err(|error| Failure::Failed(format!("cannot create a directory for the simulated disks: {error}")))?;
-    let style = ProgressStyle::with_template("{bar:30} {pos} of {len} seeds, {eta} left").expect("a valid template");
-    let bar = ProgressBar::new(options.seeds).with_style(style);
+    let style = ProgressStyle::with_template("{bar:30} {pos} of {len} runs, {eta} left").expect("a valid template");
+    let bar = ProgressBar::new(0).with_style(style);
     report_panics(options, bar.clone());
-    if options.seeds == 1 {
-        let counts = simulate(options.plan(options.seed), scratch.path(), true);
+    let cases = if options.enumerate { enumeration::cases(options.seed, scratch.path()) } else { Vec::new() };
+    let numbers = match options.case {
+        Some(case) if case >= cases.len() as u64 => {
+            return Err(Failure::Usage(format!("the cases are numbered from 0 to {}", cases.len() - 1)));
+        }
+        Some(case) => case..case + 1,
+        None if options.enumerate => 0..cases.len() as u64,
+        None => options.seed..options.seed.saturating_add(options.seeds),
+    };
+    let run_one = |number: u64, writes: bool| {
+        CURRENT.set(Some(number));
+        match options.enumerate {
+            true => cases[number as usize].run(scratch.path(), writes),
+            false => simulate(options.plan(number), scratch.path(), writes),
+        }
+    };
+    let noun = if options.enumerate { "case" } else { "seed" };
+    let coverage = if numbers.end - numbers.start == 1 {
+        let counts = run_one(numbers.start, true);
         if options.trace {
             journal::take().iter().try_for_each(|line| writeln!(out, "{line}"))?;
         }
-        writeln!(out, "seed {}: {}", options.seed, told(&counts))?;
-        return Ok(());
+        writeln!(out, "{noun} {}: {}", numbers.start, told(&counts))?;
+        Coverage::take()
+    } else {
+        bar.set_length(numbers.end - numbers.start);
+        let threads = options.threads.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
+        let (counts, coverage) = in_parallel(numbers.clone(), threads, |number| {
+            let counts = run_one(number, false);
+            bar.inc(1);
+            counts
+        });
+        bar.finish_and_clear();
+        writeln!(out, "{noun}s {} to {}: {}", numbers.start, numbers.end.saturating_sub(1), told(&counts))?;
+        let unreached = coverage.unreached();
+        match unreached.is_empty() {
+            // The cases are not meant to reach every probe.
+            _ if options.enumerate => {}
+            true => writeln!(out, "all {} probes were reached", coverage.hits().count())?,
+            false => writeln!(out, "probes that no seed has reached: {}", unreached.join(", "))?,
+        }
+        coverage
+    };
+    if options.probes {
+        coverage.hits().try_for_each(|(name, hits)| writeln!(out, "{hits:>10} {name}"))?;
     }
-    let threads = options.threads.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
-    let next = AtomicU64::new(options.seed);
-    let sum = Mutex::new(Counts::default());
-    let end = options.seed.saturating_add(options.seeds);
+    Ok(())
+}
+
+/// Calls `run` with each of the `numbers`, on several threads. Returns the sums of all runs.
+pub fn in_parallel(numbers: Range<u64>, threads: usize, run: impl Fn(u64) -> Counts + Sync) -> (Counts, Coverage) {
+    let numbers = parking_lot::Mutex::new(numbers);
+    let sum = parking_lot::Mutex::new((Counts::default(), Coverage::default()));
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
             scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end {
-                        return;
-                    }
-                    SEED.set(seed);
-                    let counts = simulate(options.plan(seed), scratch.path(), false);
-                    sum.lock().expect("a panic ends the process").add(&counts);
-                    bar.inc(1);
+                for number in std::iter::from_fn(|| numbers.lock().next()) {
+                    let counts = run(number);
+                    sum.lock().0.add(&counts);
                 }
+                sum.lock().1.add(&Coverage::take());
             });
         }
     });
-    bar.finish_and_clear();
-    let sum = sum.lock().expect("a panic ends the process");
-    writeln!(out, "seeds {} to {}: {}", options.seed, end - 1, told(&sum))?;
-    Ok(())
+    sum.into_inner()
 }
 
 /// Simulates one run, with its disks in a new directory below `scratch`. `writes` turns the journal on. A
 /// violated guarantee is a panic.
 pub fn simulate(plan: Plan, scratch: &Path, writes: bool) -> Counts {
+    journal::begin(writes);
+    journal::tell(0, Duration::ZERO, None, || format!("{:?}, {:?}", plan.size, plan.settings));
+    with_world(plan, scratch, World::run)
+}
+
+/// Calls `work` with a new world, whose disks are in a new directory below `scratch`.
+fn with_world<R>(plan: Plan, scratch: &Path, work: impl FnOnce(&mut World) -> R) -> R {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let dir = scratch.join(NUMBER.fetch_add(1, Ordering::Relaxed).to_string());
     fs::create_dir_all(&dir).expect("the directory for the disks is writable");
-    journal::begin(writes);
-    let mut world = World::new(plan, &dir);
-    world.run();
-    let counts = world.counts;
-    drop(world);
+    let result = work(&mut World::new(plan, &dir));
     fs::remove_dir_all(&dir).expect("the directory for the disks is writable");
-    counts
+    result
 }
 
 fn told(counts: &Counts) -> String {
@@ -184,6 +247,7 @@ fn told(counts: &Counts) -> String {
         epochs,
         answers,
         deaths,
+        aimed_crashes,
         truncations,
         snapshots,
         log_ranges: stretches,
@@ -198,7 +262,7 @@ fn told(counts: &Counts) -> String {
     format!(
         "{steps} steps, {time:.1} s of simulated time, {commits} commits in {epochs} epochs (longest gap {silence:.1} s), \
          {answers} replies; {faults} faults, \
-         {deaths} deaths, {lost_histories} histories lost, {rotten_files} files damaged while in use ({repairs} repaired), \
+         {deaths} deaths, {aimed_crashes} aimed crashes, {lost_histories} histories lost, {rotten_files} files damaged while in use ({repairs} repaired), \
          {truncations} truncations, {snapshots} snapshots and {stretches} logs sent; after the last fault a leader within {leader:.2} s, all members \
          within {back:.2} s; nothing violated"
     )
@@ -216,6 +280,7 @@ impl Counts {
             (&mut self.epochs, other.epochs),
             (&mut self.answers, other.answers),
             (&mut self.deaths, other.deaths),
+            (&mut self.aimed_crashes, other.aimed_crashes),
             (&mut self.truncations, other.truncations),
             (&mut self.snapshots, other.snapshots),
             (&mut self.log_ranges, other.log_ranges),
@@ -230,7 +295,8 @@ impl Counts {
 }
 
 thread_local! {
-    static SEED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+    /// The seed or the case that this thread runs.
+    static CURRENT: std::cell::Cell<Option<u64>> = const { std::cell::Cell::new(None) };
 }
 
 /// The words before the step number in the report of a failure. `minimize` looks for them.
@@ -240,7 +306,6 @@ const FAILS: &str = "fails at step";
 /// nothing after the hook could report it.
 fn report_panics(options: &Options, bar: ProgressBar) {
     let options = options.clone();
-    SEED.set(options.seed);
     let reporting = Mutex::new(());
     std::panic::set_hook(Box::new(move |panic| {
         // The first panic ends the process while it holds this lock. Later panics of other threads are not
@@ -252,14 +317,19 @@ fn report_panics(options: &Options, bar: ProgressBar) {
         let lines = journal::take();
         let from = if options.trace { 0 } else { lines.len().saturating_sub(LAST) };
         lines[from..].iter().for_each(|line| println!("{line}"));
-        let (seed, step) = (SEED.get(), journal::current_step());
-        eprintln!("corral-tool: seed {seed} {FAILS} {step}: {message}{place}");
-        if options.seeds > 1 {
-            let Options { servers, observers, clients, steps, .. } = options;
-            eprintln!(
-                "corral-tool: reproduce it with: corral-tool sim --seed {seed} --servers {servers} --observers {observers} \
-                 --clients {clients} --steps {steps} --minimize"
-            );
+        let (run, arguments) = match CURRENT.get() {
+            Some(case) if options.enumerate => {
+                let arguments = format!("--enumerate --seed {} --case {case} --trace", options.seed);
+                (format!("case {case}"), options.case.is_none().then_some(arguments))
+            }
+            Some(seed) => {
+                (format!("seed {seed}"), (options.seeds > 1).then(|| options.arguments(seed) + " --minimize"))
+            }
+            None => ("a run without a crash".to_owned(), None),
+        };
+        eprintln!("corral-tool: {run} {FAILS} {}: {message}{place}", journal::current_step());
+        if let Some(arguments) = arguments {
+            eprintln!("corral-tool: reproduce it with: corral-tool sim {arguments}");
         }
         if let Some(dir) = SCRATCH.get() {
             let _ = fs::remove_dir_all(dir);

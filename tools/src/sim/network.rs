@@ -5,12 +5,15 @@
 //! while a partition separates its ends.
 //!
 //! When one end closes, the other end reads everything that was sent before, and then the end of the stream.
-//! When the process at one end dies, the other end reads only a part of that. During a partition, or if the whole member
+//! If it writes meanwhile, the connection is reset, and it reads only a part. When the process at one end dies, the other end reads only a part of that. During a partition, or if the whole member
 //! has lost power, it learns of neither, and only a timeout helps.
 //!
 //! **Not here**: when anything arrives ([`super::world`]), and what it means.
 
+use super::coverage::Probe;
 use super::history::Entry;
+use corral_proto::Zxid;
+use corral_proto::peer::{Packet, PacketKind, Parsed};
 use corral_server::consensus::leadership::LinkId;
 use corral_server::machine::{PeerPort, PeerStream};
 use rand::Rng;
@@ -19,8 +22,10 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
+
+/// The bytes at the start of a link that hold `LEADERINFO` and the packet that begins the synchronization.
+const HEAD: usize = 128;
 
 /// One life of a member: its process from start to death.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +74,12 @@ struct Lane {
     room: usize,
     /// The other end was refused room, and waits to write again.
     is_full: bool,
+    /// The last write of the other end was refused.
+    is_blocked: bool,
+    /// This end has written to a peer that had closed, so the stream ends with an error.
+    is_reset: bool,
+    /// With limited bandwidth, no further bytes arrive before this time.
+    busy_until: Duration,
     /// The other end has closed or died. `has_end`: this has arrived here.
     is_closed: bool,
     has_end: bool,
@@ -85,6 +96,9 @@ impl Lane {
             arrived: VecDeque::new(),
             room,
             is_full: false,
+            is_blocked: false,
+            is_reset: false,
+            busy_until: Duration::ZERO,
             is_closed: false,
             has_end: false,
             is_planned: false,
@@ -105,7 +119,9 @@ pub(super) struct Wire {
     is_silent: bool,
     lanes: [Lane; 2],
     /// The history in the snapshot that was sent over it.
-    pub(super) snapshot: Option<Arc<Vec<Entry>>>,
+    pub(super) snapshot: Option<Vec<Entry>>,
+    /// The first bytes that the called member has sent.
+    head: Vec<u8>,
 }
 
 impl Wire {
@@ -122,6 +138,13 @@ impl Wire {
         self.is_silent && !self.is_open[side as usize]
     }
 
+    /// The packet with which the leader has begun the synchronization on this link: `DIFF`, `TRUNC` or `SNAP`.
+    pub(super) fn sync_order(&self) -> Option<(PacketKind, Zxid)> {
+        let Ok(Parsed::Complete(_, used)) = Packet::parse(&self.head, HEAD) else { return None };
+        let Ok(Parsed::Complete(packet, _)) = Packet::parse(&self.head[used..], HEAD) else { return None };
+        Some((packet.kind, packet.zxid))
+    }
+
     fn lane(&mut self, side: Side) -> &mut Lane {
         &mut self.lanes[side as usize]
     }
@@ -134,6 +157,13 @@ pub(super) struct Wires {
     next: WireId,
     /// Ends that need an arrival event, because bytes are in transit or the end may write again.
     touched: BTreeSet<(WireId, Side)>,
+    closed_links: Vec<ClosedLink>,
+}
+
+/// A link between a learner and its leader that one of them has closed while the other still had it open.
+pub(super) struct ClosedLink {
+    pub(super) by: Side,
+    pub(super) learner: usize,
 }
 
 /// What a member finds at its end after an arrival.
@@ -160,6 +190,7 @@ impl Wires {
             is_silent: false,
             lanes: rooms.map(Lane::new),
             snapshot: None,
+            head: Vec::new(),
         };
         wires.wires.insert(id, wire);
         (id, Pipe { wires: this.clone(), id, side: Side::Dialer })
@@ -195,30 +226,61 @@ impl Wires {
         self.wires.values_mut().find(is_it)
     }
 
+    /// The newest link that a learner has open to a leader.
+    pub(super) fn link_to_leader(&mut self, learner: LifeId) -> Option<&mut Wire> {
+        self.wires.values_mut().rfind(|wire| {
+            let is_link = matches!(wire.purpose(Side::Dialer), Some(Purpose::Link(_)));
+            is_link && wire.end(Side::Dialer) == learner && wire.is_open[Side::Dialer as usize]
+        })
+    }
+
+    /// True if a leader waits for room on a link to this learner.
+    pub(super) fn is_blocked(&self, leader: LifeId, learner: usize) -> bool {
+        let is_between = |wire: &&Wire| wire.end(Side::Called) == leader && wire.end(Side::Dialer).member == learner;
+        self.wires.values().filter(is_between).any(|wire| wire.lanes[Side::Dialer as usize].is_blocked)
+    }
+
+    /// The links that were closed since the last call.
+    pub(super) fn take_closed_links(&mut self) -> Vec<ClosedLink> {
+        std::mem::take(&mut self.closed_links)
+    }
+
     pub(super) fn ids(&self) -> Vec<WireId> {
         self.wires.keys().copied().collect()
     }
 
-    /// Returns the ends that need an arrival event and have none. The caller plans one for each.
-    pub(super) fn take_touched(&mut self) -> Vec<(WireId, Side)> {
+    /// Returns the ends that need an arrival event and have none, each with the earliest time for it. The caller
+    /// plans the events.
+    pub(super) fn take_touched(&mut self) -> Vec<(WireId, Side, Duration)> {
         let touched = std::mem::take(&mut self.touched);
         let mut planned = Vec::new();
         for (id, side) in touched {
             let Some(wire) = self.wires.get_mut(&id) else { continue };
             let has_end = wire.is_open[side as usize] || wire.is_deserted(side);
             if has_end && !std::mem::replace(&mut wire.lane(side).is_planned, true) {
-                planned.push((id, side));
+                planned.push((id, side, wire.lane(side).busy_until));
             }
         }
         planned
     }
 
-    /// Moves up to `most` bytes from transit to their end. `None` if the wire is gone.
-    pub(super) fn arrive(&mut self, id: WireId, side: Side, most: usize) -> Option<Arrived> {
+    /// Moves up to `most` bytes from transit to their end, over a link of `bandwidth` bytes per second. `None` if the
+    /// wire is gone.
+    pub(super) fn arrive(
+        &mut self,
+        id: WireId,
+        side: Side,
+        most: usize,
+        now: Duration,
+        bandwidth: Option<u64>,
+    ) -> Option<Arrived> {
         let wire = self.wires.get_mut(&id)?;
         let lane = wire.lane(side);
         (lane.is_planned, lane.stuck_since) = (false, None);
-        let count = lane.sent.len().min(most);
+        // One arrival carries at most the bytes of 5 ms.
+        let count = lane.sent.len().min(most).min(bandwidth.map_or(usize::MAX, |rate| rate as usize / 200));
+        lane.busy_until =
+            now + bandwidth.map_or(Duration::ZERO, |rate| Duration::from_micros(count as u64 * 1_000_000 / rate));
         lane.arrived.extend(lane.sent.drain(..count));
         let has_more = !lane.sent.is_empty();
         lane.has_end |= lane.is_closed && !has_more;
@@ -270,6 +332,9 @@ impl Wires {
     fn close(&mut self, id: WireId, side: Side) {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         wire.is_open[side as usize] = false;
+        if wire.is_open[side.other() as usize] && matches!(wire.purpose(side), Some(Purpose::Link(_))) {
+            self.closed_links.push(ClosedLink { by: side, learner: wire.end(Side::Dialer).member });
+        }
         if wire.is_silent && wire.is_open[side.other() as usize] {
             return;
         }
@@ -318,6 +383,9 @@ impl Read for Pipe {
         if count == 0 && !lane.has_end {
             return Err(ErrorKind::WouldBlock.into());
         }
+        if count == 0 && lane.is_reset {
+            return Err(ErrorKind::ConnectionReset.into());
+        }
         if std::mem::take(&mut lane.is_full) {
             wires.touched.insert((self.id, self.side.other()));
         }
@@ -334,17 +402,27 @@ impl Write for Pipe {
         }
         let to = self.side.other();
         let is_open = wire.is_open[to as usize] || wire.is_silent;
+        if !is_open && !std::mem::replace(&mut wire.lane(self.side).is_reset, true) {
+            // The peer answers with a reset, and discards what it had not transmitted yet.
+            Probe::ConnectionReset.hit();
+            let sent = &mut wire.lane(self.side).sent;
+            sent.truncate(sent.len() / 2);
+        }
         let lane = wire.lane(to);
         if !is_open || lane.is_closed {
             // The other end is gone, but this end does not know it yet. The bytes are lost.
             return Ok(bytes.len());
         }
         let count = lane.room.saturating_sub(lane.sent.len() + lane.arrived.len()).min(bytes.len());
+        lane.is_blocked = count == 0;
         if count == 0 {
             lane.is_full = true;
             return Err(ErrorKind::WouldBlock.into());
         }
         lane.sent.extend(&bytes[..count]);
+        if self.side == Side::Called {
+            wire.head.extend(&bytes[..count.min(HEAD - wire.head.len())]);
+        }
         wires.touched.insert((self.id, to));
         Ok(count)
     }
@@ -368,6 +446,10 @@ pub(super) struct Network {
     partitions: Vec<(Vec<bool>, Duration)>,
     one_ways: Vec<(usize, usize, Duration)>,
     slow_until: Duration,
+    /// Limits in bytes per second, each for the links of one member or of all, and with the time when it ends.
+    bandwidths: Vec<(Option<usize>, u64, Duration)>,
+    /// The least capacity of a lane in bytes.
+    pub(super) room_min: usize,
 }
 
 impl Network {
@@ -383,9 +465,22 @@ impl Network {
         self.slow_until = self.slow_until.max(until);
     }
 
-    /// Ends all partitions and delays.
+    /// Limits the links of one member, or of all, to `rate` bytes per second.
+    pub(super) fn limit(&mut self, member: Option<usize>, rate: u64, until: Duration) {
+        self.bandwidths.push((member, rate, until));
+    }
+
+    /// The bandwidth between two members in bytes per second, if it is limited.
+    pub(super) fn bandwidth(&mut self, now: Duration, ends: [usize; 2]) -> Option<u64> {
+        self.bandwidths.retain(|(_, _, until)| *until > now);
+        let limits = self.bandwidths.iter().filter(|(member, ..)| member.is_none_or(|member| ends.contains(&member)));
+        limits.map(|(_, rate, _)| *rate).min()
+    }
+
+    /// Ends all partitions, delays and bandwidth limits.
     pub(super) fn heal(&mut self) {
         (self.partitions, self.one_ways, self.slow_until) = (Vec::new(), Vec::new(), Duration::ZERO);
+        self.bandwidths.clear();
     }
 
     /// True if a message from one member to the other can arrive now.
@@ -412,7 +507,8 @@ impl Network {
 
     /// Begins to open a wire to another member.
     pub(super) fn dial(&self, from: LifeId, to: usize, port: PeerPort, random: &mut SmallRng) -> (WireId, Pipe) {
-        let rooms = std::array::from_fn(|_| [2 << 10, 16 << 10, 256 << 10][random.random_range(0..3)]);
+        let rooms =
+            std::array::from_fn(|_| [2 << 10, 16 << 10, 256 << 10][random.random_range(0..3)].max(self.room_min));
         Wires::dial(&self.wires, from, to, port, rooms)
     }
 }

@@ -1,19 +1,23 @@
-//! The plan of a run: its size, and its faults, all drawn from a seed before the run begins.
+//! The plan of a run: its size, its settings and its faults, all drawn from a seed before the run begins.
 //!
 //! An ensemble *must* survive every fault of a plan:
 //!
 //! - processes that die or pause;
-//! - power loss of one member, of all at once, or of some just when an epoch begins. Any part of the unsynced
-//!   data may be lost;
-//! - network partitions, links that pass packets in one direction only, broken connections, slow networks;
+//! - power loss of one member or of all at once. Any part of the unsynced data may be lost;
+//! - crashes that are aimed at a state change or a file operation ([`super::aim`]);
+//! - network partitions, links that pass packets in one direction only, broken connections, slow networks, one
+//!   member with little bandwidth;
+//! - bursts of large writes from all clients at once;
 //! - disks that are slow, full, or hang;
 //! - starts with a disk that is missing, swapped, read-only or new, that refuses a call, or that loses power;
 //! - a member that loses its history: a bit flips in its log, its disk or that of its log is replaced by an empty one, or its
 //!   log by an older copy;
 //! - a flipped bit in a file of a running member;
+//! - an observer whose tree is wrong after a restart;
 //! - wall clocks that differ, and jump forwards and backwards.
 //!
-//! In some runs, one server with data grows into the ensemble.
+//! Each seed enables a random subset of these kinds, because some faults mask others: a member that is killed all the time
+//! never fills a queue. In some runs, one server with data grows into the ensemble.
 //!
 //! The clocks for time-outs always run at different speeds. A plan never contains a disk that loses synced
 //! data, two members without their history at the same time, flipped bits in the last batches of a log (nobody can
@@ -23,6 +27,8 @@
 //!
 //! **Not here**: how the faults are applied ([`super::world`]).
 
+use super::aim::{self, Crash};
+use super::settings::{Settings, pick};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::fmt;
@@ -41,6 +47,19 @@ pub struct Size {
     pub steps: u64,
 }
 
+impl Size {
+    /// Draws the members and clients of a seed. Most ensembles have three voters.
+    pub fn draw(seed: u64, steps: u64) -> Size {
+        let random = &mut SmallRng::seed_from_u64(seed ^ 0x7369_7a65);
+        Size {
+            servers: pick(random, &[1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
+            observers: pick(random, &[0, 0, 0, 1, 1, 2]),
+            clients: pick(random, &[1, 2, 3, 3, 3, 5, 8]),
+            steps,
+        }
+    }
+}
+
 /// The plan of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -50,6 +69,8 @@ pub struct Plan {
     pub size: Size,
     /// The first member runs alone at the beginning. Then the others join it, with empty disks.
     pub grows: bool,
+    /// Its limits, sizes and workload.
+    pub settings: Settings,
     /// The faults, in order of time.
     pub faults: Vec<Fault>,
 }
@@ -97,10 +118,16 @@ pub enum Kind {
     LostHistory(usize, Loss),
     /// A bit flips in the log or a snapshot of a running member. Skipped like [`Kind::LostHistory`].
     BitRot(usize),
+    /// The last observer restarts with one wrong value in its tree. Skipped without observers.
+    WrongTree,
     /// A member's wall clock jumps. The clock for time-outs does not.
     WallClock(usize),
-    /// Some members lose power a moment after a new epoch is adopted.
-    PowerLossAtNewEpoch(Vec<bool>),
+    /// A chain of aimed crashes is armed.
+    Aimed(Vec<Crash>),
+    /// The links of a member carry only this many bytes per second.
+    SlowLink(usize, u64),
+    /// Every client sends this many writes of the largest size at once. This is load, which must disturb nothing.
+    Burst(usize),
     /// A process dies, and something is wrong with its disks when it is restarted.
     BadStart(usize, StartFault),
 }
@@ -203,12 +230,14 @@ impl fmt::Display for Kind {
                 write!(f, "{what} of server {}", member + 1)
             }
             Kind::BitRot(member) => write!(f, "a bit flips on the disk of server {}", member + 1),
+            Kind::WrongTree => f.write_str("an observer restarts with a wrong tree"),
             Kind::WallClock(member) => write!(f, "the wall clock of server {} jumps", member + 1),
-            Kind::PowerLossAtNewEpoch(members) => {
-                let doomed = (1..).zip(members).filter(|(_, is_doomed)| **is_doomed);
-                let doomed: Vec<String> = doomed.map(|(id, _): (usize, _)| id.to_string()).collect();
-                write!(f, "servers {} will lose power after a new epoch is adopted", doomed.join(","))
+            Kind::Aimed(crashes) => {
+                let triggers: Vec<_> = crashes.iter().map(|crash| crash.trigger).collect();
+                write!(f, "crashes wait for {triggers:?}")
             }
+            Kind::SlowLink(member, rate) => write!(f, "the links of server {} carry {rate} bytes/s", member + 1),
+            Kind::Burst(writes) => write!(f, "every client sends {writes} large writes"),
             Kind::BadStart(member, fault) => write!(f, "server {} restarts with {fault}", member + 1),
         }
     }
@@ -217,51 +246,66 @@ impl fmt::Display for Kind {
 /// Number of faults that are drawn. Those after the last step do not happen.
 const FAULTS: usize = 160;
 
-/// The focus of a run. Some bugs need several faults of certain kinds together.
-#[derive(Clone, Copy)]
-enum Theme {
-    Anything,
-    /// Slow disks, and members that reconnect.
-    Disks,
-    /// Disks that are full or hang.
-    Rooms,
-    /// Members that die and restart during election and synchronization.
-    Elections,
-    /// Messages that arrive late.
-    Links,
-}
+/// Draws a fault of one kind for the given member, in an ensemble of the given size.
+type Draw = fn(usize, usize, &mut SmallRng) -> Kind;
 
-impl Theme {
-    /// The odds of each kind of fault, in percent, in the order of [`draw`].
-    fn odds(self) -> [u32; 15] {
-        match self {
-            Theme::Anything => [10, 10, 6, 9, 12, 8, 8, 7, 5, 4, 5, 3, 3, 3, 7],
-            Theme::Disks => [4, 4, 3, 2, 0, 0, 36, 33, 0, 8, 4, 0, 0, 1, 5],
-            Theme::Rooms => [5, 5, 4, 4, 4, 2, 8, 8, 0, 4, 4, 18, 21, 1, 12],
-            Theme::Elections => [18, 15, 10, 5, 9, 5, 4, 4, 0, 5, 14, 1, 1, 1, 8],
-            Theme::Links => [3, 2, 0, 25, 15, 29, 5, 0, 18, 0, 0, 1, 1, 1, 0],
-        }
-    }
-}
+/// Every kind of fault, with the percentage of the seeds that enable it.
+const KINDS: [(u32, Draw); 19] = [
+    (35, |member, _, _| Kind::Death(member)),
+    (35, |member, _, _| Kind::PowerLoss(member)),
+    (25, |_, _, _| Kind::Blackout),
+    (30, |member, _, _| Kind::Pause(member)),
+    (35, |_, members, random| Kind::Partition((0..members).map(|_| random.random()).collect())),
+    (30, |member, members, random| Kind::OneWay(member, (member + random.random_range(1..members.max(2))) % members)),
+    (40, |_, _, random| Kind::BrokenConnection(random.random())),
+    (40, |member, _, _| Kind::SlowDisk(member)),
+    (25, |_, _, _| Kind::SlowNetwork),
+    (35, |member, _, random| Kind::LostHistory(member, pick(random, &LOSSES))),
+    (25, |member, _, _| Kind::BitRot(member)),
+    (50, draw_aimed),
+    (25, |member, _, _| Kind::HungDisk(member)),
+    (30, |member, _, _| Kind::FullDisk(member)),
+    (15, |member, _, _| Kind::WallClock(member)),
+    (30, |member, _, random| Kind::BadStart(member, draw_start(random))),
+    (25, |member, _, random| Kind::SlowLink(member, pick(random, &[5_000, 20_000, 100_000]))),
+    (25, draw_burst),
+    (20, |_, _, _| Kind::WrongTree),
+];
+
+const LOSSES: [Loss; 5] = [Loss::FlippedBit, Loss::EmptyDisk, Loss::EmptyDisk, Loss::OlderLog, Loss::BrokenLogDisk];
 
 impl Plan {
     /// Draws the plan of a seed.
     pub fn new(seed: u64, size: Size) -> Plan {
-        let mut random = SmallRng::seed_from_u64(seed ^ 0x706c_616e);
+        let random = &mut SmallRng::seed_from_u64(seed ^ 0x706c_616e);
         let ms = Duration::from_millis;
-        let themes = [Theme::Anything, Theme::Disks, Theme::Rooms, Theme::Elections, Theme::Links];
-        let theme = themes[random.random_range(0..themes.len())];
+        let mut settings = Settings::draw(random);
+        // An enabled kind is listed several times if it is to be frequent.
+        let mut kinds: Vec<Draw> = Vec::new();
+        for (percent, draw) in KINDS {
+            if random.random_ratio(percent, 100) {
+                kinds.extend(std::iter::repeat_n(draw, pick(random, &[1, 2, 6])));
+            }
+        }
+        if kinds.is_empty() || random.random_ratio(1, 25) {
+            (settings, kinds) = (settings.with_overload(random), vec![draw_burst as Draw]);
+        } else if random.random_ratio(1, 5) {
+            // Other faults would break up the chains.
+            kinds = vec![draw_aimed];
+        }
         // The mean time between faults: some runs are calm, others have one fault after another.
-        let pause_ms = [20, 60, 150, 400][random.random_range(0..4)];
-        let mut at = ms(random.random_range(0..600));
+        let pause_ms = pick(random, &[20, 60, 150, 400]);
+        // The longest faults last fifteen times `syncLimit`.
+        let durations: &[u64] = pick(random, &[&[5, 60, 150, 300, 900][..], &[5, 60, 150, 300], &[60, 900, 3000]]);
+        let members = size.servers + size.observers;
+        let mut at = ms(pick(random, &[0, 100, 200, 400]));
         let faults = (0..FAULTS).map(|number| {
             at += ms(random.random_range(0..2 * pause_ms));
-            let kind = draw(theme, size.servers + size.observers, &mut random);
-            let lasts = ms([5, 60, 150, 300, 900][random.random_range(0..5)] + random.random_range(0..100));
-            Fault { number, at, kind, lasts }
+            let kind = pick(random, &kinds)(random.random_range(0..members), members, random);
+            Fault { number, at, kind, lasts: ms(pick(random, durations) + random.random_range(0..100)) }
         });
         let faults = faults.collect();
-        Plan { seed, size, grows: random.random_ratio(1, 8), faults }
+        Plan { seed, size, grows: random.random_ratio(1, 8), settings, faults }
     }
 
     /// The same plan with only the faults that have these numbers.
@@ -271,39 +315,12 @@ impl Plan {
     }
 }
 
-fn draw(theme: Theme, members: usize, random: &mut SmallRng) -> Kind {
-    let member = random.random_range(0..members);
-    let mut some = |odds: f64| (0..members).map(|_| random.random_bool(odds)).collect();
-    let (sides, doomed): (Vec<bool>, Vec<bool>) = (some(0.5), some(0.6));
-    let chosen = random.random_range(0..100);
-    let mut sum = 0;
-    let passed = theme.odds().into_iter().take_while(|odds| {
-        sum += *odds;
-        sum <= chosen
-    });
-    match passed.count() {
-        0 => Kind::Death(member),
-        1 => Kind::PowerLoss(member),
-        2 => Kind::Blackout,
-        3 => Kind::Pause(member),
-        4 => Kind::Partition(sides),
-        5 => Kind::OneWay(member, (member + random.random_range(1..members.max(2))) % members),
-        6 => Kind::BrokenConnection(random.random()),
-        7 => Kind::SlowDisk(member),
-        8 => Kind::SlowNetwork,
-        9 => match random.random_range(0..6) {
-            0 => Kind::LostHistory(member, Loss::FlippedBit),
-            1 => Kind::LostHistory(member, Loss::EmptyDisk),
-            2 => Kind::LostHistory(member, Loss::OlderLog),
-            3 => Kind::LostHistory(member, Loss::BrokenLogDisk),
-            _ => Kind::BitRot(member),
-        },
-        10 => Kind::PowerLossAtNewEpoch(doomed),
-        11 => Kind::HungDisk(member),
-        12 => Kind::FullDisk(member),
-        13 => Kind::WallClock(member),
-        _ => Kind::BadStart(member, draw_start(random)),
-    }
+fn draw_aimed(_: usize, _: usize, random: &mut SmallRng) -> Kind {
+    Kind::Aimed(aim::draw_chain(random))
+}
+
+fn draw_burst(_: usize, _: usize, random: &mut SmallRng) -> Kind {
+    Kind::Burst(pick(random, &[2, 6, 16]))
 }
 
 fn draw_start(random: &mut SmallRng) -> StartFault {

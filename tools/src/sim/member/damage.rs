@@ -5,9 +5,11 @@
 use super::super::plan::Loss;
 use super::super::start::FINE;
 use super::Member;
+use corral_engine::Tree;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::known_end::KnownEnd;
 use corral_engine::snapshot;
+use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::segment;
@@ -40,7 +42,7 @@ impl Member {
                     fs::create_dir(dir).expect(FINE);
                 }
                 self.entries.clear();
-                self.durable = 0;
+                (self.durable, self.epochs, self.replacement) = (0, (0, 0), None);
                 self.newcomer = Some(Newcomer::Unknown);
             }
             Loss::BrokenLogDisk => {
@@ -87,6 +89,10 @@ impl Member {
         }
         // There are at most three writes in flight, so these batches may look like a torn tail.
         places.truncate(places.len().saturating_sub(4));
+        // There are far more batches than snapshots.
+        if self.random.random_ratio(1, 3) {
+            places.clear();
+        }
         for (_, path) in snapshot::list(&self.places(false).snapshot_dir()).expect("the disk can be read") {
             let len = fs::metadata(&path).expect("the disk can be read").len();
             places.push((path, 0..len));
@@ -99,4 +105,17 @@ impl Member {
         (self.is_lost, self.repaired_before) = (true, Some(figures.repaired));
         Some(format!("{} at offset {at}", path.file_name()?.display()))
     }
+}
+
+/// A copy of a tree in which the first node that belongs to one client has another value, as after a bug in the replay.
+pub(super) fn with_wrong_value(tree: &Tree) -> Tree {
+    let (mut builder, mut is_changed) = (Builder::new(1), false);
+    tree.walk(0, usize::MAX, |path, image| {
+        let changes = path.starts_with("/own") && !std::mem::replace(&mut is_changed, true);
+        let data = if changes { Some(&b"wrong"[..]) } else { image.data };
+        builder.node(path, &NodeImage { data, acl: image.acl, stat: image.stat }).expect("the node comes from a tree");
+        true
+    });
+    tree.sessions().iter().for_each(|(session, timeout_ms)| builder.session(*session, *timeout_ms));
+    builder.finish(tree.last_applied(), tree.last_applied(), None)
 }

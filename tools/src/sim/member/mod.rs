@@ -4,81 +4,69 @@
 //! A [`Life`] lasts from the start of a process to its death. The next life restores what is on the disk. The
 //! simulator compares that with what must be there ([`Member::begin`]).
 //!
-//! **Not here**: how the simulator serves the machines ([`super::world`]); how the disk of a member is damaged (`damage`).
+//! **Not here**: how the simulator serves the machines ([`super::world`]); how the disk of a member is damaged (`damage`);
+//! what a restart must find (`model`).
 
 mod damage;
+mod model;
+mod process;
+
+pub(super) use model::Replacement;
+pub(super) use process::{Life, ProcessState, Transfer, TransferSource};
 
 use super::history::{Entry, fingerprint};
-use super::network::{LifeId, Pipe};
+use super::network::LifeId;
 use super::plan::StartFault;
+use super::settings::Settings;
 use super::start::Trouble;
 use super::votes::VoteThread;
+use corral_engine::StorageError;
 use corral_engine::Tree;
-use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::Restored;
-use corral_engine::history::scrub::{ScrubOrder, check};
 use corral_engine::history::{History, Places};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::allocator::{SegmentAllocator, SegmentMaker};
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
-use corral_engine::{Damage, StorageError};
 use corral_proto::peer::PeerState;
-use corral_proto::{Jute, ServerId, SessionId, Zxid};
-use corral_server::budget::{Bounds, LargeRequests};
+use corral_proto::{Jute, ServerId, SessionId};
+use corral_server::budget::LargeRequests;
 use corral_server::clients::worker::WorkerOptions;
 use corral_server::consensus::Ensemble;
 use corral_server::consensus::committed_log::CommittedLog as Newest;
 use corral_server::consensus::election::{ElectionTimeouts, Newcomer};
 use corral_server::consensus::leadership::SyncLimits;
 use corral_server::consensus::message::MemberEpochs;
-use corral_server::consensus::transfer::SnapshotEncoder;
-use corral_server::machine::{
-    CoreExchange, Host, Job, JobEvent, Machine, Member as Voter, MemberOptions, PeerEvent, ScrubOptions, StreamPiece,
-};
-use corral_server::replica::{Now, Replica, ReplicaOptions};
+use corral_server::machine::{CoreExchange, Machine, Member as Voter, MemberOptions, ScrubOptions};
+use corral_server::replica::{Replica, ReplicaOptions};
 use corral_server::requests::acl::AccessOptions;
 use corral_server::requests::reaper::ReaperOptions;
 use corral_server::requests::sequencer::SequencerOptions;
 use corral_server::requests::session;
-use crossbeam::channel::Sender;
+use process::{Shared, WakeUps};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// `tickTime`: short, so that a run has many ticks.
 pub(super) const TICK: Duration = Duration::from_millis(50);
-const SEGMENT_BYTES: u64 = 16 << 10;
-/// The most transactions between two snapshots. Each life draws one of these.
-const SNAPSHOT_AFTER: [u64; 2] = [300, 40];
+/// `syncLimit`, in ticks.
+pub(super) const SYNC_LIMIT: u32 = 4;
 /// Number of snapshots to keep.
 pub(super) const KEEP: usize = 2;
 const PIECE_MAX: usize = 1 << 20;
 const REAPING: ReaperOptions =
     ReaperOptions { every: Duration::from_millis(30), min_pause: Duration::from_millis(1), unused_ms: Some(50) };
-/// Bounds so small that simulated clients reach them.
-const NARROW: Bounds = Bounds {
-    requests: 200,
-    replies: 300,
-    spare_buffers: 128 << 10,
-    events: 200,
-    writes: 400,
-    request_batch: 300,
-    recent_txns: 6 << 10,
-    learner: 24 << 10,
-    backlog: 1 << 10,
-};
 
 /// A member of the ensemble.
 pub(super) struct Member {
@@ -97,8 +85,15 @@ pub(super) struct Member {
     pub(super) durable: usize,
     /// Number of these in the tree that it serves.
     pub(super) applied: usize,
-    /// Number of transactions in an epoch after which a new one begins.
-    epoch_max: u32,
+    /// The accepted and the current epoch on which it has acted.
+    pub(super) epochs: (u32, u32),
+    /// The truncation or snapshot installation that has begun and is not known to be complete.
+    pub(super) replacement: Option<Replacement>,
+    /// It has begun to set its history aside for a snapshot, and has not adopted an epoch since.
+    pub(super) gives_up_history: bool,
+    /// Its next start restores a tree with one wrong value.
+    pub(super) gets_wrong_tree: bool,
+    settings: Settings,
     /// The longest interval after which it repeats its vote. The longer one is 300 times the first interval, as in production.
     repeat_max: Duration,
     /// How long it must be without a quorum until it serves read-only clients, if it ever does.
@@ -121,6 +116,10 @@ pub(super) struct Member {
     /// Its wall clock is ahead by this much.
     wall_error_ms: i64,
     pub(super) paused_until: Duration,
+    /// It does not start before this time, so that the others elect a leader without it.
+    pub(super) held_until: Duration,
+    /// It does not start before this time, because its disk is being replaced.
+    pub(super) in_repair_until: Duration,
     /// It has lost power and does not run yet: it does not even refuse connections.
     pub(super) is_dark: bool,
     pub(super) slow_until: Duration,
@@ -145,110 +144,8 @@ impl Started {
     }
 }
 
-/// A running process.
-pub(super) struct Life {
-    /// Its cores. The first one has the member of the ensemble.
-    pub(super) cores: Vec<Machine<SimulatedDisk, Pipe>>,
-    pub(super) process: ProcessState,
-}
-
-/// Everything in a process around its cores.
-pub(super) struct ProcessState {
-    pub(super) id: LifeId,
-    began: Duration,
-    /// The speed of its clock; 1.0 is exact.
-    rate: f64,
-    wall_error_ms: i64,
-    pub(super) exchange: Arc<CoreExchange>,
-    pub(super) wake_ups: Arc<WakeUps>,
-    factory: SegmentFactory,
-    pub(super) maker: SegmentMaker,
-    pub(super) is_supplying: bool,
-    pub(super) snapshots: SnapshotOptions,
-    pub(super) log_dir: PathBuf,
-    /// The snapshot in progress.
-    pub(super) snapshot_job: Option<Job>,
-    /// What jobs have found or done.
-    pub(super) job_events: VecDeque<JobEvent>,
-    pub(super) is_listening: bool,
-    /// The thread for votes. A server that runs alone has none.
-    pub(super) votes: Option<VoteThread>,
-    /// Learners that have connected, and messages from the thread for votes.
-    pub(super) connected_learners: VecDeque<Pipe>,
-    pub(super) heard: VecDeque<PeerEvent<Pipe>>,
-    /// The histories that are being sent to learners.
-    pub(super) transfers: BTreeMap<u64, Transfer>,
-    pub(super) next_transfer: u64,
-    /// The client connections of each core, from the slot in its worker to the connection's id in the
-    /// simulator.
-    pub(super) conns: Vec<BTreeMap<u32, u64>>,
-    /// The connections of each core with data that has arrived and was not read.
-    pub(super) unread: Vec<BTreeSet<u32>>,
-    /// Each core can take no event until then, because it has long work to do.
-    pub(super) busy_until: Vec<Duration>,
-    /// When each core's timer fires next. `is_due`: a turn is planned anyway.
-    pub(super) wakes_at: Vec<Duration>,
-    pub(super) is_due: Vec<bool>,
-    /// Number of turns that each core has taken in a row without input from outside.
-    pub(super) turns_without_input: Vec<u32>,
-    pub(super) turned_at: Vec<Duration>,
-    pub(super) last_role: &'static str,
-}
-
-/// A history on its way to a learner. In production, a separate thread sends it.
-pub(super) struct Transfer {
-    pub(super) pieces: Sender<StreamPiece>,
-    pub(super) wanted: Weak<()>,
-    /// Pieces that are ready, but not sent yet.
-    pub(super) ready: VecDeque<StreamPiece>,
-    pub(super) what: TransferSource,
-}
-
-pub(super) enum TransferSource {
-    Tree(Zxid, Option<SnapshotEncoder>),
-    Log(corral_server::consensus::log_range::LogRange),
-    Done,
-}
-
-/// The clock and the wake-ups of a process.
-#[derive(Default)]
-pub(super) struct WakeUps {
-    uptime_ns: AtomicU64,
-    woken: AtomicU64,
-}
-
-impl WakeUps {
-    pub(super) fn set(&self, uptime: Duration) {
-        self.uptime_ns.store(uptime.as_nanos() as u64, Ordering::Relaxed);
-    }
-
-    /// Wakes a core for another turn.
-    pub(super) fn wake(&self, core: usize) {
-        self.woken.fetch_or(1 << core, Ordering::Relaxed);
-    }
-
-    /// The cores that were woken since the last call.
-    pub(super) fn take_woken(&self) -> impl Iterator<Item = usize> + use<> {
-        let woken = self.woken.swap(0, Ordering::Relaxed);
-        (0..64).filter(move |core| woken & (1 << core) != 0)
-    }
-}
-
-/// [`WakeUps`] as the host of the machines.
-struct Shared(Arc<WakeUps>);
-
-impl Host for Shared {
-    fn uptime(&self) -> Duration {
-        Duration::from_nanos(self.0.uptime_ns.load(Ordering::Relaxed))
-    }
-
-    fn wake(&self, core: usize) {
-        self.0.wake(core);
-    }
-}
-
 impl Member {
-    pub(super) fn new(index: usize, dir: &Path, seed: u64) -> Member {
+    pub(super) fn new(index: usize, dir: &Path, settings: Settings, seed: u64) -> Member {
         let dir = dir.join((index + 1).to_string());
         let mut random = SmallRng::seed_from_u64(seed);
         let data_dir = dir.join("data");
@@ -270,7 +167,11 @@ impl Member {
             entries: Vec::new(),
             durable: 0,
             applied: 0,
-            epoch_max: [u32::MAX, 150, 600][random.random_range(0..3)],
+            epochs: (0, 0),
+            replacement: None,
+            gives_up_history: false,
+            gets_wrong_tree: false,
+            settings,
             repeat_max: Duration::from_millis([400, 6000][random.random_range(0..2)]),
             read_only_after: [None, Some(Duration::ZERO), Some(TICK)][random.random_range(0..3)],
             is_lost: false,
@@ -282,6 +183,8 @@ impl Member {
             start_fault: None,
             wall_error_ms: 0,
             paused_until: Duration::ZERO,
+            held_until: Duration::ZERO,
+            in_repair_until: Duration::ZERO,
             is_dark: false,
             slow_until: Duration::ZERO,
             hung_until: Duration::ZERO,
@@ -308,20 +211,9 @@ impl Member {
         state.is_some_and(|(state, _)| state == PeerState::Leading)
     }
 
-    /// True if a transaction is durable on its disk.
-    fn has_durable(&self, zxid: Zxid) -> bool {
-        self.entries[..self.durable].binary_search_by_key(&zxid, |(zxid, _)| *zxid).is_ok()
-    }
-
-    /// True if this member counts toward a quorum for a transaction. It does if the transaction is on its
-    /// disk, or if it is known to have lost its history: then it does not vote.
-    pub(super) fn counts_for(&self, zxid: Zxid) -> bool {
-        self.is_lost || self.has_durable(zxid)
-    }
-
-    /// Number of its transactions up to and including `zxid`.
-    pub(super) fn count_upto(&self, zxid: Zxid) -> usize {
-        self.entries.partition_point(|(own, _)| *own <= zxid)
+    /// True if it serves clients other than read-only ones.
+    pub(super) fn serves(&self) -> bool {
+        self.life.as_ref().is_some_and(|life| life.replica().state().is_some())
     }
 
     /// Where it has its history.
@@ -359,7 +251,7 @@ impl Member {
             Err(StorageError::Full { .. }) if self.sim_disk.is_full() => return Err("its disk is full".to_owned()),
             Err(error) => panic!("R5: the data on the disk cannot be restored: {error}"),
         };
-        assert!(self.is_lost || !started.is_lost(), "a vote is given up, although nothing was lost");
+        self.compare(&started);
         self.accept_loss = None;
         self.live(now, ensemble, started);
         Ok(())
@@ -377,13 +269,12 @@ impl Member {
         let epochs = (!is_alone).then(|| history.epochs(restored.recovered.last)).transpose()?;
         // The blocks of the log must not be smaller than those of the disk.
         let block = [self.physical, BlockSize::MAX][self.random.random_range(0..2)];
-        // With `pwrite`, a turn has another order.
-        let io = if (self.lives + self.id.0 as u64).is_multiple_of(3) { LogIo::Pwrite } else { LogIo::UringDirect };
+        let io = if self.random.random_bool(self.settings.pwrite) { LogIo::Pwrite } else { LogIo::UringDirect };
         let log_options = LogOptions {
             files,
             dir: log_dir,
             mode: WriteMode { io, sync: LogSync::Dsync, block, why: String::new() },
-            segment_bytes: SEGMENT_BYTES,
+            segment_bytes: self.settings.segment_bytes,
             pipeline_depth: self.random.random_range(1..=3),
             group_commit_delay: Duration::ZERO,
         };
@@ -398,18 +289,15 @@ impl Member {
         let Started { history, restored, epochs, log_options, factory } = started;
         let damage = restored.damage();
         let Restored { mut tree, recovered, newest, .. } = restored;
-        if self.is_lost && is_lost {
-            // It knows that it has lost what was durable.
-            self.durable = 0;
+        // The digest of an incomplete snapshot is not known.
+        if std::mem::take(&mut self.gets_wrong_tree) && !self.is_incomplete {
+            tree = damage::with_wrong_value(&tree);
         }
-        self.compare(&recovered, &newest);
-        self.durable = self.entries.len();
         let is_alone = ensemble.is_alone(self.id);
         let snapshot_dir = history.places().snapshot_dir();
         let (log, maker) = open(&log_options, &self.sim_disk, &recovered);
-        let bounds = if self.random.random_ratio(1, 2) { Bounds::PRODUCTION } else { NARROW };
-        // Small numbers, so that some learners lack more than the leader has in memory.
-        let mut newest_txns = Newest::keeping([4, 40, 500][self.random.random_range(0..3)], bounds.recent_txns);
+        let Settings { bounds, committed_log, snapshot_after, snapshot_size_factor, .. } = self.settings;
+        let mut newest_txns = Newest::keeping(committed_log, bounds.recent_txns);
         newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
         let (accepted, current) = epochs.as_ref().map_or_else(Default::default, |own| (own.accepted(), own.current()));
         // A member with an empty disk has never taken over an epoch.
@@ -430,9 +318,9 @@ impl Member {
             tick: TICK,
             log: log_options.clone(),
             snapshots: snapshots.clone(),
-            snapshot_after: (SNAPSHOT_AFTER[self.random.random_range(0..2)], 0),
+            snapshot_after: (snapshot_after, 0),
             scrub: ScrubOptions { every: Some([2, 20][self.random.random_range(0..2)] * TICK), deletes: true },
-            snapshot_size_factor: Some(0.0),
+            snapshot_size_factor,
             slow_sync: Duration::MAX,
             piece_max: PIECE_MAX,
             bounds,
@@ -469,6 +357,7 @@ impl Member {
                 factory,
                 maker,
                 is_supplying: false,
+                waits_for_disk: false,
                 snapshots,
                 log_dir: log_options.dir,
                 snapshot_job: None,
@@ -506,7 +395,7 @@ impl Member {
             tick: TICK,
             init_limit: 8,
             connect_limit: 8,
-            sync_limit: 4,
+            sync_limit: SYNC_LIMIT,
             patience,
             // Every second life of a member synchronizes one learner at a time, and gives up early without a quorum.
             epoch_wait: is_strict.then_some(2 * TICK),
@@ -515,7 +404,7 @@ impl Member {
             read_only_after: self.read_only_after,
             is_lost,
             newcomer: self.newcomer.unwrap_or_default(),
-            epoch_max: self.epoch_max,
+            epoch_max: self.settings.epoch_max,
             first_session: SessionId(session::first_id(self.id.0 as u8, 0).0 + ((self.lives as i64) << 16)),
             seed: 1,
             members: Some("server.1=…\nversion=0".into()),
@@ -525,18 +414,6 @@ impl Member {
             throttle: None,
             cores,
         }
-    }
-
-    /// Checks that the recovered log is a prefix of what was logged, and has everything that was durable.
-    fn compare(&mut self, recovered: &Recovered, newest: &[(Zxid, Vec<u8>)]) {
-        let count = self.count_upto(recovered.last);
-        assert!(count >= self.durable, "R5: {count} transactions are on the disk, {} were durable", self.durable);
-        for (zxid, record) in newest {
-            let known = self.entries.binary_search_by_key(zxid, |(zxid, _)| *zxid);
-            let known = known.map(|at| self.entries[at].1);
-            assert!(known == Ok(fingerprint(&record[..])), "R5: {zxid} on the disk differs from what was logged");
-        }
-        self.entries.truncate(count);
     }
 
     fn factory(&mut self, options: &LogOptions) -> SegmentFactory {
@@ -549,14 +426,14 @@ impl Member {
         process: &mut ProcessState,
         options: &LogOptions,
         recovered: &Recovered,
-    ) -> Log<SimulatedDisk> {
+    ) -> Result<Log<SimulatedDisk>, StorageError> {
         process.factory = self.factory(options);
         self.oldest_copy = recovered.next_segment.saturating_sub(1);
         let mut recovered = recovered.clone();
-        process.factory.resume(&mut recovered).expect("the disk has no fault");
+        process.factory.resume(&mut recovered)?;
         let (log, maker) = open(options, &self.sim_disk, &recovered);
         process.maker = maker;
-        log
+        Ok(log)
     }
 
     /// Ends the process. With `power`, the member also loses power, and with it unsynced data.
@@ -577,45 +454,6 @@ fn open(options: &LogOptions, sim_disk: &SimulatedDisk, recovered: &Recovered) -
         log.group.keep_apart(Duration::from_micros(400));
     }
     (log, maker)
-}
-
-impl Life {
-    /// The replica, which runs on the first core.
-    pub(super) fn replica(&self) -> &Replica {
-        &self.cores[0].member.as_ref().expect("the first core has the member").replica
-    }
-
-    /// True if a file that a restart could need is damaged.
-    pub(super) fn has_damaged_files(&self) -> bool {
-        let log = self.cores[0].member.as_ref().expect("the first core has the member").log().durable_parts();
-        !self.process.damage(ScrubOrder { log, except: BTreeSet::new() }).is_empty()
-    }
-
-    /// The simulated time at which the clock of this process shows `uptime`.
-    pub(super) fn true_time(&self, uptime: Duration) -> Duration {
-        self.process.began + uptime.div_f64(self.process.rate) + Duration::from_nanos(1)
-    }
-}
-
-impl ProcessState {
-    /// Its clocks at a simulated time.
-    pub(super) fn now(&self, true_time: Duration) -> Now {
-        let uptime = (true_time - self.began).mul_f64(self.rate);
-        Now { uptime, wall_ms: 1_700_000_000_000 + true_time.as_millis() as i64 + self.wall_error_ms }
-    }
-
-    /// Checks files of the history, as a thread does in production.
-    pub(super) fn damage(&self, order: ScrubOrder) -> Vec<Damage> {
-        let mut series = Series::new(0, Arc::default());
-        let files = order.files(&self.snapshots.dir).expect("the disk can be read");
-        let damage = |file| check(&*self.snapshots.files, file, &mut series).expect("the disk can be read");
-        files.iter().filter_map(damage).collect()
-    }
-
-    /// Carries out one job of the segment maker.
-    pub(super) fn supply(&mut self) {
-        self.maker.step(&mut self.factory);
-    }
 }
 
 /// The hash of a tree's contents, which does not depend on the internal ids of nodes.

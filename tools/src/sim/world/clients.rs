@@ -18,6 +18,13 @@ impl World {
     pub(super) fn client(&mut self, index: usize) {
         let at = self.now + Duration::from_micros(self.random.random_range(100..8_000));
         self.at(at, Event::Client(index));
+        if !self.clients_wait {
+            self.client_acts(index);
+        }
+    }
+
+    /// A client connects, gives up its connection, or sends requests.
+    pub(super) fn client_acts(&mut self, index: usize) {
         let now = self.now;
         let (client, conn, heard) = &mut self.clients[index];
         match (client.phase, *conn) {
@@ -40,7 +47,8 @@ impl World {
                     unread: VecDeque::new(),
                     frames: Frames::new(1 << 20),
                     to_client: VecDeque::new(),
-                    room: [100, 600, 4 << 10, 1 << 20][self.random.random_range(0..4)],
+                    room: [100, 600, 4 << 10, 1 << 20][self.random.random_range(0..4)]
+                        .max(self.plan.settings.value_max / 2),
                     is_choked: false,
                     dozes_until: Duration::ZERO,
                 };
@@ -61,6 +69,7 @@ impl World {
                 }
                 let waited = client.waits();
                 let burst = if self.random.random_ratio(1, 20) { self.random.random_range(2..80) } else { 1 };
+                let burst = burst.max(client.planned());
                 let session = client.live_session();
                 let frames: Vec<Vec<u8>> = std::iter::from_fn(|| client.ask(now)).take(burst).collect();
                 if frames.is_empty() {

@@ -18,7 +18,12 @@ impl World {
         self.counts.faults += 1;
         self.tell(None, || format!("fault {number}: {kind}, for {} ms", lasts.as_millis()));
         let until = self.now + lasts;
-        self.live_sessions.disturbed(until);
+        match kind {
+            // Under overload, a ping may wait for a long time behind the client's own writes.
+            Kind::Burst(_) => self.live_sessions.disturbed(until),
+            Kind::Aimed(_) => {}
+            _ => self.disturb(until),
+        }
         match kind {
             Kind::Death(member) => self.die(member, false, until),
             Kind::PowerLoss(member) => self.die(member, true, until),
@@ -44,11 +49,11 @@ impl World {
             Kind::SlowDisk(member) => self.members[member].slow_until = until,
             Kind::HungDisk(member) => {
                 self.members[member].hung_until = until;
+                self.at(until, Event::Resume(member));
                 // Half of the hung disks end with a power loss of the member, as if an operator reset it.
                 if self.random.random() {
                     let at = self.within(lasts.as_micros() as u64);
-                    let doomed = (0..self.members.len()).map(|index| index == member).collect();
-                    self.at(at, Event::PowerLoss(doomed, lasts));
+                    self.at(at, Event::PowerLoss(member, lasts));
                 }
             }
             Kind::FullDisk(member) => {
@@ -56,23 +61,23 @@ impl World {
                 self.at(until, Event::Room(member));
             }
             Kind::SlowNetwork => self.network.slow_down(until),
-            Kind::BitRot(member) => {
-                if self.can_lose_history(member, false)
-                    && let Some(what) = self.members[member].rot()
-                {
-                    self.counts.rotten_files += 1;
-                    self.tell(Some(member), || format!("a bit flips in {what}"));
-                }
-            }
+            Kind::BitRot(member) => self.rot(member),
             Kind::LostHistory(member, loss) => {
                 if self.can_lose_history(member, loss == Loss::EmptyDisk) {
                     // Nobody replaces a disk within `syncLimit`. Until then, a leader may still count on the member.
                     let back = if loss == Loss::EmptyDisk { until + Duration::from_secs(2) } else { until };
+                    self.members[member].in_repair_until = back;
                     self.die(member, true, back);
                     if self.members[member].lose_history(loss) {
                         self.counts.lost_histories += 1;
                     }
                 }
+            }
+            Kind::WrongTree if self.plan.size.observers == 0 => {}
+            Kind::WrongTree => {
+                let observer = self.members.len() - 1;
+                self.members[observer].gets_wrong_tree = true;
+                self.die(observer, false, until);
             }
             Kind::WallClock(member) => {
                 let reach = [3, 1000][self.random.random_range(0..2)];
@@ -83,8 +88,31 @@ impl World {
                 self.members[member].start_fault = Some(fault);
                 self.die(member, power, until);
             }
-            Kind::PowerLossAtNewEpoch(doomed) => self.ambush = Some((doomed, lasts)),
+            Kind::Aimed(crashes) => self.arm(crashes, lasts),
+            Kind::SlowLink(member, rate) => self.network.limit(Some(member), rate, until),
+            Kind::Burst(writes) => {
+                for index in 0..self.clients.len() {
+                    self.clients[index].0.plan_burst(writes);
+                    self.client_acts(index);
+                }
+            }
         }
+    }
+
+    /// Flips a bit on the disk of a running member, if the ensemble can do without its history.
+    pub(super) fn rot(&mut self, member: usize) {
+        if self.can_lose_history(member, false)
+            && let Some(what) = self.members[member].rot()
+        {
+            self.counts.rotten_files += 1;
+            self.tell(Some(member), || format!("a bit flips in {what}"));
+        }
+    }
+
+    /// Something does not work until then.
+    pub(super) fn disturb(&mut self, until: Duration) {
+        self.is_undisturbed = false;
+        self.live_sessions.disturbed(until);
     }
 
     /// True if the ensemble can do without the history of this running member, and no operator is needed
@@ -117,6 +145,7 @@ impl World {
         conns.into_iter().for_each(|conn| self.lose_conn(conn));
         let member = &mut self.members[index];
         member.end(power);
+        self.network.wires.borrow_mut().take_closed_links();
         (member.paused_until, member.is_dark) = (Duration::ZERO, is_dark);
         self.resume(index);
         self.plan_wires();
@@ -127,11 +156,13 @@ impl World {
         self.tell(None, || "all faults end".to_owned());
         self.grow();
         self.is_peace = true;
+        self.crashes.disarm();
         self.patience = (CLIENT_PATIENCE, 4000);
         self.network.heal();
         self.live_sessions.calm_from(self.now);
         for member in &mut self.members {
-            (member.paused_until, member.slow_until, member.hung_until) = Default::default();
+            (member.held_until, member.in_repair_until, member.slow_until, member.hung_until) = Default::default();
+            member.paused_until = member.paused_until.min(self.now);
             member.sim_disk.set_room(u64::MAX);
             member.set_wall_clock(0);
             member.start_fault = None;
@@ -147,10 +178,8 @@ impl World {
     /// True if every member serves everything that was committed.
     pub(super) fn is_complete(&self) -> bool {
         let committed = self.history.committed.len();
-        let serves = |member: &Member| {
-            let serves = member.life.as_ref().is_some_and(|life| life.replica().state().is_some());
-            serves && member.applied == committed && member.entries.len() == committed
-        };
+        let serves =
+            |member: &Member| member.serves() && member.applied == committed && member.entries.len() == committed;
         self.members.iter().all(serves)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! **Not here**: who opens one, and why (`votes`).
 
+use super::super::aim::Step;
 use super::super::network::{Purpose, Side, WireId, Wires};
 use super::super::votes::PATIENCE;
 use super::steps::Cause;
@@ -55,9 +56,9 @@ impl World {
     /// Plans arrival events for what was written to wires.
     pub(super) fn plan_wires(&mut self) {
         let touched = self.network.wires.borrow_mut().take_touched();
-        for (id, side) in touched {
+        for (id, side, earliest) in touched {
             let at = self.now + self.network.delay(self.now, &mut self.random);
-            self.at(at, Event::Wire(id, side));
+            self.at(at.max(earliest), Event::Wire(id, side));
         }
     }
 
@@ -83,7 +84,8 @@ impl World {
             return self.plan_wires();
         }
         let most = [100, 4096, usize::MAX][self.random.random_range(0..3)];
-        let arrived = wires.borrow_mut().arrive(id, side, most);
+        let bandwidth = self.network.bandwidth(self.now, [from.member, to.member]);
+        let arrived = wires.borrow_mut().arrive(id, side, most, self.now, bandwidth);
         if let Some(arrived) = arrived {
             self.happens(id, side, arrived.is_readable, arrived.is_closed);
         }
@@ -101,7 +103,11 @@ impl World {
                 process.votes.as_mut().expect("it has made this wire").events.push(conn);
                 self.votes_turn(life);
             }
-            Purpose::Link(link) => self.on_core(life.member, 0, Cause::Event, |_, machine, _| {
+            Purpose::Link(link) => self.on_core(life.member, 0, Cause::Event, |world, machine, _| {
+                let serves = machine.member.as_ref().is_some_and(|member| member.replica.state().is_some());
+                if is_readable && side == Side::Dialer && !serves {
+                    world.crashes.steps.push(Step::Received);
+                }
                 machine.link_event(link, is_readable, is_closed);
             }),
         }

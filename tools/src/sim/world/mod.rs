@@ -4,24 +4,33 @@
 //! with a turn of one of its cores, which runs the production state machine (`corral_server::machine`). What
 //! the turn sends, writes or waits for becomes new events, at moments drawn from the seed of the run.
 //!
-//! - `steps`: runs the turns of cores, and turns their effects into events.
+//! - `steps`: runs the turns of cores. `environment` turns their effects into events, and `properties` checks the result.
+//! - `transfers`: the threads that send histories.
 //! - `links`: connections between members. `votes`: the thread that opens them.
 //! - `clients`: connections between clients and members.
 //! - `sessions`: what clients may expect of their sessions.
-//! - `faults`: the faults, and the recovery that must follow.
+//! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones.
+//! - `script`: leads three members to a given synchronization.
 //!
 //! **Invariant**: the same plan gives the same events.
 //!
 //! **Not here**: most of the checks (`history`, `client`), and the state machines.
 
 mod clients;
+mod crashes;
+mod environment;
 mod faults;
 mod links;
+mod properties;
+mod script;
 mod sessions;
 mod steps;
+mod transfers;
 mod votes;
 
-use super::client::{Client, TIMEOUT, TWINS};
+pub use script::{Setup, SyncKind};
+
+use super::client::{Client, TIMEOUT};
 use super::history::History;
 use super::journal;
 use super::member::{Life, Member, TICK};
@@ -37,6 +46,7 @@ use corral_server::consensus::ensemble::Voter;
 use corral_server::consensus::leadership::LinkId;
 use corral_server::machine::PeerPort;
 use corral_server::replica::Now;
+use crashes::{Chain, Crashes};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use sessions::LiveSessions;
@@ -54,7 +64,7 @@ const LEADER: Duration = Duration::from_secs(2);
 const MEMBERS: Duration = Duration::from_secs(3);
 const CLIENTS: Duration = Duration::from_secs(8);
 
-/// The time that it takes to send a node to another member and to store it there, with a weight of 1 ([`World::weight`]).
+/// The time that it takes to send a node to another member and to store it there, with a weight of 1 (`Settings::weight`).
 const NODE_SENT: Duration = Duration::from_micros(225);
 
 /// The longest time in which a running server finds and replaces a damaged file. It checks its files every second at
@@ -105,12 +115,14 @@ enum Event {
     ToServer(u64),
     ToClient(u64),
     Fault(usize),
-    /// The pause of a process is over.
+    /// The pause of a process is over, or its disk no longer hangs.
     Resume(usize),
     /// A member's disk has room again.
     Room(usize),
-    /// These members lose power, each for at most this long.
-    PowerLoss(Vec<bool>, Duration),
+    /// A member loses power for at most this long.
+    PowerLoss(usize, Duration),
+    /// The delay of a crash that this member has triggered is over.
+    Crash(usize, Chain),
 }
 
 /// A client's connection to a server.
@@ -150,6 +162,8 @@ pub struct Counts {
     pub answers: u64,
     /// Number of processes that died.
     pub deaths: u64,
+    /// Number of aimed crashes, each of one or more processes.
+    pub aimed_crashes: u64,
     /// Number of truncated histories.
     pub truncations: u64,
     /// Number of snapshots sent to learners.
@@ -187,18 +201,21 @@ pub(super) struct World {
     next_conn: u64,
     last_commit: Duration,
     history: History,
-    pub(super) counts: Counts,
+    counts: Counts,
     /// The voters have weights or groups.
     is_weighted: bool,
     /// The first server runs alone, and will grow into this ensemble.
     grows_into: Option<Arc<Ensemble>>,
     is_peace: bool,
-    /// The members that lose power after a new epoch is adopted, and the longest outage.
-    ambush: Option<(Vec<bool>, Duration)>,
-    /// How many nodes of a real tree each node stands for: all work on whole histories takes so much longer.
-    weight: u64,
+    /// No fault has happened, and no epoch runs out of zxids: only load acts on the ensemble.
+    is_undisturbed: bool,
+    crashes: Crashes,
+    /// When each transaction of `history` was committed.
+    committed_at: Vec<Duration>,
+    /// The clients do nothing for now, because a script needs an epoch without transactions.
+    clients_wait: bool,
     live_sessions: LiveSessions,
-    /// What waits for paused processes, each with the number of its member.
+    /// What waits for paused processes and hung disks, each with the number of its member.
     stalled: Vec<(usize, Event)>,
     /// How long a client waits for a reply before it tries another server, and the odds, one in so many, that
     /// it moves without a reason.
@@ -209,12 +226,10 @@ impl World {
     /// Creates a world in which nothing runs yet. Its disks are in `dir`.
     pub(super) fn new(plan: Plan, dir: &Path) -> World {
         let mut random = SmallRng::seed_from_u64(plan.seed);
-        let size = plan.size;
-        let patience = (
-            Duration::from_millis([15, 60, 400][random.random_range(0..3)]),
-            [40, 200, 1000][random.random_range(0..3)],
-        );
-        let weight = [1, 1, 1, 10, 100][random.random_range(0..5)];
+        let (size, settings) = (plan.size, plan.settings);
+        let mut network = Network::default();
+        network.room_min = settings.value_max;
+        settings.bandwidth.into_iter().for_each(|rate| network.limit(None, rate, Duration::MAX));
         let all = (size.servers + size.observers) as i64;
         let voters = voters(size.servers as i64, &mut random);
         let is_weighted = voters.iter().any(|(_, voter)| *voter != EQUAL);
@@ -224,9 +239,10 @@ impl World {
         if plan.grows && all > 1 {
             grows_into = Some(std::mem::replace(&mut ensemble, Arc::new(Ensemble::of_equals([ServerId(1)]))));
         }
-        let members = (0..all as usize).map(|index| Member::new(index, dir, random.random())).collect();
-        let clients = (0..size.clients)
-            .map(|number| (Client::new(number, SmallRng::seed_from_u64(random.random())), None, Duration::ZERO));
+        let members = (0..all as usize).map(|index| Member::new(index, dir, settings, random.random())).collect();
+        let clients = (0..size.clients).map(|number| {
+            (Client::new(number, settings, SmallRng::seed_from_u64(random.random())), None, Duration::ZERO)
+        });
         let clients = clients.collect();
         let mut world = World {
             plan,
@@ -236,7 +252,7 @@ impl World {
             number: 0,
             ensemble,
             members,
-            network: Network::default(),
+            network,
             clients,
             conns: BTreeMap::new(),
             next_conn: 0,
@@ -244,13 +260,15 @@ impl World {
             history: History::default(),
             counts: Counts::default(),
             is_weighted,
+            is_undisturbed: grows_into.is_none() && settings.epoch_max == u32::MAX,
             grows_into,
             is_peace: false,
-            ambush: None,
-            weight,
+            crashes: Crashes::default(),
+            committed_at: Vec::new(),
+            clients_wait: false,
             live_sessions: LiveSessions::default(),
             stalled: Vec::new(),
-            patience,
+            patience: (settings.client_timeout, settings.client_moves),
         };
         let first = if world.grows_into.is_some() { 1 } else { all as usize };
         for index in 0..first {
@@ -272,10 +290,15 @@ impl World {
     }
 
     /// Runs to the end of the plan, and then until the ensemble has settled. A violated guarantee is a panic.
-    pub(super) fn run(&mut self) {
+    pub(super) fn run(&mut self) -> Counts {
         while self.counts.steps < self.plan.size.steps {
             self.step();
         }
+        self.finish()
+    }
+
+    /// Ends all faults, and runs until the ensemble has settled.
+    fn finish(&mut self) -> Counts {
         self.end_faults();
         self.settle();
         let by = self.now + REPAIR;
@@ -290,7 +313,8 @@ impl World {
         self.settle();
         self.check_end();
         // The clients send nothing but pings now, and their sessions must live. This takes many steps, so not all runs do it.
-        let until = self.now + if self.plan.seed.is_multiple_of(4) { 2 * TIMEOUT } else { Duration::ZERO };
+        let idles = self.plan.seed.is_multiple_of(4) && self.plan.size.steps > 0;
+        let until = self.now + if idles { 2 * TIMEOUT } else { Duration::ZERO };
         while self.now < until {
             self.step();
         }
@@ -298,6 +322,7 @@ impl World {
         self.counts.commits = self.history.committed.len() as u64;
         self.counts.epochs = self.history.epochs() as u64;
         self.counts.answers = self.clients.iter().map(|(client, ..)| client.answers).sum();
+        self.counts
     }
 
     fn settle(&mut self) {
@@ -326,7 +351,7 @@ impl World {
     fn sending_time(&self) -> Duration {
         let nodes = |life: &Life| life.process.exchange.tree.read().len() as u64;
         let nodes = self.members.iter().filter_map(|member| member.life.as_deref()).map(nodes).max();
-        NODE_SENT * (self.weight * nodes.unwrap_or_default()) as u32
+        NODE_SENT * (self.plan.settings.weight * nodes.unwrap_or_default()) as u32
     }
 
     fn tell(&self, who: Option<usize>, what: impl FnOnce() -> String) {
@@ -363,12 +388,14 @@ impl World {
         }
     }
 
-    /// Returns an event if the thread that it is for can take it now. Else its process is paused, or a core has long work to
-    /// do, and the event waits.
+    /// Returns an event if the thread that it is for can take it now. Else its process is paused, its disk hangs, or a core has
+    /// long work to do, and the event waits.
     fn for_now(&mut self, event: Event) -> Option<Event> {
         let Some((member, core)) = self.thread_of(&event) else { return Some(event) };
-        let Member { paused_until, life, .. } = &self.members[member];
-        if *paused_until > self.now {
+        let Member { paused_until, hung_until, life, .. } = &self.members[member];
+        let is_blocked = core == Some(0) && life.as_ref().is_some_and(|life| life.process.waits_for_disk);
+        let needs_disk = is_blocked || matches!(event, Event::DiskDone(_));
+        if *paused_until > self.now || needs_disk && *hung_until > self.now {
             self.stalled.push((member, event));
             return None;
         }
@@ -458,12 +485,11 @@ impl World {
             Event::Fault(index) => self.apply_fault(index),
             Event::Resume(index) => self.resume(index),
             Event::Room(index) => self.members[index].sim_disk.set_room(u64::MAX),
-            Event::PowerLoss(doomed, lasts) if !self.is_peace => {
-                for member in (0..doomed.len()).filter(|member| doomed[*member]) {
-                    let back = self.within(lasts.as_micros() as u64);
-                    self.die(member, true, back);
-                }
+            Event::PowerLoss(member, lasts) if !self.is_peace => {
+                let back = self.within(lasts.as_micros() as u64);
+                self.die(member, true, back);
             }
+            Event::Crash(subject, chain) if !self.is_peace => self.crash(subject, chain, false),
             _ => {}
         }
     }
@@ -483,7 +509,8 @@ impl World {
     }
 
     fn start(&mut self, index: usize) {
-        if self.members[index].life.is_some() {
+        let Member { life, held_until, in_repair_until, .. } = &self.members[index];
+        if life.is_some() || self.now < *held_until.max(in_repair_until) {
             return;
         }
         let ensemble = self.ensemble.clone();

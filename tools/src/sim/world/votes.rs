@@ -6,7 +6,7 @@
 use super::super::member::ProcessState;
 use super::super::network::{LifeId, Pipe, Purpose};
 use super::super::votes::{VoteCommand, VoteThread};
-use super::steps::REMOTE;
+use super::environment::REMOTE;
 use super::*;
 use corral_server::machine::{Attempt, PeerPort, VoteEnvironment};
 use std::io;

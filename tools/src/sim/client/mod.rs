@@ -1,0 +1,316 @@
+//! A client of the simulated ensemble. It sends random requests, and checks each reply against what every
+//! client is guaranteed:
+//!
+//! - R1: replies come in the order of the requests, and each is the reply to its own request: it has the path, the data
+//!   or the length of the data that the request was about. A client reads what it wrote to a node of its own, never
+//!   an older value. A request from an old connection never takes effect after a later request.
+//! - R2: the state that a session sees never goes back, also after a move to another server: neither zxids
+//!   nor nodes.
+//! - R3: an event comes before any reply that shows or follows the change. This includes child, persistent and
+//!   recursive watches, and watches of an earlier connection that the client sets again on the next one.
+//! - R4: two nodes that are always written together are read as equal. A multi that fails changes nothing, and
+//!   its results name the operation that failed.
+//! - R5: what was acknowledged is kept. The final check uses [`Client::promises`].
+//!
+//! Its ephemeral nodes are there as long as its session ([`super::world`] checks that they are not there longer).
+//!
+//! Some clients accept a read-only server. Its tree must not change, and it must refuse writes. Some create one ephemeral
+//! node and then only send pings. In some runs, clients repeat the writes that a lost connection has left unanswered.
+//!
+//! **Invariant**: the client's behaviour depends only on its random source and on what it receives.
+//!
+//! **Not here**: which requests it sends (`requests`), the checks themselves (`replies`), and how its frames travel
+//! ([`super::world`]).
+
+mod replies;
+mod requests;
+
+pub(super) use replies::own_number;
+
+use super::coverage::Probe;
+use super::settings::Settings;
+use corral_proto::request::SetDataRequest;
+use corral_proto::response::Response;
+use corral_proto::{ConnectRequest, Jute, OpCode, Request, SessionId, Xid, Zxid};
+use rand::Rng;
+use rand::rngs::SmallRng;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// Nodes that all clients write to.
+const SHARED: [&str; 3] = ["/shared-0", "/shared-1", "/shared-2"];
+/// Two nodes that are only written together.
+pub(super) const TWINS: [&str; 2] = ["/twin-a", "/twin-b"];
+/// A node whose children all clients create, delete, list and watch.
+const PARENT: &str = "/parent";
+const CHILDREN: [&str; 3] = ["/parent/0", "/parent/1", "/parent/2"];
+/// A node that only failing multis create.
+pub(super) const NEVER_CREATED: &str = "/never-created";
+/// The time to live of TTL nodes, in ms.
+const MORTAL_MS: i64 = 40;
+/// The most requests in flight.
+const ASKED_MAX: usize = 64;
+/// The time-out of its session. It sends a ping if it has been quiet for a third of that.
+pub(super) const TIMEOUT: Duration = Duration::from_millis(600);
+
+/// The purpose of a request.
+#[derive(Clone, Debug)]
+enum Purpose {
+    CreateOwn,
+    SetOwn(u64),
+    /// Reads the client's own node. The reply may show at most this number, the newest one sent before.
+    GetOwn(u64),
+    Get(&'static str, bool),
+    Exists(&'static str, bool),
+    /// Writes a value with this many bytes of padding.
+    Set(&'static str, usize),
+    Create(&'static str),
+    Delete(&'static str),
+    CreateTwins,
+    SetTwins,
+    GetTwins,
+    /// A multi whose third operation fails, unless an earlier one does.
+    FailingMulti,
+    CreateParent,
+    /// Creates a child of [`PARENT`] if true, else deletes it.
+    ChangeChild(&'static str, bool),
+    /// Lists the children of [`PARENT`], with a watch if true.
+    ListChildren(bool),
+    Sync,
+    /// Sets the watches of the last connection again. These paths have a persistent or recursive watch.
+    WatchAgain(Vec<&'static str>),
+    /// Sets a persistent watch.
+    Persist(&'static str),
+    /// Sets a recursive watch on the root.
+    WatchAll,
+    Ephemeral,
+    /// Looks for an ephemeral node of its session.
+    FindEphemeral(String),
+    Ping,
+    /// Creates a node that the leader deletes by itself: a container if true, else a TTL node.
+    AutoDeleted(bool),
+    /// Creates an ephemeral child of the newest of these nodes.
+    Kid,
+    Close,
+}
+
+/// A request without a reply.
+struct Asked {
+    xid: Xid,
+    op: OpCode,
+    wish: Purpose,
+    effect: Effect,
+}
+
+/// What the reply to a request must show if the request succeeded.
+enum Effect {
+    /// The path of a new node.
+    Creates(String),
+    /// The length of a node's data.
+    Writes(usize),
+    Any,
+}
+
+impl Effect {
+    fn of(request: &Request<'_>) -> Effect {
+        match request {
+            Request::Create(node) | Request::Create2(node) | Request::CreateContainer(node) => {
+                Effect::Creates(node.path.to_owned())
+            }
+            Request::CreateTtl(node, _) => Effect::Creates(node.path.to_owned()),
+            Request::SetData(SetDataRequest { data, .. }) => Effect::Writes(data.map_or(0, <[u8]>::len)),
+            _ => Effect::Any,
+        }
+    }
+
+    fn check(&self, response: &Response<'_>) {
+        match (self, response) {
+            (Effect::Creates(path), Response::Path(made) | Response::PathStat(made, _)) => {
+                assert!(path == made, "R1: the reply to the request that creates {path} is about {made}");
+            }
+            (Effect::Writes(len), Response::Stat(stat)) => {
+                assert!(stat.data_length == *len as i32, "R1: {len} bytes were written, and the reply is about others");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A node that only this client writes, and the values that it may have.
+#[derive(Clone, Debug)]
+pub(super) struct Promise {
+    /// The path of the node.
+    pub(super) path: String,
+    /// The newest number that was acknowledged, and the newest that was sent. 0 means that the node does not
+    /// exist.
+    pub(super) acknowledged: u64,
+    pub(super) tried: u64,
+}
+
+/// The state of its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Away,
+    ShakingHands,
+    Open,
+}
+
+/// A simulated client.
+pub(super) struct Client {
+    number: usize,
+    pub(super) phase: Phase,
+    random: SmallRng,
+    pub(super) session: SessionId,
+    password: [u8; 16],
+    sessions: u64,
+    last_zxid: Zxid,
+    last_xid: i32,
+    /// It numbers its requests from 1 on each connection, as kazoo does.
+    begins_anew: bool,
+    /// The number of requests so far. It makes what the client writes different each time.
+    requests: u64,
+    asked: VecDeque<Asked>,
+    /// The newest change that it has seen of each node.
+    seen: BTreeMap<&'static str, Zxid>,
+    /// Its one-time watches, each with the change that it had seen when it set the watch.
+    watches: BTreeMap<&'static str, Zxid>,
+    /// The newest change of the children of [`PARENT`] that it has seen, if it has seen that node.
+    children_seen: Option<Zxid>,
+    /// It has a child watch on [`PARENT`], set in the state of `children_seen`.
+    watches_children: bool,
+    /// The requests that it sends next: a burst, or writes that it repeats.
+    planned: VecDeque<Purpose>,
+    settings: Settings,
+    /// It still has to set its watches again on the new connection.
+    watches_again: bool,
+    /// The nodes under persistent and recursive watches of this connection. Each has the newest change that
+    /// an event reported, or that the client had seen when it set the watch.
+    persistent: BTreeMap<&'static str, Zxid>,
+    /// The persistent watches that it has requested in this session, and whether it has requested a recursive
+    /// one on the root.
+    wants: BTreeSet<&'static str>,
+    wants_all: bool,
+    pub(super) promises: Vec<Promise>,
+    pub(super) answers: u64,
+    /// The ephemeral nodes of its session that were acknowledged, and the number of all that it has requested.
+    pub(super) ephemerals: Vec<String>,
+    ephemerals_tried: u64,
+    /// It only sends pings once it has an ephemeral node.
+    is_quiet: bool,
+    /// When it last sent something.
+    sent_at: Duration,
+    mortals: u64,
+    accepts_read_only: bool,
+    /// Its session belongs to a read-only server. All replies of one connection must have the same zxid.
+    is_read_only: bool,
+    read_only_zxid: Option<Zxid>,
+    /// It sends no more requests, and is done when all are answered.
+    pub(super) retires: bool,
+}
+
+impl Client {
+    pub(super) fn new(number: usize, settings: Settings, mut random: SmallRng) -> Client {
+        Client {
+            accepts_read_only: random.random(),
+            begins_anew: random.random(),
+            is_quiet: random.random_ratio(1, 5),
+            is_read_only: false,
+            read_only_zxid: None,
+            number,
+            phase: Phase::Away,
+            random,
+            session: SessionId::NONE,
+            password: [0; 16],
+            sessions: 0,
+            last_zxid: Zxid::ZERO,
+            last_xid: 0,
+            requests: 0,
+            asked: VecDeque::new(),
+            seen: BTreeMap::new(),
+            watches: BTreeMap::new(),
+            children_seen: None,
+            watches_children: false,
+            planned: VecDeque::new(),
+            settings,
+            watches_again: false,
+            persistent: BTreeMap::new(),
+            wants: BTreeSet::new(),
+            wants_all: false,
+            promises: Vec::new(),
+            answers: 0,
+            ephemerals: Vec::new(),
+            ephemerals_tried: 0,
+            sent_at: Duration::ZERO,
+            mortals: 0,
+            retires: false,
+        }
+    }
+
+    /// True if it is connected and no request is in flight.
+    pub(super) fn is_idle(&self) -> bool {
+        self.phase == Phase::Open && self.asked.is_empty()
+    }
+
+    /// Its session, if the ensemble has it and the client has not asked to close it.
+    pub(super) fn live_session(&self) -> Option<SessionId> {
+        let closes = self.asked.iter().any(|asked| matches!(asked.wish, Purpose::Close));
+        let lives = self.phase == Phase::Open && self.session.is_session() && !self.is_read_only && !closes;
+        lives.then_some(self.session)
+    }
+
+    /// True if it waits for a reply.
+    pub(super) fn waits(&self) -> bool {
+        self.phase == Phase::ShakingHands || !self.asked.is_empty()
+    }
+
+    /// Opens a new connection, and returns the connect request.
+    pub(super) fn connect(&mut self) -> Vec<u8> {
+        self.phase = Phase::ShakingHands;
+        if self.begins_anew {
+            self.last_xid = 0;
+        }
+        if self.accepts_read_only && self.random.random_ratio(1, 3) {
+            // As if its program had been restarted. A read-only server accepts only new sessions.
+            (self.session, self.last_zxid) = (SessionId::NONE, Zxid::ZERO);
+            self.seen.clear();
+            self.children_seen = None;
+        }
+        self.persistent.clear();
+        self.watches_again =
+            !self.watches.is_empty() || self.watches_children || !self.wants.is_empty() || self.wants_all;
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: self.last_zxid,
+            timeout_ms: TIMEOUT.as_millis() as i32,
+            session_id: self.session,
+            password: Some(&self.password),
+            read_only: Some(self.accepts_read_only),
+        };
+        request.to_vec()
+    }
+
+    /// The connection is lost, and with it the replies to all requests in flight.
+    pub(super) fn disconnected(&mut self) {
+        self.phase = Phase::Away;
+        for Asked { wish, .. } in self.asked.drain(..) {
+            if self.settings.client_retries && matches!(wish, Purpose::Set(..)) && self.planned.len() < ASKED_MAX {
+                Probe::WriteRetried.hit();
+                self.planned.push_back(wish);
+            }
+        }
+    }
+
+    /// Plans `writes` writes of the largest size, unless earlier ones are still waiting.
+    pub(super) fn plan_burst(&mut self, writes: usize) {
+        if self.planned.is_empty() {
+            let path = SHARED[self.number % SHARED.len()];
+            self.planned.push_back(Purpose::Create(path));
+            self.planned.extend(std::iter::repeat_n(Purpose::Set(path, self.settings.value_max), writes));
+        }
+    }
+
+    /// The number of requests that it wants to send at once.
+    pub(super) fn planned(&self) -> usize {
+        self.planned.len()
+    }
+}

@@ -1,0 +1,169 @@
+//! A running process of a member: its cores, its clock, and the state of the threads around the cores.
+//!
+//! **Not here**: how it is started, and what outlives it ([`super::Member`]); when its threads run (`world`).
+
+use super::super::network::{LifeId, Pipe};
+use super::super::votes::VoteThread;
+use corral_engine::Damage;
+use corral_engine::disk::cold_read::Series;
+use corral_engine::disk::simulated::SimulatedDisk;
+use corral_engine::history::scrub::{ScrubOrder, check};
+use corral_engine::snapshot::writer::SnapshotOptions;
+use corral_engine::txnlog::allocator::SegmentMaker;
+use corral_engine::txnlog::segment_factory::SegmentFactory;
+use corral_proto::Zxid;
+use corral_server::consensus::log_range::LogRange;
+use corral_server::consensus::transfer::SnapshotEncoder;
+use corral_server::machine::{CoreExchange, Host, Job, JobEvent, Machine, PeerEvent, StreamPiece};
+use corral_server::replica::{Now, Replica};
+use crossbeam::channel::Sender;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// A running process.
+pub(in super::super) struct Life {
+    /// Its cores. The first one has the member of the ensemble.
+    pub(in super::super) cores: Vec<Machine<SimulatedDisk, Pipe>>,
+    pub(in super::super) process: ProcessState,
+}
+
+/// Everything in a process around its cores.
+pub(in super::super) struct ProcessState {
+    pub(in super::super) id: LifeId,
+    pub(super) began: Duration,
+    /// The speed of its clock; 1.0 is exact.
+    pub(super) rate: f64,
+    pub(super) wall_error_ms: i64,
+    pub(in super::super) exchange: Arc<CoreExchange>,
+    pub(in super::super) wake_ups: Arc<WakeUps>,
+    pub(super) factory: SegmentFactory,
+    pub(in super::super) maker: SegmentMaker,
+    pub(in super::super) is_supplying: bool,
+    pub(in super::super) snapshots: SnapshotOptions,
+    pub(in super::super) log_dir: PathBuf,
+    /// The snapshot in progress.
+    pub(in super::super) snapshot_job: Option<Job>,
+    /// What jobs have found or done.
+    pub(in super::super) job_events: VecDeque<JobEvent>,
+    pub(in super::super) is_listening: bool,
+    /// The thread for votes. A server that runs alone has none.
+    pub(in super::super) votes: Option<VoteThread>,
+    /// Learners that have connected, and messages from the thread for votes.
+    pub(in super::super) connected_learners: VecDeque<Pipe>,
+    pub(in super::super) heard: VecDeque<PeerEvent<Pipe>>,
+    /// The histories that are being sent to learners.
+    pub(in super::super) transfers: BTreeMap<u64, Transfer>,
+    pub(in super::super) next_transfer: u64,
+    /// The client connections of each core, from the slot in its worker to the connection's id in the
+    /// simulator.
+    pub(in super::super) conns: Vec<BTreeMap<u32, u64>>,
+    /// The connections of each core with data that has arrived and was not read.
+    pub(in super::super) unread: Vec<BTreeSet<u32>>,
+    /// Each core can take no event until then, because it has long work to do.
+    pub(in super::super) busy_until: Vec<Duration>,
+    /// The last turn of `core-0` has made a file operation on a disk that hangs.
+    pub(in super::super) waits_for_disk: bool,
+    /// When each core's timer fires next. `is_due`: a turn is planned anyway.
+    pub(in super::super) wakes_at: Vec<Duration>,
+    pub(in super::super) is_due: Vec<bool>,
+    /// Number of turns that each core has taken in a row without input from outside.
+    pub(in super::super) turns_without_input: Vec<u32>,
+    pub(in super::super) turned_at: Vec<Duration>,
+    pub(in super::super) last_role: &'static str,
+}
+
+/// A history on its way to a learner. In production, a separate thread sends it.
+pub(in super::super) struct Transfer {
+    /// The member that it is for.
+    pub(in super::super) learner: usize,
+    pub(in super::super) pieces: Sender<StreamPiece>,
+    pub(in super::super) wanted: Weak<()>,
+    /// Pieces that are ready, but not sent yet.
+    pub(in super::super) ready: VecDeque<StreamPiece>,
+    pub(in super::super) what: TransferSource,
+}
+
+pub(in super::super) enum TransferSource {
+    Tree(Zxid, Option<SnapshotEncoder>),
+    Log(LogRange),
+    Done,
+}
+
+/// The clock and the wake-ups of a process.
+#[derive(Default)]
+pub(in super::super) struct WakeUps {
+    uptime_ns: AtomicU64,
+    woken: AtomicU64,
+}
+
+impl WakeUps {
+    pub(in super::super) fn set(&self, uptime: Duration) {
+        self.uptime_ns.store(uptime.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    /// Wakes a core for another turn.
+    pub(in super::super) fn wake(&self, core: usize) {
+        self.woken.fetch_or(1 << core, Ordering::Relaxed);
+    }
+
+    /// The cores that were woken since the last call.
+    pub(in super::super) fn take_woken(&self) -> impl Iterator<Item = usize> + use<> {
+        let woken = self.woken.swap(0, Ordering::Relaxed);
+        (0..64).filter(move |core| woken & (1 << core) != 0)
+    }
+}
+
+/// [`WakeUps`] as the host of the machines.
+pub(super) struct Shared(pub(super) Arc<WakeUps>);
+
+impl Host for Shared {
+    fn uptime(&self) -> Duration {
+        Duration::from_nanos(self.0.uptime_ns.load(Ordering::Relaxed))
+    }
+
+    fn wake(&self, core: usize) {
+        self.0.wake(core);
+    }
+}
+
+impl Life {
+    /// The replica, which runs on the first core.
+    pub(in super::super) fn replica(&self) -> &Replica {
+        &self.cores[0].member.as_ref().expect("the first core has the member").replica
+    }
+
+    /// True if a file that a restart could need is damaged.
+    pub(in super::super) fn has_damaged_files(&self) -> bool {
+        let log = self.cores[0].member.as_ref().expect("the first core has the member").log().durable_parts();
+        !self.process.damage(ScrubOrder { log, except: BTreeSet::new() }).is_empty()
+    }
+
+    /// The simulated time at which the clock of this process shows `uptime`.
+    pub(in super::super) fn true_time(&self, uptime: Duration) -> Duration {
+        self.process.began + uptime.div_f64(self.process.rate) + Duration::from_nanos(1)
+    }
+}
+
+impl ProcessState {
+    /// Its clocks at a simulated time.
+    pub(in super::super) fn now(&self, true_time: Duration) -> Now {
+        let uptime = (true_time - self.began).mul_f64(self.rate);
+        Now { uptime, wall_ms: 1_700_000_000_000 + true_time.as_millis() as i64 + self.wall_error_ms }
+    }
+
+    /// Checks files of the history, as a thread does in production.
+    pub(in super::super) fn damage(&self, order: ScrubOrder) -> Vec<Damage> {
+        let mut series = Series::new(0, Arc::default());
+        let files = order.files(&self.snapshots.dir).expect("the disk can be read");
+        let damage = |file| check(&*self.snapshots.files, file, &mut series).expect("the disk can be read");
+        files.iter().filter_map(damage).collect()
+    }
+
+    /// Carries out one job of the segment maker.
+    pub(in super::super) fn supply(&mut self) {
+        self.maker.step(&mut self.factory);
+    }
+}

@@ -1,0 +1,145 @@
+//! The limits, sizes and workload of a run. Each seed draws its own (swarm testing, Groce et al. 2012), because a limit
+//! that is the same in every run is either never reached or hides everything behind it.
+//!
+//! **Invariants**: the bounds have the proportions that the server requires: the committed log in memory takes at most
+//! half of a link's send queue, and the largest record at most an eighth.
+//!
+//! **Not here**: the faults ([`super::plan`]); what differs between members or restarts, such as the number of cores
+//! (`member`).
+
+use corral_server::budget::Bounds;
+use rand::Rng;
+use rand::rngs::SmallRng;
+use std::time::Duration;
+
+/// Bounds so small that simulated clients reach them.
+const NARROW: Bounds = Bounds {
+    requests: 200,
+    replies: 300,
+    spare_buffers: 128 << 10,
+    events: 200,
+    writes: 400,
+    request_batch: 300,
+    recent_txns: 6 << 10,
+    learner: 48 << 10,
+    backlog: 1 << 10,
+};
+
+/// The limits, sizes and workload of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// The memory bounds of every member.
+    pub bounds: Bounds,
+    /// The size of a log segment in bytes.
+    pub segment_bytes: u64,
+    /// The most transactions between two snapshots.
+    pub snapshot_after: u64,
+    /// The number of committed transactions that a member keeps in memory for learners.
+    pub committed_log: usize,
+    /// `snapshotSizeFactor`. With `None`, a learner is never synchronized from the on-disk log.
+    pub snapshot_size_factor: Option<f64>,
+    /// The number of transactions after which an epoch ends.
+    pub epoch_max: u32,
+    /// The probability that a process writes its log with `pwrite`, which changes the order of a turn.
+    pub pwrite: f64,
+    /// The most bytes of padding in a value.
+    pub value_max: usize,
+    /// The bandwidth of every link between members, in bytes per second, until the faults end.
+    pub bandwidth: Option<u64>,
+    /// How many nodes of a real tree each node stands for: all work on whole histories takes so much longer.
+    pub weight: u64,
+    /// How long a client waits for a reply before it reconnects.
+    pub client_timeout: Duration,
+    /// A client moves to another server without a reason once in so many of its steps.
+    pub client_moves: u32,
+    /// After a reconnect, clients repeat the writes that were not answered.
+    pub client_retries: bool,
+}
+
+impl Settings {
+    /// Small values, fast links and production bounds, for runs with a script.
+    pub const PLAIN: Settings = Settings {
+        bounds: Bounds::PRODUCTION,
+        segment_bytes: 16 << 10,
+        snapshot_after: 300,
+        committed_log: 500,
+        snapshot_size_factor: Some(0.0),
+        epoch_max: u32::MAX,
+        pwrite: 0.3,
+        value_max: 0,
+        bandwidth: None,
+        weight: 1,
+        client_timeout: Duration::from_millis(60),
+        client_moves: 200,
+        client_retries: false,
+    };
+
+    /// Draws the settings of a run. Large values cost processor time, so few runs have them.
+    pub(super) fn draw(random: &mut SmallRng) -> Settings {
+        let value_max = pick(random, &[0, 0, 0, 0, 0, 0, 1 << 10, 1 << 10, 6 << 10, 40 << 10]);
+        let bounds = match random.random_range(0..4) {
+            0 => Bounds::PRODUCTION,
+            1 => NARROW,
+            _ => mixed_bounds(random, value_max),
+        };
+        let bandwidth = pick(random, &[None, None, Some(400), Some(2000)]);
+        Settings {
+            bounds: in_proportion(bounds, value_max),
+            segment_bytes: pick(random, &[16 << 10, 16 << 10, 32 << 10, 64 << 10]).max(2 * value_max as u64),
+            snapshot_after: pick(random, &[20, 40, 100, 300]),
+            committed_log: pick(random, &[1, 4, 4, 40, 500]),
+            snapshot_size_factor: pick(random, &[None, None, Some(0.0), Some(0.0), Some(3.0)]),
+            epoch_max: pick(random, &[u32::MAX, u32::MAX, 150, 600]),
+            pwrite: pick(random, &[0.0, 0.3, 1.0]),
+            value_max,
+            bandwidth: bandwidth.map(|values: u64| values * (value_max as u64 + 1024)),
+            weight: pick(random, &[1, 1, 1, 10, 100]),
+            client_timeout: Duration::from_millis(pick(random, &[15, 60, 400])),
+            client_moves: pick(random, &[40, 200, 1000]),
+            client_retries: random.random(),
+        }
+    }
+
+    /// These settings with large values, and with send queues that are far smaller than what clients may write at once.
+    pub(super) fn with_overload(self, random: &mut SmallRng) -> Settings {
+        let value_max = pick(random, &[6 << 10, 6 << 10, 20 << 10]);
+        let bounds = Bounds { learner: 0, backlog: pick(random, &[4 * value_max, 64 << 20]), ..Bounds::PRODUCTION };
+        Settings {
+            bounds: in_proportion(bounds, value_max),
+            segment_bytes: 128 << 10,
+            epoch_max: u32::MAX,
+            value_max,
+            bandwidth: pick(random, &[None, Some(1000 * value_max as u64)]),
+            ..self
+        }
+    }
+}
+
+/// One of the `choices`, each with the same probability.
+pub(super) fn pick<T: Copy>(random: &mut SmallRng, choices: &[T]) -> T {
+    choices[random.random_range(0..choices.len())]
+}
+
+/// Draws each bound by itself: narrow, a few values wide, or as in production.
+fn mixed_bounds(random: &mut SmallRng, value_max: usize) -> Bounds {
+    let mut bounds = Bounds::PRODUCTION;
+    for (bound, narrow) in [
+        (&mut bounds.requests, NARROW.requests),
+        (&mut bounds.replies, NARROW.replies),
+        (&mut bounds.events, NARROW.events),
+        (&mut bounds.writes, NARROW.writes),
+        (&mut bounds.request_batch, NARROW.request_batch),
+        (&mut bounds.recent_txns, NARROW.recent_txns),
+        (&mut bounds.learner, NARROW.learner),
+        (&mut bounds.backlog, NARROW.backlog),
+    ] {
+        *bound = pick(random, &[narrow, 4 * (narrow + value_max), *bound]);
+    }
+    bounds
+}
+
+/// Adjusts the bounds that depend on each other. A record keeps a whole block of the log's memory alive.
+fn in_proportion(bounds: Bounds, value_max: usize) -> Bounds {
+    let learner = bounds.learner.max(8 * (value_max + (6 << 10)));
+    Bounds { learner, recent_txns: bounds.recent_txns.min(learner / 2), ..bounds }
+}

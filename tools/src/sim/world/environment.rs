@@ -1,0 +1,371 @@
+//! The simulator's side of a turn ([`SimulatedEnvironment`]): it turns the effects of the turn into events, and keeps the
+//! models of the member's log and of the ensemble's history up to date.
+//!
+//! **Not here**: when a turn runs (`steps`); the checks on the models (`history`, `member`).
+
+use super::super::aim::{Operation, Step};
+use super::super::client::{NEVER_CREATED, TWINS};
+use super::super::history::{Entry, fingerprint};
+use super::super::member::{KEEP, ProcessState, Replacement, Transfer, TransferSource, tree_fingerprint};
+use super::super::network::{LifeId, Pipe, Purpose};
+use super::super::votes::VoteCommand;
+use super::*;
+use corral_engine::StorageError;
+use corral_engine::disk::simulated::SimulatedDisk;
+use corral_engine::history::History;
+use corral_engine::history::scrub::ScrubOrder;
+use corral_engine::txnlog::{Log, LogOptions, Recovered};
+use corral_proto::peer::{PacketKind, Vote};
+use corral_server::clients::worker::Worker;
+use corral_server::machine::{
+    CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, Sent, StreamPiece, TurnEvent,
+};
+use corral_server::replica::Replica;
+use crossbeam::channel::Sender;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Weak;
+
+impl World {
+    /// A transaction is on its way to a member's disk, and from a leader to the others.
+    fn logged(&mut self, index: usize, entry: Entry, leads: bool) {
+        if leads {
+            self.history.broadcasts(entry);
+        }
+        self.tell(Some(index), || format!("{} {}", if leads { "proposes" } else { "logs" }, entry.0));
+        self.members[index].entries.push(entry);
+    }
+
+    /// A member submits a batch to its disk.
+    fn submitted(&mut self, id: LifeId) {
+        let member = &self.members[id.member];
+        let slow = self.now < member.slow_until;
+        let us = self.random.random_range(30..600) * if slow { self.random.random_range(10..300) } else { 1 };
+        self.at(self.now + Duration::from_micros(us), Event::DiskDone(id));
+    }
+
+    /// A member has applied transactions to the tree that it serves.
+    fn applied(&mut self, index: usize, tree: &Tree, leads: bool) {
+        let upto = tree.last_applied();
+        let (before, committed) = (self.members[index].applied, self.history.committed.len());
+        loop {
+            let place = self.members[index].applied;
+            let entry = self.members[index].entries.get(place).copied();
+            let Some((zxid, _)) = entry.filter(|(zxid, _)| *zxid <= upto) else { break };
+            let (ensemble, members) = (&self.ensemble, &self.members);
+            let has = |voter: ServerId| members[voter.0 as usize - 1].counts_for(zxid);
+            self.history.delivers(place, entry.expect("checked above"), || ensemble.is_quorum(has));
+            self.members[index].applied += 1;
+        }
+        if self.history.committed.len() > committed {
+            self.counts.longest_commit_gap =
+                self.counts.longest_commit_gap.max(self.now.saturating_sub(self.last_commit));
+            self.last_commit = self.now;
+        }
+        let member = &self.members[index];
+        if member.applied == before {
+            return;
+        }
+        assert!(member.entries[member.applied - 1].0 == upto, "total order: {upto} is applied, but was not logged");
+        if let Some(leader) = leads.then_some(member.life_id()) {
+            // A server that does not know the newest leader tells it nothing.
+            let epoch = |id: &LifeId| {
+                let life = self.members[id.member].life.as_ref().filter(|life| life.process.id == *id);
+                life.map(|life| life.replica().epochs().current)
+            };
+            self.live_sessions
+                .check(self.now, leader, tree, |server| epoch(server) == Some(tree.last_applied().epoch()));
+        }
+        let member = &self.members[index];
+        self.check_tree(tree, upto, (member.applied / 16) > (before / 16));
+    }
+
+    /// Checks the tree after a transaction. `is_all` includes the expensive comparison of whole trees.
+    fn check_tree(&mut self, tree: &Tree, after: Zxid, is_all: bool) {
+        let data = |path: &str| tree.find(path).map(|id| tree.data(id).map(<[u8]>::to_vec));
+        assert!(data(TWINS[0]) == data(TWINS[1]), "R4: the tree after {after} has only half of a multi");
+        assert!(tree.find(NEVER_CREATED).is_none(), "R4: the tree after {after} has a part of a failed multi");
+        if is_all {
+            self.history.has_tree(after, tree_fingerprint(tree));
+        }
+    }
+
+    fn serves(&mut self, index: usize, replica: &Replica, tree: &Tree) {
+        let member = &mut self.members[index];
+        member.applied = member.count_upto(tree.last_applied());
+        let (ensemble, members) = (&self.ensemble, &self.members);
+        let on_quorum = |zxid| ensemble.is_quorum(|voter: ServerId| members[voter.0 as usize - 1].counts_for(zxid));
+        let member = &members[index];
+        let served = &member.entries[..member.applied];
+        match replica.state() {
+            Some((PeerState::Leading, _)) => {
+                self.history.established(replica.epochs().current, served);
+            }
+            _ => self.history.serves(served, on_quorum),
+        }
+        if let Some((last, _)) = served.last() {
+            self.history.has_tree(*last, tree_fingerprint(tree));
+        }
+    }
+
+    /// A member adopts an epoch.
+    fn took_over(&mut self, index: usize, epoch: u32) {
+        self.tell(Some(index), || format!("adopts epoch {epoch}"));
+        let member = &mut self.members[index];
+        member.is_lost &= member.repaired_before.is_some();
+        member.newcomer = None;
+        member.gives_up_history = false;
+        self.crashes.steps.push(Step::Adopted);
+    }
+}
+
+/// The simulator's side of a turn: what the state machine of a core needs from outside.
+pub(super) struct SimulatedEnvironment<'a> {
+    pub(super) world: &'a mut World,
+    pub(super) process: &'a mut ProcessState,
+    pub(super) core: usize,
+    /// The turn was caused by a timer alone.
+    pub(super) by_timer: bool,
+    /// The turn replaces or truncates the history, or ends its loss.
+    pub(super) changes_history: bool,
+    /// Number of calls on files that another thread makes in production.
+    pub(super) elsewhere: u64,
+}
+
+impl SimulatedEnvironment<'_> {
+    fn index(&self) -> usize {
+        self.process.id.member
+    }
+
+    fn file_calls(&self) -> u64 {
+        self.world.members[self.index()].sim_disk.file_calls()
+    }
+
+    fn command_votes(&mut self, command: VoteCommand) {
+        self.process.votes.as_mut().expect("only members of an ensemble have votes").commands.push_back(command);
+        let at = self.world.within(40);
+        self.world.at(at, Event::Votes(self.process.id));
+    }
+
+    fn begin_transfer(&mut self, learner: usize, what: TransferSource, pieces: Sender<StreamPiece>, wanted: Weak<()>) {
+        self.process.next_transfer += 1;
+        let number = self.process.next_transfer;
+        self.process.transfers.insert(number, Transfer { learner, pieces, wanted, ready: VecDeque::new(), what });
+        let at = self.world.within(1_000);
+        self.world.at(at, Event::Transfer(self.process.id, number));
+    }
+
+    /// Checks files at once.
+    fn scrub(&mut self, order: ScrubOrder) {
+        let before = self.file_calls();
+        let damage = self.process.damage(order);
+        self.elsewhere += self.file_calls() - before;
+        let member = &mut self.world.members[self.process.id.member];
+        if damage.is_empty() && member.repaired_before.take().is_some() {
+            // The damaged file was not needed any more.
+            member.is_lost = false;
+        }
+        let found = damage.into_iter().map(ScrubEvent::Damaged).chain([ScrubEvent::Ended]);
+        self.process.job_events.extend(found.map(JobEvent::Scrub));
+    }
+}
+
+impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
+    fn now(&self) -> Now {
+        self.process.now(self.world.now)
+    }
+
+    fn flush(&mut self, worker: &mut Worker, _: Now) {
+        let mut dirty = Vec::new();
+        worker.take_dirty(&mut dirty);
+        for slot in dirty {
+            self.world.flush(worker, self.process, self.core, slot, self.by_timer);
+        }
+    }
+
+    fn next_peer_event(&mut self) -> Option<PeerEvent<Pipe>> {
+        self.process.heard.pop_front()
+    }
+
+    fn has_peer_events(&self) -> bool {
+        !self.process.heard.is_empty()
+    }
+
+    fn notify(&mut self, to: ServerId, said: Notification<'static>) {
+        let (world, from) = (&mut *self.world, self.process.id.member);
+        world.tell(Some(from), || {
+            let Vote { leader, zxid, epoch } = said.vote;
+            format!("tells server {to}: {:?} in round {}, for {leader} ({epoch}, {zxid})", said.state, said.round)
+        });
+        self.command_votes(VoteCommand::Say(to, said));
+    }
+
+    fn dial(&mut self, leader: ServerId) -> bool {
+        self.world.tell(Some(self.index()), || format!("connects to server {leader}"));
+        self.command_votes(VoteCommand::Dial(leader));
+        true
+    }
+
+    fn listen(&mut self, open: bool) -> Result<(), String> {
+        self.process.is_listening = open;
+        self.process.connected_learners.clear();
+        Ok(())
+    }
+
+    fn accept(&mut self) -> Option<(Pipe, SocketAddr)> {
+        Some((self.process.connected_learners.pop_front()?, REMOTE))
+    }
+
+    fn watch(&mut self, stream: &mut Pipe, link: LinkId) -> io::Result<()> {
+        stream.is_for(Purpose::Link(link));
+        Ok(())
+    }
+
+    fn send(&mut self, what: Sent, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
+        let (learner, source) = match what {
+            Sent::Tree(link, zxid) => {
+                let member = &self.world.members[self.index()];
+                let history = member.entries[..member.count_upto(zxid)].to_vec();
+                let learner = self.world.network.wires.borrow_mut().find(self.process.id, link).map(|wire| {
+                    wire.snapshot = Some(history);
+                    wire.end(Side::Dialer).member
+                });
+                self.world.counts.snapshots += 1;
+                self.world.tell(Some(self.index()), || format!("sends a snapshot of {zxid}"));
+                (learner.unwrap_or(self.index()), TransferSource::Tree(zxid, None))
+            }
+            Sent::Log(log_range) => (log_range.sid.0 as usize - 1, TransferSource::Log(log_range)),
+        };
+        self.begin_transfer(learner, source, pieces, wanted);
+        Ok(())
+    }
+
+    fn open_log(&mut self, options: &LogOptions, recovered: &Recovered) -> Result<Log<SimulatedDisk>, String> {
+        let index = self.index();
+        self.world.members[index].open_log(self.process, options, recovered).map_err(|error| error.to_string())
+    }
+
+    fn observe(&mut self, seen: TurnEvent<'_>) {
+        let (index, id) = (self.index(), self.process.id);
+        let world = &mut *self.world;
+        match seen {
+            TurnEvent::Logged(record, leads) => {
+                world.logged(index, (record.zxid, fingerprint(&record.bytes[..])), leads)
+            }
+            TurnEvent::Submitted(_) => world.submitted(id),
+            TurnEvent::Durable(upto) => {
+                let member = &mut world.members[index];
+                member.durable = member.durable.max(member.count_upto(upto));
+                match self.process.last_role {
+                    "leads" if world.is_alone_ahead(index) => world.crashes.steps.push(Step::Proposed),
+                    "does not serve" => world.crashes.steps.push(Step::CaughtUp),
+                    _ => {}
+                }
+            }
+            TurnEvent::Applied(tree, leads) => {
+                world.applied(index, tree, leads);
+                let member = &world.members[index];
+                assert!(
+                    leads || member.applied <= member.durable,
+                    "a follower applied a transaction that is not durable on its disk"
+                );
+            }
+            TurnEvent::Serves(replica, tree) => {
+                let member = &mut world.members[index];
+                // It records that the leader's snapshot is complete now. On a full disk this is tried again.
+                self.changes_history |= member.is_incomplete;
+                member.is_incomplete &= member.sim_disk.is_full();
+                world.serves(index, replica, tree);
+                world.crashes.steps.push(Step::Serves);
+            }
+            TurnEvent::TookOver(epoch) => {
+                self.changes_history |= world.members[index].is_lost;
+                world.took_over(index, epoch);
+            }
+            TurnEvent::Truncated(end) => {
+                world.counts.truncations += 1;
+                world.tell(Some(index), || format!("has truncated its history to {end}"));
+                world.members[index].complete_replacement(end);
+                world.crashes.steps.push(Step::Replaced);
+            }
+            TurnEvent::LosesCommitted(upto) => {
+                panic!("R5: server {} is about to lose committed transactions after {upto}", index + 1)
+            }
+            TurnEvent::GivesUpHistory => {
+                world.tell(Some(index), || "discards its history".to_owned());
+                world.members[index].gives_up_history = true;
+            }
+            TurnEvent::Loaded(_, zxid) => {
+                world.tell(Some(index), || format!("has loaded the snapshot of {zxid}"));
+                world.members[index].complete_replacement(zxid);
+                world.crashes.steps.push(Step::Replaced);
+            }
+        }
+    }
+}
+
+impl Jobs for SimulatedEnvironment<'_> {
+    fn begin(&mut self, job: Job) -> bool {
+        match job {
+            Job::Snapshot { .. } => {
+                if self.process.snapshot_job.is_some() {
+                    return false;
+                }
+                self.process.snapshot_job = Some(job);
+                let at = self.world.within(20_000);
+                self.world.at(at, Event::Snapshot(self.process.id));
+            }
+            Job::NoteEnd(dir, note) => {
+                let before = self.file_calls();
+                // A full disk refuses the note, which does no harm.
+                let _ = dir.write_note(&self.world.members[self.index()].sim_disk, note);
+                self.elsewhere += self.file_calls() - before;
+            }
+            Job::Scrub(order) => self.scrub(order),
+        }
+        true
+    }
+
+    fn next_job_event(&mut self) -> Option<JobEvent> {
+        self.process.job_events.pop_front()
+    }
+
+    fn retained_snapshots(&self) -> Option<usize> {
+        Some(KEEP)
+    }
+
+    fn cancel_jobs(&mut self, _: &mut History) {
+        self.changes_history = true;
+        self.process.snapshot_job = None;
+        self.process.job_events.clear();
+        let index = self.index();
+        self.world.members[index].sim_disk.close();
+        // The leader's order is read from the wire, so that the model does not depend on what the member makes of it.
+        let wires = self.world.network.wires.clone();
+        let mut wires = wires.borrow_mut();
+        let replacement = wires.link_to_leader(self.process.id).and_then(|link| match link.sync_order()? {
+            (PacketKind::Trunc, upto) => Some(Replacement::Truncation(upto)),
+            (PacketKind::Snap, zxid) => Some(Replacement::Snapshot(zxid, link.snapshot.clone()?)),
+            _ => None,
+        });
+        self.world.members[index].replacement = replacement;
+        self.world.begin_operation(index, Operation::Replacement);
+    }
+
+    fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
+        work();
+        let nodes = self.process.exchange.tree.read().len() as u64;
+        self.world.now += Duration::from_micros(100 * self.world.plan.settings.weight * nodes);
+        Ok(())
+    }
+
+    fn wait_for_room(&mut self, _: &StorageError, pause: Duration) -> bool {
+        // Somebody makes room meanwhile.
+        self.world.members[self.index()].sim_disk.set_room(u64::MAX);
+        self.world.now += pause;
+        true
+    }
+}
+
+/// The remote address of every connection.
+pub(super) const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2888);

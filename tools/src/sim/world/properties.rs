@@ -1,0 +1,74 @@
+//! The properties that are checked at the end of a turn: memory bounds, staleness and backpressure.
+//!
+//! **Not here**: the properties of ZAB (`history`), the guarantees to clients (`client`), session expiry (`sessions`), and
+//! promptness (`clients`, `transfers`).
+
+use super::super::member::SYNC_LIMIT;
+use super::super::network::{ClosedLink, Pipe};
+use super::super::settings::Settings;
+use super::*;
+use corral_engine::disk::simulated::SimulatedDisk;
+use corral_server::budget::BudgetState;
+use corral_server::machine::Machine;
+
+/// The largest items, in bytes, that may go beyond a bound, without the padding of a value: a request or an event of the
+/// simulated clients, a record with the memory block that it holds, and the data of one read from a link.
+const ITEM_MAX: usize = 1 << 10;
+const RECORD_MAX: usize = 5 << 10;
+const READ_MAX: usize = 256 << 10;
+
+/// How long a member may serve without a committed transaction: `syncLimit`, one more tick for the lease of a learner, and
+/// one tick for the interval of the timers and for clocks that are 5 % slow.
+const STALENESS_MAX: Duration = TICK.saturating_mul(SYNC_LIMIT + 2);
+
+impl World {
+    /// Checks that a core with this number of client connections holds no more than each bound and its last items.
+    pub(super) fn check_bounds(&self, machine: &Machine<SimulatedDisk, Pipe>, connections: usize) {
+        let Settings { bounds, value_max, .. } = self.plan.settings;
+        for BudgetState { what, bytes, max } in machine.held() {
+            let last = match what {
+                "backlog" => READ_MAX + value_max,
+                // The bound is enforced when a packet is queued. What was in flight then may have been committed since.
+                "learner" => bounds.window() + 2 * (RECORD_MAX + value_max),
+                // Every connection may have one request in progress.
+                "writes" => (connections + 1) * (ITEM_MAX + value_max),
+                _ => ITEM_MAX + value_max,
+            };
+            assert!(bytes <= max + last, "bounds: {what} holds {bytes} bytes; the bound is {max}");
+        }
+    }
+
+    /// Checks that a member that serves is at most [`STALENESS_MAX`] behind. The time during which its process was paused
+    /// does not count.
+    pub(super) fn check_staleness(&self, index: usize) {
+        let member = &self.members[index];
+        let Some(committed_at) = self.committed_at.get(member.applied).filter(|_| member.serves()) else { return };
+        let behind = self.now.saturating_sub(member.paused_until.max(*committed_at));
+        assert!(
+            behind <= STALENESS_MAX,
+            "staleness: server {} serves without {}, which was committed {} ms ago",
+            member.id,
+            self.history.committed[member.applied].0,
+            (self.now - *committed_at).as_millis()
+        );
+    }
+
+    /// Checks that load alone closes no link between members that serve: clients must wait instead. The exception is a
+    /// learner that lags behind the quorum. Its leader may drop it, and goes on leading.
+    pub(super) fn check_backpressure(&mut self, index: usize, has_served: bool) {
+        let closed = self.network.wires.borrow_mut().take_closed_links();
+        if !self.is_undisturbed || !has_served {
+            return;
+        }
+        for ClosedLink { by, learner } in closed {
+            let (member, learner) = (&self.members[index], &self.members[learner]);
+            assert!(by == Side::Called, "backpressure: without a fault, server {} leaves its leader", member.id);
+            assert!(member.leads(), "backpressure: without a fault, server {} stops leading", member.id);
+            assert!(
+                !learner.serves() || learner.applied < self.history.committed.len(),
+                "backpressure: without a fault, server {} is dropped although it has everything that is committed",
+                learner.id
+            );
+        }
+    }
+}

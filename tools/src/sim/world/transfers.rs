@@ -1,0 +1,123 @@
+//! The threads that send a snapshot or a range of the log to a learner, piece by piece.
+//!
+//! Usually a piece wakes `core-0`. But waking a core that is still awake does nothing, so some pieces are queued at the
+//! very end of a turn, where only `has_work` can notice them.
+//!
+//! **Not here**: the send queue that takes the pieces (`corral_server::machine`).
+
+use super::super::coverage::Probe;
+use super::super::member::{ProcessState, Transfer, TransferSource};
+use super::*;
+use bytes::Bytes;
+use corral_proto::Jute;
+use corral_server::consensus::transfer::{SnapshotEncoder, TransferError, read_log_range};
+use corral_server::machine::StreamPiece;
+use crossbeam::channel::TrySendError;
+use std::convert::Infallible;
+
+/// The size in bytes of a piece of a history on its way to a learner, without the padding of a value.
+const PIECE: usize = 4 << 10;
+
+impl World {
+    /// Runs the next step of a transfer, and wakes `core-0` if that has queued a piece.
+    pub(super) fn transfer(&mut self, id: LifeId, number: u64) {
+        let mut life = self.members[id.member].life.take().expect("it lives");
+        let is_queued = self.queue_pieces(&mut life.process, number);
+        if life.process.transfers.contains_key(&number) {
+            let at = self.within(1_000 * self.plan.settings.weight);
+            self.at(at, Event::Transfer(id, number));
+        }
+        self.members[id.member].life = Some(life);
+        if is_queued {
+            self.prompt(id);
+        }
+    }
+
+    /// Sometimes runs a step of a transfer after a turn of `core-0`, without a wake-up. Returns true if that has queued a
+    /// piece which the link could send at once.
+    pub(super) fn queue_late_piece(&mut self, process: &mut ProcessState) -> bool {
+        let Some((&number, transfer)) = process.transfers.first_key_value() else { return false };
+        if !self.random.random_ratio(1, 4 * self.plan.settings.weight as u32) {
+            return false;
+        }
+        let is_awaited =
+            transfer.pieces.is_empty() && !self.network.wires.borrow().is_blocked(process.id, transfer.learner);
+        Probe::PieceQueuedBeforeSleep.hit_if(self.queue_pieces(process, number) && is_awaited)
+    }
+
+    /// Queues as many pieces of a transfer as its channel takes. Returns true if there were any.
+    fn queue_pieces(&mut self, process: &mut ProcessState, number: u64) -> bool {
+        let transfer = process.transfers.remove(&number);
+        let Some(mut transfer) = transfer.filter(|transfer| transfer.wanted.strong_count() > 0) else { return false };
+        if transfer.ready.is_empty() {
+            self.make_pieces(process, &mut transfer);
+        }
+        let mut is_queued = false;
+        while let Some(piece) = transfer.ready.pop_front() {
+            match transfer.pieces.try_send(piece) {
+                Ok(()) => is_queued = true,
+                Err(TrySendError::Full(piece)) => {
+                    transfer.ready.push_front(piece);
+                    break;
+                }
+                Err(TrySendError::Disconnected(_)) => return false,
+            }
+        }
+        if !(matches!(transfer.what, TransferSource::Done) && transfer.ready.is_empty()) {
+            process.transfers.insert(number, transfer);
+        }
+        is_queued
+    }
+
+    fn make_pieces(&mut self, process: &ProcessState, transfer: &mut Transfer) {
+        let (id, piece) = (process.id, PIECE + self.plan.settings.value_max);
+        let ready = &mut transfer.ready;
+        match &mut transfer.what {
+            TransferSource::Tree(zxid, departure) => {
+                let tree = &*process.exchange.tree.read();
+                if tree.last_applied() < *zxid {
+                    return;
+                }
+                let mut bytes = Vec::new();
+                let departure = departure.get_or_insert_with(|| SnapshotEncoder::new(tree, *zxid, &mut bytes));
+                let more = departure.step(tree, 8, piece, &mut bytes);
+                ready.push_back(StreamPiece::Bytes(bytes.into()));
+                if !more {
+                    ready.push_back(StreamPiece::End);
+                    transfer.what = TransferSource::Done;
+                }
+            }
+            TransferSource::Log(log_range) => {
+                let log_range = *log_range;
+                let mut bytes = Vec::new();
+                let read = read_log_range(&process.log_dir, log_range, |packet| -> Result<(), Infallible> {
+                    packet.encode(&mut bytes);
+                    Ok(())
+                });
+                let bytes = Bytes::from(bytes);
+                ready.extend(
+                    (0..bytes.len())
+                        .step_by(piece)
+                        .map(|at| StreamPiece::Bytes(bytes.slice(at..(at + piece).min(bytes.len())))),
+                );
+                match read {
+                    Ok(_) => {
+                        ready.push_back(StreamPiece::End);
+                        self.counts.log_ranges += 1;
+                        self.tell(Some(id.member), || {
+                            let how = if log_range.continues { "goes on with" } else { "sends" };
+                            format!("{how} its log from {} to {}", log_range.have, log_range.upto)
+                        });
+                    }
+                    Err(TransferError::Lacking(why)) => {
+                        self.tell(Some(id.member), || format!("cannot send its log: {why}"));
+                        ready.push_back(StreamPiece::Broken(why));
+                    }
+                    Err(TransferError::Unsent(never)) => match never {},
+                }
+                transfer.what = TransferSource::Done;
+            }
+            TransferSource::Done => {}
+        }
+    }
+}
