@@ -81,7 +81,12 @@ pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<
             files.remove(&path).map_err(StorageError::io("delete", &path))?;
         }
     }
-    let Some((zxid, adopted)) = snapshot::list(&room)?.into_iter().next() else { return Ok(None) };
+    let Some((zxid, adopted)) = snapshot::list(&room)?.into_iter().next() else {
+        // The previous process may have been killed between the final rename and its syncs. If a power loss undid that rename,
+        // the next start would complete the adoption again, and delete everything that was logged since.
+        sync_dir(files, snapshots)?;
+        return sync_dir(files, &room).map(|()| None);
+    };
     let segments = segment::list(log)?.into_iter().map(|(_, path)| path).collect();
     let (empty, others) = close_as_empty(files, log, segments)?;
     for path in others.iter().rev() {

@@ -5,6 +5,7 @@
 mod common;
 
 mod adoption;
+mod killed_adoption;
 mod layouts;
 mod log;
 mod log_damage;
