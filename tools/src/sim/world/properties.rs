@@ -30,8 +30,8 @@ impl World {
                 "backlog" => READ_MAX + value_max,
                 // The bound is enforced when a packet is queued. What was in flight then may have been committed since.
                 "learner" => bounds.window() + 2 * (RECORD_MAX + value_max),
-                // Every connection may have one request in progress.
-                "writes" => (connections + 1) * (ITEM_MAX + value_max),
+                // Every connection may still hand over the requests that it had read before the bound was reached.
+                "writes" => connections * (bounds.requests + ITEM_MAX + value_max),
                 _ => ITEM_MAX + value_max,
             };
             assert!(bytes <= max + last, "bounds: {what} holds {bytes} bytes; the bound is {max}");

@@ -88,7 +88,22 @@ impl World {
         let elected = self.run_until(has_quorum);
         assert!(elected.is_some(), "liveness: a quorum is up, but does not serve");
         self.clients_wait = false;
+        if !crash.power {
+            self.lose_power_after_recovery();
+        }
         self.finish()
+    }
+
+    /// Lets all members commit a few transactions, and then cuts their power. What a killed process has left unsynced must
+    /// have been synced by its successor.
+    fn lose_power_after_recovery(&mut self) {
+        self.network.heal();
+        (0..3).for_each(|member| self.release(member, self.now));
+        let committed = self.history.committed.len() + 2;
+        let has_caught_up = |member: &Member| member.serves() && member.applied >= committed;
+        // Clients that only send pings commit nothing.
+        let _ = self.run_until(|world| world.members.iter().all(has_caught_up));
+        (0..3).for_each(|member| self.die(member, true, self.now));
     }
 
     /// Runs the script until the learner starts. Returns the learner.
