@@ -138,7 +138,7 @@ fn late_requests(seed: u64) -> Plan {
         Fault { number, at: ms(at), kind, lasts: ms(60 + 10 * (seed % 12)) }
     });
     let settings = Settings { client_timeout: ms(15), ..Settings::PLAIN };
-    Plan { seed, size: SIZE, grows: false, settings, faults: faults.collect() }
+    Plan { seed, size: Size { clients: 10, steps: 16_000, ..SIZE }, grows: false, settings, faults: faults.collect() }
 }
 
 /// A plan in which the faults that `round` returns, each with its duration in ms, happen every `every_ms`.

@@ -122,14 +122,22 @@ pub(super) fn draw_chain(random: &mut SmallRng) -> Vec<Crash> {
     let draw = |_| {
         let crash = draw_crash(random, target);
         target = match (target, crash.restart) {
-            (Broadcast, Restart::LeaderLast) => pick(random, &[Broadcast, Election, Election]),
+            (Broadcast, Restart::LeaderLast) => pick(random, &[Broadcast, Election, Synchronization]),
             (Broadcast, _) => pick(random, &[Broadcast, Synchronization, Synchronization]),
             (Election, _) => pick(random, &[Broadcast, Election, Synchronization, Synchronization]),
             (Synchronization, _) => pick(random, &[Broadcast, Election, Synchronization]),
         };
         crash
     };
-    (0..8).map(draw).collect()
+    let mut chain: Vec<Crash> = (0..8).map(draw).collect();
+    // The same crash several times in a row lets one member get far ahead, for example in the epochs that it has promised.
+    for at in 1..chain.len() {
+        if random.random_ratio(1, 5) {
+            chain[at].trigger = chain[at - 1].trigger;
+            chain[at].skip = chain[at - 1].skip;
+        }
+    }
+    chain
 }
 
 fn draw_crash(random: &mut SmallRng, target: Target) -> Crash {
@@ -137,11 +145,11 @@ fn draw_crash(random: &mut SmallRng, target: Target) -> Crash {
     // Each trigger comes with about the number of its occurrences in one phase.
     let (trigger, occurrences) = match (target, random.random_range(0..20)) {
         (_, 19) => (Trigger::Probes(random.random::<u64>() & random.random::<u64>()), 1),
-        (Broadcast, 0..16) => (Trigger::After(Proposed), 10),
+        (Broadcast, 0..16) => (Trigger::After(Proposed), 4),
         (Broadcast, 16 | 17) => (Trigger::During(Snapshot), 8),
         (Broadcast, _) => (Trigger::During(Segment), 12),
         (Election, 0..8) => (Trigger::After(pick(random, &[Adopted, Serves])), 3),
-        (Election, 8..14) => (Trigger::After(pick(random, &[Elected, Promised, Promised])), 2),
+        (Election, 8..14) => (Trigger::After(pick(random, &[Elected, Promised, Promised])), 1),
         (Election, _) => (Trigger::During(Metadata), 40),
         (Synchronization, 0..10) => (Trigger::During(Replacement), pick(random, &[14, 28])),
         (Synchronization, 10..14) => (Trigger::After(Replaced), 1),
@@ -162,7 +170,7 @@ fn draw_crash(random: &mut SmallRng, target: Target) -> Crash {
             &[Victims::Subject, Victims::SubjectAndLeader, some, Victims::All, Victims::All, Victims::All],
         ),
         power: random.random(),
-        corrupts: random.random_ratio(1, 10),
+        corrupts: random.random_ratio(1, 6),
         restart: match target {
             Broadcast => pick(random, &[Random, LeaderLast, LeaderLast, FollowersLast, FollowersLast]),
             Election => pick(random, &[Random, LeaderLast, FollowersLast, FollowersLast]),

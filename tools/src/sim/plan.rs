@@ -292,6 +292,8 @@ impl Plan {
         } else if random.random_ratio(1, 5) {
             // Other faults would break up the chains.
             kinds = vec![draw_aimed];
+        } else if random.random_ratio(1, 12) {
+            (settings, kinds) = (settings.with_slow_catch_up(), vec![draw_laggard as Draw]);
         }
         // The mean time between faults: some runs are calm, others have one fault after another.
         let pause_ms = pick(random, &[20, 60, 150, 400]);
@@ -312,6 +314,17 @@ impl Plan {
     pub fn with_only(mut self, numbers: &[usize]) -> Plan {
         self.faults.retain(|fault| numbers.contains(&fault.number));
         self
+    }
+}
+
+/// Draws a fault that makes one member lag behind the others.
+fn draw_laggard(member: usize, _: usize, random: &mut SmallRng) -> Kind {
+    match random.random_range(0..8) {
+        0..3 => Kind::SlowDisk(member),
+        3 | 4 => Kind::BrokenConnection(random.random()),
+        5 => Kind::Death(member),
+        6 => Kind::SlowLink(member, 20_000),
+        _ => Kind::FullDisk(member),
     }
 }
 

@@ -100,6 +100,12 @@ impl Settings {
         }
     }
 
+    /// These settings with learners that take long to catch up, while the leader's log moves on quickly.
+    pub(super) fn with_slow_catch_up(self) -> Settings {
+        let bounds = Bounds { backlog: NARROW.backlog, ..self.bounds };
+        Settings { bounds, snapshot_after: 20, committed_log: 1, weight: self.weight.max(10), ..self }
+    }
+
     /// These settings with large values, and with send queues that are far smaller than what clients may write at once.
     pub(super) fn with_overload(self, random: &mut SmallRng) -> Settings {
         let value_max = pick(random, &[6 << 10, 6 << 10, 20 << 10]);

@@ -18,7 +18,7 @@ impl World {
     pub(super) fn client(&mut self, index: usize) {
         let at = self.now + Duration::from_micros(self.random.random_range(100..8_000));
         self.at(at, Event::Client(index));
-        if !self.clients_wait {
+        if self.now >= self.quiet_until {
             self.client_acts(index);
         }
     }

@@ -203,6 +203,9 @@ impl World {
             _ => self.now + Duration::from_millis(pick(&mut self.random, &HEAD_STARTS)),
         };
         self.disturb(late);
+        if matches!(restart, Restart::LeaderLast | Restart::FollowersLast) && self.random.random() {
+            self.quiet_until = late + Duration::from_millis(20);
+        }
         for victim in victims {
             let back = if restart == Restart::Random { self.within(lasts.as_micros() as u64) } else { late };
             self.die(victim, power, back);

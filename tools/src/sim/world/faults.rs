@@ -157,6 +157,7 @@ impl World {
         self.grow();
         self.is_peace = true;
         self.crashes.disarm();
+        self.quiet_until = Duration::ZERO;
         self.patience = (CLIENT_PATIENCE, 4000);
         self.network.heal();
         self.live_sessions.calm_from(self.now);

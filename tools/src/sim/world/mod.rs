@@ -212,8 +212,8 @@ pub(super) struct World {
     crashes: Crashes,
     /// When each transaction of `history` was committed.
     committed_at: Vec<Duration>,
-    /// The clients do nothing for now, because a script needs an epoch without transactions.
-    clients_wait: bool,
+    /// The clients do nothing until then. A leader sends `TRUNC` only as long as its own epoch has no transaction.
+    quiet_until: Duration,
     live_sessions: LiveSessions,
     /// What waits for paused processes and hung disks, each with the number of its member.
     stalled: Vec<(usize, Event)>,
@@ -265,7 +265,7 @@ impl World {
             is_peace: false,
             crashes: Crashes::default(),
             committed_at: Vec::new(),
-            clients_wait: false,
+            quiet_until: Duration::ZERO,
             live_sessions: LiveSessions::default(),
             stalled: Vec::new(),
             patience: (settings.client_timeout, settings.client_moves),

@@ -87,7 +87,7 @@ impl World {
         };
         let elected = self.run_until(has_quorum);
         assert!(elected.is_some(), "liveness: a quorum is up, but does not serve");
-        self.clients_wait = false;
+        self.quiet_until = Duration::ZERO;
         if !crash.power {
             self.lose_power_after_recovery();
         }
@@ -119,8 +119,7 @@ impl World {
             self.isolate(learner, FOREVER);
             self.run_until(|world| world.is_alone_ahead(learner))?;
         }
-        // A leader sends `TRUNC` only as long as its own epoch has no transaction.
-        self.clients_wait = true;
+        self.quiet_until = FOREVER;
         self.run_until(|world| truncates || world.is_complete())?;
         self.stop(learner);
         self.network.heal();
@@ -128,7 +127,7 @@ impl World {
         self.run_until(|world| world.members.iter().any(Member::leads))?;
         let leader = self.members.iter().position(Member::leads)?;
         if !truncates {
-            self.clients_wait = false;
+            self.quiet_until = Duration::ZERO;
             let committed = self.history.committed.len();
             self.run_until(|world| world.history.committed.len() >= committed + 10)?;
         }
