@@ -52,7 +52,7 @@ fn default_plan(seed: u64) -> Plan {
 
 /// Seeds that reach probes which few seeds reach. After a change of the server other seeds may reach them. The test then
 /// searches on, which takes longer, and prints them with `--nocapture`.
-const RARE: [u64; 0] = [];
+const RARE: [u64; 5] = [70, 196, 206, 223, 319];
 
 #[test]
 fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
@@ -128,19 +128,6 @@ fn a_seed_gives_the_same_run_each_time() {
 /// finds it, which takes longer, and prints it with `--nocapture`.
 const KNOWN: [(Mutation, u64); 0] = [];
 
-/// Each member in turn is heard by no other for a moment, less than `syncLimit`. Its clients go on elsewhere, and their
-/// last requests reach the leader later.
-fn late_requests(seed: u64) -> Plan {
-    let ms = Duration::from_millis;
-    let faults = (0..80).map(|number| {
-        let (silent, at) = ((seed as usize + number / 2) % 3, 300 + 200 * (number as u64 / 2));
-        let kind = Kind::OneWay(silent, (silent + 1 + number % 2) % 3);
-        Fault { number, at: ms(at), kind, lasts: ms(60 + 10 * (seed % 12)) }
-    });
-    let settings = Settings { client_timeout: ms(15), ..Settings::PLAIN };
-    Plan { seed, size: Size { clients: 10, steps: 16_000, ..SIZE }, grows: false, settings, faults: faults.collect() }
-}
-
 /// A plan in which the faults that `round` returns, each with its duration in ms, happen every `every_ms`.
 fn in_rounds(seed: u64, size: Size, every_ms: u64, round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
     let ms = Duration::from_millis;
@@ -159,7 +146,12 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Crash { trigger, skip: 0, delay, victims: Victims::All, power: true, corrupts: false, restart }
     };
     match mutation {
-        Mutation::RequestsKeepTheirClientsNumbers => late_requests(seed),
+        // Clients move all the time, and the requests of their old connections reach the leader late.
+        Mutation::RequestsKeepTheirClientsNumbers => {
+            let late = |count| vec![(Kind::OneWay(member(count), member(count + 1 + count / 3 % 2)), 30)];
+            let settings = Settings { client_timeout: Duration::from_millis(15), client_moves: 5, ..Settings::PLAIN };
+            Plan { settings, ..in_rounds(seed, Size { clients: 20, steps: 16_000, ..SIZE }, 20, late) }
+        }
         Mutation::CoresReadBeforeTheyAreTold => in_rounds(seed, Size { clients: 30, ..SIZE }, 0, |_| Vec::new()),
         Mutation::HistoryIsAcknowledgedBeforeItIsDurable => in_rounds(seed, SIZE, 100, |count| {
             let chain = vec![crash(Step::Proposed, Restart::FollowersLast), crash(Step::Serves, Restart::LeaderLast)];

@@ -279,7 +279,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 world.crashes.steps.push(Step::Serves);
             }
             TurnEvent::TookOver(epoch) => {
-                self.changes_history |= world.members[index].is_lost;
+                self.changes_history |= world.members[index].is_lost || world.members[index].gives_up_history;
                 world.took_over(index, epoch);
             }
             TurnEvent::Truncated(end) => {
