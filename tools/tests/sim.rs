@@ -52,7 +52,7 @@ fn default_plan(seed: u64) -> Plan {
 
 /// Seeds that reach probes which few seeds reach. After a change of the server other seeds may reach them. The test then
 /// searches on, which takes longer, and prints them with `--nocapture`.
-const RARE: [u64; 5] = [70, 196, 206, 223, 319];
+const RARE: [u64; 8] = [70, 196, 206, 223, 319, 489, 524, 642];
 
 #[test]
 fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
@@ -146,11 +146,25 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Crash { trigger, skip: 0, delay, victims: Victims::All, power: true, corrupts: false, restart }
     };
     match mutation {
-        // Clients move all the time, and the requests of their old connections reach the leader late.
+        // Clients move all the time, while slow disks hold back the proposals of their old connections.
         Mutation::RequestsKeepTheirClientsNumbers => {
-            let late = |count| vec![(Kind::OneWay(member(count), member(count + 1 + count / 3 % 2)), 30)];
-            let settings = Settings { client_timeout: Duration::from_millis(15), client_moves: 5, ..Settings::PLAIN };
-            Plan { settings, ..in_rounds(seed, Size { clients: 20, steps: 16_000, ..SIZE }, 20, late) }
+            let bounds = Bounds { backlog: 300, ..Bounds::PRODUCTION };
+            let settings = Settings { bounds, client_moves: 3, ..Settings::PLAIN };
+            Plan {
+                settings,
+                ..in_rounds(seed, Size { clients: 12, steps: 16_000, ..SIZE }, 100, |_| {
+                    (0..3).map(|member| (Kind::SlowDisk(member), 80)).collect()
+                })
+            }
+        }
+        Mutation::TruncationNeedsNoProof => {
+            let chain = vec![
+                crash(Step::Proposed, Restart::LeaderLast),
+                crash(Step::Proposed, Restart::FollowersLast),
+                crash(Step::Replaced, Restart::LeaderLast),
+            ];
+            let settings = Settings { committed_log: 1, snapshot_size_factor: None, ..Settings::PLAIN };
+            Plan { settings, ..in_rounds(seed, SIZE, 300, |_| vec![(Kind::Aimed(chain.clone()), 20)]) }
         }
         Mutation::CoresReadBeforeTheyAreTold => in_rounds(seed, Size { clients: 30, ..SIZE }, 0, |_| Vec::new()),
         Mutation::HistoryIsAcknowledgedBeforeItIsDurable => in_rounds(seed, SIZE, 100, |count| {
