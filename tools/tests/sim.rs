@@ -98,7 +98,7 @@ fn the_enumeration_finds_a_truncation_below_the_only_snapshot() {
     mutation::set(Some(Mutation::TruncationNeedsNoProof));
     let failure = snapshots.rev().step_by(5).find_map(|case| failure(|| case.run(scratch.path(), false)));
     mutation::set(None);
-    assert!(failure.as_ref().is_some_and(|how| how.starts_with("R5")), "{failure:?}");
+    assert!(failure.as_ref().is_some_and(|how| how.starts_with("the history ends with 0x0")), "{failure:?}");
 }
 
 /// The message of the panic with which a run fails, if it does.
@@ -146,16 +146,12 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Crash { trigger, skip: 0, delay, victims: Victims::All, power: true, corrupts: false, restart }
     };
     match mutation {
-        // Clients move all the time, while slow disks hold back the proposals of their old connections.
+        // Clients reconnect all the time. Their old requests reach the leader together with the renewal of their session, and
+        // the proposal arrives well after the answer to that.
         Mutation::RequestsKeepTheirClientsNumbers => {
-            let bounds = Bounds { backlog: 300, ..Bounds::PRODUCTION };
-            let settings = Settings { bounds, client_moves: 3, ..Settings::PLAIN };
-            Plan {
-                settings,
-                ..in_rounds(seed, Size { clients: 12, steps: 16_000, ..SIZE }, 100, |_| {
-                    (0..3).map(|member| (Kind::SlowDisk(member), 80)).collect()
-                })
-            }
+            let late = |_| vec![(Kind::OneWay(0, 2), 20), (Kind::SlowLink(0, 30_000), 100)];
+            let settings = Settings { client_timeout: Duration::from_millis(15), client_moves: 4, ..Settings::PLAIN };
+            Plan { settings, ..in_rounds(seed, Size { steps: 16_000, ..SIZE }, 50, late) }
         }
         Mutation::TruncationNeedsNoProof => {
             let chain = vec![
@@ -322,7 +318,7 @@ fn the_command_reports_runs_and_wrong_arguments() {
     let traced = sim(&[&run[..], &["--trace"]].concat()).expect_success();
     assert!(traced.contains("leads: epoch ") && traced.ends_with(&quiet), "{traced}");
     let without = sim(&[&run[..], &["--faults", "none"]].concat()).expect_success();
-    assert!(without.contains(" 0 faults, 0 deaths"), "{without}");
+    assert!(without.contains(" 0 faults, ") && without.contains(" 0 aimed crashes"), "{without}");
     let many = sim(&["--seed", "1", "--seeds", "4", "--steps", "1000"]).expect_success();
     assert!(many.starts_with("seeds 1 to 4: "), "{many}");
     assert!(many.contains("\nprobes that no seed has reached: "), "{many}");

@@ -189,6 +189,8 @@ pub struct Counts {
 /// The simulated world.
 pub(super) struct World {
     plan: Plan,
+    /// The directory of the disks.
+    dir: String,
     pub(super) now: Duration,
     random: SmallRng,
     events: BTreeMap<(Duration, u64), Event>,
@@ -246,6 +248,7 @@ impl World {
         let clients = clients.collect();
         let mut world = World {
             plan,
+            dir: dir.display().to_string(),
             now: Duration::ZERO,
             random,
             events: BTreeMap::new(),
@@ -355,7 +358,8 @@ impl World {
     }
 
     fn tell(&self, who: Option<usize>, what: impl FnOnce() -> String) {
-        journal::tell(self.counts.steps, self.now, who, what);
+        // The directory differs from run to run.
+        journal::tell(self.counts.steps, self.now, who, || what().replace(&self.dir, ""));
     }
 
     fn at(&mut self, moment: Duration, event: Event) {
