@@ -107,6 +107,8 @@ struct Learner {
     has_begun: bool,
     /// It is synchronized with a snapshot, not with transactions.
     gets_snapshot: bool,
+    /// The commit point when it was sent `NEWLEADER`. Its acknowledgement of that packet covers everything up to here.
+    history_end: Zxid,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -369,7 +371,18 @@ impl Leadership {
         let (sid, is_observer, votes) = (ServerId(-1), true, false);
         let (stage, have, have_crc) = (Stage::New, Zxid::ZERO, None);
         let (streams_to, has_begun, gets_snapshot) = (None, false, false);
-        let learner = Learner { sid, is_observer, votes, stage, have, streams_to, have_crc, has_begun, gets_snapshot };
+        let learner = Learner {
+            sid,
+            is_observer,
+            votes,
+            stage,
+            have,
+            streams_to,
+            have_crc,
+            has_begun,
+            gets_snapshot,
+            history_end: Zxid::ZERO,
+        };
         let before = self.learners.insert(link, learner);
         assert!(before.is_none(), "link ids are unique");
     }
@@ -470,6 +483,7 @@ impl Leadership {
                 learner.stage = Stage::Synchronized;
                 if learner.votes {
                     self.synchronized.insert(learner.sid);
+                    self.quorum.ack(learner.sid, learner.history_end);
                 }
                 match self.phase {
                     Phase::Broadcast => out.push(LeaderAction::Send(link, UP_TO_DATE)),

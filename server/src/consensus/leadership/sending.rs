@@ -224,7 +224,7 @@ impl Leadership {
     /// new proposals. This is one step, so no proposal is missed in between.
     fn send_rest(&mut self, link: LinkId, from: Zxid, out: &mut Vec<LeaderAction>) {
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
-        learner.stage = Stage::Sent;
+        (learner.stage, learner.history_end) = (Stage::Sent, self.committed);
         let (is_observer, sid) = (learner.is_observer, learner.sid);
         let mut send = |message: Message| out.push(LeaderAction::Send(link, message));
         let mut sent = 0;

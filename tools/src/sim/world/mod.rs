@@ -319,6 +319,8 @@ impl World {
         let idles = self.plan.seed.is_multiple_of(4) && self.plan.size.steps > 0;
         let until = self.now + if idles { 2 * TIMEOUT } else { Duration::ZERO };
         while self.now < until {
+            // All timeouts of the last fault have passed after half of this time. An idle ensemble must keep its links.
+            self.is_undisturbed |= self.now + TIMEOUT >= until && self.plan.settings.epoch_max == u32::MAX;
             self.step();
         }
         self.counts.time = self.now;
