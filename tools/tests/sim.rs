@@ -126,7 +126,16 @@ fn a_seed_gives_the_same_run_each_time() {
 
 /// Seeds that notice mutations which few seeds notice. After a change of the server another seed may notice them. The hunt
 /// finds it, which takes longer, and prints it with `--nocapture`.
-const KNOWN: [(Mutation, u64); 0] = [];
+const KNOWN: [(Mutation, u64); 8] = [
+    (Mutation::RequestsKeepTheirClientsNumbers, 288),
+    (Mutation::EpochsAreEstablishedWithoutAQuorum, 26),
+    (Mutation::TruncationIsSkipped, 30),
+    (Mutation::NewcomersElectEachOther, 23),
+    (Mutation::CoresReadBeforeTheyAreTold, 24),
+    (Mutation::DamagedFilesStay, 21),
+    (Mutation::BurstsCloseLinks, 31),
+    (Mutation::StaleLearnersServe, 15),
+];
 
 /// A plan in which the faults that `round` returns, each with its duration in ms, happen every `every_ms`.
 fn in_rounds(seed: u64, size: Size, every_ms: u64, round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
@@ -146,12 +155,11 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Crash { trigger, skip: 0, delay, victims: Victims::All, power: true, corrupts: false, restart }
     };
     match mutation {
-        // Clients reconnect all the time. Their old requests reach the leader together with the renewal of their session, and
-        // the proposal arrives well after the answer to that.
+        // Clients reconnect all the time, and the requests of their old connections reach the leader late.
         Mutation::RequestsKeepTheirClientsNumbers => {
-            let late = |_| vec![(Kind::OneWay(0, 2), 20), (Kind::SlowLink(0, 30_000), 100)];
-            let settings = Settings { client_timeout: Duration::from_millis(15), client_moves: 4, ..Settings::PLAIN };
-            Plan { settings, ..in_rounds(seed, Size { steps: 16_000, ..SIZE }, 50, late) }
+            let late = |count| vec![(Kind::OneWay(member(count), 2), 40), (Kind::SlowNetwork, 25)];
+            let settings = Settings { client_moves: 3 + seed as u32 % 20, ..Plan::new(seed, SIZE).settings };
+            Plan { settings, ..in_rounds(seed, Size { clients: 8, steps: 16_000, ..SIZE }, 50, late) }
         }
         Mutation::TruncationNeedsNoProof => {
             let chain = vec![
