@@ -61,6 +61,48 @@ impl Bounds {
     pub fn learner_log(&self, snapshot_bytes: u64) -> u64 {
         (32 * self.learner as u64).max(4 * snapshot_bytes)
     }
+
+    /// The most memory that a member takes with a tree of this size, in bytes. `docs/service.md` has this formula with the bounds
+    /// of production, and the simulator compares it with what members really allocate.
+    ///
+    /// The factor 2 is for buffers that grow by doubling, and for chunks of the log that a large record leaves half empty.
+    pub fn memory_max(&self, tree: usize, shape: Shape) -> usize {
+        let Shape { learners, cores, connections, item, chunk, read } = shape;
+        let in_flight = self.window() + item;
+        let own = 2 * (in_flight + self.backlog + item)
+            + self.recent_txns
+            + 4 * (read + chunk)
+            + 8 * chunk.min(self.window());
+        let learner = 2 * self.learner + in_flight + 2 * item;
+        // Three batches for each of the two inboxes, and what `core-0` admits.
+        let core = self.spare_buffers + 10 * (self.request_batch + item);
+        let connection = 2 * (self.requests + self.replies + self.events + 4 * item);
+        tree + tree / 4 + own + learners * learner + cores * core + connections * connection
+    }
+
+    /// The most bytes that the log takes on the disk, with `retained` snapshots and at most `interval` bytes of log between two of
+    /// them. Beside the retained intervals there are the one in progress, one of files that wait for reuse, and one by which
+    /// learners can exceed `learner_log` before the next snapshot checks that.
+    pub fn log_disk_max(retained: usize, interval: u64, learner_log: u64, segment: u64) -> u64 {
+        (retained as u64 + 3) * interval + learner_log + 3 * segment
+    }
+}
+
+/// What the memory of a member depends on, beside its tree and its [`Bounds`].
+#[derive(Clone, Copy, Debug)]
+pub struct Shape {
+    /// The learners that are connected to it.
+    pub learners: usize,
+    /// Its core threads.
+    pub cores: usize,
+    /// Its clients' connections.
+    pub connections: usize,
+    /// The largest request or reply, in bytes.
+    pub item: usize,
+    /// The size of a memory chunk of the log.
+    pub chunk: usize,
+    /// The most bytes that are read from a link at once.
+    pub read: usize,
 }
 
 /// The state of one budget, for tests and the simulator, which check the bounds.
@@ -181,6 +223,20 @@ impl LargeRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_manual_has_the_memory_formula_of_production() {
+        let none = Shape { learners: 0, cores: 0, connections: 0, item: 1 << 20, chunk: 1 << 20, read: 2 << 20 };
+        let mib = |shape| Bounds::PRODUCTION.memory_max(0, shape).div_ceil(1 << 20);
+        let [learner, core, connection] =
+            [Shape { learners: 1, ..none }, Shape { cores: 1, ..none }, Shape { connections: 1, ..none }]
+                .map(|shape| mib(shape) - mib(none));
+        let formula = format!(
+            "1.25 × tree + {} MiB + {learner} MiB × other members + {core} MiB × core threads + {connection} MiB × busy connections",
+            mib(none)
+        );
+        assert!(include_str!("../../docs/service.md").contains(&formula), "{formula}");
+    }
 
     #[test]
     fn one_item_may_exceed_the_bound() {

@@ -36,6 +36,8 @@ pub mod durability;
 pub mod files;
 pub mod filesystem;
 pub mod in_place;
+#[cfg(feature = "simulated-disk")]
+pub mod metered;
 pub(crate) mod note;
 pub mod pace;
 pub mod place;

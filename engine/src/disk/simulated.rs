@@ -20,8 +20,8 @@
 //! (`tests/suite/log_pipeline.rs`).
 
 use super::files::{Files, RealFiles};
+use super::metered::UnmeteredMutex;
 use super::{BlockSize, Completion, Disk, Write, WriteMode, WriteTimes};
-use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ const SECTOR: usize = 512;
 
 /// A simulated disk. Clones share the same disk.
 #[derive(Clone)]
-pub struct SimulatedDisk(Arc<Mutex<State>>);
+pub struct SimulatedDisk(Arc<UnmeteredMutex<State>>);
 
 impl fmt::Debug for SimulatedDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -291,7 +291,7 @@ impl SimulatedDisk {
     /// Creates a disk over `root` and everything below it. All of it is durable. `seed` drives the random
     /// losses.
     pub fn new(root: &Path, seed: u64) -> SimulatedDisk {
-        let sim_disk = SimulatedDisk(Arc::new(Mutex::new(State {
+        let sim_disk = SimulatedDisk(Arc::new(UnmeteredMutex::new(State {
             root: root.to_owned(),
             rng: SmallRng::seed_from_u64(seed),
             physical: BlockSize::MAX,

@@ -27,13 +27,12 @@ use std::time::Duration;
 /// when the chunk is full. A larger record gets memory of its own.
 pub const BATCH_BYTES: usize = 1 << 20;
 
-/// A new batch does not start with less than this left in its chunk. It would be sealed early and cost a write
-/// for little data.
-const BATCH_ROOM_MIN: usize = 256 << 10;
-
 /// The batches that are only in memory so far.
 pub struct GroupCommit {
     pool: Pool,
+    /// A new batch does not start with less than this left in its chunk. It would be sealed early and cost a write
+    /// for little data.
+    room_min: usize,
     /// The unused rest of the chunk that holds the newest sealed batch.
     rest: Option<Region>,
     block: BlockSize,
@@ -126,6 +125,7 @@ impl GroupCommit {
     pub fn new(last: Zxid, block: BlockSize, delay: Duration) -> GroupCommit {
         GroupCommit {
             pool: Pool::new(BATCH_BYTES),
+            room_min: BATCH_BYTES / 4,
             rest: None,
             block,
             delay,
@@ -138,6 +138,11 @@ impl GroupCommit {
             last_held: 0,
             uncharged: 0,
         }
+    }
+
+    /// Uses chunks of another size than [`BATCH_BYTES`], for simulations in which all bounds are small.
+    pub fn set_chunk_bytes(&mut self, bytes: usize) {
+        (self.pool, self.room_min) = (Pool::new(bytes), bytes / 4);
     }
 
     /// Encodes a transaction into the open batch.
@@ -159,7 +164,7 @@ impl GroupCommit {
         if self.open.as_ref().is_some_and(|open| open.batch.len + RECORD_HEAD + len > open.batch.buf.len()) {
             self.seal();
         }
-        let needed = (BatchHeader::LEN + RECORD_HEAD + len).max(BATCH_ROOM_MIN);
+        let needed = (BatchHeader::LEN + RECORD_HEAD + len).max(self.room_min);
         let (pool, rest) = (&self.pool, &mut self.rest);
         let open = self.open.get_or_insert_with(|| {
             let buf = rest.take().filter(|rest| rest.len() >= needed).unwrap_or_else(|| pool.take(needed));
@@ -254,7 +259,7 @@ impl GroupCommit {
     /// Makes a mark: a batch without records that follows record `last`. It begins a segment without waiting for
     /// the next transaction ([`super::Log::renew`]).
     pub fn mark(&mut self, last: Zxid) -> SealedBatch {
-        let buf = self.rest.take().unwrap_or_else(|| self.pool.take(BATCH_ROOM_MIN));
+        let buf = self.rest.take().unwrap_or_else(|| self.pool.take(self.room_min));
         let (len, records) = (BatchHeader::LEN, Records::NONE);
         self.finish(Batch { buf, len, heads_crc: 0, records, first: last, prev_last: last })
     }
@@ -280,7 +285,7 @@ impl GroupCommit {
         if !mutation::is_on(Mutation::PaddingIsNotCharged) {
             self.uncharged += padded - batch.len;
         }
-        self.rest = Some(batch.buf.split_off(padded)).filter(|rest| rest.len() >= BATCH_ROOM_MIN);
+        self.rest = Some(batch.buf.split_off(padded)).filter(|rest| rest.len() >= self.room_min);
         SealedBatch { batch, padded }
     }
 }
