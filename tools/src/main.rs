@@ -4,10 +4,15 @@
 //! Exit codes: 0 success, 1 damage or failure, 2 wrong input. An error is one line on stderr.
 
 use clap::{Parser, Subcommand};
+use corral_engine::disk::metered::Metered;
 use corral_server::process::usage;
 use corral_tools::{backup, ensemble, export, import, log, migrate, notices, sim, snapshot};
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
+
+/// The simulator measures the memory of its members with this allocator.
+#[global_allocator]
+static ALLOCATOR: Metered = Metered;
 
 /// Back up, restore and move a server's data, look into its files, or run and simulate ensembles
 #[derive(Debug, Parser)]

@@ -1,14 +1,16 @@
 //! Tests the simulator: seeds pass, a seed gives the same run each time, and deliberate protocol errors
 //! (mutations) are noticed.
 //!
-//! `CORRAL_SIM_CASES` sets the number of enumerated crashes, up to all of them. `CORRAL_SIM_SEEDS` sets the number of seeds, `CORRAL_SIM_MUTANT_SEEDS` the number of seeds for each
-//! mutation. `CORRAL_SIM_MUTANT` selects a single mutation.
+//! `CORRAL_SIM_SEEDS` sets the number of seeds, `CORRAL_SIM_CASES` the number of enumerated crashes, and
+//! `CORRAL_SIM_MUTANT_SEEDS` the number of seeds for each mutation. `CORRAL_SIM_MUTANT` selects mutations by their names,
+//! separated by commas.
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
 mod common;
 
 use common::Run;
+use corral_engine::disk::metered::Metered;
 use corral_server::budget::Bounds;
 use corral_server::mutation::{self, Mutation};
 use corral_tools::sim::aim::{Crash, Restart, Step, Trigger, Victims};
@@ -25,6 +27,9 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, available_parallelism};
 use std::time::Duration;
+
+#[global_allocator]
+static ALLOCATOR: Metered = Metered;
 
 const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps: DEFAULT_STEPS };
 /// The last seed that is tried for a probe or a mutation.
@@ -154,6 +159,13 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         let (trigger, delay) = (Trigger::After(step), Duration::ZERO);
         Crash { trigger, skip: 0, delay, victims: Victims::All, power: true, corrupts: false, restart }
     };
+    // With small bounds, the formulas for memory and disk space leave little room.
+    let small = |value_max: usize| {
+        let learner = 8 * (value_max + (6 << 10));
+        let bounds = Bounds { learner, recent_txns: learner / 2, backlog: 4 * value_max + 1024, ..Settings::NARROW };
+        Settings { bounds, value_max, segment_bytes: 128 << 10, ..Settings::PLAIN }
+    };
+    let observed = Size { observers: 1, clients: 8, steps: 30_000, ..SIZE };
     match mutation {
         // Clients reconnect all the time, and the requests of their old connections reach the leader late.
         Mutation::RequestsKeepTheirClientsNumbers => {
@@ -190,6 +202,52 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
                 _ => Vec::new(),
             })
         }
+        Mutation::RetriedWritesPileUp => {
+            let settings =
+                Settings { client_timeout: Duration::from_millis(15), client_retries: true, ..small(20 << 10) };
+            let round = |_| vec![(Kind::FullDisk(0), 3000), (Kind::Burst(16), 0)];
+            Plan { settings, ..in_rounds(seed, Size { servers: 1, observers: 0, ..observed }, 40, round) }
+        }
+        Mutation::JoiningLearnersHoldProposals => {
+            let round = |count| match count % 12 {
+                2 => vec![(Kind::Death(3), 5), (Kind::SlowDisk(3), 300)],
+                _ => vec![(Kind::Burst(16), 0)],
+            };
+            Plan { settings: small(20 << 10), ..in_rounds(seed, observed, 25, round) }
+        }
+        Mutation::PaddingIsNotCharged => {
+            let bounds = Bounds { learner: 256 << 10, ..small(0).bounds };
+            let settings = Settings { bounds, sync_limit: 60, pwrite: 1.0, client_moves: 4000, ..small(0) };
+            let round = |count| if count == 1 { vec![(Kind::SlowLink(1, 5_000), 60_000)] } else { Vec::new() };
+            Plan { settings, ..in_rounds(seed, Size { servers: 1, ..observed }, 200, round) }
+        }
+        Mutation::SlowLearnersPinTheLog => {
+            let round = |count| match count {
+                6 => vec![(Kind::Death(3), 100), (Kind::SlowLink(3, 100_000), 60_000)],
+                _ => vec![(Kind::Burst(16), 0)],
+            };
+            let settings = Settings { snapshot_after: 20, segment_bytes: 32 << 10, ..small(6 << 10) };
+            Plan { settings, ..in_rounds(seed, Size { steps: 60_000, ..observed }, 40, round) }
+        }
+        Mutation::RecoveryKeepsTheOldTree => {
+            let round = |count| match count {
+                1 => vec![(Kind::Growth(60), 0)],
+                _ => vec![(Kind::Death(3), 100)],
+            };
+            let settings = Settings { snapshot_size_factor: None, committed_log: 1, ..small(20 << 10) };
+            Plan { settings, ..in_rounds(seed, observed, 500, round) }
+        }
+        Mutation::DivergedMembersLead => {
+            in_rounds(seed, SIZE, 500, |_| vec![(Kind::WrongDigest(2), 5), (Kind::Death(0), 20), (Kind::Death(1), 20)])
+        }
+        Mutation::SessionsExpireDuringShutdown => {
+            let round = |_| vec![(Kind::Shutdown(0), 1500), (Kind::HungDisk(0), 1500)];
+            in_rounds(seed, Size { servers: 1, ..SIZE }, 300, round)
+        }
+        Mutation::ShutdownLeavesALogGap => {
+            let settings = Settings { snapshot_after: 40, ..Settings::PLAIN };
+            Plan { settings, ..in_rounds(seed, SIZE, 150, |count| vec![(Kind::Shutdown(member(count)), 5)]) }
+        }
         _ => default_plan(seed),
     }
 }
@@ -201,7 +259,10 @@ fn hunt(mutation: Mutation, seeds: u64, scratch: &Path) -> Option<(u64, String)>
         mutation::set(Some(mutation));
         let failure = failure(|| simulate(plan_for(mutation, seed), scratch, false));
         mutation::set(None);
-        Some((seed, failure?))
+        let failure = failure?;
+        // It must be the mutation that fails, and not the plan.
+        simulate(plan_for(mutation, seed), scratch, false);
+        Some((seed, failure))
     })
 }
 
@@ -212,23 +273,10 @@ fn every_mutation_is_noticed() {
     let only = std::env::var("CORRAL_SIM_MUTANT").ok();
     // These violate no guarantee, they only delay commits and elections. The next tests cover them.
     const SLOW: [Mutation; 2] = [Mutation::LeadersWithoutADiskStay, Mutation::LostVotesAreNotSentAgain];
-    // The simulator alters only the trees of observers, and neither measures memory or disk space nor stops a
-    // member gracefully.
-    const NEED_NEW_CHECKS: &[Mutation] = &[
-        Mutation::DivergedMembersLead,
-        Mutation::RecoveryKeepsTheOldTree,
-        Mutation::SlowLearnersPinTheLog,
-        Mutation::RetriedWritesPileUp,
-        Mutation::JoiningLearnersHoldProposals,
-        Mutation::PaddingIsNotCharged,
-        Mutation::SessionsExpireDuringShutdown,
-        Mutation::ShutdownLeavesALogGap,
-    ];
     let wanted = |mutation: &Mutation| {
         !SLOW.contains(mutation)
-            && !NEED_NEW_CHECKS.contains(mutation)
             && !Mutation::BETWEEN_CORES.contains(mutation)
-            && only.as_ref().is_none_or(|name| *name == format!("{mutation:?}"))
+            && only.as_ref().is_none_or(|name| name.split(',').any(|name| name == format!("{mutation:?}")))
     };
     let (mutations, next) = (Mutation::ALL.iter().copied().filter(wanted).collect::<Vec<_>>(), AtomicUsize::new(0));
     let is_missed = |mutation: &Mutation| match hunt(*mutation, seeds, scratch.path()) {

@@ -12,6 +12,10 @@ use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+/// A zeroed block of this size is not charged, because its pages take no memory until they are written. The tree reserves such
+/// blocks for its short strings, and a simulated tree uses a few hundred bytes of each.
+const MAPPED_LAZILY: usize = 128 << 10;
+
 thread_local! {
     static CURRENT: Cell<Option<Account>> = const { Cell::new(None) };
 }
@@ -29,6 +33,12 @@ impl Account {
     /// Bytes that were allocated on this account and are not freed yet. Always 0 unless [`Metered`] is the global allocator.
     pub fn bytes(self) -> usize {
         self.0.load(Ordering::Relaxed)
+    }
+
+    /// Charges what `work` allocates to the account.
+    pub fn run<R>(self, work: impl FnOnce() -> R) -> R {
+        let _scope = self.enter();
+        work()
     }
 
     /// Charges this thread's allocations to the account until the result is dropped.
@@ -121,6 +131,7 @@ unsafe impl GlobalAlloc for Metered {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        let _untouched = (layout.size() >= MAPPED_LAZILY).then(Scope::unmetered);
         // SAFETY: as above.
         Metered::allocate(layout, |whole| unsafe { System.alloc_zeroed(whole) })
     }

@@ -33,6 +33,8 @@ corral_engine::probes! {
     MultiRolledBack,
     /// A client has repeated a write after a reconnect.
     WriteRetried,
+    /// A member has completed a graceful shutdown.
+    GracefulShutdown,
 }
 
 thread_local! {

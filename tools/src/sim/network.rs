@@ -12,6 +12,7 @@
 
 use super::coverage::Probe;
 use super::history::Entry;
+use corral_engine::disk::metered::Scope;
 use corral_proto::Zxid;
 use corral_proto::peer::{Packet, PacketKind, Parsed};
 use corral_server::consensus::leadership::LinkId;
@@ -377,6 +378,7 @@ impl PeerStream for Pipe {
 
 impl Read for Pipe {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let _network = Scope::unmetered();
         let wires = &mut *self.wires.borrow_mut();
         let lane = wires.wires.get_mut(&self.id).expect("this end is open").lane(self.side);
         let count = lane.arrived.read(into)?;
@@ -395,6 +397,7 @@ impl Read for Pipe {
 
 impl Write for Pipe {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let _network = Scope::unmetered();
         let wires = &mut *self.wires.borrow_mut();
         let wire = wires.wires.get_mut(&self.id).expect("this end is open");
         if wire.lane(self.side).has_end {

@@ -2,7 +2,7 @@
 //!
 //! An ensemble *must* survive every fault of a plan:
 //!
-//! - processes that die or pause;
+//! - processes that die, pause or shut down;
 //! - power loss of one member or of all at once. Any part of the unsynced data may be lost;
 //! - crashes that are aimed at a state change or a file operation ([`super::aim`]);
 //! - network partitions, links that pass packets in one direction only, broken connections, slow networks, one
@@ -13,7 +13,7 @@
 //! - a member that loses its history: a bit flips in its log, its disk or that of its log is replaced by an empty one, or its
 //!   log by an older copy;
 //! - a flipped bit in a file of a running member;
-//! - an observer whose tree is wrong after a restart;
+//! - an observer whose tree is wrong after a restart, and any member whose tree does not match the digest in its history;
 //! - wall clocks that differ, and jump forwards and backwards.
 //!
 //! Each seed enables a random subset of these kinds, because some faults mask others: a member that is killed all the time
@@ -93,6 +93,8 @@ pub struct Fault {
 pub enum Kind {
     /// A process dies and is restarted.
     Death(usize),
+    /// A process shuts down gracefully while one of its clients does not read, and is restarted.
+    Shutdown(usize),
     /// A member loses power and is restarted.
     PowerLoss(usize),
     /// All members lose power at once.
@@ -120,6 +122,8 @@ pub enum Kind {
     BitRot(usize),
     /// The last observer restarts with one wrong value in its tree. Skipped without observers.
     WrongTree,
+    /// A member restarts with a tree that does not match the digest in its history. Skipped like [`Kind::LostHistory`].
+    WrongDigest(usize),
     /// A member's wall clock jumps. The clock for time-outs does not.
     WallClock(usize),
     /// A chain of aimed crashes is armed.
@@ -128,6 +132,8 @@ pub enum Kind {
     SlowLink(usize, u64),
     /// Every client sends this many writes of the largest size at once. This is load, which must disturb nothing.
     Burst(usize),
+    /// Every client creates this many nodes of the largest size. This is load, too.
+    Growth(usize),
     /// A process dies, and something is wrong with its disks when it is restarted.
     BadStart(usize, StartFault),
 }
@@ -204,6 +210,7 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Kind::Death(member) => write!(f, "server {} dies", member + 1),
+            Kind::Shutdown(member) => write!(f, "server {} shuts down", member + 1),
             Kind::PowerLoss(member) => write!(f, "server {} loses power", member + 1),
             Kind::Blackout => f.write_str("all servers lose power"),
             Kind::Pause(member) => write!(f, "server {} is paused", member + 1),
@@ -231,6 +238,8 @@ impl fmt::Display for Kind {
             }
             Kind::BitRot(member) => write!(f, "a bit flips on the disk of server {}", member + 1),
             Kind::WrongTree => f.write_str("an observer restarts with a wrong tree"),
+            Kind::WrongDigest(member) => write!(f, "server {} restarts with a wrong digest", member + 1),
+            Kind::Growth(nodes) => write!(f, "every client creates {nodes} large nodes"),
             Kind::WallClock(member) => write!(f, "the wall clock of server {} jumps", member + 1),
             Kind::Aimed(crashes) => {
                 let triggers: Vec<_> = crashes.iter().map(|crash| crash.trigger).collect();
@@ -250,7 +259,7 @@ const FAULTS: usize = 160;
 type Draw = fn(usize, usize, &mut SmallRng) -> Kind;
 
 /// Every kind of fault, with the percentage of the seeds that enable it.
-const KINDS: [(u32, Draw); 19] = [
+const KINDS: [(u32, Draw); 22] = [
     (35, |member, _, _| Kind::Death(member)),
     (35, |member, _, _| Kind::PowerLoss(member)),
     (25, |_, _, _| Kind::Blackout),
@@ -270,6 +279,9 @@ const KINDS: [(u32, Draw); 19] = [
     (25, |member, _, random| Kind::SlowLink(member, pick(random, &[5_000, 20_000, 100_000]))),
     (25, draw_burst),
     (20, |_, _, _| Kind::WrongTree),
+    (15, |member, _, _| Kind::WrongDigest(member)),
+    (25, |member, _, _| Kind::Shutdown(member)),
+    (5, |_, _, _| Kind::Growth(2)),
 ];
 
 const LOSSES: [Loss; 5] = [Loss::FlippedBit, Loss::EmptyDisk, Loss::EmptyDisk, Loss::OlderLog, Loss::BrokenLogDisk];

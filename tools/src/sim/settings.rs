@@ -12,24 +12,13 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use std::time::Duration;
 
-/// Bounds so small that simulated clients reach them.
-const NARROW: Bounds = Bounds {
-    requests: 200,
-    replies: 300,
-    spare_buffers: 128 << 10,
-    events: 200,
-    writes: 400,
-    request_batch: 300,
-    recent_txns: 6 << 10,
-    learner: 48 << 10,
-    backlog: 1 << 10,
-};
-
 /// The limits, sizes and workload of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// The memory bounds of every member.
     pub bounds: Bounds,
+    /// `syncLimit`, in ticks.
+    pub sync_limit: u32,
     /// The size of a log segment in bytes.
     pub segment_bytes: u64,
     /// The most transactions between two snapshots.
@@ -57,9 +46,23 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Bounds so small that simulated clients reach them.
+    pub const NARROW: Bounds = Bounds {
+        requests: 200,
+        replies: 300,
+        spare_buffers: 128 << 10,
+        events: 200,
+        writes: 400,
+        request_batch: 300,
+        recent_txns: 6 << 10,
+        learner: 48 << 10,
+        backlog: 1 << 10,
+    };
+
     /// Small values, fast links and production bounds, for runs with a script.
     pub const PLAIN: Settings = Settings {
         bounds: Bounds::PRODUCTION,
+        sync_limit: 4,
         segment_bytes: 16 << 10,
         snapshot_after: 300,
         committed_log: 500,
@@ -79,12 +82,13 @@ impl Settings {
         let value_max = pick(random, &[0, 0, 0, 0, 0, 0, 1 << 10, 1 << 10, 6 << 10, 40 << 10]);
         let bounds = match random.random_range(0..4) {
             0 => Bounds::PRODUCTION,
-            1 => NARROW,
+            1 => Settings::NARROW,
             _ => mixed_bounds(random, value_max),
         };
         let bandwidth = pick(random, &[None, None, Some(400), Some(2000)]);
         Settings {
             bounds: in_proportion(bounds, value_max),
+            sync_limit: Settings::PLAIN.sync_limit,
             segment_bytes: pick(random, &[16 << 10, 16 << 10, 32 << 10, 64 << 10]).max(2 * value_max as u64),
             snapshot_after: pick(random, &[20, 40, 100, 300]),
             committed_log: pick(random, &[1, 4, 4, 40, 500]),
@@ -102,7 +106,7 @@ impl Settings {
 
     /// These settings with learners that take long to catch up, while the leader's log moves on quickly.
     pub(super) fn with_slow_catch_up(self) -> Settings {
-        let bounds = Bounds { backlog: NARROW.backlog, ..self.bounds };
+        let bounds = Bounds { backlog: Settings::NARROW.backlog, ..self.bounds };
         Settings { bounds, snapshot_after: 20, committed_log: 1, weight: self.weight.max(10), ..self }
     }
 
@@ -130,14 +134,14 @@ pub(super) fn pick<T: Copy>(random: &mut SmallRng, choices: &[T]) -> T {
 fn mixed_bounds(random: &mut SmallRng, value_max: usize) -> Bounds {
     let mut bounds = Bounds::PRODUCTION;
     for (bound, narrow) in [
-        (&mut bounds.requests, NARROW.requests),
-        (&mut bounds.replies, NARROW.replies),
-        (&mut bounds.events, NARROW.events),
-        (&mut bounds.writes, NARROW.writes),
-        (&mut bounds.request_batch, NARROW.request_batch),
-        (&mut bounds.recent_txns, NARROW.recent_txns),
-        (&mut bounds.learner, NARROW.learner),
-        (&mut bounds.backlog, NARROW.backlog),
+        (&mut bounds.requests, Settings::NARROW.requests),
+        (&mut bounds.replies, Settings::NARROW.replies),
+        (&mut bounds.events, Settings::NARROW.events),
+        (&mut bounds.writes, Settings::NARROW.writes),
+        (&mut bounds.request_batch, Settings::NARROW.request_batch),
+        (&mut bounds.recent_txns, Settings::NARROW.recent_txns),
+        (&mut bounds.learner, Settings::NARROW.learner),
+        (&mut bounds.backlog, Settings::NARROW.backlog),
     ] {
         *bound = pick(random, &[narrow, 4 * (narrow + value_max), *bound]);
     }

@@ -67,6 +67,8 @@ enum Purpose {
     Create(&'static str),
     Delete(&'static str),
     CreateTwins,
+    /// Creates a node of the largest size that stays.
+    Grow,
     SetTwins,
     GetTwins,
     /// A multi whose third operation fails, unless an earlier one does.
@@ -298,6 +300,11 @@ impl Client {
                 self.planned.push_back(wish);
             }
         }
+    }
+
+    /// Plans the creation of `nodes` nodes of the largest size.
+    pub(super) fn plan_growth(&mut self, nodes: usize) {
+        self.planned.extend(std::iter::repeat_n(Purpose::Grow, nodes));
     }
 
     /// Plans `writes` writes of the largest size, unless earlier ones are still waiting.

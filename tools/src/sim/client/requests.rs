@@ -57,6 +57,11 @@ impl Client {
                 text = about(path);
                 Request::Create2(create(path, text.as_bytes(), 0))
             }
+            Purpose::Grow => {
+                path = format!("/large-{}-{}", self.number, self.requests);
+                text = " ".repeat(self.settings.value_max);
+                Request::Create(create(&path, text.as_bytes(), 0))
+            }
             Purpose::Delete(path) => Request::Delete(PathVersion { path, version: -1 }),
             Purpose::CreateTwins => {
                 TWINS.iter().for_each(|path| MultiOp::Create(create(path, data.as_bytes(), 0)).encode_into(&mut raw));

@@ -107,8 +107,16 @@ impl Member {
     }
 }
 
+/// Whether a member can tell at startup that its tree is wrong.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in super::super) enum WrongTree {
+    Unnoticed,
+    /// The history has the digest of the right tree.
+    Noticed,
+}
+
 /// A copy of a tree in which the first node that belongs to one client has another value, as after a bug in the replay.
-pub(super) fn with_wrong_value(tree: &Tree) -> Tree {
+pub(super) fn with_wrong_value(tree: &Tree, how: WrongTree) -> Tree {
     let (mut builder, mut is_changed) = (Builder::new(1), false);
     tree.walk(0, usize::MAX, |path, image| {
         let changes = path.starts_with("/own") && !std::mem::replace(&mut is_changed, true);
@@ -117,5 +125,5 @@ pub(super) fn with_wrong_value(tree: &Tree) -> Tree {
         true
     });
     tree.sessions().iter().for_each(|(session, timeout_ms)| builder.session(*session, *timeout_ms));
-    builder.finish(tree.last_applied(), tree.last_applied(), None)
+    builder.finish(tree.last_applied(), tree.last_applied(), (how == WrongTree::Noticed).then(|| tree.digest()))
 }

@@ -11,6 +11,7 @@ mod damage;
 mod model;
 mod process;
 
+pub(super) use damage::WrongTree;
 pub(super) use model::Replacement;
 pub(super) use process::{Life, ProcessState, Transfer, TransferSource};
 
@@ -23,6 +24,7 @@ use super::votes::VoteThread;
 use corral_engine::StorageError;
 use corral_engine::Tree;
 use corral_engine::disk::files::Files;
+use corral_engine::disk::metered::Account;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
@@ -60,10 +62,10 @@ use std::time::Duration;
 
 /// `tickTime`: short, so that a run has many ticks.
 pub(super) const TICK: Duration = Duration::from_millis(50);
-/// `syncLimit`, in ticks.
-pub(super) const SYNC_LIMIT: u32 = 4;
 /// Number of snapshots to keep.
 pub(super) const KEEP: usize = 2;
+/// The size of the log's memory chunks. Those of production would hide all that small bounds let through.
+pub(super) const CHUNK: usize = 16 << 10;
 const PIECE_MAX: usize = 1 << 20;
 const REAPING: ReaperOptions =
     ReaperOptions { every: Duration::from_millis(30), min_pause: Duration::from_millis(1), unused_ms: Some(50) };
@@ -92,7 +94,7 @@ pub(super) struct Member {
     /// It has begun to set its history aside for a snapshot, and has not adopted an epoch since.
     pub(super) gives_up_history: bool,
     /// Its next start restores a tree with one wrong value.
-    pub(super) gets_wrong_tree: bool,
+    pub(super) wrong_tree: Option<WrongTree>,
     settings: Settings,
     /// The longest interval after which it repeats its vote. The longer one is 300 times the first interval, as in production.
     repeat_max: Duration,
@@ -170,7 +172,7 @@ impl Member {
             epochs: (0, 0),
             replacement: None,
             gives_up_history: false,
-            gets_wrong_tree: false,
+            wrong_tree: None,
             settings,
             repeat_max: Duration::from_millis([400, 6000][random.random_range(0..2)]),
             read_only_after: [None, Some(Duration::ZERO), Some(TICK)][random.random_range(0..3)],
@@ -239,7 +241,8 @@ impl Member {
         let mut places = self.places(is_alone);
         let fault = self.start_fault.take();
         let trouble = fault.and_then(|fault| Trouble::begin(fault, &self.sim_disk, &mut places, other));
-        let started = self.start(places.clone());
+        let account = Account::open();
+        let started = account.run(|| self.start(places.clone()));
         if let Some(trouble) = trouble {
             let refused = trouble.end(&self.sim_disk, &mut places, started.as_ref().map(|_| ()));
             self.log_home = places.log_home;
@@ -253,7 +256,7 @@ impl Member {
         };
         self.compare(&started);
         self.accept_loss = None;
-        self.live(now, ensemble, started);
+        account.run(|| self.live(now, ensemble, started, account));
         Ok(())
     }
 
@@ -284,14 +287,14 @@ impl Member {
     }
 
     /// Runs the process that has started.
-    fn live(&mut self, now: Duration, ensemble: Arc<Ensemble>, started: Started) {
+    fn live(&mut self, now: Duration, ensemble: Arc<Ensemble>, started: Started, account: Account) {
         let is_lost = started.is_lost();
         let Started { history, restored, epochs, log_options, factory } = started;
         let damage = restored.damage();
         let Restored { mut tree, recovered, newest, .. } = restored;
         // The digest of an incomplete snapshot is not known.
-        if std::mem::take(&mut self.gets_wrong_tree) && !self.is_incomplete {
-            tree = damage::with_wrong_value(&tree);
+        if let Some(how) = self.wrong_tree.take().filter(|_| !self.is_incomplete) {
+            tree = damage::with_wrong_value(&tree, how);
         }
         let is_alone = ensemble.is_alone(self.id);
         let snapshot_dir = history.places().snapshot_dir();
@@ -301,7 +304,7 @@ impl Member {
         newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
         let (accepted, current) = epochs.as_ref().map_or_else(Default::default, |own| (own.accepted(), own.current()));
         // A member with an empty disk has never taken over an epoch.
-        self.is_lost &= is_lost || current == 0;
+        self.is_lost &= is_lost || current == 0 || tree.difference().is_some();
         let member_epochs = MemberEpochs { accepted, current, last: recovered.last };
         let cores = self.random.random_range(1..=3);
         let replica = self.replica_options(ensemble, is_lost, cores);
@@ -350,6 +353,10 @@ impl Member {
             process: ProcessState {
                 id: self.life_id(),
                 began: now,
+                account,
+                connections_max: 0,
+                restarts_at: None,
+                stops_after_snapshot: None,
                 rate,
                 wall_error_ms: self.wall_error_ms,
                 exchange,
@@ -395,7 +402,7 @@ impl Member {
             tick: TICK,
             init_limit: 8,
             connect_limit: 8,
-            sync_limit: SYNC_LIMIT,
+            sync_limit: self.settings.sync_limit,
             patience,
             // Every second life of a member synchronizes one learner at a time, and gives up early without a quorum.
             epoch_wait: is_strict.then_some(2 * TICK),
@@ -449,6 +456,7 @@ impl Member {
 fn open(options: &LogOptions, sim_disk: &SimulatedDisk, recovered: &Recovered) -> (Log<SimulatedDisk>, SegmentMaker) {
     let (supply, maker) = SegmentAllocator::new(options.segment_bytes, recovered.next_segment);
     let mut log = Log::with_allocator(options, sim_disk.clone(), recovered, supply);
+    log.group.set_chunk_bytes(CHUNK);
     // In some lives, writes wait for each other as if the host of a virtual machine took processor time away.
     if recovered.next_segment % 2 == 1 {
         log.group.keep_apart(Duration::from_micros(400));

@@ -6,6 +6,7 @@ use super::super::network::{LifeId, Pipe};
 use super::super::votes::VoteThread;
 use corral_engine::Damage;
 use corral_engine::disk::cold_read::Series;
+use corral_engine::disk::metered::Account;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::scrub::{ScrubOrder, check};
 use corral_engine::snapshot::writer::SnapshotOptions;
@@ -34,6 +35,14 @@ pub(in super::super) struct Life {
 pub(in super::super) struct ProcessState {
     pub(in super::super) id: LifeId,
     pub(super) began: Duration,
+    /// The memory that its cores have allocated.
+    pub(in super::super) account: Account,
+    /// The most client connections that it has had at once.
+    pub(in super::super) connections_max: usize,
+    /// It is shutting down, and is not started again before this time.
+    pub(in super::super) restarts_at: Option<Duration>,
+    /// It shuts down for this long after its next snapshot.
+    pub(in super::super) stops_after_snapshot: Option<Duration>,
     /// The speed of its clock; 1.0 is exact.
     pub(super) rate: f64,
     pub(super) wall_error_ms: i64,
@@ -160,6 +169,11 @@ impl ProcessState {
         let files = order.files(&self.snapshots.dir).expect("the disk can be read");
         let damage = |file| check(&*self.snapshots.files, file, &mut series).expect("the disk can be read");
         files.iter().filter_map(damage).collect()
+    }
+
+    /// Ends the segment maker. It leaves the deletion of segments of more than `long_bytes` to the next process.
+    pub(in super::super) fn shut_down(&mut self, long_bytes: u64) {
+        self.maker.shut_down(&mut self.factory, long_bytes);
     }
 
     /// Carries out one job of the segment maker.

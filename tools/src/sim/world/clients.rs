@@ -100,7 +100,9 @@ impl World {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let (server, core) = (conn.server, conn.core);
         conn.unread.append(&mut conn.to_server);
-        if !self.is_alive(server) {
+        let is_new = conn.slot.is_none();
+        let refuses = |life: &Life| is_new && life.process.restarts_at.is_some();
+        if !self.is_alive(server) || self.members[server.member].life.as_deref().is_some_and(refuses) {
             return self.lose_conn(id);
         }
         self.on_core(server.member, core, Cause::Event, |world, machine, process| {
@@ -135,7 +137,7 @@ impl World {
                 continue;
             }
             if !conn.unread.is_empty() && machine.clients.worker.wants_more(slot) {
-                let mut heard_at = None;
+                let (mut heard_at, scope) = (None, process.account.enter());
                 machine.with_tree(now, |worker, tree, port| {
                     while let Some(Some(frame)) = conn.unread.pop_front_if(|next| next.is_some()) {
                         heard_at = Some(tree.last_applied());
@@ -145,6 +147,7 @@ impl World {
                         }
                     }
                 });
+                drop(scope);
                 let (client, own, _) = &self.clients[conn.client];
                 if let (Some(since), Some(session)) = (heard_at, client.live_session().filter(|_| *own == Some(id))) {
                     self.live_sessions.hears(session, self.now, process.id, since);

@@ -11,6 +11,7 @@ use super::super::network::{LifeId, Pipe, Purpose};
 use super::super::votes::VoteCommand;
 use super::*;
 use corral_engine::StorageError;
+use corral_engine::disk::metered::Scope;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::History;
 use corral_engine::history::scrub::ScrubOrder;
@@ -176,6 +177,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     }
 
     fn flush(&mut self, worker: &mut Worker, _: Now) {
+        let _simulator = Scope::unmetered();
         let mut dirty = Vec::new();
         worker.take_dirty(&mut dirty);
         for slot in dirty {
@@ -192,6 +194,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     }
 
     fn notify(&mut self, to: ServerId, said: Notification<'static>) {
+        let _simulator = Scope::unmetered();
         let (world, from) = (&mut *self.world, self.process.id.member);
         world.tell(Some(from), || {
             let Vote { leader, zxid, epoch } = said.vote;
@@ -201,6 +204,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     }
 
     fn dial(&mut self, leader: ServerId) -> bool {
+        let _simulator = Scope::unmetered();
         self.world.tell(Some(self.index()), || format!("connects to server {leader}"));
         self.command_votes(VoteCommand::Dial(leader));
         true
@@ -222,6 +226,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     }
 
     fn send(&mut self, what: Sent, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
+        let _simulator = Scope::unmetered();
         let (learner, source) = match what {
             Sent::Tree(link, zxid) => {
                 let member = &self.world.members[self.index()];
@@ -246,10 +251,14 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     }
 
     fn observe(&mut self, seen: TurnEvent<'_>) {
+        let _simulator = Scope::unmetered();
         let (index, id) = (self.index(), self.process.id);
         let world = &mut *self.world;
         match seen {
             TurnEvent::Logged(record, leads) => {
+                if leads && self.process.restarts_at.is_some() {
+                    shutdown::check_proposal(&record.bytes);
+                }
                 world.logged(index, (record.zxid, fingerprint(&record.bytes[..])), leads)
             }
             TurnEvent::Submitted(_) => world.submitted(id),
@@ -306,6 +315,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
 
 impl Jobs for SimulatedEnvironment<'_> {
     fn begin(&mut self, job: Job) -> bool {
+        let _simulator = Scope::unmetered();
         match job {
             Job::Snapshot { .. } => {
                 if self.process.snapshot_job.is_some() {
@@ -335,6 +345,7 @@ impl Jobs for SimulatedEnvironment<'_> {
     }
 
     fn cancel_jobs(&mut self, _: &mut History) {
+        let _simulator = Scope::unmetered();
         self.changes_history = true;
         self.process.snapshot_job = None;
         self.process.job_events.clear();
@@ -354,6 +365,7 @@ impl Jobs for SimulatedEnvironment<'_> {
 
     fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
         work();
+        self.world.check_memory(self.process);
         let nodes = self.process.exchange.tree.read().len() as u64;
         self.world.now += Duration::from_micros(100 * self.world.plan.settings.weight * nodes);
         Ok(())

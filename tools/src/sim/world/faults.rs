@@ -2,7 +2,7 @@
 //! committed, and every guarantee must have been kept.
 
 use super::super::client::own_number;
-use super::super::member::tree_fingerprint;
+use super::super::member::{WrongTree, tree_fingerprint};
 use super::super::plan::{Fault, Kind, Loss};
 use super::*;
 
@@ -20,13 +20,14 @@ impl World {
         let until = self.now + lasts;
         match kind {
             // Under overload, a ping may wait for a long time behind the client's own writes.
-            Kind::Burst(_) => self.live_sessions.disturbed(until),
+            Kind::Burst(_) | Kind::Growth(_) => self.live_sessions.disturbed(until),
             Kind::Aimed(_) => {}
             _ => self.disturb(until),
         }
         match kind {
             Kind::Death(member) => self.die(member, false, until),
             Kind::PowerLoss(member) => self.die(member, true, until),
+            Kind::Shutdown(member) => self.plan_shutdown(member, lasts),
             Kind::Blackout => {
                 for member in 0..self.members.len() {
                     let back = until + Duration::from_micros(self.random.random_range(0..100_000));
@@ -76,9 +77,17 @@ impl World {
             Kind::WrongTree if self.plan.size.observers == 0 => {}
             Kind::WrongTree => {
                 let observer = self.members.len() - 1;
-                self.members[observer].gets_wrong_tree = true;
+                self.members[observer].wrong_tree = Some(WrongTree::Unnoticed);
                 self.die(observer, false, until);
             }
+            Kind::WrongDigest(member) => {
+                if self.can_lose_history(member, false) {
+                    // It will give up its history for a snapshot.
+                    (self.members[member].wrong_tree, self.members[member].is_lost) = (Some(WrongTree::Noticed), true);
+                    self.die(member, false, until);
+                }
+            }
+            Kind::Growth(nodes) => self.clients.iter_mut().for_each(|(client, ..)| client.plan_growth(nodes)),
             Kind::WallClock(member) => {
                 let reach = [3, 1000][self.random.random_range(0..2)];
                 self.members[member].set_wall_clock(self.random.random_range(-reach..reach));
@@ -169,6 +178,9 @@ impl World {
             member.start_fault = None;
         }
         for index in 0..self.members.len() {
+            if self.members[index].life.as_ref().is_some_and(|life| life.process.restarts_at.is_some()) {
+                self.die(index, false, self.now);
+            }
             self.resume(index);
             self.at(self.now, Event::Start(index));
         }

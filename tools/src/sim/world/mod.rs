@@ -4,12 +4,13 @@
 //! with a turn of one of its cores, which runs the production state machine (`corral_server::machine`). What
 //! the turn sends, writes or waits for becomes new events, at moments drawn from the seed of the run.
 //!
-//! - `steps`: runs the turns of cores. `environment` turns their effects into events, and `properties` checks the result.
+//! - `steps`: runs the turns of cores. `environment` turns their effects into events, and `properties` and
+//!   `resources` check the result.
 //! - `transfers`: the threads that send histories.
 //! - `links`: connections between members. `votes`: the thread that opens them.
 //! - `clients`: connections between clients and members.
 //! - `sessions`: what clients may expect of their sessions.
-//! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones.
+//! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones. `shutdown`: graceful stops.
 //! - `script`: leads three members to a given synchronization.
 //!
 //! **Invariant**: the same plan gives the same events.
@@ -22,8 +23,10 @@ mod environment;
 mod faults;
 mod links;
 mod properties;
+mod resources;
 mod script;
 mod sessions;
+mod shutdown;
 mod steps;
 mod transfers;
 mod votes;
@@ -212,6 +215,7 @@ pub(super) struct World {
     /// No fault has happened, and no epoch runs out of zxids: only load acts on the ensemble.
     is_undisturbed: bool,
     crashes: Crashes,
+    peaks: resources::Peaks,
     /// When each transaction of `history` was committed.
     committed_at: Vec<Duration>,
     /// The clients do nothing until then. A leader sends `TRUNC` only as long as its own epoch has no transaction.
@@ -267,6 +271,7 @@ impl World {
             grows_into,
             is_peace: false,
             crashes: Crashes::default(),
+            peaks: resources::Peaks::default(),
             committed_at: Vec::new(),
             quiet_until: Duration::ZERO,
             live_sessions: LiveSessions::default(),

@@ -3,7 +3,6 @@
 //! **Not here**: the properties of ZAB (`history`), the guarantees to clients (`client`), session expiry (`sessions`), and
 //! promptness (`clients`, `transfers`).
 
-use super::super::member::SYNC_LIMIT;
 use super::super::network::{ClosedLink, Pipe};
 use super::super::settings::Settings;
 use super::*;
@@ -14,12 +13,12 @@ use corral_server::machine::Machine;
 /// The largest items, in bytes, that may go beyond a bound, without the padding of a value: a request or an event of the
 /// simulated clients, a record with the memory block that it holds, and the data of one read from a link.
 const ITEM_MAX: usize = 1 << 10;
-const RECORD_MAX: usize = 5 << 10;
-const READ_MAX: usize = 256 << 10;
+pub(super) const RECORD_MAX: usize = 5 << 10;
+pub(super) const READ_MAX: usize = 256 << 10;
 
-/// How long a member may serve without a committed transaction: `syncLimit`, one more tick for the lease of a learner, and
-/// one tick for the interval of the timers and for clocks that are 5 % slow.
-const STALENESS_MAX: Duration = TICK.saturating_mul(SYNC_LIMIT + 2);
+/// For how many ticks beyond `syncLimit` a member may serve without a committed transaction: one for the lease of a learner, and
+/// one for the interval of the timers and for clocks that are 5 % slow.
+const STALENESS_SLACK: u32 = 2;
 
 impl World {
     /// Checks that a core with this number of client connections holds no more than each bound and its last items.
@@ -27,7 +26,8 @@ impl World {
         let Settings { bounds, value_max, .. } = self.plan.settings;
         for BudgetState { what, bytes, max } in machine.held() {
             let last = match what {
-                "backlog" => READ_MAX + value_max,
+                // A learner that is joining logs a proposal when it is committed, and one commit may cover a whole window.
+                "backlog" => READ_MAX + bounds.window() + 2 * (RECORD_MAX + value_max),
                 // The bound is enforced when a packet is queued. What was in flight then may have been committed since.
                 "learner" => bounds.window() + 2 * (RECORD_MAX + value_max),
                 // Every connection may still hand over the requests that it had read before the bound was reached.
@@ -38,14 +38,14 @@ impl World {
         }
     }
 
-    /// Checks that a member that serves is at most [`STALENESS_MAX`] behind. The time during which its process was paused
-    /// does not count.
+    /// Checks that a member that serves is at most `syncLimit` and [`STALENESS_SLACK`] behind. The time during which its
+    /// process was paused does not count.
     pub(super) fn check_staleness(&self, index: usize) {
         let member = &self.members[index];
         let Some(committed_at) = self.committed_at.get(member.applied).filter(|_| member.serves()) else { return };
         let behind = self.now.saturating_sub(member.paused_until.max(*committed_at));
         assert!(
-            behind <= STALENESS_MAX,
+            behind <= TICK * (self.plan.settings.sync_limit + STALENESS_SLACK),
             "staleness: server {} serves without {}, which was committed {} ms ago",
             member.id,
             self.history.committed[member.applied].0,

@@ -48,6 +48,9 @@ impl World {
         process.wake_ups.set(now.uptime);
         let machine = &mut cores[core];
         happens(self, machine, process);
+        if process.restarts_at.is_some() {
+            machine.begin_shutdown(now);
+        }
         self.feed(machine, process, core, now);
         let is_due = std::mem::take(&mut process.is_due[core]);
         // A timer that fires at once counts like a wake-up: both can make a core spin.
@@ -69,6 +72,7 @@ impl World {
             self.begin_turn(index);
         }
         let (began, calls) = (self.now, self.members[index].sim_disk.file_calls());
+        let account = process.account;
         let mut environment = SimulatedEnvironment {
             world: self,
             process,
@@ -77,7 +81,7 @@ impl World {
             changes_history: false,
             elsewhere: 0,
         };
-        let outcome = machine.turn(now, &mut environment);
+        let outcome = account.run(|| machine.turn(now, &mut environment));
         let is_interrupted = environment.world.end_operation(index);
         if is_interrupted || outcome.is_err() {
             self.now = began;
@@ -88,6 +92,7 @@ impl World {
             };
         }
         environment.world.check_bounds(machine, environment.process.conns[core].len());
+        environment.world.check_memory(environment.process);
         let is_piece_awaited = core == 0 && environment.world.queue_late_piece(environment.process);
         assert!(machine.clients.worker.counters().misplaced_replies == 0, "R1: replies come in request order");
         let (has_work, changes_history, elsewhere) =
@@ -140,6 +145,7 @@ impl World {
             self.check_backpressure(index, has_served);
             self.crash_if_due(index);
         }
+        self.exit_if_drained(index);
     }
 
     /// A process stops with an error, which is allowed only if its disk is full or damaged. It is restarted later.
@@ -205,7 +211,9 @@ impl World {
         assert!(matches!(ended, SnapshotOutcome::Taken { .. }) || sim_disk.is_full(), "the disk has no fault");
         let applied = tree.read().last_applied();
         life.as_mut().expect("it lives").process.job_events.push_back(JobEvent::Snapshot(ended));
+        self.check_log_space(id.member);
         self.tell(Some(id.member), || format!("takes a snapshot of {applied}"));
         self.prompt(id);
+        self.shut_down_after_snapshot(id.member);
     }
 }
