@@ -6,7 +6,10 @@
 //! read. Reads, acknowledgements, session activity and reconnects do not wait.
 //!
 //! **Invariants**: at most one write exceeds the window; the writes of a core, and the requests of a link, keep their order;
-//! `core-0`, the other cores and the learners take turns, so none of them starves.
+//! `core-0`, the other cores and the learners take turns by bytes, so none of them starves.
+//!
+//! Apache's learners do not bound what they forward. If the window stays shut for a tick while the link of one is not read, the
+//! acknowledgements that would open it may be on that link. Its oldest large writes then fail with `ThrottledOp`, so that it is read on.
 //!
 //! **Not here**: the charges ([`crate::replica`]), the queues ([`super::exchange`], [`super::links`]).
 
@@ -15,6 +18,7 @@ use crate::budget::Bounds;
 use crate::mutation::{self, Mutation};
 use crate::replica::Replica;
 use corral_engine::txnlog::GroupCommit;
+use std::time::Duration;
 
 /// The writes of this member's clients that wait on `core-0`.
 pub(super) struct Admission {
@@ -25,8 +29,11 @@ pub(super) struct Admission {
     pub(super) current: RequestBatch,
     /// Forwarded requests wait on a link, or did so at the last look.
     pub(super) has_deferred: bool,
-    /// Whose turn it is: the learners' or the cores', and among the cores that of `core-0` or of the others.
-    pub(super) is_learners_turn: bool,
+    /// The last time at which a write was admitted, or no forwarded one waited.
+    pub(super) moved_at: Duration,
+    /// By how many bytes the cores are ahead of the learners, while writes of both wait.
+    cores_lead: isize,
+    /// Among the cores, it is the turn of `core-0`.
     is_own_turn: bool,
 }
 
@@ -38,7 +45,8 @@ impl Admission {
             own: batch(),
             current: batch(),
             has_deferred: false,
-            is_learners_turn: false,
+            moved_at: Duration::ZERO,
+            cores_lead: 0,
             is_own_turn: false,
         }
     }
@@ -57,6 +65,18 @@ impl Admission {
         self.own.is_empty() && self.current.is_empty() && !self.has_deferred && self.is_open(replica, log)
     }
 
+    /// Returns true if the next write to admit is a learner's.
+    pub(super) fn is_learners_turn(&self) -> bool {
+        self.has_deferred && (self.cores_lead >= 0 || self.current.is_empty())
+    }
+
+    /// Records that a write of this size was admitted, from a learner or from a core.
+    pub(super) fn admitted(&mut self, bytes: usize, is_forwarded: bool, now: Duration) {
+        let lead = self.cores_lead + if is_forwarded { -(bytes as isize) } else { bytes as isize };
+        let is_contended = self.has_deferred && !(is_forwarded && self.current.is_empty());
+        (self.cores_lead, self.moved_at) = (if is_contended { lead } else { 0 }, now);
+    }
+
     /// Makes the next waiting batch the current one, if that is used up. `other` takes the next batch of another core.
     pub(super) fn refill(&mut self, other: impl FnOnce() -> Option<RequestBatch>) {
         if !self.current.is_empty() {
@@ -69,5 +89,26 @@ impl Admission {
             None if self.own.is_empty() => {}
             None => self.current = std::mem::replace(&mut self.own, RequestBatch::new(self.bounds.request_batch)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::exchange::ReplicaRequest;
+    use super::*;
+
+    /// Regression: each small write of a learner waited for one large write of the leader's own clients.
+    #[test]
+    fn learners_and_cores_get_equal_shares_of_the_bytes() {
+        let mut admission = Admission::new(Bounds::PRODUCTION);
+        admission.current.put(ReplicaRequest::Heard(Vec::new()));
+        admission.has_deferred = true;
+        let (mut large, mut small) = (0, 0);
+        while large < 4 {
+            let is_forwarded = admission.is_learners_turn();
+            *(if is_forwarded { &mut small } else { &mut large }) += 1;
+            admission.admitted(if is_forwarded { 100 } else { 1_000_000 }, is_forwarded, Duration::ZERO);
+        }
+        assert_eq!(small, 30_001);
     }
 }

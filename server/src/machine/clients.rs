@@ -2,7 +2,7 @@
 //! tree.
 //!
 //! **Invariant** (R3 of the design): a worker reads the tree only under its lock, and only after it got every
-//! delivery that led to that state of the tree.
+//! delivery that led to that state of the tree. It does not read it after the member's lease has ended, even if `core-0` hangs.
 //!
 //! **Not here**: what a worker does ([`crate::clients::worker`]), sockets.
 
@@ -18,6 +18,7 @@ use corral_engine::Tree;
 use corral_proto::SessionId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// The clients of one core, with the way to the replica.
 pub struct Clients {
@@ -28,6 +29,8 @@ pub struct Clients {
     session_batch: RequestBatch,
     /// The replica is to be told which sessions were active.
     owes_activity: bool,
+    /// The end of the last lease that has run out here.
+    ended_lease: Duration,
     /// The worker that handles the clients' connections.
     pub worker: Worker,
     /// The times that writes spent in the stages before the log and after the tree.
@@ -39,7 +42,8 @@ impl Clients {
         let core = usize::from(options.core);
         let [request_batch, session_batch] = [(); 2].map(|()| RequestBatch::new(options.bounds.request_batch));
         let (worker, stages) = (Worker::new(options), Stages::default());
-        Clients { core, exchange, request_batch, session_batch, owes_activity: false, worker, stages }
+        let ended_lease = Duration::ZERO;
+        Clients { core, exchange, request_batch, session_batch, owes_activity: false, ended_lease, worker, stages }
     }
 
     /// Runs `work` on the replica's own core. The tree does not change while `work` runs. The worker already
@@ -49,6 +53,7 @@ impl Clients {
         direct: DirectPort<'_>,
         work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R,
     ) -> R {
+        self.check_lease(direct.now.uptime);
         let tree = self.exchange.tree.read();
         let mut port = ReplicaPort::new(&self.exchange, &mut self.stages, Route::Direct(direct));
         let result = work(&mut self.worker, &tree, &mut port);
@@ -63,6 +68,7 @@ impl Clients {
         now: Now,
         work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R,
     ) -> R {
+        self.check_lease(now.uptime);
         self.hand_over();
         let tree = self.exchange.tree.read();
         let route = Route::Queue { writes: &mut self.request_batch, sessions: &mut self.session_batch };
@@ -86,6 +92,15 @@ impl Clients {
         drop(tree);
         self.hand_over();
         result
+    }
+
+    /// Disconnects the clients of this core when the member's lease has ended. The replica does that for all cores, but it runs on
+    /// `core-0`, which a disk can block.
+    fn check_lease(&mut self, now: Duration) {
+        let end = self.exchange.lease_end();
+        if now >= end && std::mem::replace(&mut self.ended_lease, end) != end {
+            self.worker.hang_up_all();
+        }
     }
 
     /// Sends the collected requests to the replica on another core, if its queue has room.
@@ -163,7 +178,6 @@ mod tests {
     use crate::requests::acl::AccessOptions;
     use corral_proto::{ConnectRequest, Jute, OpCode, RequestHeader, Xid, Zxid};
     use std::net::Ipv4Addr;
-    use std::time::Duration;
 
     struct Nowhere;
 
@@ -174,6 +188,15 @@ mod tests {
 
         fn wake(&self, _: usize) {}
     }
+
+    const HELLO: ConnectRequest<'static> = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: Zxid::ZERO,
+        timeout_ms: 4000,
+        session_id: SessionId::NONE,
+        password: None,
+        read_only: None,
+    };
 
     /// The clients of a core without the replica, which takes nothing by itself.
     fn second_core(bounds: Bounds) -> (Arc<CoreExchange>, Clients) {
@@ -208,6 +231,22 @@ mod tests {
         assert!(!clients.owes_activity);
     }
 
+    /// Regression: while `core-0` hung in a write, the other cores served the old tree without a limit.
+    #[test]
+    fn a_core_disconnects_its_clients_when_the_lease_ends() {
+        let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
+        let at = |ms| Now { uptime: Duration::from_millis(ms), wall_ms: 0 };
+        exchange.set_lease_end(Some(at(2000).uptime));
+        let conn = clients.worker.open(Ipv4Addr::LOCALHOST.into());
+        let hello = HELLO.to_vec();
+        let _ =
+            clients.with_queue(at(0), |worker, tree, port| worker.frame(tree, port, Duration::ZERO, conn.slot, &hello));
+        let items = vec![Item::Session { conn, opened: Some((SessionId(7), 4000)) }];
+        clients.worker.deliver(Duration::ZERO, &Delivery { items, ..Delivery::default() });
+        let mut is_closing = |ms| clients.with_queue(at(ms), |worker, _, _| worker.output(conn.slot).unwrap().1);
+        assert_eq!([is_closing(1999), is_closing(2001)], [false, true]);
+    }
+
     #[test]
     fn a_core_tells_at_once_that_a_client_is_back_after_a_long_silence() {
         let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
@@ -226,17 +265,9 @@ mod tests {
             });
             heard.collect::<Vec<_>>()
         };
-        let hello = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: Zxid::ZERO,
-            timeout_ms: 4000,
-            session_id: SessionId::NONE,
-            password: None,
-            read_only: None,
-        };
         let ping = RequestHeader { xid: Xid::PING, op: OpCode::Ping.code() }.to_vec();
         let none: [Vec<SessionId>; 0] = [];
-        assert_eq!(hear(1000, hello.to_vec(), Some((SessionId(7), 4000))), none);
+        assert_eq!(hear(1000, HELLO.to_vec(), Some((SessionId(7), 4000))), none);
         assert_eq!(hear(3500, ping.clone(), None), [[SessionId(7)]]);
         assert_eq!(hear(3600, ping, None), none);
     }

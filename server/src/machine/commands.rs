@@ -7,6 +7,7 @@
 //! **Not here**: decisions ([`crate::replica`]), what changes the history here ([`super::replacement`]), the send queues of
 //! links ([`super::links`]), sockets and threads ([`CoreEnvironment`]).
 
+use super::deferred::session_of;
 use super::links::{LINKS_MAX, LinkEvent};
 use super::member::Member;
 use super::peers::{Arrival, Peers};
@@ -140,7 +141,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             };
             match came {
                 None => return Ok(()),
-                Some(LinkEvent::Message(message)) if self.must_wait(link, message.kind) => {
+                Some(LinkEvent::Message(message)) if self.must_wait(link, &message) => {
+                    if message.kind == PacketKind::Revalidate {
+                        self.replica.touch(&[session_of(&message)], now.uptime);
+                    }
                     Probe::ForwardedWriteWaitsForAdmission.hit();
                     self.admission.has_deferred = true;
                     self.peers().links.defer(link, message);
@@ -170,10 +174,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Returns true if a learner's packet must wait for admission. The question about a session writes nothing, but it must not
     /// overtake the session's requests.
-    fn must_wait(&mut self, link: LinkId, kind: PacketKind) -> bool {
-        match kind {
+    fn must_wait(&mut self, link: LinkId, message: &Message) -> bool {
+        match message.kind {
             PacketKind::Request => self.leads() && !self.admission.is_clear(&self.replica, &self.log().group),
-            PacketKind::Revalidate => self.peers().links.has_deferred(link),
+            PacketKind::Revalidate => self.peers().links.has_deferred(link, session_of(message)),
             _ => false,
         }
     }

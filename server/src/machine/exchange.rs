@@ -47,6 +47,8 @@ pub struct CoreExchange {
     pub tree: RwLock<Tree>,
     /// The newest transaction in the on-disk log. The tree of a leader may be ahead of it.
     pub(super) durable: AtomicI64,
+    /// The uptime in µs from which no core may serve, because `core-0` has not renewed the member's lease.
+    lease_end: AtomicI64,
     /// Writes and new sessions.
     pub(super) inbox: ArrayQueue<RequestBatch>,
     /// Requests that write nothing: resumed sessions and session activity.
@@ -72,6 +74,7 @@ impl CoreExchange {
         CoreExchange {
             host,
             durable: AtomicI64::new(tree.last_applied().0),
+            lease_end: AtomicI64::new(i64::MAX),
             tree: RwLock::new(tree),
             inbox: ArrayQueue::new(REQUEST_BATCHES * cores),
             session_inbox: ArrayQueue::new(REQUEST_BATCHES * cores),
@@ -90,6 +93,20 @@ impl CoreExchange {
     /// counter 0 begins an epoch and is never logged, so it counts as durable.
     pub fn is_durable(&self, upto: Zxid) -> bool {
         upto.counter() == 0 || upto.0 <= self.durable.load(Ordering::SeqCst)
+    }
+
+    /// The time from which no core may serve.
+    pub(super) fn lease_end(&self) -> Duration {
+        Duration::from_micros(self.lease_end.load(Ordering::Relaxed) as u64)
+    }
+
+    /// Publishes the end of the member's lease, if it serves on one.
+    pub(super) fn set_lease_end(&self, end: Option<Duration>) {
+        let us = end.map_or(i64::MAX, |end| end.as_micros() as i64 + 1);
+        // A store in every turn would take the cache line away from the other cores.
+        if self.lease_end.load(Ordering::Relaxed) != us {
+            self.lease_end.store(us, Ordering::Relaxed);
+        }
     }
 
     /// Wakes all cores.

@@ -10,16 +10,17 @@
 //!
 //! **Not here**: what packets mean ([`crate::replica`]), dialling and listening ([`super::CoreEnvironment`]).
 
+use super::deferred::{DeferredRequests, bytes_of};
 use super::send_queue::{SendQueue, StreamPiece};
-use crate::budget::{Budget, BudgetState};
+use crate::budget::BudgetState;
 use crate::consensus::leadership::LinkId;
 use crate::consensus::message::Message;
 use crate::coverage::Probe;
-use bytes::{Buf, Bytes, BytesMut};
-use corral_proto::Jute;
+use bytes::{Buf, BytesMut};
 use corral_proto::peer::{Packet, PacketKind, Parsed};
+use corral_proto::{Jute, SessionId};
 use crossbeam::channel::Receiver;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -47,9 +48,9 @@ struct Link<S> {
     remote: SocketAddr,
     inbound: BytesMut,
     outbound: SendQueue,
-    /// Forwarded requests that wait for admission, in order. At the bound the link is not read.
-    deferred: VecDeque<Message>,
-    deferred_bytes: Budget,
+    deferred: DeferredRequests,
+    /// The link with the lowest value is admitted next. It grows by the bytes that are admitted (start-time fair queueing).
+    turn: usize,
     /// Upper bound in bytes for the data of the next packet.
     data_max: usize,
     readable: bool,
@@ -64,11 +65,6 @@ impl<S> Link<S> {
         let queue = self.outbound.held.of("learner");
         BudgetState { bytes: queue.bytes.saturating_sub(in_flight), ..queue }
     }
-}
-
-/// The memory of a deferred request.
-fn bytes_of(message: &Message) -> usize {
-    size_of::<Message>() + message.bytes().len() + message.auth.as_ref().map_or(0, Bytes::len)
 }
 
 /// Registers the stream of a new link for events.
@@ -93,8 +89,8 @@ pub(super) struct Links<S> {
     held_max: usize,
     /// Links that must be written or read although no event announces it.
     dirty: Vec<LinkId>,
-    /// The link whose deferred request was admitted last.
-    admitted: LinkId,
+    /// The [`Link::turn`] of the request that was admitted last.
+    turn: usize,
     scratch: Box<[u8]>,
 }
 
@@ -108,7 +104,7 @@ impl<S: Read + Write> Links<S> {
             data_max,
             held_max,
             dirty: Vec::new(),
-            admitted: LinkId(0),
+            turn: 0,
             scratch: vec![0; READ].into(),
         }
     }
@@ -138,22 +134,11 @@ impl<S: Read + Write> Links<S> {
         watch(&mut stream, id)?;
         self.next += 1;
         let (inbound, outbound) = (BytesMut::new(), SendQueue::new(self.held_max));
-        let (deferred, deferred_bytes) = (VecDeque::new(), Budget::new(self.held_max));
+        let deferred = DeferredRequests::new(self.held_max);
         let (readable, half_closed) = (true, false);
         self.links.insert(
             id,
-            Link {
-                stream,
-                remote,
-                inbound,
-                outbound,
-                deferred,
-                deferred_bytes,
-                data_max,
-                readable,
-                half_closed,
-                ended: None,
-            },
+            Link { stream, remote, inbound, outbound, deferred, turn: 0, data_max, readable, half_closed, ended: None },
         );
         self.dirty.push(id);
         Ok(id)
@@ -206,30 +191,34 @@ impl<S: Read + Write> Links<S> {
     /// Keeps a forwarded request until it is admitted.
     pub(super) fn defer(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.links.get_mut(&id) else { return };
-        // A slice would keep the link's whole receive buffer alive.
-        let copy = |bytes: Option<Bytes>| bytes.as_deref().map(Bytes::copy_from_slice);
-        link.deferred_bytes.hold(bytes_of(&message));
-        link.deferred.push_back(Message { data: copy(message.data), auth: copy(message.auth), ..message });
+        link.turn = link.turn.max(self.turn);
+        link.deferred.push(message);
     }
 
-    /// Returns true if requests of this link wait for admission.
-    pub(super) fn has_deferred(&self, id: LinkId) -> bool {
-        self.links.get(&id).is_some_and(|link| !link.deferred.is_empty())
+    /// Returns true if requests of this session wait for admission on this link.
+    pub(super) fn has_deferred(&self, id: LinkId, session: SessionId) -> bool {
+        self.links.get(&id).is_some_and(|link| link.deferred.has(session))
     }
 
     /// Bytes of the requests that wait for admission on all links.
     pub(super) fn deferred_bytes(&self) -> usize {
-        self.links.values().map(|link| link.deferred_bytes.held()).sum()
+        self.links.values().map(|link| link.deferred.bytes.held()).sum()
     }
 
-    /// The next request that waits for admission. The links take turns.
+    /// The next request that waits for admission. The links get equal shares of the bytes.
     pub(super) fn next_deferred(&mut self) -> Option<(LinkId, Message)> {
-        let in_turn = self.links.range(LinkId(self.admitted.0 + 1)..).chain(self.links.range(..=self.admitted));
-        self.admitted = in_turn.filter(|(_, link)| !link.deferred.is_empty()).map(|(id, _)| *id).next()?;
-        let link = self.links.get_mut(&self.admitted)?;
-        let message = link.deferred.pop_front()?;
-        link.deferred_bytes.release(bytes_of(&message));
-        Some((self.admitted, message))
+        let waiting = self.links.iter_mut().filter(|(_, link)| !link.deferred.is_empty());
+        let (id, link) = waiting.min_by_key(|(_, link)| link.turn)?;
+        let message = link.deferred.pop()?;
+        self.turn = link.turn;
+        link.turn += bytes_of(&message);
+        Some((*id, message))
+    }
+
+    /// The oldest waiting request of a link that is not read because too many of them wait.
+    pub(super) fn next_excess(&mut self) -> Option<(LinkId, Message)> {
+        let (id, link) = self.links.iter_mut().find(|(_, link)| link.deferred.bytes.is_full())?;
+        Some((*id, link.deferred.pop()?))
     }
 
     /// Queues a stream on a link. `wanted` lives as long as the stream is queued.
@@ -258,7 +247,7 @@ impl<S: Read + Write> Links<S> {
     /// Returns true if a link must not be read, because too many of its requests wait. Only a learner that does not bound what it
     /// forwards gets that far.
     pub(super) fn is_paused(&self, id: LinkId) -> bool {
-        self.links.get(&id).is_some_and(|link| link.deferred_bytes.is_full() && link.ended.is_none())
+        self.links.get(&id).is_some_and(|link| link.deferred.bytes.is_full() && link.ended.is_none())
     }
 
     /// Keeps a link on the list after it was flushed, if it may have something to read.
@@ -392,6 +381,7 @@ const DATA: usize = 16;
 mod tests {
     use super::*;
     use crate::budget::Bounds;
+    use bytes::Bytes;
     use bytes::Bytes;
     use corral_proto::Zxid;
 

@@ -10,6 +10,8 @@
 
 use super::admission::Admission;
 use super::alarm::Alarm;
+use super::deferred::bytes_of;
+use super::exchange::ReplicaRequest;
 use super::exchange::{CoreExchange, RequestBatch};
 use super::links::Links;
 use super::peers::Peers;
@@ -216,15 +218,17 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         loop {
             direct.admission.refill(|| pop(&exchange.inbox, INBOX_STEP));
-            let Admission { current, has_deferred, is_learners_turn, .. } = &*direct.admission;
+            let Admission { current, has_deferred, .. } = &*direct.admission;
             if current.is_empty() && !has_deferred || !direct.is_open() {
                 break;
             }
-            let is_learners_turn = *has_deferred && (*is_learners_turn || current.is_empty());
-            direct.admission.is_learners_turn = !is_learners_turn;
-            if !is_learners_turn {
+            if !direct.admission.is_learners_turn() {
+                let before = direct.admission.current.taken;
                 at = direct.admit_next(exchange, &tree, at);
+                let bytes = size_of::<ReplicaRequest>() + direct.admission.current.taken - before;
+                direct.admission.admitted(bytes, false, now.uptime);
             } else if let Some((link, message)) = peers.as_mut().and_then(|peers| peers.links.next_deferred()) {
+                direct.admission.admitted(bytes_of(&message), true, now.uptime);
                 direct.replica.hear(&tree, direct.log, now, link, message);
             } else {
                 direct.admission.has_deferred = false;
@@ -233,6 +237,26 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         drop(tree);
         if batches > 0 {
             exchange.took_batches();
+        }
+    }
+
+    /// Makes room on links that are not read, if admission has been stuck for a tick ([`Admission`]).
+    pub(super) fn shed(&mut self, now: Now) {
+        let Member { exchange, replica, log, admission, peers: Some(peers), .. } = self else { return };
+        if !admission.has_deferred {
+            admission.moved_at = now.uptime;
+        } else if now.uptime >= admission.moved_at + self.options.tick {
+            while let Some((link, message)) = peers.links.next_excess() {
+                replica.shed(&exchange.tree.read(), &mut log.as_mut().expect(OPEN).group, now, link, message);
+            }
+        }
+    }
+
+    /// Tells all cores until when they may serve if this one hangs. A lease that has ended stays published until they have been
+    /// told to close their connections.
+    pub(super) fn publish_lease(&self) {
+        if !self.replica.has_deliveries() {
+            self.exchange.set_lease_end(self.replica.lease_end());
         }
     }
 

@@ -19,6 +19,7 @@ mod admission;
 mod alarm;
 mod clients;
 mod commands;
+mod deferred;
 mod durability;
 mod exchange;
 mod jobs;
@@ -221,6 +222,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             member.expire(now);
             member.reap(now);
             member.hear(now, environment)?;
+            member.shed(now);
             member.submit(now, environment)?;
             if member.has_commands() {
                 member.send(now, environment)?;
@@ -228,6 +230,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             let later = environment.now();
             member.complete(later, environment)?;
             let own = member.apply(clients.worker.wants_changes(), later, environment);
+            member.publish_lease();
             clients.deliver(member.direct(later), &own, later);
             // A few replies leave before the learners hear of the commit. Many replies would delay the
             // learners' clients. Without replies, the system call in which this core goes to sleep also

@@ -37,6 +37,9 @@ const EXPIRE_STEP: usize = 256;
 /// No more sessions expire while this many are being closed.
 const CLOSING_MAX: usize = 2048;
 
+/// A write of at most this many bytes is never shed.
+const SMALL_WRITE: usize = 1 << 10;
+
 /// The session and xid of transactions that a leader creates by itself.
 const NOBODYS: (SessionId, Xid) = (SessionId::NONE, Xid(0));
 
@@ -412,6 +415,21 @@ impl Replica {
         };
         while let Some((_, link, answer)) = leading.renewals.pop_front_if(|(waits_for, ..)| *waits_for <= proposed) {
             self.commands.push(Command::Send(link, answer));
+        }
+    }
+
+    /// Handles a learner's request for which admission control has no room. A large write fails with `ThrottledOp`. Anything else
+    /// takes hardly more memory than that refusal would.
+    pub fn shed(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, said: Message) {
+        let request = ForwardedRequest::decode(said.bytes()).ok().filter(|_| said.kind == PacketKind::Request);
+        let is_large = |request: &ForwardedRequest<'_>| {
+            request.body.len() > SMALL_WRITE && OpCode::from_code(request.op).is_some_and(crate::requests::is_write)
+        };
+        match request.filter(is_large) {
+            Some(request) if self.leadership().is_some_and(|leadership| leadership.is_synchronized(link)) => {
+                self.refused(log, now, (request.session, request.xid), link, ErrorCode::ThrottledOp);
+            }
+            _ => self.hear(tree, log, now, link, said),
         }
     }
 

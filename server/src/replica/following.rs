@@ -13,11 +13,23 @@ use super::lease::Lease;
 use super::{PendingClient, ReplicaOptions};
 use crate::consensus::leadership::LinkId;
 use crate::consensus::learner::Learner;
+use crate::consensus::message::{Extension, Message};
 use crate::requests::ReadsWithWrite;
 use crate::requests::session::ConnId;
-use corral_proto::{ServerId, SessionId, TxnHeader, Xid, Zxid};
+use corral_proto::peer::PacketKind;
+use corral_proto::peer::learner::ActiveSession;
+use corral_proto::{Jute, ServerId, SessionId, TxnHeader, Xid, Zxid};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
+
+/// Upper bound for the active sessions in one reply to a ping, in bytes. Each takes 12. Apache's leaders close the link after a
+/// packet of more than 2 MiB.
+pub(super) const HEARD_BYTES_MAX: usize = 12 << 16;
+
+/// Adds a learner's clock to its packet ([`super::lease`]).
+pub(super) fn stamp(message: Message, now: Duration) -> Message {
+    message.with_extension(Extension::Stamp, now.as_micros() as u64)
+}
 
 pub(super) struct FollowerState {
     pub(super) learner: Learner,
@@ -45,6 +57,9 @@ pub(super) struct FollowerState {
     patience: (Duration, Duration),
     silent_until: Duration,
     pub(super) lease: Lease,
+    half_tick: Duration,
+    /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those.
+    next_heartbeat: Option<Duration>,
 }
 
 /// A request that was forwarded to the leader and has not come back.
@@ -75,6 +90,8 @@ impl FollowerState {
             patience,
             silent_until: now + patience.0,
             lease: Lease::new(patience.1 + options.tick),
+            half_tick: options.tick / 2,
+            next_heartbeat: None,
         }
     }
 
@@ -87,6 +104,37 @@ impl FollowerState {
     /// The time at which this member gives up the leader.
     pub(super) fn deadline(&self) -> Duration {
         self.silent_until
+    }
+
+    /// Renews the lease with the leader's ping, and returns the packets that answer it.
+    pub(super) fn pinged(&mut self, ping: &Message, now: Duration) -> Vec<Message> {
+        let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
+        self.lease.renew(self.learner.committed(), returned.unwrap_or(now));
+        self.lease.advance(self.learner.applicable());
+        self.next_heartbeat = returned.map(|_| now + self.half_tick);
+        self.heartbeat(ping.zxid, now)
+    }
+
+    /// The time at which [`FollowerState::due_heartbeat`] has packets.
+    pub(super) fn next_heartbeat(&self) -> Option<Duration> {
+        self.next_heartbeat
+    }
+
+    /// The packets of a heartbeat that no ping has asked for, if one is due. They keep the leader's stamp fresh while its pings wait
+    /// in a long queue, or are rarer than this member's ticks.
+    pub(super) fn due_heartbeat(&mut self, now: Duration) -> Vec<Message> {
+        let Some(due) = self.next_heartbeat.as_mut().filter(|due| **due <= now) else { return Vec::new() };
+        *due = now + self.half_tick;
+        self.heartbeat(self.learner.committed(), now)
+    }
+
+    /// Stamped pings that report the sessions which were active since the last report.
+    fn heartbeat(&mut self, zxid: Zxid, now: Duration) -> Vec<Message> {
+        let heard = std::mem::take(&mut self.touched_sessions).into_iter();
+        let data: Vec<u8> =
+            heard.flat_map(|(session, timeout_ms)| ActiveSession { session, timeout_ms }.to_vec()).collect();
+        let parts = data.chunks(HEARD_BYTES_MAX).chain(data.is_empty().then_some(&[][..]));
+        parts.map(|part| stamp(Message::with(PacketKind::Ping, zxid, part.to_vec()), now)).collect()
     }
 
     /// The configuration key that sets this time-out.

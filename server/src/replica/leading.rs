@@ -266,6 +266,11 @@ impl LeaderState {
         }
     }
 
+    /// The time by which all learners have left this leader if it sends no more pings.
+    pub(super) fn deserted_by(&self) -> Duration {
+        self.next_ping_at + self.patience + self.tick
+    }
+
     /// The earliest time at which [`LeaderState::tick`] has something to do.
     pub(super) fn deadline(&self) -> Duration {
         match self.leadership.is_established() {

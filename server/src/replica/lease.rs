@@ -1,7 +1,7 @@
 //! Bounds how stale a learner's tree may be while it serves: a follower or an observer serves only on a lease.
 //!
 //! A ping travels behind everything that the leader had committed when it sent the ping. So once the learner has applied all
-//! that, its tree is as fresh as the ping. To know the ping's age, the learner stamps its own packets with its clock, and a Corral
+//! that, its tree is as fresh as the ping. To know the ping's age, the learner sends its clock's time twice a tick, and a Corral
 //! leader returns the newest stamp with each ping. An Apache leader returns none, and then the ping counts as sent when it
 //! arrived. That still covers the learner's own disk, but not a slow link.
 //!

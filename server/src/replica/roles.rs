@@ -7,20 +7,19 @@
 //!
 //! **Not here**: the protocols of the roles ([`crate::consensus`]), requests of clients ([`super::clients`]).
 
-use super::following::FollowerState;
+use super::following::{FollowerState, stamp};
 use super::leading::LeaderState;
 use super::{Command, LogState, Now, Replica, Role, TxnOrigin};
 use crate::consensus::election::{Elected, LOST_HISTORY, Outbox};
 use crate::consensus::leadership::{self, Leadership, LinkId};
 use crate::consensus::learner::{self, Learner};
-use crate::consensus::message::{Extension, Message};
+use crate::consensus::message::Message;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::Tree;
 use corral_engine::txnlog::{Durable, GroupCommit};
-use corral_proto::peer::learner::ActiveSession;
 use corral_proto::peer::{Notification, PacketKind, PeerState};
-use corral_proto::{Jute, ServerId, TxnEntry, Zxid};
+use corral_proto::{ServerId, TxnEntry, Zxid};
 use std::time::Duration;
 
 /// How often a member tries to connect to the leader that it has elected, and the unit of the pauses in
@@ -28,10 +27,6 @@ use std::time::Duration;
 /// only a moment later. (Apache tries five times, 100 ms apart.)
 const TRIES: u32 = 11;
 const PAUSE: Duration = Duration::from_millis(1);
-
-/// Upper bound for the active sessions in one reply to a ping, in bytes. Each takes 12. Apache's leaders close the link after a
-/// packet of more than 2 MiB.
-pub(super) const HEARD_BYTES_MAX: usize = 12 << 16;
 
 impl Replica {
     /// The log is durable up to `durable`. This is the member's acknowledgement.
@@ -133,6 +128,8 @@ impl Replica {
                     let hint = if self.serving || self.election.may_count() { "" } else { NEWCOMER_HINT };
                     self.look(now, &format!("the leader was silent for {limit} ticks{hint}"));
                 } else if self.serving {
+                    let pings = following.due_heartbeat(now);
+                    self.commands.extend(pings.into_iter().map(|ping| Command::Send(following.link, ping)));
                     self.check_lease(now);
                 }
             }
@@ -153,7 +150,8 @@ impl Replica {
             Role::Looking => self.election.deadline(),
             Role::Connecting { again_at, by, .. } => Some(again_at.map_or(*by, |at| at.min(*by))),
             Role::Following(following) => {
-                Some(self.lease_end().map_or(following.deadline(), |end| end.min(following.deadline())))
+                let heartbeat = following.next_heartbeat().filter(|_| self.serving);
+                [Some(following.deadline()), self.lease_end(), heartbeat].into_iter().flatten().min()
             }
             Role::Leading(_) if self.options.ensemble.is_alone(self.options.me) => None,
             Role::Leading(leading) => Some(leading.deadline()),
@@ -161,10 +159,14 @@ impl Replica {
         role.into_iter().chain(self.read_only_from()).min()
     }
 
-    /// When this learner must stop serving unless its lease is renewed.
-    fn lease_end(&self) -> Option<Duration> {
-        let Role::Following(following) = &self.role else { return None };
-        (self.serving && !mutation::is_on(Mutation::StaleLearnersServe)).then(|| following.lease.end())
+    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings.
+    pub fn lease_end(&self) -> Option<Duration> {
+        match &self.role {
+            _ if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) => None,
+            Role::Following(following) => Some(following.lease.end()),
+            Role::Leading(leading) if !self.options.ensemble.is_alone(self.options.me) => Some(leading.deserted_by()),
+            _ => None,
+        }
     }
 
     /// Leaves the leader if the tree may be too stale to serve. Returns false if so.
@@ -388,6 +390,16 @@ impl Replica {
         }
     }
 
+    /// The tree was restored from the unchanged history, which ends with `end`. That is where it ended before, or the beginning of
+    /// the next epoch if a snapshot was taken there. Votes that say otherwise are made again.
+    pub fn reloaded(&mut self, now: Duration, end: Zxid) {
+        let has_moved = end != self.epochs.last;
+        self.truncated(end);
+        if has_moved && matches!(self.role, Role::Looking) {
+            self.start_election_if_ready(now);
+        }
+    }
+
     /// The history cannot be truncated as the leader wants, for this reason. It is unchanged and ends with `end`, and the tree
     /// was restored from it.
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
@@ -608,21 +620,8 @@ impl Replica {
         let Role::Following(following) = &mut self.role else { return };
         match message.kind {
             PacketKind::Ping => {
-                let sent = message.extension(Extension::Stamp).map_or(now, |us| Duration::from_micros(us).min(now));
-                following.lease.renew(following.learner.committed(), sent);
-                following.lease.advance(following.learner.applicable());
-                let heard = std::mem::take(&mut following.touched_sessions);
-                let heard = heard.into_iter().map(|(session, timeout_ms)| ActiveSession { session, timeout_ms });
-                let mut data: Vec<u8> = heard.flat_map(|touched| touched.to_vec()).collect();
-                loop {
-                    let rest = data.split_off(data.len().min(HEARD_BYTES_MAX));
-                    let pong = stamp(Message::with(PacketKind::Ping, message.zxid, data), now);
-                    self.commands.push(Command::Send(following.link, pong));
-                    if rest.is_empty() {
-                        break;
-                    }
-                    data = rest;
-                }
+                let pongs = following.pinged(&message, now);
+                self.commands.extend(pongs.into_iter().map(|pong| Command::Send(following.link, pong)));
             }
             PacketKind::Sync => following.sync_answered(),
             _ => self.revalidated(&message),
@@ -644,11 +643,6 @@ impl Replica {
             self.commands.push(Command::AdoptEpoch(epoch));
         }
     }
-}
-
-/// Adds a learner's clock to its packet ([`super::lease`]).
-fn stamp(message: Message, now: Duration) -> Message {
-    message.with_extension(Extension::Stamp, now.as_micros() as u64)
 }
 
 /// Said when a leader gives up while this member has no data.

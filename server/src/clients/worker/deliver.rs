@@ -114,16 +114,21 @@ impl Worker {
                 }
                 Item::CloseAll { read_only } => {
                     self.read_only = *read_only;
-                    let served = |(slot, conn): (usize, &Conn)| match conn.phase {
-                        Phase::Open(_) | Phase::Opening { .. } => Some(slot as u32),
-                        Phase::New | Phase::Queued | Phase::Closing => None,
-                    };
-                    let served: Vec<u32> = self.conns.iter().filter_map(served).collect();
-                    served.into_iter().for_each(|slot| self.hang_up(slot));
+                    self.hang_up_all();
                 }
             }
         }
         changes.for_each(|change| self.notify(change));
+    }
+
+    /// Closes all connections that have or request a session.
+    pub(crate) fn hang_up_all(&mut self) {
+        let served = |(slot, conn): (usize, &Conn)| match conn.phase {
+            Phase::Open(_) | Phase::Opening { .. } => Some(slot as u32),
+            Phase::New | Phase::Queued | Phase::Closing => None,
+        };
+        let served: Vec<u32> = self.conns.iter().filter_map(served).collect();
+        served.into_iter().for_each(|slot| self.hang_up(slot));
     }
 
     fn notify(&mut self, change: &Change) {

@@ -261,7 +261,7 @@ fn many_active_sessions_are_reported_in_several_packets() {
         member.hear(link, Message::about(PacketKind::Ping, PROPOSED[1]));
         member.told.iter().map(|said| said.bytes().len()).collect::<Vec<_>>()
     };
-    let max = roles::HEARD_BYTES_MAX;
+    let max = following::HEARD_BYTES_MAX;
     assert_eq!(lens(&mut member), [max, max, max, 12 * 200_000 - 3 * max]);
     assert_eq!(lens(&mut member), [0], "the leader must hear something");
 }
@@ -467,6 +467,19 @@ fn a_learner_whose_pings_are_late_stops_serving() {
             );
         }
         assert_eq!(member.replica.state().is_some(), lag_per_tick.is_zero());
+    }
+}
+
+/// Regression: stamps were made only in reply to pings, so a long queue towards the learner counted twice against its lease.
+#[test]
+fn a_learner_sends_stamps_while_no_ping_arrives() {
+    let (mut member, link) = hostile::follows(9);
+    let returned = member.now.as_micros() as u64;
+    member.hear(link, Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, returned));
+    for _ in 0..4 {
+        member.pass(Duration::from_millis(TICK_MS / 2));
+        let newest = member.told.last().and_then(|said| said.extension(Extension::Stamp));
+        assert_eq!(newest, Some(member.now.as_micros() as u64));
     }
 }
 
