@@ -382,7 +382,6 @@ mod tests {
     use super::*;
     use crate::budget::Bounds;
     use bytes::Bytes;
-    use bytes::Bytes;
     use corral_proto::Zxid;
 
     const QUEUE_MAX: usize = Bounds::PRODUCTION.learner;
@@ -429,6 +428,26 @@ mod tests {
         assert!(links.has_pieces());
         links.flush(link);
         assert!(!links.has_pieces() && links.has_streamed(link));
+    }
+
+    #[test]
+    fn links_share_admission_by_bytes_and_only_a_full_one_has_an_excess() {
+        let mut links = Links::new(1 << 20, 100_000);
+        let remote = SocketAddr::from(([127, 0, 0, 1], 2888));
+        let [large, small] = [(); 2].map(|()| links.dialed(io::empty(), remote, &mut |_, _| Ok(())).unwrap());
+        let request =
+            |session: u8, len| Message::with(PacketKind::Request, Zxid(-1), [vec![0; 7], vec![session; len]].concat());
+        (0..3).for_each(|_| links.defer(large, request(1, 40_000)));
+        (0..5).for_each(|_| links.defer(small, request(2, 10)));
+        assert!(
+            links.is_paused(large)
+                && links.has_deferred(small, SessionId(2))
+                && !links.has_deferred(small, SessionId(1))
+        );
+        assert_eq!([(); 2].map(|()| links.next_excess().map(|(link, _)| link)), [Some(large), None]);
+        let order: Vec<_> = std::iter::from_fn(|| links.next_deferred()).map(|(link, _)| link).collect();
+        assert_eq!(order, [large, small, small, small, small, small, large]);
+        assert!(!links.has_deferred(small, SessionId(2)));
     }
 
     /// An unidentified peer cannot make this member buffer megabytes for a first packet.

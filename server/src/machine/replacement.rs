@@ -167,14 +167,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         );
         self.close_log(environment)?;
         let (end, last) = (self.restore_tree(environment)?, self.replica.epochs().last);
-        // A snapshot that was taken at the beginning of an epoch has a zxid that was never logged.
-        if end < last || end > last && end.counter() > 0 {
+        if !self.replica.reloaded(environment.now().uptime, end) {
             return Err(format!(
                 "{}: the log ends with {end}, but it had all up to {last}; restart this server",
                 self.options.log.dir.display()
             ));
         }
-        self.replica.reloaded(environment.now().uptime, end);
         Ok(())
     }
 

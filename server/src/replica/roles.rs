@@ -390,14 +390,18 @@ impl Replica {
         }
     }
 
-    /// The tree was restored from the unchanged history, which ends with `end`. That is where it ended before, or the beginning of
-    /// the next epoch if a snapshot was taken there. Votes that say otherwise are made again.
-    pub fn reloaded(&mut self, now: Duration, end: Zxid) {
-        let has_moved = end != self.epochs.last;
+    /// The tree was restored from the unchanged history, which ends with `end`. That must be where it ended before, or the beginning
+    /// of a later epoch if a snapshot was taken there; then the member votes again. Returns false if it is neither.
+    pub fn reloaded(&mut self, now: Duration, end: Zxid) -> bool {
+        let last = self.epochs.last;
+        if end < last || end > last && end.counter() > 0 {
+            return false;
+        }
         self.truncated(end);
-        if has_moved && matches!(self.role, Role::Looking) {
+        if end > last && matches!(self.role, Role::Looking) {
             self.start_election_if_ready(now);
         }
+        true
     }
 
     /// The history cannot be truncated as the leader wants, for this reason. It is unchanged and ends with `end`, and the tree

@@ -122,7 +122,7 @@ impl Worker {
     }
 
     /// Closes all connections that have or request a session.
-    pub(crate) fn hang_up_all(&mut self) {
+    pub fn hang_up_all(&mut self) {
         let served = |(slot, conn): (usize, &Conn)| match conn.phase {
             Phase::Open(_) | Phase::Opening { .. } => Some(slot as u32),
             Phase::New | Phase::Queued | Phase::Closing => None,

@@ -483,6 +483,34 @@ fn a_learner_sends_stamps_while_no_ping_arrives() {
     }
 }
 
+/// Regression: after an interrupted transfer, a member whose newest snapshot was taken at the beginning of an epoch exited.
+#[test]
+fn a_reloaded_history_may_end_at_the_beginning_of_the_next_epoch() {
+    let (mut member, next_epoch) = (Member::new(), Zxid::new(2, 0));
+    for (end, is_same) in [(Zxid(START.0 - 1), false), (Zxid(START.0 + 1), false), (START, true), (next_epoch, true)] {
+        assert_eq!(member.replica.reloaded(member.now, end), is_same, "{end}");
+    }
+    assert_eq!(member.replica.epochs().last, next_epoch);
+}
+
+/// Regression: the acknowledgements of an Apache follower waited behind its large writes, and those for its acknowledgements.
+#[test]
+fn a_large_write_that_is_shed_fails_in_its_place() {
+    let (mut leader, link) = hostile::leads(4);
+    let now = Now { uptime: leader.now, wall_ms: 0 };
+    for request in [hostile::create_session(), hostile::forwarded(SessionId(77), OpCode::SetData, &[0; 100_000])] {
+        leader.replica.shed(&leader.tree, &mut leader.log, now, link, request);
+    }
+    // The log takes its batch with the next packet.
+    leader.hear(link, Message::about(PacketKind::Ping, START));
+    let txns: Vec<_> =
+        leader.replica.proposals.iter().map(|logged| TxnEntry::decode(&logged.record).unwrap().txn).collect();
+    assert_eq!(
+        txns,
+        [Txn::CreateSession { timeout_ms: 9000 }, Txn::Error(corral_proto::ErrorCode::ThrottledOp.code())]
+    );
+}
+
 /// Before the fix, a learner was given up after a fixed time although it made progress, and started again
 /// from nothing.
 #[test]
