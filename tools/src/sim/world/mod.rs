@@ -322,10 +322,11 @@ impl World {
         self.check_end();
         // The clients send nothing but pings now, and their sessions must live. This takes many steps, so not all runs do it.
         let idles = self.plan.seed.is_multiple_of(4) && self.plan.size.steps > 0;
-        let until = self.now + if idles { 2 * TIMEOUT } else { Duration::ZERO };
+        let until = self.now + if idles { 3 * TIMEOUT } else { Duration::ZERO };
         while self.now < until {
-            // All timeouts of the last fault have passed after half of this time. An idle ensemble must keep its links.
-            self.is_undisturbed |= self.now + TIMEOUT >= until && self.plan.settings.epoch_max == u32::MAX;
+            // An idle ensemble must keep its links once the last fault has no effect any more. That takes up to 1.5 s, because a
+            // log tries again only a second after its disk was full.
+            self.is_undisturbed |= self.now + TIMEOUT / 2 >= until && self.plan.settings.epoch_max == u32::MAX;
             self.step();
         }
         self.counts.time = self.now;
