@@ -59,8 +59,10 @@ corral_engine::probes! {
     ForwardedWriteWaitsForAdmission,
     /// A link was closed because too much committed data waited for it.
     SlowLearnerDropped,
-    /// A learner has stopped serving because its tree was too stale.
+    /// A learner has left its leader because it could not apply what had arrived.
     LeaseExpired,
+    /// A learner with a slow link has stopped serving until it has caught up.
+    StaleLearnerKeepsItsLink,
     /// A leader has kept log that its snapshots cover, for a learner.
     LogKeptForLearner,
     /// A learner was dropped because too much log was kept for it.

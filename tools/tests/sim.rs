@@ -131,15 +131,16 @@ fn a_seed_gives_the_same_run_each_time() {
 
 /// Seeds that notice mutations which few seeds notice. After a change of the server another seed may notice them. The hunt
 /// finds it, which takes longer, and prints it with `--nocapture`.
-const KNOWN: [(Mutation, u64); 8] = [
-    (Mutation::RequestsKeepTheirClientsNumbers, 288),
-    (Mutation::EpochsAreEstablishedWithoutAQuorum, 26),
-    (Mutation::TruncationIsSkipped, 30),
-    (Mutation::NewcomersElectEachOther, 23),
-    (Mutation::CoresReadBeforeTheyAreTold, 24),
-    (Mutation::DamagedFilesStay, 21),
-    (Mutation::BurstsCloseLinks, 31),
-    (Mutation::StaleLearnersServe, 15),
+const KNOWN: [(Mutation, u64); 9] = [
+    (Mutation::RequestsKeepTheirClientsNumbers, 249),
+    (Mutation::EpochsAreEstablishedWithoutAQuorum, 22),
+    (Mutation::TruncationIsSkipped, 22),
+    (Mutation::CoresReadBeforeTheyAreTold, 94),
+    (Mutation::SessionsHaveManyOwners, 26),
+    (Mutation::DamagedLogsAreDeletedWithoutASnapshot, 20),
+    (Mutation::BurstsCloseLinks, 41),
+    (Mutation::TruncationNeedsNoProof, 62),
+    (Mutation::ShutdownLeavesALogGap, 20),
 ];
 
 /// A plan in which the faults that `round` returns, each with its duration in ms, happen every `every_ms`.

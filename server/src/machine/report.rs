@@ -41,7 +41,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let (log, figures) = (self.log(), &self.figures);
         let now = self.exchange.host.uptime();
         ReplicaReport {
-            state: self.replica.state(),
+            state: self.replica.state().filter(|_| !self.replica.is_stale()),
             leader: self.replica.leader(),
             phase: self.replica.phase(),
             elections: self.replica.elections().clone(),

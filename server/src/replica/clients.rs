@@ -295,7 +295,7 @@ impl Replica {
     pub fn takes_clients(&self) -> bool {
         let is_leader = matches!(self.role, Role::Leading(_));
         let alone = self.options.ensemble.is_alone(self.options.me);
-        self.serving && (!is_leader || self.options.leader_serves || alone) || self.is_read_only()
+        self.serving && !self.is_stale() && (!is_leader || self.options.leader_serves || alone) || self.is_read_only()
     }
 
     /// The sessions whose timeouts this member watches: on a leader all, without a quorum those of its read-only

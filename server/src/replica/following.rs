@@ -57,6 +57,8 @@ pub(super) struct FollowerState {
     patience: (Duration, Duration),
     silent_until: Duration,
     pub(super) lease: Lease,
+    /// The lease has ended, and the clients were disconnected.
+    pub(super) is_stale: bool,
     half_tick: Duration,
     /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those.
     next_heartbeat: Option<Duration>,
@@ -90,6 +92,7 @@ impl FollowerState {
             patience,
             silent_until: now + patience.0,
             lease: Lease::new(patience.1 + options.tick),
+            is_stale: false,
             half_tick: options.tick / 2,
             next_heartbeat: None,
         }
@@ -109,7 +112,7 @@ impl FollowerState {
     /// Renews the lease with the leader's ping, and returns the packets that answer it.
     pub(super) fn pinged(&mut self, ping: &Message, now: Duration) -> Vec<Message> {
         let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
-        self.lease.renew(self.learner.committed(), returned.unwrap_or(now));
+        self.lease.renew(self.learner.committed(), returned.unwrap_or(now), now);
         self.lease.advance(self.learner.applicable());
         self.next_heartbeat = returned.map(|_| now + self.half_tick);
         self.heartbeat(ping.zxid, now)

@@ -5,9 +5,12 @@
 //! leader returns the newest stamp with each ping. An Apache leader returns none, and then the ping counts as sent when it
 //! arrived. That still covers the learner's own disk, but not a slow link.
 //!
+//! A learner whose pings are old when they arrive has a slow link. It keeps the link, because a new synchronization would need the
+//! same bandwidth, and serves again when it has caught up. One that cannot even apply what has arrived is *stalled*, and leaves.
+//!
 //! **Invariant**: while the lease holds, the tree has every transaction that the leader had committed one term ago.
 //!
-//! **Not here**: leaving the leader when the lease ends ([`super::roles`]).
+//! **Not here**: disconnecting the clients and leaving the leader ([`super::roles`]).
 
 use corral_proto::Zxid;
 use std::collections::VecDeque;
@@ -18,8 +21,10 @@ pub(super) struct Lease {
     term: Duration,
     /// The tree has everything that the leader had committed at this time.
     fresh_as_of: Duration,
-    /// The same will hold for each of these times once the transaction beside it is applied.
-    renewals: VecDeque<(Zxid, Duration)>,
+    /// The tree has every commit that had arrived at this time.
+    applied_as_of: Duration,
+    /// The next values of these two times. They count once the transaction beside them is applied.
+    renewals: VecDeque<(Zxid, Duration, Duration)>,
     /// The leader's commit point when the learner acknowledged `NEWLEADER`.
     synchronized: Zxid,
 }
@@ -27,37 +32,50 @@ pub(super) struct Lease {
 impl Lease {
     /// A lease that lasts for `term` after each renewal. That is `syncLimit`, and a tick for a stamp's way to the leader and back.
     pub(super) fn new(term: Duration) -> Lease {
-        Lease { term, fresh_as_of: Duration::ZERO, renewals: VecDeque::new(), synchronized: Zxid::ZERO }
+        Lease {
+            term,
+            fresh_as_of: Duration::ZERO,
+            applied_as_of: Duration::ZERO,
+            renewals: VecDeque::new(),
+            synchronized: Zxid::ZERO,
+        }
     }
 
     /// The learner acknowledges `NEWLEADER`. The leader's reply travels behind everything that is committed by now.
     pub(super) fn acknowledged(&mut self, committed: Zxid, now: Duration) {
-        (self.synchronized, self.fresh_as_of) = (committed, now);
+        (self.synchronized, self.fresh_as_of, self.applied_as_of) = (committed, now, now);
     }
 
     /// The learner begins to serve. If nothing was committed since its acknowledgement, the leader may have waited for its quorum,
     /// and its reply was behind nothing.
     pub(super) fn begin(&mut self, committed: Zxid, now: Duration) {
+        self.applied_as_of = now;
         if committed == self.synchronized {
             self.fresh_as_of = now;
         }
     }
 
     /// A ping has arrived that was sent at `sent` or later, when the leader had committed everything up to `committed`.
-    pub(super) fn renew(&mut self, committed: Zxid, sent: Duration) {
-        self.renewals.push_back((committed, sent));
+    pub(super) fn renew(&mut self, committed: Zxid, sent: Duration, now: Duration) {
+        self.renewals.push_back((committed, sent, now));
     }
 
     /// Everything up to `applied` is committed and durable here.
     pub(super) fn advance(&mut self, applied: Zxid) {
-        while let Some((_, sent)) = self.renewals.pop_front_if(|(committed, _)| *committed <= applied) {
+        while let Some((_, sent, arrived)) = self.renewals.pop_front_if(|(committed, ..)| *committed <= applied) {
             self.fresh_as_of = self.fresh_as_of.max(sent);
+            self.applied_as_of = arrived;
         }
     }
 
     /// The time from which the learner must not serve.
     pub(super) fn end(&self) -> Duration {
         self.fresh_as_of + self.term
+    }
+
+    /// The time from which the learner is stalled. It is not before [`Lease::end`].
+    pub(super) fn stalled_from(&self) -> Duration {
+        self.applied_as_of.max(self.fresh_as_of) + self.term
     }
 }
 
@@ -72,11 +90,11 @@ mod tests {
         lease.acknowledged(Zxid(5), s(1));
         lease.begin(Zxid(6), s(3));
         assert_eq!(lease.end(), s(11), "the leader's reply was behind a commit");
-        lease.renew(Zxid(8), s(4));
+        lease.renew(Zxid(8), s(4), s(9));
         lease.advance(Zxid(7));
-        assert_eq!(lease.end(), s(11));
+        assert_eq!((lease.end(), lease.stalled_from()), (s(11), s(13)));
         lease.advance(Zxid(8));
-        assert_eq!(lease.end(), s(14));
+        assert_eq!((lease.end(), lease.stalled_from()), (s(14), s(19)));
     }
 
     #[test]

@@ -151,7 +151,9 @@ impl Replica {
             Role::Connecting { again_at, by, .. } => Some(again_at.map_or(*by, |at| at.min(*by))),
             Role::Following(following) => {
                 let heartbeat = following.next_heartbeat().filter(|_| self.serving);
-                [Some(following.deadline()), self.lease_end(), heartbeat].into_iter().flatten().min()
+                let lease =
+                    self.lease_end().map(|end| if following.is_stale { following.lease.stalled_from() } else { end });
+                [Some(following.deadline()), lease, heartbeat].into_iter().flatten().min()
             }
             Role::Leading(_) if self.options.ensemble.is_alone(self.options.me) => None,
             Role::Leading(leading) => Some(leading.deadline()),
@@ -169,21 +171,39 @@ impl Replica {
         }
     }
 
-    /// Leaves the leader if the tree may be too stale to serve. Returns false if so.
+    /// Returns true if this learner keeps up with its link, but is too far behind its leader to serve clients.
+    pub fn is_stale(&self) -> bool {
+        matches!(&self.role, Role::Following(following) if following.is_stale)
+    }
+
+    /// Serves no clients while the tree may be too stale. Leaves the leader if this learner is stalled, and then returns false.
     fn check_lease(&mut self, now: Duration) -> bool {
+        const BEHIND: &str = "its tree is more than syncLimit ticks behind the leader's";
         let Role::Following(following) = &mut self.role else { return false };
         following.lease.advance(following.learner.applicable());
-        if now < following.lease.end() || mutation::is_on(Mutation::StaleLearnersServe) {
-            return true;
+        let is_stale = now >= following.lease.end() && !mutation::is_on(Mutation::StaleLearnersServe);
+        if is_stale && now >= following.lease.stalled_from() {
+            Probe::LeaseExpired.hit();
+            let cause = match following.learner.applicable() < following.learner.committed() {
+                true if self.log_state.is_full => "the disk of its log is full or refuses new files",
+                true => "the disk of its log hangs or is too slow",
+                false => "the link to the leader is too slow",
+            };
+            self.look(now, &format!("{BEHIND}: {cause}"));
+            return false;
         }
-        Probe::LeaseExpired.hit();
-        let cause = match following.learner.applicable() < following.learner.committed() {
-            true if self.log_state.is_full => "the disk of its log is full or refuses new files",
-            true => "the disk of its log hangs or is too slow",
-            false => "the link to the leader is too slow",
-        };
-        self.look(now, &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"));
-        false
+        match (std::mem::replace(&mut following.is_stale, is_stale), is_stale) {
+            (false, true) => {
+                Probe::StaleLearnerKeepsItsLink.hit();
+                tracing::warn!(
+                    "this server serves no clients until it has caught up: {BEHIND}, because their link is too slow"
+                );
+                self.close_all(false);
+            }
+            (true, false) => tracing::info!("this server has caught up with its leader, and serves clients again"),
+            _ => {}
+        }
+        true
     }
 
     /// Reports the result of connecting to `leader`. `link` is `None` if it failed.

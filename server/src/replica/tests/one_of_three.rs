@@ -453,7 +453,7 @@ fn a_member_that_waits_for_its_own_disk_does_not_take_its_leader_for_silent() {
 
 /// Regression: an observer that went on hearing from its leader served an old tree for as long as its link lagged.
 #[test]
-fn a_learner_whose_pings_are_late_stops_serving() {
+fn a_learner_whose_pings_are_late_stops_serving_until_it_has_caught_up() {
     let tick = Duration::from_millis(TICK_MS);
     for lag_per_tick in [Duration::ZERO, tick * 3 / 4] {
         let (mut member, link) = hostile::follows(9);
@@ -466,7 +466,11 @@ fn a_learner_whose_pings_are_late_stops_serving() {
                 Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, sent.as_micros() as u64),
             );
         }
-        assert_eq!(member.replica.state().is_some(), lag_per_tick.is_zero());
+        assert_eq!(member.replica.takes_clients(), lag_per_tick.is_zero());
+        let sent = member.now.as_micros() as u64;
+        member.hear(link, Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, sent));
+        member.pass(tick);
+        assert!(member.replica.takes_clients(), "it has kept its link, and has caught up");
     }
 }
 

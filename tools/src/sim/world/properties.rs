@@ -42,7 +42,8 @@ impl World {
     /// process was paused does not count.
     pub(super) fn check_staleness(&self, index: usize) {
         let member = &self.members[index];
-        let Some(committed_at) = self.committed_at.get(member.applied).filter(|_| member.serves()) else { return };
+        let takes_clients = member.serves() && member.life.as_ref().is_some_and(|life| life.replica().takes_clients());
+        let Some(committed_at) = self.committed_at.get(member.applied).filter(|_| takes_clients) else { return };
         let behind = self.now.saturating_sub(member.paused_until.max(*committed_at));
         assert!(
             behind <= TICK * (self.plan.settings.sync_limit + STALENESS_SLACK),
