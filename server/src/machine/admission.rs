@@ -8,8 +8,9 @@
 //! **Invariants**: at most one write exceeds the window; the writes of a core, and the requests of a link, keep their order;
 //! `core-0`, the other cores and the learners take turns by bytes, so none of them starves.
 //!
-//! Apache's learners do not bound what they forward. If the window stays shut for a tick while the link of one is not read, the
-//! acknowledgements that would open it may be on that link. Its oldest large writes then fail with `ThrottledOp`, so that it is read on.
+//! Apache's learners do not bound what they forward, and their acknowledgements travel behind their requests. A link that is not
+//! read may therefore hold what would open the window. After a tick of such congestion, its oldest large writes fail with
+//! `ThrottledOp`, so that it is read on.
 //!
 //! **Not here**: the charges ([`crate::replica`]), the queues ([`super::exchange`], [`super::links`]).
 
@@ -29,8 +30,8 @@ pub(super) struct Admission {
     pub(super) current: RequestBatch,
     /// Forwarded requests wait on a link, or did so at the last look.
     pub(super) has_deferred: bool,
-    /// The last time at which a write was admitted, or no forwarded one waited.
-    pub(super) moved_at: Duration,
+    /// The last time at which the forwarded requests that wait took less than half of one link's bound.
+    uncongested_at: Duration,
     /// By how many bytes the cores are ahead of the learners, while writes of both wait.
     cores_lead: isize,
     /// Among the cores, it is the turn of `core-0`.
@@ -45,7 +46,7 @@ impl Admission {
             own: batch(),
             current: batch(),
             has_deferred: false,
-            moved_at: Duration::ZERO,
+            uncongested_at: Duration::ZERO,
             cores_lead: 0,
             is_own_turn: false,
         }
@@ -71,10 +72,18 @@ impl Admission {
     }
 
     /// Records that a write of this size was admitted, from a learner or from a core.
-    pub(super) fn admitted(&mut self, bytes: usize, is_forwarded: bool, now: Duration) {
+    pub(super) fn admitted(&mut self, bytes: usize, is_forwarded: bool) {
         let lead = self.cores_lead + if is_forwarded { -(bytes as isize) } else { bytes as isize };
         let is_contended = self.has_deferred && !(is_forwarded && self.current.is_empty());
-        (self.cores_lead, self.moved_at) = (if is_contended { lead } else { 0 }, now);
+        self.cores_lead = if is_contended { lead } else { 0 };
+    }
+
+    /// Returns true if the links have been congested for a `tick`. `deferred` are the bytes that wait on them now.
+    pub(super) fn must_shed(&mut self, deferred: usize, tick: Duration, now: Duration) -> bool {
+        if deferred < self.bounds.learner / 2 {
+            self.uncongested_at = now;
+        }
+        now >= self.uncongested_at + tick
     }
 
     /// Makes the next waiting batch the current one, if that is used up. `other` takes the next batch of another core.
@@ -107,8 +116,18 @@ mod tests {
         while large < 4 {
             let is_forwarded = admission.is_learners_turn();
             *(if is_forwarded { &mut small } else { &mut large }) += 1;
-            admission.admitted(if is_forwarded { 100 } else { 1_000_000 }, is_forwarded, Duration::ZERO);
+            admission.admitted(if is_forwarded { 100 } else { 1_000_000 }, is_forwarded);
         }
         assert_eq!(small, 30_001);
+    }
+
+    /// Regression: each acknowledgement that got through admitted one write, and then the link was not read for another tick.
+    #[test]
+    fn an_admitted_write_does_not_end_the_congestion() {
+        let (mut admission, full, s) =
+            (Admission::new(Bounds::PRODUCTION), Bounds::PRODUCTION.learner, Duration::from_secs);
+        let waiting = [(0, 10), (full, 11), (full - 1, 12), (full, 13), (full / 4, 14), (full, 15)];
+        let sheds = waiting.map(|(deferred, at)| admission.must_shed(deferred, s(2), s(at)));
+        assert_eq!(sheds, [false, false, true, true, false, false]);
     }
 }

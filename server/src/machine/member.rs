@@ -226,9 +226,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 let before = direct.admission.current.taken;
                 at = direct.admit_next(exchange, &tree, at);
                 let bytes = size_of::<ReplicaRequest>() + direct.admission.current.taken - before;
-                direct.admission.admitted(bytes, false, now.uptime);
+                direct.admission.admitted(bytes, false);
             } else if let Some((link, message)) = peers.as_mut().and_then(|peers| peers.links.next_deferred()) {
-                direct.admission.admitted(bytes_of(&message), true, now.uptime);
+                direct.admission.admitted(bytes_of(&message), true);
                 direct.replica.hear(&tree, direct.log, now, link, message);
             } else {
                 direct.admission.has_deferred = false;
@@ -240,12 +240,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    /// Makes room on links that are not read, if admission has been stuck for a tick ([`Admission`]).
+    /// Makes room on links that are not read, if they have been congested for a tick ([`Admission`]).
     pub(super) fn shed(&mut self, now: Now) {
         let Member { exchange, replica, log, admission, peers: Some(peers), .. } = self else { return };
-        if !admission.has_deferred {
-            admission.moved_at = now.uptime;
-        } else if now.uptime >= admission.moved_at + self.options.tick {
+        if admission.must_shed(peers.links.deferred_bytes(), self.options.tick, now.uptime) {
             while let Some((link, message)) = peers.links.next_excess() {
                 replica.shed(&exchange.tree.read(), &mut log.as_mut().expect(OPEN).group, now, link, message);
             }
