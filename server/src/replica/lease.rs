@@ -25,34 +25,23 @@ pub(super) struct Lease {
     applied_as_of: Duration,
     /// The next values of these two times. They count once the transaction beside them is applied.
     renewals: VecDeque<(Zxid, Duration, Duration)>,
-    /// The leader's commit point when the learner acknowledged `NEWLEADER`.
-    synchronized: Zxid,
 }
 
 impl Lease {
     /// A lease that lasts for `term` after each renewal. That is `syncLimit`, and a tick for a stamp's way to the leader and back.
     pub(super) fn new(term: Duration) -> Lease {
-        Lease {
-            term,
-            fresh_as_of: Duration::ZERO,
-            applied_as_of: Duration::ZERO,
-            renewals: VecDeque::new(),
-            synchronized: Zxid::ZERO,
-        }
+        Lease { term, fresh_as_of: Duration::ZERO, applied_as_of: Duration::ZERO, renewals: VecDeque::new() }
     }
 
     /// The learner acknowledges `NEWLEADER`. The leader's reply travels behind everything that is committed by now.
-    pub(super) fn acknowledged(&mut self, committed: Zxid, now: Duration) {
-        (self.synchronized, self.fresh_as_of, self.applied_as_of) = (committed, now, now);
+    pub(super) fn acknowledged(&mut self, now: Duration) {
+        self.fresh_as_of = now;
     }
 
-    /// The learner begins to serve. If nothing was committed since its acknowledgement, the leader may have waited for its quorum,
-    /// and its reply was behind nothing.
-    pub(super) fn begin(&mut self, committed: Zxid, now: Duration) {
+    /// The learner has applied everything up to the leader's reply. Nobody knows how long that reply was on its way, so it does
+    /// not renew the lease.
+    pub(super) fn begin(&mut self, now: Duration) {
         self.applied_as_of = now;
-        if committed == self.synchronized {
-            self.fresh_as_of = now;
-        }
     }
 
     /// A ping has arrived that was sent at `sent` or later, when the leader had committed everything up to `committed`.
@@ -87,9 +76,8 @@ mod tests {
     fn a_ping_renews_the_lease_from_its_stamp_and_only_when_its_commits_are_applied() {
         let s = Duration::from_secs;
         let mut lease = Lease::new(s(10));
-        lease.acknowledged(Zxid(5), s(1));
-        lease.begin(Zxid(6), s(3));
-        assert_eq!(lease.end(), s(11), "the leader's reply was behind a commit");
+        lease.acknowledged(s(1));
+        lease.begin(s(3));
         lease.renew(Zxid(8), s(4), s(9));
         lease.advance(Zxid(7));
         assert_eq!((lease.end(), lease.stalled_from()), (s(11), s(13)));
@@ -97,12 +85,13 @@ mod tests {
         assert_eq!((lease.end(), lease.stalled_from()), (s(14), s(19)));
     }
 
+    /// Regression: the lease began when the reply was read, although commits had waited behind it.
     #[test]
-    fn the_wait_for_the_leaders_quorum_does_not_use_up_the_lease() {
+    fn a_late_reply_from_the_leader_leaves_the_learner_stale_but_not_stalled() {
         let s = Duration::from_secs;
         let mut lease = Lease::new(s(10));
-        lease.acknowledged(Zxid(5), s(1));
-        lease.begin(Zxid(5), s(60));
-        assert_eq!(lease.end(), s(70));
+        lease.acknowledged(s(1));
+        lease.begin(s(60));
+        assert_eq!((lease.end(), lease.stalled_from()), (s(11), s(70)));
     }
 }

@@ -178,7 +178,6 @@ impl Replica {
 
     /// Serves no clients while the tree may be too stale. Leaves the leader if this learner is stalled, and then returns false.
     fn check_lease(&mut self, now: Duration) -> bool {
-        const BEHIND: &str = "its tree is more than syncLimit ticks behind the leader's";
         let Role::Following(following) = &mut self.role else { return false };
         following.lease.advance(following.learner.applicable());
         let is_stale = now >= following.lease.end() && !mutation::is_on(Mutation::StaleLearnersServe);
@@ -189,14 +188,15 @@ impl Replica {
                 true => "the disk of its log hangs or is too slow",
                 false => "the link to the leader is too slow",
             };
-            self.look(now, &format!("{BEHIND}: {cause}"));
+            self.look(now, &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"));
             return false;
         }
         match (std::mem::replace(&mut following.is_stale, is_stale), is_stale) {
             (false, true) => {
                 Probe::StaleLearnerKeepsItsLink.hit();
                 tracing::warn!(
-                    "this server serves no clients until it has caught up: {BEHIND}, because their link is too slow"
+                    "this server serves no clients until it has caught up: its tree may be more than syncLimit ticks behind the leader's, \
+                     because the link or the synchronization was slow"
                 );
                 self.close_all(false);
             }
@@ -597,7 +597,7 @@ impl Replica {
                 }
                 learner::LearnerAction::Promise(epoch) => self.promise(epoch),
                 learner::LearnerAction::AdoptEpoch(epoch) => {
-                    following.lease.acknowledged(following.learner.committed(), now);
+                    following.lease.acknowledged(now);
                     self.take_over(epoch);
                 }
                 learner::LearnerAction::Truncate(upto) => self.commands.push(Command::Truncate(upto)),
@@ -628,7 +628,7 @@ impl Replica {
                 learner::LearnerAction::Serve => {
                     self.election.established(following.learner.epoch().into());
                     self.committed = following.learner.applicable();
-                    following.lease.begin(following.learner.committed(), now);
+                    following.lease.begin(now);
                     if self.check_lease(now) {
                         self.commands.push(Command::Serve);
                     }

@@ -19,6 +19,9 @@ pub(super) const READ_MAX: usize = 256 << 10;
 /// For how many ticks beyond `syncLimit` a member may serve without a committed transaction: one for the lease of a learner, and
 /// one for the interval of the timers and for clocks that are 5 % slow.
 const STALENESS_SLACK: u32 = 2;
+/// The same for a leader that was replaced. As in Apache's server, it counts the silence of a follower from the arrival of its last
+/// packet, which may be late, and checks its quorum only once a tick.
+const DEPOSED_LEADER_SLACK: u32 = 4;
 
 impl World {
     /// Checks that a core with this number of client connections holds no more than each bound and its last items.
@@ -45,8 +48,9 @@ impl World {
         let takes_clients = member.serves() && member.life.as_ref().is_some_and(|life| life.replica().takes_clients());
         let Some(committed_at) = self.committed_at.get(member.applied).filter(|_| takes_clients) else { return };
         let behind = self.now.saturating_sub(member.paused_until.max(*committed_at));
+        let slack = if member.leads() { DEPOSED_LEADER_SLACK } else { STALENESS_SLACK };
         assert!(
-            behind <= TICK * (self.plan.settings.sync_limit + STALENESS_SLACK),
+            behind <= TICK * (self.plan.settings.sync_limit + slack),
             "staleness: server {} serves without {}, which was committed {} ms ago",
             member.id,
             self.history.committed[member.applied].0,
