@@ -150,16 +150,20 @@ impl Session {
         Session { id: SessionId::NONE, password: [0; 16], timeout_ms, last_zxid_seen: Zxid::ZERO, read_only: false }
     }
 
-    fn put_request(&self, out: &mut Vec<u8>) {
-        let request = ConnectRequest {
+    /// The handshake that opens this session, or resumes it if it has an id.
+    pub fn connect_request(&self) -> ConnectRequest<'_> {
+        ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid_seen,
             timeout_ms: self.timeout_ms,
             session_id: self.id,
             password: Some(&self.password),
             read_only: Some(self.read_only),
-        };
-        put_frame(out, |out| request.encode(out));
+        }
+    }
+
+    fn put_request(&self, out: &mut Vec<u8>) {
+        put_frame(out, |out| self.connect_request().encode(out));
     }
 
     /// Stores what the server granted in its handshake reply.

@@ -5,12 +5,13 @@
 //! wait where they are: in the bounded queues of the cores, and on the links of learners. When those are full, sockets are not
 //! read. Reads, acknowledgements, session activity and reconnects do not wait.
 //!
-//! **Invariants**: at most one write exceeds the window; the writes of a core, and the requests of a link, keep their order;
-//! `core-0`, the other cores and the learners take turns by bytes, so none of them starves.
-//!
 //! Apache's learners do not bound what they forward, and their acknowledgements travel behind their requests. A link that is not
-//! read may therefore hold what would open the window. After a tick of such congestion, its oldest large writes fail with
-//! `ThrottledOp`, so that it is read on.
+//! read may therefore hold what would open the window. After a tick of such congestion, its oldest requests are *shed*: large
+//! writes fail with `ThrottledOp`, and small ones are admitted, so that the link is read on. Either takes a small transaction.
+//!
+//! **Invariants**: the window and the backlog are exceeded by at most one write, and by [`Bounds::overdraft`] for shed requests; the
+//! writes of a core, and the requests of a link, keep their order; the learners and the cores get equal shares of the bytes, and
+//! the cores take turns by batches, so none of them starves.
 //!
 //! **Not here**: the charges ([`crate::replica`]), the queues ([`super::exchange`], [`super::links`]).
 
@@ -34,12 +35,14 @@ pub(super) struct Admission {
     uncongested_at: Duration,
     /// By how many bytes the cores are ahead of the learners, while writes of both wait.
     cores_lead: isize,
-    /// Among the cores, it is the turn of `core-0`.
-    is_own_turn: bool,
+    /// The number of cores beside `core-0`. They share one queue.
+    other_cores: usize,
+    /// How many more of their batches go before the next one of `core-0`.
+    until_own_turn: usize,
 }
 
 impl Admission {
-    pub(super) fn new(bounds: Bounds) -> Admission {
+    pub(super) fn new(bounds: Bounds, cores: usize) -> Admission {
         let batch = || RequestBatch::new(bounds.request_batch);
         Admission {
             bounds,
@@ -48,17 +51,27 @@ impl Admission {
             has_deferred: false,
             uncongested_at: Duration::ZERO,
             cores_lead: 0,
-            is_own_turn: false,
+            other_cores: cores - 1,
+            until_own_turn: cores - 1,
         }
     }
 
     /// Returns true if the replica may take another write. One that does not serve refuses writes, which takes no memory.
     pub(super) fn is_open(&self, replica: &Replica, log: &GroupCommit) -> bool {
-        let has_room = replica.in_flight_bytes() < self.bounds.window() && log.bytes() < self.bounds.backlog;
-        has_room
+        self.is_within(0, replica.in_flight_bytes(), log.bytes())
             || replica.state().is_none()
             || mutation::is_on(Mutation::RetriedWritesPileUp)
             || mutation::is_on(Mutation::BurstsCloseLinks)
+    }
+
+    /// Returns true if another request may be shed, with these bytes in flight and in the log's backlog. If not, the congested
+    /// link stays unread until writes commit or `syncLimit` closes it.
+    pub(super) fn may_shed(&self, in_flight: usize, backlog: usize) -> bool {
+        self.is_within(self.bounds.overdraft(), in_flight, backlog)
+    }
+
+    fn is_within(&self, overdraft: usize, in_flight: usize, backlog: usize) -> bool {
+        in_flight < self.bounds.window() + overdraft && backlog < self.bounds.backlog + overdraft
     }
 
     /// Returns true if a write that has just arrived may be admitted without waiting for its turn.
@@ -91,8 +104,8 @@ impl Admission {
         if !self.current.is_empty() {
             return;
         }
-        let next = if self.is_own_turn && !self.own.is_empty() { None } else { other() };
-        self.is_own_turn = next.is_some();
+        let next = if self.until_own_turn == 0 && !self.own.is_empty() { None } else { other() };
+        self.until_own_turn = if next.is_some() { self.until_own_turn.saturating_sub(1) } else { self.other_cores };
         match next {
             Some(batch) => self.current = batch,
             None if self.own.is_empty() => {}
@@ -109,7 +122,7 @@ mod tests {
     /// Regression: each small write of a learner waited for one large write of the leader's own clients.
     #[test]
     fn learners_and_cores_get_equal_shares_of_the_bytes() {
-        let mut admission = Admission::new(Bounds::PRODUCTION);
+        let mut admission = Admission::new(Bounds::PRODUCTION, 1);
         admission.current.put(ReplicaRequest::Heard(Vec::new()));
         admission.has_deferred = true;
         let (mut large, mut small) = (0, 0);
@@ -121,11 +134,36 @@ mod tests {
         assert_eq!(small, 30_001);
     }
 
+    /// Regression: `core-0` had every second turn, however many cores there were.
+    #[test]
+    fn each_of_many_cores_gets_one_turn_in_a_round() {
+        let mut admission = Admission::new(Bounds::PRODUCTION, 64);
+        let batch = || {
+            let mut batch = RequestBatch::new(1);
+            batch.put(ReplicaRequest::Heard(Vec::new()));
+            batch
+        };
+        let is_own_turn = |_: &u32| {
+            (admission.own, admission.current) = (batch(), RequestBatch::new(1));
+            admission.refill(|| Some(batch()));
+            admission.own.is_empty()
+        };
+        assert_eq!((1..=200).filter(is_own_turn).collect::<Vec<_>>(), [64, 128, 192]);
+    }
+
+    /// Regression: small writes of a congested link were admitted without any bound.
+    #[test]
+    fn shedding_ends_at_the_overdraft() {
+        let admission = Admission::new(Bounds::PRODUCTION, 1);
+        let mib = [(16, 64), (19, 67), (20, 0), (0, 68)];
+        assert_eq!(mib.map(|(writes, log)| admission.may_shed(writes << 20, log << 20)), [true, true, false, false]);
+    }
+
     /// Regression: each acknowledgement that got through admitted one write, and then the link was not read for another tick.
     #[test]
     fn an_admitted_write_does_not_end_the_congestion() {
         let (mut admission, full, s) =
-            (Admission::new(Bounds::PRODUCTION), Bounds::PRODUCTION.learner, Duration::from_secs);
+            (Admission::new(Bounds::PRODUCTION, 1), Bounds::PRODUCTION.learner, Duration::from_secs);
         let waiting = [(0, 10), (full, 11), (full - 1, 12), (full, 13), (full / 4, 14), (full, 15)];
         let sheds = waiting.map(|(deferred, at)| admission.must_shed(deferred, s(2), s(at)));
         assert_eq!(sheds, [false, false, true, true, false, false]);

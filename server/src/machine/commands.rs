@@ -172,7 +172,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    /// Returns true if a learner's packet must wait for admission. The question about a session writes nothing, but it must not
+    /// Returns true if a learner's packet must wait for admission. A `REVALIDATE` writes nothing, but it must not
     /// overtake the session's requests.
     fn must_wait(&mut self, link: LinkId, message: &Message) -> bool {
         match message.kind {

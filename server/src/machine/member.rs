@@ -130,10 +130,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let (count, bytes) = options.snapshot_after;
         let links = Links::new(options.piece_max, options.bounds.learner);
         let mut member = Member {
+            admission: Admission::new(options.bounds, exchange.queues.len()),
             exchange,
             upkeep: Upkeep::new(Schedule::new(count, bytes, options.seed)),
             scrubbing: Scrubbing::new(options.scrub, options.seed),
-            admission: Admission::new(options.bounds),
             retention: Retention::default(),
             options,
             replica,
@@ -240,12 +240,15 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    /// Makes room on links that are not read, if they have been congested for a tick ([`Admission`]).
+    /// Sheds the oldest requests of links that are not read, if they have been congested for a tick ([`Admission`]).
     pub(super) fn shed(&mut self, now: Now) {
         let Member { exchange, replica, log, admission, peers: Some(peers), .. } = self else { return };
         if admission.must_shed(peers.links.deferred_bytes(), self.options.tick, now.uptime) {
-            while let Some((link, message)) = peers.links.next_excess() {
-                replica.shed(&exchange.tree.read(), &mut log.as_mut().expect(OPEN).group, now, link, message);
+            let log = &mut log.as_mut().expect(OPEN).group;
+            while admission.may_shed(replica.in_flight_bytes(), log.bytes())
+                && let Some((link, message)) = peers.links.next_excess()
+            {
+                replica.shed(&exchange.tree.read(), log, now, link, message);
             }
         }
     }

@@ -37,6 +37,7 @@ mod unreached;
 mod upkeep;
 mod votes;
 
+pub use crate::replica::half_tick;
 pub use clients::Clients;
 pub use exchange::{CoreExchange, Host};
 pub use jobs::{Job, JobEvent, Jobs, ScrubEvent};
@@ -149,12 +150,6 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     fn open_log(&mut self, options: &LogOptions, recovered: &Recovered) -> Result<Log<D>, String>;
     /// Observes a step of the turn. Does nothing by default.
     fn observe(&mut self, _: TurnEvent<'_>) {}
-}
-
-/// The interval for periodic work that can wait: half a tick, but 1 ms to 1 s. The replica hears of client
-/// activity twice a tick, as Apache's leader does from its followers.
-pub fn half_tick(tick: Duration) -> Duration {
-    (tick / 2).clamp(Duration::from_millis(1), Duration::from_secs(1))
 }
 
 /// The state of one core.

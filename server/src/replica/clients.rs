@@ -418,7 +418,7 @@ impl Replica {
         }
     }
 
-    /// Handles a learner's request for which admission control has no room. A large write fails with `ThrottledOp`. Anything else
+    /// Handles a learner's request although the write window is full. A large write fails with `ThrottledOp`. Anything else
     /// takes hardly more memory than that refusal would.
     pub fn shed(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, said: Message) {
         let request = ForwardedRequest::decode(said.bytes()).ok().filter(|_| said.kind == PacketKind::Request);

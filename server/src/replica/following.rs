@@ -10,7 +10,7 @@
 //! **Not here**: the protocol on the link ([`Learner`]), and when transactions are applied.
 
 use super::lease::Lease;
-use super::{PendingClient, ReplicaOptions};
+use super::{PendingClient, ReplicaOptions, half_tick};
 use crate::consensus::leadership::LinkId;
 use crate::consensus::learner::Learner;
 use crate::consensus::message::{Extension, Message};
@@ -54,7 +54,7 @@ pub(super) struct FollowerState {
     /// When the leader has begun to synchronize this learner.
     pub(super) synchronizes_since: Option<Duration>,
     /// How long the leader may be silent before it has synchronized this learner, and after that.
-    patience: (Duration, Duration),
+    timeouts: (Duration, Duration),
     silent_until: Duration,
     pub(super) lease: Lease,
     /// The lease has ended, and the clients were disconnected.
@@ -76,7 +76,7 @@ pub(super) struct Forwarded {
 
 impl FollowerState {
     pub(super) fn new(learner: Learner, link: LinkId, options: &ReplicaOptions, now: Duration) -> FollowerState {
-        let patience = (options.tick * options.init_limit, options.tick * options.sync_limit);
+        let timeouts = (options.tick * options.init_limit, options.tick * options.sync_limit);
         FollowerState {
             learner,
             link,
@@ -89,18 +89,18 @@ impl FollowerState {
             synced: VecDeque::new(),
             touched_sessions: BTreeMap::new(),
             synchronizes_since: None,
-            patience,
-            silent_until: now + patience.0,
-            lease: Lease::new(patience.1 + options.tick),
+            timeouts,
+            silent_until: now + timeouts.0,
+            lease: Lease::new(timeouts.1 + options.tick),
             is_stale: false,
-            half_tick: options.tick / 2,
+            half_tick: half_tick(options.tick),
             next_heartbeat: None,
         }
     }
 
     /// Restarts the time-out, because something came from the leader.
     pub(super) fn heard_of_leader(&mut self, now: Duration) {
-        let (before, after) = self.patience;
+        let (before, after) = self.timeouts;
         self.silent_until = now + if self.learner.is_synchronized() { after } else { before };
     }
 

@@ -48,7 +48,7 @@ pub(super) struct LeaderState {
     links: BTreeMap<LinkId, LinkTimeouts>,
     tick: Duration,
     /// How long a synchronized learner may be silent, or leave a proposal unacknowledged.
-    patience: Duration,
+    sync_timeout: Duration,
     /// How long a learner may take to be synchronized.
     beginning: Duration,
     /// Members that were disconnected because synchronization took too long, and how often.
@@ -82,7 +82,7 @@ struct LinkTimeouts {
 impl LeaderState {
     pub(super) fn new(leadership: Leadership, options: &ReplicaOptions, now: Duration) -> LeaderState {
         let tick = options.tick;
-        let (beginning, patience) = (tick * options.init_limit, tick * options.sync_limit);
+        let (beginning, sync_timeout) = (tick * options.init_limit, tick * options.sync_limit);
         LeaderState {
             leadership,
             sessions: Sessions::new(tick),
@@ -93,8 +93,8 @@ impl LeaderState {
             renewals: VecDeque::new(),
             links: BTreeMap::new(),
             tick,
-            patience,
-            beginning: beginning + patience,
+            sync_timeout,
+            beginning: beginning + sync_timeout,
             late: BTreeMap::new(),
             // A follower that cannot connect in this time looks for a leader again. One that follows another leader never
             // connects, and says nothing.
@@ -175,7 +175,7 @@ impl LeaderState {
     pub(super) fn heard(&mut self, link: LinkId, now: Duration) {
         if let Some(watched) = self.links.get_mut(&link) {
             watched.heard_at = now;
-            watched.silent_until = now + self.patience.max(watched.silent_until.saturating_sub(now));
+            watched.silent_until = now + self.sync_timeout.max(watched.silent_until.saturating_sub(now));
             self.progress(link, now);
         }
     }
@@ -203,7 +203,7 @@ impl LeaderState {
         self.next_ping_at = now + self.tick / 2;
         self.beats += 1;
         let stays = mutation::is_on(Mutation::LeadersWithoutADiskStay);
-        let is_late = |since: &Duration| !stays && now.saturating_sub(*since) >= self.patience;
+        let is_late = |since: &Duration| !stays && now.saturating_sub(*since) >= self.sync_timeout;
         if let Some(since) = log.waits_since.filter(is_late) {
             Probe::LeaderDiskStalled.hit();
             let waited = (now - since).as_millis();
@@ -225,13 +225,13 @@ impl LeaderState {
             let acknowledged = self.leadership.acknowledged(*link);
             watched.awaited_ack = match (watched.awaited_ack, acknowledged) {
                 (Some((zxid, until)), Some(acknowledged)) if acknowledged < zxid => Some((zxid, until)),
-                (_, Some(acknowledged)) if acknowledged < proposed => Some((proposed, now + self.patience)),
+                (_, Some(acknowledged)) if acknowledged < proposed => Some((proposed, now + self.sync_timeout)),
                 _ => None,
             };
             let late = |until: &Duration| now >= *until;
             let synchronizing = self.leadership.synchronizing(*link);
             let is_silent = match self.leadership.is_synchronized(*link) {
-                true => self.leadership.is_established() && now >= watched.heard_at + self.patience,
+                true => self.leadership.is_established() && now >= watched.heard_at + self.sync_timeout,
                 false => now >= watched.silent_until,
             };
             let why = match watched.awaited_ack {
@@ -268,7 +268,7 @@ impl LeaderState {
 
     /// The time by which all learners have left this leader if it sends no more pings.
     pub(super) fn deserted_by(&self) -> Duration {
-        self.next_ping_at + self.patience + self.tick
+        self.next_ping_at + self.sync_timeout + self.tick
     }
 
     /// The earliest time at which [`LeaderState::tick`] has something to do.

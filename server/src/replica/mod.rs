@@ -74,6 +74,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use txn_ages::TxnAges;
 
+/// The interval for periodic work that can wait: half a tick, but 1 ms to 1 s. The replica hears of client
+/// activity twice a tick, as Apache's leader does from its followers.
+pub fn half_tick(tick: Duration) -> Duration {
+    (tick / 2).clamp(Duration::from_millis(1), Duration::from_secs(1))
+}
+
 /// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and the links.
 const WRITE_OVERHEAD: usize = 256;
 

@@ -161,51 +161,6 @@ impl Replica {
         role.into_iter().chain(self.read_only_from()).min()
     }
 
-    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings.
-    pub fn lease_end(&self) -> Option<Duration> {
-        match &self.role {
-            _ if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) => None,
-            Role::Following(following) => Some(following.lease.end()),
-            Role::Leading(leading) if !self.options.ensemble.is_alone(self.options.me) => Some(leading.deserted_by()),
-            _ => None,
-        }
-    }
-
-    /// Returns true if this learner keeps up with its link, but is too far behind its leader to serve clients.
-    pub fn is_stale(&self) -> bool {
-        matches!(&self.role, Role::Following(following) if following.is_stale)
-    }
-
-    /// Serves no clients while the tree may be too stale. Leaves the leader if this learner is stalled, and then returns false.
-    fn check_lease(&mut self, now: Duration) -> bool {
-        let Role::Following(following) = &mut self.role else { return false };
-        following.lease.advance(following.learner.applicable());
-        let is_stale = now >= following.lease.end() && !mutation::is_on(Mutation::StaleLearnersServe);
-        if is_stale && now >= following.lease.stalled_from() {
-            Probe::LeaseExpired.hit();
-            let cause = match following.learner.applicable() < following.learner.committed() {
-                true if self.log_state.is_full => "the disk of its log is full or refuses new files",
-                true => "the disk of its log hangs or is too slow",
-                false => "the link to the leader is too slow",
-            };
-            self.look(now, &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"));
-            return false;
-        }
-        match (std::mem::replace(&mut following.is_stale, is_stale), is_stale) {
-            (false, true) => {
-                Probe::StaleLearnerKeepsItsLink.hit();
-                tracing::warn!(
-                    "this server serves no clients until it has caught up: its tree may be more than syncLimit ticks behind the leader's, \
-                     because the link or the synchronization was slow"
-                );
-                self.close_all(false);
-            }
-            (true, false) => tracing::info!("this server has caught up with its leader, and serves clients again"),
-            _ => {}
-        }
-        true
-    }
-
     /// Reports the result of connecting to `leader`. `link` is `None` if it failed.
     pub fn dialed(&mut self, now: Duration, leader: ServerId, link: Option<LinkId>) {
         match (&mut self.role, link) {

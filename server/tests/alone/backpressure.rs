@@ -68,14 +68,7 @@ fn a_burst_of_large_writes_waits_and_closes_no_link() {
 fn retry(address: SocketAddr, session: Session, value: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
-    let hello = ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen: session.last_zxid_seen,
-        timeout_ms: session.timeout_ms,
-        session_id: session.id,
-        password: Some(&session.password),
-        read_only: None,
-    };
+    let hello = ConnectRequest { read_only: None, ..session.connect_request() };
     let framed = |frame: Vec<u8>| [&(frame.len() as u32).to_be_bytes()[..], &frame].concat();
     stream.write_all(&framed(hello.to_vec())).unwrap();
     stream.read_exact(&mut [0; 40]).expect("a session is resumed while writes wait");

@@ -38,14 +38,7 @@ fn reader(ensemble: &Ensemble, session: Session) -> Result<BlockingClient, Clien
 
 /// The server's reply to this handshake, up to the end of the connection or of the first frame.
 fn shake_hands(ensemble: &Ensemble, read_only: Option<bool>, session: &Session) -> Vec<u8> {
-    let request = ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen: session.last_zxid_seen,
-        timeout_ms: session.timeout_ms,
-        session_id: session.id,
-        password: Some(&session.password),
-        read_only,
-    };
+    let request = ConnectRequest { read_only, ..session.connect_request() };
     let mut stream = TcpStream::connect(ensemble.address(1)).unwrap();
     stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     let frame = request.to_vec();
