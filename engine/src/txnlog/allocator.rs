@@ -298,6 +298,8 @@ impl SegmentAllocator {
         if let Some(AllocationFailure { bytes, retry_at, .. }) = self.shortage
             && retry_at <= now
         {
+            // The shortage ends only with a whole segment, and a log that is full or idle would never make it due.
+            self.used = Share::ALL;
             self.order(bytes, None);
         }
     }
@@ -432,6 +434,27 @@ mod tests {
         assert!(bytes[FIRST_BATCH as usize..].iter().all(|byte| *byte == 0));
         let names: Vec<_> = list(dir.path()).unwrap().into_iter().map(|(number, _)| number).collect();
         assert!(names.starts_with(&[5, 7]), "the segment that was too small is reused: {names:?}");
+    }
+
+    /// Regression: the retry waited for writes that a member with a full log never gets, so that member never voted again.
+    #[test]
+    fn a_failed_segment_is_completed_without_further_writes() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let (mut factory, away) = (factory(&dir.path().join("log")), dir.path().join("away"));
+        let (mut supply, maker) = SegmentAllocator::new(100_000, 1);
+        let mut work = |supply: &mut SegmentAllocator, now| {
+            while maker.step(&mut factory) {}
+            supply.poll(now);
+        };
+        fs::create_dir(dir.path().join("log")).unwrap();
+        work(&mut supply, Duration::ZERO);
+        fs::rename(dir.path().join("log"), &away).unwrap();
+        assert!(supply.take(4096).is_some());
+        work(&mut supply, Duration::ZERO);
+        assert!(supply.shortage().is_some());
+        fs::rename(&away, dir.path().join("log")).unwrap();
+        (0..2).for_each(|_| work(&mut supply, RETRY));
+        assert!(supply.shortage().is_none() && supply.room() > 0);
     }
 
     /// Regression: the next segment was made only when all old ones were deleted, and writes waited for a second.

@@ -382,6 +382,10 @@ impl Election {
             self.ask_again_soon(now);
             return;
         }
+        if !self.ensemble.is_voter(self.me) {
+            // The voters tell an observer their result only when it asks.
+            self.ask_again_soon(now);
+        }
         let before = (self.round, self.vote);
         if ballot.round > self.round {
             self.round = ballot.round;

@@ -303,6 +303,22 @@ fn observers_follow_the_voters_and_never_count() {
     assert_eq!(voter.finish_at, None);
 }
 
+/// Regression: after a long outage, an observer learned of the new leader only a minute later.
+#[test]
+fn an_observer_asks_again_soon_while_the_voters_look_for_a_leader() {
+    let voters = (1..=2).map(|id| (ServerId(id), Voter { weight: 1, group: None }));
+    let timeouts = ElectionTimeouts::default();
+    let mut observer = Election::new(ServerId(9), Arc::new(Ensemble::new(voters, [ServerId(9)]).unwrap()), timeouts);
+    observer.look(NOW, Zxid(5), 1, &mut vec![]);
+    let mut now = NOW;
+    for _ in 0..20 {
+        now = observer.deadline().unwrap();
+        observer.tick(now, &mut vec![]);
+        observer.hear(now, ServerId(2), &says(Looking, vote(2, 7, 1), 1), &mut vec![]);
+    }
+    assert_eq!(observer.deadline(), Some(now + timeouts.repeat_min));
+}
+
 #[test]
 fn two_members_do_not_reply_to_each_other_forever() {
     let mut election = looking();

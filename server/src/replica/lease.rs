@@ -72,12 +72,15 @@ impl Lease {
 }
 
 impl Replica {
-    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings.
+    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings. One that is
+    /// a quorum by itself needs none, because nobody can replace it.
     pub fn lease_end(&self) -> Option<Duration> {
         match &self.role {
             _ if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) => None,
             Role::Following(following) => Some(following.lease.end()),
-            Role::Leading(leading) if !self.options.ensemble.is_alone(self.options.me) => Some(leading.deserted_by()),
+            Role::Leading(leading) if !self.options.ensemble.is_quorum(|voter| voter == self.options.me) => {
+                Some(leading.deserted_by())
+            }
             _ => None,
         }
     }

@@ -497,6 +497,16 @@ fn a_reloaded_history_may_end_at_the_beginning_of_the_next_epoch() {
     assert_eq!(member.replica.epochs().last, next_epoch);
 }
 
+/// Regression: after a pause, a sole voter with observers disconnected its clients, and their sessions expired.
+#[test]
+fn a_leader_that_is_a_quorum_by_itself_needs_no_lease() {
+    let (mut leader, _) = hostile::leads(4);
+    assert!(leader.replica.lease_end().is_some());
+    let voter = [(leader.replica.options.me, crate::consensus::ensemble::Voter { weight: 1, group: None })];
+    leader.replica.options.ensemble = Ensemble::new(voter, [ServerId(9)]).unwrap().into();
+    assert_eq!(leader.replica.lease_end(), None);
+}
+
 /// Regression: the acknowledgements of an Apache follower waited behind its large writes, and those for its acknowledgements.
 #[test]
 fn a_large_write_that_is_shed_fails_in_its_place() {

@@ -356,6 +356,7 @@ impl Member {
                 account,
                 connections_max: 0,
                 restarts_at: None,
+                ordered_before_shutdown: corral_proto::Zxid::ZERO,
                 stops_after_snapshot: None,
                 rate,
                 wall_error_ms: self.wall_error_ms,

@@ -41,6 +41,8 @@ pub(in super::super) struct ProcessState {
     pub(in super::super) connections_max: usize,
     /// It is shutting down, and is not started again before this time.
     pub(in super::super) restarts_at: Option<Duration>,
+    /// The last transaction that the member had ordered when its shutdown began. It may reach the log later.
+    pub(in super::super) ordered_before_shutdown: Zxid,
     /// It shuts down for this long after its next snapshot.
     pub(in super::super) stops_after_snapshot: Option<Duration>,
     /// The speed of its clock; 1.0 is exact.

@@ -140,7 +140,8 @@ impl World {
                 let (mut heard_at, scope) = (None, process.account.enter());
                 machine.with_tree(now, |worker, tree, port| {
                     while let Some(Some(frame)) = conn.unread.pop_front_if(|next| next.is_some()) {
-                        heard_at = Some(tree.last_applied());
+                        // A core whose lease has ended has just closed the connection.
+                        heard_at = heard_at.or(worker.wants_more(slot).then(|| tree.last_applied()));
                         port.next_frame();
                         if worker.frame(tree, port, now.uptime, slot, &frame).is_break() {
                             break;

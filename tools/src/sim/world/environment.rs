@@ -256,7 +256,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         let world = &mut *self.world;
         match seen {
             TurnEvent::Logged(record, leads) => {
-                if leads && self.process.restarts_at.is_some() {
+                if leads && self.process.restarts_at.is_some() && record.zxid > self.process.ordered_before_shutdown {
                     shutdown::check_proposal(&record.bytes);
                 }
                 world.logged(index, (record.zxid, fingerprint(&record.bytes[..])), leads)

@@ -29,8 +29,9 @@ impl World {
         let Settings { bounds, value_max, .. } = self.plan.settings;
         for BudgetState { what, bytes, max } in machine.held() {
             let last = match what {
-                // A learner that is joining logs a proposal when it is committed, and one commit may cover a whole window.
-                "backlog" => READ_MAX + bounds.window() + 2 * (RECORD_MAX + value_max),
+                // A learner that is joining logs a proposal when it is committed, and one commit may cover a whole window. The
+                // batches of one read are padded to whole blocks.
+                "backlog" => READ_MAX + READ_MAX / 8 + bounds.window() + 2 * (RECORD_MAX + value_max),
                 // The bound is enforced when a packet is queued. What was in flight then may have been committed since.
                 "learner" => bounds.window() + 2 * (RECORD_MAX + value_max),
                 // Every connection may still hand over the requests that it had read before the bound was reached.

@@ -36,6 +36,7 @@ impl World {
         let (back, mut life) = (self.now + lasts, self.members[index].life.take().expect("it lives"));
         self.disturb(back);
         life.process.restarts_at = Some(back);
+        life.process.ordered_before_shutdown = life.replica().epochs().last;
         if let Some(conn) = self.conns.values_mut().find(|conn| conn.server == life.process.id) {
             conn.dozes_until = back;
         }
