@@ -62,6 +62,11 @@ groups:
         expr: quorum_tls_certificate_days_left < 14
         annotations:
           summary: "the certificate of {{ $labels.instance }} for other members expires in {{ $value }} days"
+      - alert: CorralCertificateRejected
+        expr: tls_reload_rejected > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} has rejected its changed certificate files, and may not start with them"
       - alert: CorralConnectionsRefused
         expr: increase(connection_rejected[5m]) > 0
         annotations:

@@ -1,10 +1,24 @@
-//! Host names in a static program.
+//! Host names: their canonical form, and how a static program looks them up.
 //!
 //! glibc looks names up with the plug-ins that /etc/nsswitch.conf lists. A static program contains those for /etc/hosts and the
 //! DNS. It would load any other one from the system that it runs on, and one that belongs to another version of glibc can end
 //! the program.
 //!
-//! **Not here**: the look-ups. The standard library makes them.
+//! **Not here**: ordinary look-ups. The standard library makes them.
+
+use std::net::{IpAddr, ToSocketAddrs};
+
+/// The canonical name of a host, as Java finds it: the name that the DNS has for its first address, if that name leads back to
+/// the address. Otherwise it is `host` itself. This waits for the DNS.
+pub fn canonical_name(host: &str) -> String {
+    let addresses =
+        |name: &str| -> Vec<IpAddr> { (name, 0).to_socket_addrs().into_iter().flatten().map(|it| it.ip()).collect() };
+    // Java prefers IPv4.
+    let address = addresses(host).into_iter().min_by_key(IpAddr::is_ipv6);
+    let name = address
+        .and_then(|address| dns_lookup::lookup_addr(&address).ok().filter(|name| addresses(name).contains(&address)));
+    name.unwrap_or_else(|| host.to_owned())
+}
 
 /// Every program calls this first. In a static one, host names then come only from /etc/hosts and the DNS. In others it changes
 /// nothing.
@@ -30,6 +44,12 @@ fn use_only_files_and_dns() -> bool {
 #[cfg(all(test, target_env = "gnu"))]
 mod tests {
     use std::net::ToSocketAddrs;
+
+    #[test]
+    fn a_host_has_the_name_of_its_address_or_its_own() {
+        assert_eq!(super::canonical_name("127.0.0.1"), "localhost");
+        assert_eq!(super::canonical_name("no host"), "no host");
+    }
 
     #[test]
     fn names_are_found_without_plug_ins() {

@@ -9,9 +9,9 @@
 
 use clap::Parser;
 use corral_server::config::{self, Defaults};
-use corral_server::process::logging::{Logger, LoggingOptions};
+use corral_server::process::logging::{Logger, LoggingOptions, warn_of_settings};
 use corral_server::process::start::{StartError, start};
-use corral_server::process::{certificates, host_defaults, logins, peer_sasl, usage};
+use corral_server::process::{host_defaults, security, usage, variables};
 use crossbeam::channel::{Sender, bounded, select};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
@@ -39,7 +39,7 @@ struct Options {
     /// One setting. It overrides the file. May be given several times.
     #[arg(short = 'o', value_name = "key=value")]
     settings: Vec<String>,
-    /// Check the configuration and exit: 0 if it is valid, 2 if not.
+    /// Check the configuration, print each security setting with its source, and exit: 0 if it is valid, 2 if not.
     #[arg(long)]
     check_config: bool,
     #[command(flatten)]
@@ -67,9 +67,9 @@ fn main() -> ExitCode {
         logger.fail(error);
         ExitCode::from(code)
     };
-    let config = match config::load(file.as_deref(), &settings, &defaults) {
+    let config = match config::load_in(&variables(), file.as_deref(), &settings, &defaults) {
         Ok((config, warnings)) => {
-            warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+            warn_of_settings(&warnings);
             config
         }
         Err(error) => return fail(2, &error.to_string()),
@@ -118,30 +118,24 @@ fn main() -> ExitCode {
 
 /// Prints each problem of the configuration, and whether a server would start with it.
 fn check(file: Option<&Path>, settings: &[String], defaults: &Defaults) -> ExitCode {
-    let (errors, warnings) = config::check(file, settings, defaults);
+    let (errors, warnings) = config::check_in(&variables(), file, settings, defaults);
     warnings.iter().for_each(|warning| println!("warning: {warning}"));
     errors.iter().for_each(|error| println!("error: {error}"));
-    let loaded = config::load(file, settings, defaults);
-    let describe = |config| {
-        let certificate = certificates::describe(&config).map_err(|error| error.to_string())?;
-        Ok::<_, String>((certificate, [logins::describe(&config)?, peer_sasl::describe(&config)?]))
-    };
-    let is_good = match loaded.map(|(config, _)| describe(config)) {
-        Ok(Ok(([of_clients, of_peers], [logins, peer_logins]))) => {
-            of_clients.into_iter().for_each(|certificate| println!("certificate: {certificate}"));
-            of_peers.into_iter().for_each(|certificate| println!("certificate for other servers: {certificate}"));
-            logins.into_iter().for_each(|logins| println!("sasl: {logins}"));
-            peer_logins.into_iter().for_each(|logins| println!("sasl for other members: {logins}"));
-            println!("ok");
-            true
-        }
-        Ok(Err(error)) => {
-            println!("error: {error}");
-            false
-        }
-        // It was printed before.
-        Err(_) => false,
-    };
+    let is_good =
+        match config::load_in(&variables(), file, settings, defaults).map(|(config, _)| security::check(&config)) {
+            Ok(Ok(summary)) => {
+                summary.warnings.iter().for_each(|warning| println!("warning: {warning}"));
+                summary.lines.iter().for_each(|line| println!("{line}"));
+                println!("ok");
+                true
+            }
+            Ok(Err(error)) => {
+                println!("error: {error}");
+                false
+            }
+            // It was printed before.
+            Err(_) => false,
+        };
     ExitCode::from(if is_good { 0 } else { 2 })
 }
 

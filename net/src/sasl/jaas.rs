@@ -338,12 +338,12 @@ mod tests {
     }
 
     #[test]
-    fn a_section_has_one_known_mechanism() {
+    fn any_module_may_carry_passwords_and_kerberos_wins() {
         let why = |modules: &str| parse(&format!("S {{ {modules} }};")).unwrap().section("S").unwrap().is_kerberos();
         assert!(why("").unwrap_err().to_string().contains("it has no login module"));
-        assert!(why("a.B required;").unwrap_err().to_string().contains("\"a.B\" does not exist here"));
+        assert_eq!(why("org.apache.kafka.common.security.plain.PlainLoginModule required user_a=b;"), Ok(false));
         let both = "org.apache.zookeeper.server.auth.DigestLoginModule required; \
                     com.sun.security.auth.module.Krb5LoginModule required;";
-        assert!(why(both).unwrap_err().to_string().contains("two mechanisms"));
+        assert_eq!(why(both), Ok(true));
     }
 }

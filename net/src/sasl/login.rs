@@ -8,10 +8,8 @@ use super::SaslError;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The module for users with passwords.
-const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
-/// The module for Kerberos.
-const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
+/// How the modules for Kerberos are called, whoever has made the JVM.
+const KERBEROS: &str = ".Krb5LoginModule";
 /// In a section of an accepting side, the names of users begin with this.
 const USER: &str = "user_";
 
@@ -46,24 +44,19 @@ impl Login {
         SaslError(format!("{}: {why}", self.place))
     }
 
-    /// Returns true if the section asks for Kerberos, and false for DIGEST-MD5.
+    /// Returns true if the section asks for Kerberos, and false for DIGEST-MD5. As in ZooKeeper, Kerberos wins, and any other module,
+    /// such as Kafka's, only carries the names and passwords.
     pub(super) fn is_kerberos(&self) -> Result<bool, SaslError> {
-        let kind = |module: &Module| match &*module.class {
-            DIGEST => Ok(false),
-            KERBEROS => Ok(true),
-            class => {
-                let known = format!("allowed: {DIGEST} and {KERBEROS}");
-                Err(self.error(format!("the login module {class:?} does not exist here; {known}")))
-            }
-        };
-        let mut kinds = self.modules.iter().map(kind);
-        let first = kinds.next().unwrap_or_else(|| Err(self.error("it has no login module")))?;
-        for other in kinds {
-            if other? != first {
-                return Err(self.error("it has two mechanisms, but clients cannot choose; leave one out"));
-            }
+        match self.modules.is_empty() {
+            true => Err(self.error("it has no login module")),
+            false => Ok(self.modules.iter().any(|module| module.class.ends_with(KERBEROS))),
         }
-        Ok(first)
+    }
+
+    /// A warning if the section has passwords that nobody can use.
+    pub fn idle_users(&self) -> Option<String> {
+        let why = "its users with passwords cannot log in, because it asks for Kerberos; leave one of the two out";
+        (self.is_kerberos() == Ok(true) && self.users().next().is_some()).then(|| self.error(why).0)
     }
 
     /// The value of an option.

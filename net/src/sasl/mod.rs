@@ -33,6 +33,7 @@ pub use login::Login;
 pub use nonce::{Nonce, fresh_nonce};
 
 use std::fmt;
+use std::path::Path;
 
 /// Why SASL cannot work as configured: one line with the place, the reason and what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -108,9 +109,18 @@ impl Acceptors {
     /// # Errors
     /// The section is not for this side, or its files cannot be used.
     pub fn new(login: &Login, names: Names) -> Result<Acceptors, SaslError> {
+        Acceptors::with_replay_cache(login, names, None)
+    }
+
+    /// The same with a file in which Kerberos remembers the tickets that it has seen. It is opened at each login, not now. `None`
+    /// leaves the choice to the library.
+    ///
+    /// # Errors
+    /// As for [`Acceptors::new`].
+    pub fn with_replay_cache(login: &Login, names: Names, cache: Option<&Path>) -> Result<Acceptors, SaslError> {
         Ok(Acceptors(match login.is_kerberos()? {
             false => Mechanism::Digest(digest::Users::new(login, names)?),
-            true => Mechanism::Kerberos(gssapi::KeyTab::new(login)?),
+            true => Mechanism::Kerberos(gssapi::KeyTab::new(login, cache)?),
         }))
     }
 

@@ -6,7 +6,9 @@
 
 use super::{der, distinguished_name};
 use rustls::pki_types::CertificateDer;
-use x509_parser::extensions::GeneralName;
+use std::net::IpAddr;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::{ExtendedKeyUsage, GeneralName, KeyUsage};
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
@@ -21,16 +23,48 @@ pub struct Certificate {
     pub not_before: i64,
     /// The last second in which it is valid.
     pub not_after: i64,
+    /// Its issuer, written in the same way as its subject.
+    pub(super) issuer: String,
     /// The encoded elements of the two names.
     pub(super) subject_name: Vec<u8>,
     pub(super) issuer_name: Vec<u8>,
-    /// The name for which it was made if it lists none.
+    pub(super) serial: Vec<u8>,
     pub(super) common_name: Option<String>,
+    /// The DNS names and IP addresses among its subject alternative names.
+    pub(super) alternative_hosts: Vec<String>,
     pub(super) public_key: PublicKey,
-    /// X.509 version 1: it cannot say what it may be used for, and the TLS library refuses it.
-    pub(super) is_plain: bool,
-    /// It may sign others.
+    pub(super) usage: Usage,
+    /// It says that it is a CA, or is a root of X.509 version 1, which cannot say so.
     pub(super) is_ca: bool,
+}
+
+/// What the extensions for key usage allow. A missing extension allows everything, and one that cannot be read nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Usage {
+    /// `digitalSignature`.
+    pub(super) signs: bool,
+    /// `keyCertSign`.
+    pub(super) signs_certificates: bool,
+    /// `serverAuth`.
+    pub(super) server: bool,
+    /// `clientAuth`.
+    pub(super) client: bool,
+}
+
+impl Usage {
+    fn of(certificate: &X509Certificate<'_>) -> Usage {
+        let has_bit =
+            |bit: fn(&KeyUsage) -> bool| certificate.key_usage().is_ok_and(|it| it.is_none_or(|it| bit(it.value)));
+        let has_purpose = |purpose: fn(&ExtendedKeyUsage<'_>) -> bool| {
+            certificate.extended_key_usage().is_ok_and(|it| it.is_none_or(|it| it.value.any || purpose(it.value)))
+        };
+        Usage {
+            signs: has_bit(KeyUsage::digital_signature),
+            signs_certificates: has_bit(KeyUsage::key_cert_sign),
+            server: has_purpose(|listed| listed.server_auth),
+            client: has_purpose(|listed| listed.client_auth),
+        }
+    }
 }
 
 /// A public key, and for which algorithm.
@@ -60,25 +94,45 @@ impl Certificate {
         }
         let name = |raw: &[u8]| der::split(raw).map(|(name, _)| name.content.to_vec());
         let (subject_name, issuer_name) = (name(parsed.subject().as_raw())?, name(parsed.issuer().as_raw())?);
-        let is_plain = parsed.version() == X509Version::V1;
-        let is_named = |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_));
-        let lists_names = parsed
-            .subject_alternative_name()
-            .ok()
-            .flatten()
-            .is_some_and(|names| names.value.general_names.iter().any(is_named));
+        let is_version_1 = parsed.version() == X509Version::V1;
+        let host = |name: &GeneralName<'_>| match *name {
+            GeneralName::DNSName(name) => Some(name.to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let address =
+                    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                Some(address.map_or_else(|_| "?".to_owned(), |address| address.to_string()))
+            }
+            // It counts as a host that nobody has, so that the common name does not take its place.
+            GeneralName::Invalid(..) => Some("?".to_owned()),
+            _ => None,
+        };
+        let alternative_hosts = match parsed.subject_alternative_name() {
+            Ok(names) => names.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect(),
+            Err(_) => vec!["?".to_owned()],
+        };
         Some(Certificate {
             der: CertificateDer::from(encoded.to_vec()),
             subject: distinguished_name::text(&subject_name)?,
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
-            common_name: distinguished_name::common_name(&subject_name).filter(|_| !lists_names),
+            common_name: distinguished_name::common_name(&subject_name),
+            issuer: distinguished_name::text(&issuer_name)?,
+            serial: parsed.raw_serial().to_vec(),
+            alternative_hosts,
             public_key: PublicKey::parse(parsed.public_key().raw)?,
-            is_plain,
-            is_ca: parsed.is_ca() || is_plain && subject_name == issuer_name,
+            usage: Usage::of(&parsed),
+            is_ca: parsed.is_ca() || is_version_1 && subject_name == issuer_name,
             subject_name,
             issuer_name,
         })
+    }
+
+    /// The hosts for which it is: those that it lists, or else its common name.
+    pub(super) fn hosts(&self) -> Vec<String> {
+        match self.alternative_hosts.is_empty() {
+            true => self.common_name.iter().cloned().collect(),
+            false => self.alternative_hosts.clone(),
+        }
     }
 
     /// Returns true if it names the issuer as its subject.
@@ -102,8 +156,8 @@ mod tests {
         let bob = samples::bob();
         assert_eq!(bob.subject, "CN=bob,O=Example,C=DE");
         assert_eq!((date(bob.not_before), date(bob.not_after)), ("2026-12-21".into(), "2027-01-20".into()));
-        assert!(!bob.is_ca && !bob.is_plain && !bob.is_self_issued());
-        assert_eq!(bob.common_name, None);
+        assert!(!bob.is_ca && !bob.is_self_issued());
+        assert_eq!(bob.hosts(), ["localhost", "127.0.0.1"]);
         let ca = samples::ca();
         assert!(ca.is_ca && ca.is_self_issued());
         assert_eq!((ca.subject.as_str(), ca.common_name.as_deref()), ("CN=ca", Some("ca")));

@@ -6,7 +6,8 @@ use super::TlsError;
 use super::offer::Offer;
 use super::own_key::OwnKey;
 use super::store::StoreFile;
-use super::trust::{Servers, Trust};
+use super::trust::Trust;
+use super::verifiers::Servers;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::sign::SingleCertAndKey;
@@ -31,23 +32,23 @@ impl ClientOptions {
     /// # Errors
     /// A file cannot be used, or the certificate is outside its dates.
     pub fn load(&self, now: i64) -> Result<Arc<ClientConfig>, TlsError> {
-        let trust = Trust::new(self.trust_store.read()?.trusted).map_err(|why| self.trust_store.error(why))?;
+        let trust = Trust::read(&self.trust_store, None, &mut Vec::new())?;
         let own = self.key_store.as_ref().map(|store| {
             let own = OwnKey::choose(&store.read()?, now);
             own.map_err(|why| store.error(why))
         });
-        let servers = Servers::new(trust, Vec::new(), self.checks_name).map_err(|why| self.trust_store.error(why))?;
-        client_config(&self.offer, own.transpose()?, servers)
+        let name_check = self.checks_name.then_some("zookeeper.ssl.hostnameVerification");
+        client_config(&self.offer, own.transpose()?.as_ref(), Servers { trust, name_check })
     }
 }
 
 /// What the TLS library needs to connect. Sessions are not resumed, so each connection proves both identities anew.
 pub(super) fn client_config(
     offer: &Offer,
-    own: Option<OwnKey>,
+    own: Option<&OwnKey>,
     servers: Servers,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let builder = ClientConfig::builder_with_provider(offer.provider())
+    let builder = ClientConfig::builder_with_provider(Arc::new(offer.provider()))
         .with_protocol_versions(offer.versions())
         .map_err(|error| TlsError(format!("TLS versions and cipher suites: {error}")))?
         .dangerous()

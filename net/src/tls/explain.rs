@@ -17,12 +17,12 @@ pub(super) fn explain(error: &Error) -> String {
         Error::NoCertificatesPresented => {
             "it has no certificate to show; give it a key store, or set ssl.clientAuth=want"
         }
-        Error::InvalidCertificate(why) => return explain_certificate(why),
+        Error::InvalidCertificate(CertificateError::Other(rejection)) => return rejection.to_string(),
         Error::PeerIncompatible(
             PeerIncompatible::NoCipherSuitesInCommon
             | PeerIncompatible::NoKxGroupsInCommon
             | PeerIncompatible::NoSignatureSchemesInCommon,
-        ) => "there is no common cipher suite; leave ssl.ciphersuites unset on both sides",
+        ) => "there is no common cipher suite for the key; leave ssl.ciphersuites unset on both sides",
         Error::PeerIncompatible(
             PeerIncompatible::ServerDoesNotSupportTls12Or13
             | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig
@@ -49,32 +49,11 @@ pub(super) fn explain(error: &Error) -> String {
     text.into()
 }
 
-fn explain_certificate(error: &CertificateError) -> String {
-    match error {
-        CertificateError::UnknownIssuer => {
-            "its certificate is signed by nobody in the trust store; add its CA there, or the certificate itself".into()
-        }
-        CertificateError::BadSignature => {
-            "its certificate is signed by another CA than the one with the same name in the trust store; add that CA"
-                .into()
-        }
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!(
-                "{error}; connect to a name that is in it, or set zookeeper.ssl.hostnameVerification=false (members: \
-                 ssl.quorum.hostnameVerification=false)"
-            )
-        }
-        // Only members of an ensemble look at the name of those who connect.
-        CertificateError::ApplicationVerificationFailure => {
-            "its certificate is for none of the members' hosts; add its host to it, or set \
-             ssl.quorum.clientHostnameVerification=false"
-                .into()
-        }
-        CertificateError::Other(_) => {
-            format!("its certificate cannot be used ({error}); put the certificate itself into the trust store")
-        }
-        other => format!("its certificate is refused: {other}"),
-    }
+/// Rewrites the keys that an explanation advises for the ports of members, whose keys begin with `ssl.quorum.`.
+pub fn with_quorum_keys(explanation: &str) -> String {
+    let keys = ["clientAuth", "ciphersuites", "enabledProtocols"];
+    keys.iter()
+        .fold(explanation.to_owned(), |text, key| text.replace(&format!("ssl.{key}"), &format!("ssl.quorum.{key}")))
 }
 
 /// An error of the TLS library as one of a stream.

@@ -3,10 +3,11 @@
 //! **Not here**: whether a certificate is trusted (`trust`).
 
 use super::certificate::Certificate;
+use super::leaf::Leaf;
 use rustls::client::verify_server_name;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, Error};
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The hosts of an ensemble. Whoever connects must prove to be one of them.
@@ -33,12 +34,13 @@ impl Hosts {
     }
 
     /// Returns true if the certificate is for one of them.
-    pub(super) fn has_one_with(&self, certificate: &CertificateDer<'_>) -> bool {
-        let is_for = |host: &String| {
-            let name = ServerName::try_from(host.as_str());
-            name.is_ok_and(|name| check_name(certificate, &name).is_ok())
-        };
-        self.lock().iter().any(is_for)
+    pub(super) fn has_one_with(&self, certificate: &Certificate) -> bool {
+        self.all().iter().any(|host| is_for(certificate, host))
+    }
+
+    /// All of them.
+    pub fn all(&self) -> Vec<String> {
+        self.lock().clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<String>> {
@@ -46,19 +48,23 @@ impl Hosts {
     }
 }
 
-/// Checks that a certificate is for a name or address. As in Java, the common name counts if the certificate
-/// lists no names.
-pub(super) fn check_name(presented: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-    let Some(common) = Certificate::parse(presented).and_then(|certificate| certificate.common_name) else {
-        return verify_server_name(&ParsedCertificate::try_from(presented)?, name);
+/// Returns true if a certificate is for a name or address. As in Java, the common name counts if the certificate lists no hosts.
+/// The name constraints of its CAs apply to that, too (`leaf`).
+pub(super) fn is_for(certificate: &Certificate, host: &str) -> bool {
+    let Ok(name) = ServerName::try_from(host) else { return false };
+    let Some(common) = certificate.common_name.as_ref().filter(|_| certificate.alternative_hosts.is_empty()) else {
+        let is_listed = |leaf: Leaf<'_>| {
+            ParsedCertificate::try_from(&leaf.normalized).is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())
+        };
+        // The normalized copy lists the common name, too, if there is no host of its kind.
+        let has_kind = |listed: &String| listed.parse::<IpAddr>().is_ok() == matches!(name, ServerName::IpAddress(_));
+        return certificate.alternative_hosts.iter().any(has_kind) && Leaf::new(certificate).is_some_and(is_listed);
     };
-    let (common, name) = (common.to_ascii_lowercase(), name.to_str().to_ascii_lowercase());
-    let fits_all_hosts = || {
-        let domain = common.strip_prefix("*.")?;
-        name.split_once('.').filter(|(host, rest)| !host.is_empty() && *rest == domain)
-    };
-    let is_fitting = common == name || fits_all_hosts().is_some();
-    if is_fitting { Ok(()) } else { Err(CertificateError::NotValidForName.into()) }
+    let text = name.to_str();
+    // A wildcard stands for the first label of a name, never for a part of an address.
+    let domain = text.split_once('.').filter(|_| matches!(name, ServerName::DnsName(_))).map(|(_, domain)| domain);
+    common.eq_ignore_ascii_case(&text)
+        || common.strip_prefix("*.").zip(domain).is_some_and(|(own, domain)| own.eq_ignore_ascii_case(domain))
 }
 
 #[cfg(test)]
@@ -71,7 +77,7 @@ mod tests {
         let hosts = Hosts::new(["zk1.example.com".to_owned(), "not a host".to_owned()]);
         assert!(hosts.contains("ZK1.example.com") && !hosts.contains("zk2.example.com"));
         // It is for localhost and 127.0.0.1.
-        let certificate = bob().der;
+        let certificate = bob();
         assert!(!hosts.has_one_with(&certificate));
         hosts.replace(["zk1.example.com".to_owned(), "127.0.0.1".to_owned()]);
         assert!(hosts.has_one_with(&certificate) && !hosts.contains("not a host"));

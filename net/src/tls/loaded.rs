@@ -3,7 +3,12 @@
 //! **Not here**: when that happens (the caller).
 
 use super::TlsError;
+use super::certificate::Certificate;
+use super::hosts::is_for;
 use super::own_key::{OwnKey, last_second};
+use super::self_test::unix_time;
+use super::store::StoreFile;
+use super::trust::{Purpose, Trust};
 use std::path::Path;
 
 /// What the TLS library needs, and whose certificate it shows.
@@ -15,11 +20,53 @@ pub struct Loaded<C> {
     pub subject: String,
     /// The last second in which the certificate and those of its issuers are valid, since 1970.
     pub not_after: i64,
+    /// What the operator should know about the files, one line each.
+    pub warnings: Vec<String>,
+    key_store: StoreFile,
+    certificate: Certificate,
+    /// Whether this side's own trust store accepts the certificate as a server's, and why not.
+    trusted: Result<(), String>,
 }
 
 impl<C> Loaded<C> {
-    pub(super) fn new(own: &OwnKey, config: C) -> Loaded<C> {
-        Loaded { config, subject: own.chain[0].subject.clone(), not_after: last_second(&own.chain) }
+    pub(super) fn new(
+        config: C,
+        key_store: &StoreFile,
+        own: &OwnKey,
+        trust: Option<&Trust>,
+        warnings: Vec<String>,
+        now: i64,
+    ) -> Loaded<C> {
+        let certificate = own.chain[0].clone();
+        let issuers: Vec<_> = own.chain[1..].iter().map(|issuer| issuer.der.clone()).collect();
+        let trusted =
+            trust.map_or(Ok(()), |trust| trust.verify(&certificate, &issuers, Purpose::Server, unix_time(now)));
+        let (subject, not_after) = (certificate.subject.clone(), last_second(&own.chain));
+        Loaded { config, subject, not_after, warnings, key_store: key_store.clone(), certificate, trusted }
+    }
+
+    /// Checks that a renewed certificate may replace the one in use. Nobody here knows which CAs others trust, or which names they
+    /// dial. But they accept the old certificate, so the new one must share a host with it, and must be trusted if that was.
+    ///
+    /// # Errors
+    /// Others would probably reject the new certificate.
+    pub fn may_replace(&self, old: &Loaded<C>) -> Result<(), TlsError> {
+        if self.certificate == old.certificate {
+            return Ok(());
+        }
+        let (hosts, old_hosts) = (self.certificate.hosts(), old.certificate.hosts());
+        let shares_a_host = old.certificate.alternative_hosts.is_empty()
+            || old_hosts.iter().any(|host| hosts.contains(host) || is_for(&self.certificate, host))
+            || hosts.iter().any(|host| is_for(&old.certificate, host));
+        let why = match (&self.trusted, &old.trusted) {
+            (Err(why), Ok(())) => why.clone(),
+            _ if !shares_a_host => format!("is for none of the old one's hosts ({})", old_hosts.join(", ")),
+            _ => return Ok(()),
+        };
+        let subject = &self.subject;
+        Err(self
+            .key_store
+            .error(format!("the new certificate of {subject} {why}; if that is intended, restart the server")))
     }
 }
 
@@ -34,6 +81,6 @@ pub trait Stores {
     /// Reads all files. `now` is in seconds since 1970.
     ///
     /// # Errors
-    /// A file cannot be used, or the certificate is outside its dates.
+    /// A file cannot be used, or others would reject the certificate.
     fn load(&self, now: i64) -> Result<Loaded<Self::Config>, TlsError>;
 }

@@ -2,11 +2,10 @@
 //!
 //! **Invariant**: names that the TLS library does not know are returned, so that the caller can report them.
 
-use super::provider;
+use super::provider::provider;
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
-use std::sync::Arc;
 
 /// The versions by the names that Java has for them.
 static VERSIONS: [(&str, &SupportedProtocolVersion); 2] = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)];
@@ -52,8 +51,8 @@ impl Offer {
         &self.versions
     }
 
-    pub(super) fn provider(&self) -> Arc<CryptoProvider> {
-        Arc::new(CryptoProvider { cipher_suites: self.suites.clone(), ..provider() })
+    pub(super) fn provider(&self) -> CryptoProvider {
+        CryptoProvider { cipher_suites: self.suites.clone(), ..provider() }
     }
 }
 

@@ -2,20 +2,24 @@
 //!
 //! One key store serves all of them: a member shows the same certificate when it connects and when it accepts.
 //!
-//! **Invariant**: [`PeerOptions::load`] returns everything or an error.
+//! **Invariant**: [`PeerOptions::load`] returns everything, after a handshake with itself, or an error.
 //!
 //! **Not here**: TLS for clients (`server`), how certificates are judged (`trust`).
 
-use super::TlsError;
+use super::certificate::Certificate;
 use super::client::client_config;
-use super::hosts::Hosts;
+use super::explain::with_quorum_keys;
+use super::hosts::{Hosts, is_for};
 use super::loaded::{Loaded, Stores};
 use super::offer::Offer;
 use super::own_key::OwnKey;
-use super::server::{ClientAuth, server_config};
+use super::server::ClientAuth;
+use super::server_config::ServerConfig;
 use super::store::StoreFile;
-use super::trust::{Clients, Servers, Trust};
-use rustls::{ClientConfig, ServerConfig};
+use super::trust::Trust;
+use super::verifiers::{Clients, Servers};
+use super::{TlsError, self_test};
+use rustls::ClientConfig;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -38,6 +42,17 @@ pub struct PeerOptions {
     pub hosts: Option<Arc<Hosts>>,
     /// Whether operators have to show one.
     pub operator_auth: ClientAuth,
+    /// Its place in an ensemble. `None` if only operators see the certificate.
+    pub member: Option<MemberHosts>,
+}
+
+/// The hosts of an ensemble, from the view of one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberHosts {
+    /// The host that the others dial. `None` if its own server line does not tell, as with `0.0.0.0`.
+    pub own: Option<String>,
+    /// The hosts of the others.
+    pub others: Vec<String>,
 }
 
 /// What the TLS library needs for each purpose.
@@ -62,27 +77,49 @@ impl Stores for PeerOptions {
     fn load(&self, now: i64) -> Result<Loaded<PeerConfigs>, TlsError> {
         let PeerOptions { key_store, trust_store, offer, .. } = self;
         let own = OwnKey::choose(&key_store.read()?, now).map_err(|why| key_store.error(why))?;
-        let trusted = trust_store.read()?.trusted;
-        let trust = || Trust::new(trusted.clone()).map_err(|why| trust_store.error(why));
-        let revoked = self.revoked.as_ref().map_or(Ok(Vec::new()), StoreFile::read_revoked)?;
-        let unusable = |why: String| self.revoked.as_ref().unwrap_or(trust_store).error(why);
+        let mut warnings = Vec::new();
+        let trust = Trust::read(trust_store, self.revoked.as_ref(), &mut warnings)?;
+        let config = self.configs(&own, &trust, true)?;
+        let tested = match &self.member {
+            Some(member) => self.test_as_member(member, &own, trust.clone(), now),
+            None => self_test::as_any_client(offer, &own, now),
+        };
+        tested.map_err(|why| key_store.error(with_quorum_keys(&why)))?;
+        Ok(Loaded::new(config, key_store, &own, Some(&trust), warnings, now))
+    }
+}
+
+impl PeerOptions {
+    /// Without `checks_hosts`, a trusted certificate may be for any host.
+    fn configs(&self, own: &OwnKey, trust: &Trust, checks_hosts: bool) -> Result<PeerConfigs, TlsError> {
         let accepts = |auth: ClientAuth, hosts: Option<Arc<Hosts>>| {
-            let clients = match auth {
-                ClientAuth::None => None,
-                auth => {
-                    let clients = Clients::new(trust()?, revoked.clone(), auth == ClientAuth::Need, hosts);
-                    Some(clients.map_err(unusable)?)
-                }
-            };
-            server_config(offer, own.clone(), clients)
+            let clients =
+                (auth != ClientAuth::None).then(|| Clients::new(trust.clone(), auth == ClientAuth::Need, hosts));
+            ServerConfig::new(&self.offer, own, clients)
         };
-        let servers = Servers::new(trust()?, revoked.clone(), self.checks_name).map_err(unusable)?;
-        let config = PeerConfigs {
-            accepts: accepts(self.client_auth, self.hosts.clone())?,
-            dials: client_config(offer, Some(own.clone()), servers)?,
+        let name_check = (self.checks_name && checks_hosts).then_some("ssl.quorum.hostnameVerification");
+        Ok(PeerConfigs {
+            accepts: accepts(self.client_auth, self.hosts.clone().filter(|_| checks_hosts))?,
+            dials: client_config(&self.offer, Some(own), Servers { trust: trust.clone(), name_check })?,
             operators: accepts(self.operator_auth, None)?,
+        })
+    }
+
+    /// Dials this member as another one with the same settings would, which tests the certificate on both sides.
+    fn test_as_member(&self, member: &MemberHosts, own: &OwnKey, mut trust: Trust, now: i64) -> Result<(), String> {
+        let leaf = &own.chain[0];
+        // A trust store that pins each of the others need not have this member. Theirs have it.
+        let is_pin = |pinned: &Certificate, host: &str| match self.checks_name {
+            true => is_for(pinned, host) && (!pinned.is_ca || leaf.is_self_issued()),
+            false => !pinned.is_ca || leaf.is_self_issued() && trust.certificates.len() >= member.others.len(),
         };
-        Ok(Loaded::new(&own, config))
+        if member.others.iter().all(|host| trust.certificates.iter().any(|pinned| is_pin(pinned, host))) {
+            trust.certificates.push(leaf.clone());
+        }
+        let configs = self.configs(own, &trust, member.own.is_some()).map_err(|error| error.0)?;
+        let connected =
+            self_test::connect(&configs.accepts, &configs.dials, member.own.as_deref().unwrap_or("localhost"), now);
+        connected.map(drop).map_err(|why| format!("other members would reject this one: {why}"))
     }
 }
 

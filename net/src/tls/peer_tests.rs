@@ -1,7 +1,7 @@
 //! Tests of [`super`]: whom members accept, with real handshakes in memory.
 
 use super::*;
-use crate::tls::samples::{NOW, client_at_now, meet, server_at_now, store};
+use crate::tls::samples::{NOW, meet, store};
 
 /// A member with this key store, which trusts one of the two CAs of the samples.
 fn member(key_store: &str, hosts: &[&str]) -> PeerOptions {
@@ -15,13 +15,14 @@ fn member(key_store: &str, hosts: &[&str]) -> PeerOptions {
         client_auth: ClientAuth::Need,
         hosts: Some(Arc::new(hosts)),
         operator_auth: ClientAuth::None,
+        member: None,
     }
 }
 
 /// Lets one member dial the other at `host`.
 fn dial(from: &PeerOptions, to: &PeerOptions, host: &str) -> Result<(), String> {
     let (from, to) = (from.load(NOW).unwrap().config, to.load(NOW).unwrap().config);
-    meet(&server_at_now(&to.accepts), &client_at_now(&from.dials), host).map(drop)
+    meet(&to.accepts, &from.dials, host).map(drop)
 }
 
 const LOCAL: &[&str] = &["zk1.example.com", "localhost"];
@@ -36,7 +37,7 @@ fn members_check_each_others_hosts() {
     let error = dial(&member(LOCAL), &member(other), "localhost").unwrap_err();
     let expected = "its certificate is for none of the members' hosts; add its host to it, or set \
                     ssl.quorum.clientHostnameVerification=false";
-    assert_eq!(error, expected);
+    assert!(error.starts_with(expected), "{error}");
     let careless = PeerOptions { checks_name: false, hosts: None, ..member(other) };
     assert_eq!(dial(&careless, &careless, "zk1.example.com"), Ok(()));
 }
@@ -47,10 +48,10 @@ fn revoked_certificates_are_refused_on_both_sides() {
     assert_eq!(dial(&careful("carol.pem"), &careful("carol.pem"), "localhost"), Ok(()));
     for [from, to] in [["ann.pem", "carol.pem"], ["carol.pem", "ann.pem"]] {
         let error = dial(&careful(from), &careful(to), "localhost").unwrap_err();
-        assert_eq!(error, "its certificate is refused: Revoked");
+        assert!(error.starts_with("its certificate is revoked (subject CN=ann,O=Lab; issuer "), "{error}");
     }
     let error = dial(&careful("carol.pem"), &careful("carol.pem"), "example.com").unwrap_err();
-    assert!(error.contains("not valid for"), "{error}");
+    assert!(error.contains("not valid for name"), "{error}");
 }
 
 #[test]
@@ -61,4 +62,35 @@ fn strangers_are_refused() {
         let error = dial(from, to, "localhost").unwrap_err();
         assert!(error.starts_with("its certificate is signed by nobody in the trust store"), "{error}");
     }
+}
+
+/// Loads a member of three whose others dial it at `own`.
+fn load_as_member(options: PeerOptions, own: Option<&str>) -> Result<(), String> {
+    let hosts = MemberHosts { own: own.map(str::to_owned), others: vec!["127.0.0.1".into(); 2] };
+    PeerOptions { member: Some(hosts), ..options }.load(NOW).map(drop).map_err(|error| error.to_string())
+}
+
+/// Regression: such a member started, and could not join.
+#[test]
+fn a_certificate_that_the_others_would_reject_is_not_loaded() {
+    assert_eq!(load_as_member(member("ann.pem", LOCAL), Some("localhost")), Ok(()));
+    let mut only_ecdsa = member("bob.pem", LOCAL);
+    only_ecdsa.offer.set_suites("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256");
+    for (options, own, expected) in [
+        (member("ann.pem", LOCAL), "zk1.example.com", "set ssl.quorum.hostnameVerification=false"),
+        (member("bob.pem", LOCAL), "localhost", "is signed by nobody in the trust store"),
+        (member("self-signed-ca.pem", LOCAL), "localhost", "is signed by nobody in the trust store"),
+        (PeerOptions { revoked: Some(store("revoked.pem")), ..member("ann.pem", LOCAL) }, "localhost", "is revoked"),
+        (only_ecdsa, "localhost", "leave ssl.quorum.ciphersuites unset"),
+    ] {
+        let error = load_as_member(options, Some(own)).unwrap_err();
+        assert!(error.contains("other members would reject this one: ") && error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_member_need_not_know_its_own_host_or_pin_itself() {
+    assert_eq!(load_as_member(member("ann.pem", &["0.0.0.0"]), None), Ok(()));
+    let pinning = PeerOptions { trust_store: store("carol.pem"), ..member("self-signed-ca.pem", LOCAL) };
+    assert_eq!(load_as_member(pinning, Some("localhost")), Ok(()));
 }

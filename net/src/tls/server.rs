@@ -1,19 +1,17 @@
 //! The TLS settings of a server that accepts clients, and what they become.
 //!
-//! **Invariants**: [`ServerOptions::load`] returns everything or an error. Sessions are not resumed, so each
-//! connection proves its identity anew, and a change of the trust store counts for the next connection.
+//! **Invariant**: [`ServerOptions::load`] returns everything, after a handshake with itself, or an error.
 //!
 //! **Not here**: how certificates are judged (`trust`), when files are read again (the caller).
 
-use super::TlsError;
 use super::loaded::{Loaded, Stores};
 use super::offer::Offer;
 use super::own_key::OwnKey;
+use super::server_config::ServerConfig;
 use super::store::StoreFile;
-use super::trust::{Clients, Trust};
-use rustls::ServerConfig;
-use rustls::server::NoServerSessionStorage;
-use rustls::sign::SingleCertAndKey;
+use super::trust::Trust;
+use super::verifiers::Clients;
+use super::{TlsError, self_test};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -52,39 +50,14 @@ impl Stores for ServerOptions {
     }
 
     fn load(&self, now: i64) -> Result<Loaded<Arc<ServerConfig>>, TlsError> {
-        let own = OwnKey::choose(&self.key_store.read()?, now).map_err(|why| self.key_store.error(why))?;
-        let clients = match &self.trust_store {
-            Some(store) if self.client_auth != ClientAuth::None => {
-                let trust = Trust::new(store.read()?.trusted).map_err(|why| store.error(why))?;
-                let revoked = self.revoked.as_ref().map_or(Ok(Vec::new()), StoreFile::read_revoked)?;
-                let is_mandatory = self.client_auth == ClientAuth::Need;
-                let clients = Clients::new(trust, revoked, is_mandatory, None);
-                Some(clients.map_err(|why| self.revoked.as_ref().unwrap_or(store).error(why))?)
-            }
-            _ => None,
-        };
-        let config = server_config(&self.offer, own.clone(), clients)?;
-        Ok(Loaded::new(&own, config))
+        let ServerOptions { key_store, offer, .. } = self;
+        let own = OwnKey::choose(&key_store.read()?, now).map_err(|why| key_store.error(why))?;
+        let mut warnings = Vec::new();
+        let trust_store = self.trust_store.as_ref().filter(|_| self.client_auth != ClientAuth::None);
+        let trust = trust_store.map(|store| Trust::read(store, self.revoked.as_ref(), &mut warnings)).transpose()?;
+        let clients = trust.clone().map(|trust| Clients::new(trust, self.client_auth == ClientAuth::Need, None));
+        let config = ServerConfig::new(offer, &own, clients)?;
+        self_test::as_any_client(offer, &own, now).map_err(|why| key_store.error(why))?;
+        Ok(Loaded::new(config, key_store, &own, trust.as_ref(), warnings, now))
     }
-}
-
-/// What the TLS library needs to accept connections. Without `clients`, nobody is asked for a certificate.
-pub(super) fn server_config(
-    offer: &Offer,
-    own: OwnKey,
-    clients: Option<Clients>,
-) -> Result<Arc<ServerConfig>, TlsError> {
-    let builder = ServerConfig::builder_with_provider(offer.provider())
-        .with_protocol_versions(offer.versions())
-        .map_err(|error| TlsError(format!("TLS versions and cipher suites: {error}")))?;
-    let builder = match clients {
-        Some(clients) => builder.with_client_cert_verifier(Arc::new(clients)),
-        None => builder.with_no_client_auth(),
-    };
-    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own.certified())));
-    // As with Java's servers, the order of the setting counts.
-    config.ignore_client_order = true;
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.send_tls13_tickets = 0;
-    Ok(Arc::new(config))
 }

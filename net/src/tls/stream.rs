@@ -12,8 +12,12 @@
 //! **Not here**: when a handshake takes too long (the caller has the clock).
 
 use super::explain::as_io_error;
+use super::provider::TLS12_BYTES_MAX;
+use super::server_config::ServerConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
+use rustls::server::Acceptor;
+use rustls::{ClientConfig, ClientConnection, Connection, ProtocolVersion, ServerConnection};
+use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::sync::Arc;
 
@@ -35,6 +39,10 @@ pub enum Stream<T> {
 pub struct Secure<T> {
     socket: T,
     connection: Connection,
+    /// On a server, until the client's hello has arrived and `connection` is made for it.
+    hello: Option<Box<AwaitedHello>>,
+    /// The plaintext that was encrypted, in bytes.
+    encrypted: u64,
     /// Bytes that are encrypted, but of which the caller believes that they are not written.
     owed: usize,
     /// Bytes that are not encrypted yet of the frame that [`Stream::write_frames`] has begun.
@@ -47,6 +55,15 @@ pub struct Secure<T> {
     has_more: bool,
     /// An error of the other side. The caller gets the bytes before it first.
     failure: Option<io::Error>,
+}
+
+/// The first bytes of a client, which decide on the server's configuration.
+struct AwaitedHello(Acceptor, Arc<ServerConfig>);
+
+impl fmt::Debug for AwaitedHello {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AwaitedHello")
+    }
 }
 
 /// Notes whether a read has emptied the socket.
@@ -76,7 +93,7 @@ impl<T: Read + Write> Stream<T> {
         blocks: bool,
     ) -> io::Result<Stream<T>> {
         let connection = ClientConnection::new(config, name).map_err(|error| as_io_error(&error))?;
-        Ok(Stream::secure(socket, connection.into(), blocks))
+        Ok(Stream::secure(socket, connection.into(), None, blocks))
     }
 
     /// Begins the server's side of a handshake, on a socket that does not block.
@@ -84,13 +101,24 @@ impl<T: Read + Write> Stream<T> {
     /// # Errors
     /// The configuration cannot be used.
     pub fn server(socket: T, config: Arc<ServerConfig>) -> io::Result<Stream<T>> {
-        let connection = ServerConnection::new(config).map_err(|error| as_io_error(&error))?;
-        Ok(Stream::secure(socket, connection.into(), false))
+        let connection = ServerConnection::new(config.usual.clone()).map_err(|error| as_io_error(&error))?;
+        Ok(Stream::secure(socket, connection.into(), Some(Box::new(AwaitedHello(Acceptor::default(), config))), false))
     }
 
-    fn secure(socket: T, connection: Connection, blocks: bool) -> Stream<T> {
+    fn secure(socket: T, connection: Connection, hello: Option<Box<AwaitedHello>>, blocks: bool) -> Stream<T> {
         let (owed, frame_rest, is_emptied, has_more, failure) = (0, 0, false, false, None);
-        Stream::Secure(Box::new(Secure { socket, connection, owed, frame_rest, blocks, is_emptied, has_more, failure }))
+        Stream::Secure(Box::new(Secure {
+            socket,
+            connection,
+            hello,
+            encrypted: 0,
+            owed,
+            frame_rest,
+            blocks,
+            is_emptied,
+            has_more,
+            failure,
+        }))
     }
 
     /// The socket below. What is read or written there is not decrypted or encrypted.
@@ -198,11 +226,16 @@ impl<T: Read + Write> Secure<T> {
         let is_new = self.connection.is_handshaking();
         let size = loop {
             let mut socket = Noted { socket: &mut self.socket, is_emptied: &mut self.is_emptied };
-            match self.connection.read_tls(&mut socket) {
+            let read = match &mut self.hello {
+                Some(hello) => hello.0.read_tls(&mut socket),
+                None => self.connection.read_tls(&mut socket),
+            };
+            match read {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 read => break read?,
             }
         };
+        self.take_hello()?;
         if let Err(error) = self.connection.process_new_packets() {
             // Usually there is a message that tells the other side why.
             let _ = self.send();
@@ -217,6 +250,23 @@ impl<T: Read + Write> Secure<T> {
             };
             return Err(io::Error::new(ErrorKind::InvalidData, why));
         }
+        Ok(())
+    }
+
+    /// Makes the server's connection, if the client's hello has just arrived.
+    fn take_hello(&mut self) -> io::Result<()> {
+        let Some(AwaitedHello(acceptor, config)) = self.hello.as_deref_mut() else { return Ok(()) };
+        let Some(accepted) = acceptor.accept().transpose() else { return Ok(()) };
+        let connection = accepted.and_then(|accepted| {
+            let config = config.choose(&accepted.client_hello());
+            accepted.into_connection(config)
+        });
+        // After an error the acceptor stays, and refuses every further read.
+        let connection = connection.map_err(|(error, mut alert)| {
+            let _ = alert.write_all(&mut self.socket);
+            as_io_error(&error)
+        })?;
+        (self.connection, self.hello) = (connection.into(), None);
         Ok(())
     }
 
@@ -290,7 +340,13 @@ impl<T: Read + Write> Secure<T> {
         }
         self.send()?;
         if self.owed == 0 {
+            if self.encrypted >= TLS12_BYTES_MAX && self.connection.protocol_version() == Some(ProtocolVersion::TLSv1_2)
+            {
+                let why = "it has carried 2 PiB, which is the limit for one key of TLS 1.2; TLS 1.3 has no such limit";
+                return Err(io::Error::new(ErrorKind::InvalidData, why));
+            }
             self.owed = encrypt(self)?;
+            self.encrypted += self.owed as u64;
             self.send()?;
         }
         debug_assert!(self.owed <= passed, "the caller must pass the same bytes again");

@@ -223,3 +223,38 @@ fn the_fastest_methods_are_chosen() {
     let suite = server.connection.negotiated_cipher_suite().expect("the handshake is over");
     assert_eq!(suite.suite(), rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
 }
+
+fn secure(stream: &mut Stream<End>) -> &mut Secure<End> {
+    match stream {
+        Stream::Secure(secure) => secure,
+        Stream::Plain(_) => unreachable!("both sides use TLS"),
+    }
+}
+
+/// Regression: TLS 1.2 connections ended without a word after 2²⁴ replies.
+#[test]
+fn tls_12_is_limited_by_its_bytes_and_says_so() {
+    let mut options = server_options("bob.pem", "lab-ca.pem");
+    options.offer.set_versions("TLSv1.2");
+    let (mut server, _) =
+        meet(&server(&options), &client(&client_options(Some("ann.pem"), "ca.pem")), "localhost").unwrap();
+    let Some(rustls::SupportedCipherSuite::Tls12(suite)) = secure(&mut server).connection.negotiated_cipher_suite()
+    else {
+        panic!("only TLS 1.2 was offered");
+    };
+    assert_eq!(suite.common.confidentiality_limit, 1 << 46);
+    secure(&mut server).encrypted = TLS12_BYTES_MAX - 2;
+    assert_eq!(server.write(b"ab").unwrap(), 2);
+    assert!(server.write(b"c").unwrap_err().to_string().contains("the limit for one key of TLS 1.2"));
+}
+
+#[test]
+fn a_client_with_a_fast_group_gets_it_without_another_round_trip() {
+    let (mut server, _) = connected();
+    let connection = &secure(&mut server).connection;
+    let group = connection.negotiated_key_exchange_group().map(|group| group.name());
+    assert_eq!(
+        (group, connection.handshake_kind()),
+        (Some(rustls::NamedGroup::X25519), Some(rustls::HandshakeKind::Full))
+    );
+}

@@ -1,125 +1,181 @@
 //! Whose certificates are accepted, on both sides of a connection.
 //!
-//! The TLS library judges most of them. Two kinds that Java accepts are judged here, because the library refuses
-//! them: a certificate that is itself in the trust store although it says that it is a CA, which is what
-//! `openssl req -x509` makes, and certificates of X.509 version 1, which `openssl x509 -req` makes.
+//! A certificate that is itself in the trust store is *pinned*: as in Java, its extensions do not matter. For every other one,
+//! webpki builds and validates the path to a CA, from a normalized copy of the leaf (`leaf`). Key usage and revocation, which
+//! webpki leaves out or judges differently from Java, are checked on each path that it finds.
 //!
-//! **Invariants**: only a certificate that says that it is a CA can vouch for others; a certificate without its
-//! private key is worth nothing, because the signature of the handshake is checked in every case.
+//! **Invariant**: only a certificate that says that it is a CA, and whose key may sign certificates, can vouch for others.
 //!
-//! **Not here**: reading the trust store (`store`), for which hosts a certificate is (`hosts`).
+//! **Not here**: reading the trust store (`store`), hosts (`hosts`), the proof of the private key (`verifiers`).
 
-use super::certificate::{Certificate, PublicKey};
-use super::der::{self, SEQUENCE, element};
-use super::hosts::{Hosts, check_name};
-use super::provider;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
-};
-use rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer,
-    UnixTime,
-};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use super::TlsError;
+use super::certificate::{Certificate, PublicKey, date};
+use super::der::{SEQUENCE, element};
+use super::leaf::Leaf;
+use super::provider::provider;
+use super::revocation::Revocations;
+use super::store::StoreFile;
+use rustls::DistinguishedName;
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
+use std::cell::Cell;
 use std::sync::Arc;
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, VerifiedPath};
 
 /// Upper bound for the names that a server sends so that clients choose a fitting certificate, in bytes. With
 /// more than this it sends none, and clients choose among all they have.
 const HINTS_MAX: usize = 16 << 10;
 
-/// What messages call the file with these lists.
-const REVOKED: &str = "the list of revoked certificates";
+/// What a key or a signature must be.
+pub(super) const ALGORITHMS: &str =
+    "use RSA with at least 2048 bits, EC with P-256, P-384 or P-521, or Ed25519, and SHA-2";
 
-/// The certificates of a trust store.
-#[derive(Debug)]
+/// The side of a connection on which a certificate is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Server,
+    Client,
+}
+
+impl Purpose {
+    /// Checks the key usage and the extended key usage of a leaf.
+    pub(super) fn check(self, leaf: &Certificate) -> Result<(), String> {
+        let (name, is_listed) = match self {
+            Purpose::Server => ("serverAuth", leaf.usage.server),
+            Purpose::Client => ("clientAuth", leaf.usage.client),
+        };
+        match (leaf.usage.signs, is_listed) {
+            (false, _) => Err("has a keyUsage without digitalSignature; reissue it with that bit".into()),
+            (_, false) => Err(format!("has an extendedKeyUsage without {name}; reissue it with that purpose")),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// webpki applies this to intermediate CAs, too. Unlike its own validator, it accepts `anyExtendedKeyUsage`.
+impl ExtendedKeyUsageValidator for Purpose {
+    fn validate(&self, listed: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        let oid = [0x2b, 6, 1, 5, 5, 7, 3, if *self == Purpose::Server { 1 } else { 2 }];
+        let accepted = [KeyPurposeId::new(&oid), KeyPurposeId::new(&[0x55, 0x1d, 37, 0])];
+        let listed = listed.collect::<Result<Vec<_>, _>>()?;
+        match listed.is_empty() || listed.iter().any(|purpose| accepted.contains(purpose)) {
+            true => Ok(()),
+            false => Err(webpki::Error::EmptyEkuExtension),
+        }
+    }
+}
+
+/// The certificates of a trust store, and those that are revoked.
+#[derive(Clone, Debug)]
 pub(super) struct Trust {
-    certificates: Vec<Certificate>,
+    pub(super) certificates: Vec<Certificate>,
     /// Those that vouch for others.
-    roots: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
-    /// There are lists of revoked certificates, which only the library reads.
-    has_lists: bool,
+    anchors: Vec<TrustAnchor<'static>>,
+    revoked: Arc<Revocations>,
 }
 
 impl Trust {
+    /// Reads a trust store, and a file with revocation lists. Each CA that has no list there gets a warning.
+    ///
     /// # Errors
-    /// The reason, and what to do.
-    pub(super) fn new(certificates: Vec<Certificate>) -> Result<Trust, String> {
+    /// A file cannot be used.
+    pub(super) fn read(
+        store: &StoreFile,
+        lists: Option<&StoreFile>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Trust, TlsError> {
+        let certificates = store.read()?.trusted;
         if certificates.is_empty() {
-            return Err("it has no certificate; a trust store holds the certificates of those who are trusted".into());
+            return Err(
+                store.error("it has no certificate; a trust store holds the certificates of those who are trusted")
+            );
         }
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates.iter().filter(|certificate| certificate.is_ca) {
-            let added = roots.add(certificate.der.clone());
-            added.map_err(|error| format!("the certificate of {} cannot be used: {error}", certificate.subject))?;
-        }
-        let algorithms = provider().signature_verification_algorithms;
-        Ok(Trust { certificates, roots: Arc::new(roots), algorithms, has_lists: false })
-    }
-
-    /// Judges a certificate that the library would refuse. `None` if the library has to judge it.
-    fn judge(&self, presented: &CertificateDer<'_>, now: UnixTime) -> Option<Result<(), Error>> {
-        let certificate = Certificate::parse(presented)?;
-        // A CA cannot revoke what it has not signed.
-        let is_exempt = !self.has_lists || certificate.is_self_issued();
-        let is_trusted = is_exempt
-            && (self.certificates.iter().any(|trusted| trusted.der == certificate.der)
-                || certificate.is_plain && self.vouches_for(&certificate));
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        is_trusted.then(|| match certificate {
-            Certificate { not_after, .. } if now > not_after => Err(CertificateError::Expired.into()),
-            Certificate { not_before, .. } if now < not_before => Err(CertificateError::NotValidYet.into()),
-            _ => Ok(()),
-        })
-    }
-
-    /// Returns true if a trusted CA has signed the certificate.
-    fn vouches_for(&self, certificate: &Certificate) -> bool {
-        let Some(Ok([body, algorithm, signature])) =
-            der::sequence(&certificate.der).map(<[der::Element<'_>; 3]>::try_from)
-        else {
-            return false;
+        let revoked = match lists {
+            Some(file) => Revocations::new(&file.read_revoked()?, &certificates).map_err(|why| file.error(why))?,
+            None => Revocations::default(),
         };
-        // The first byte counts unused bits, of which signatures have none.
-        let signature = signature.content.get(1..).unwrap_or(&[]);
-        self.certificates.iter().filter(|ca| ca.is_ca && ca.subject_name == certificate.issuer_name).any(|ca| {
-            let mut known = self.algorithms.all.iter().filter(|known| *known.signature_alg_id() == *algorithm.content);
-            known.any(|known| has_signed(&ca.public_key, *known, body.whole, signature))
-        })
+        let mut anchors = Vec::new();
+        for ca in certificates.iter().filter(|ca| ca.is_ca && ca.usage.signs_certificates) {
+            if !ca.is_self_issued() && revoked.contains(ca, None) {
+                warnings
+                    .push(store.error(format!("the CA {} is revoked, and is not trusted; remove it", ca.subject)).0);
+                continue;
+            }
+            if let Some(file) = lists.filter(|_| !revoked.has_list_of(ca)) {
+                let why = format!(
+                    "it has no CRL signed by {}, so that CA's certificates are not checked; add one",
+                    ca.subject
+                );
+                warnings.push(file.error(why).0);
+            }
+            let unusable = |error| store.error(format!("the certificate of {} cannot be used: {error}", ca.subject));
+            anchors.push(webpki::anchor_from_trusted_cert(&ca.der).map_err(unusable)?.to_owned());
+        }
+        Ok(Trust { certificates, anchors, revoked: Arc::new(revoked) })
     }
 
-    /// Checks that the other side has the private key of its certificate.
-    fn check_signature(
+    /// Trusts this one certificate, and nothing that it has signed.
+    pub(super) fn only(pinned: &Certificate) -> Trust {
+        Trust { certificates: vec![pinned.clone()], anchors: Vec::new(), revoked: Arc::default() }
+    }
+
+    /// Checks that a certificate is trusted for this purpose.
+    ///
+    /// # Errors
+    /// The reason and what to do, as the rest of a sentence that begins with the certificate.
+    pub(super) fn verify(
         &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-        is_13: bool,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let plain = Certificate::parse(certificate).filter(|certificate| certificate.is_plain);
-        let Some(Certificate { public_key, .. }) = plain else {
-            let check = if is_13 { verify_tls13_signature } else { verify_tls12_signature };
-            return check(message, certificate, signed, &self.algorithms);
-        };
-        if is_13 {
-            let bits = element(3, &[&[0], &public_key.bits]);
-            let info = element(SEQUENCE, &[&element(SEQUENCE, &[&public_key.algorithm]), &bits]);
-            let info = SubjectPublicKeyInfoDer::from(info);
-            return verify_tls13_signature_with_raw_key(message, &info, signed, &self.algorithms);
+        certificate: &Certificate,
+        intermediates: &[CertificateDer<'_>],
+        purpose: Purpose,
+        now: UnixTime,
+    ) -> Result<(), String> {
+        let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        if seconds > certificate.not_after {
+            return Err(format!("has expired on {}; renew it", date(certificate.not_after)));
         }
-        let known = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
-        let is_signed = known.is_some_and(|(_, known)| {
-            known.iter().any(|known| has_signed(&public_key, *known, message, signed.signature()))
-        });
-        if is_signed { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
+        if seconds < certificate.not_before {
+            return Err(format!("is not valid before {}; check both clocks", date(certificate.not_before)));
+        }
+        if self.certificates.iter().any(|pinned| pinned.der == certificate.der) {
+            return if self.revoked.contains(certificate, None) { Err("is revoked".into()) } else { Ok(()) };
+        }
+        let leaf = Leaf::new(certificate).ok_or("is not valid DER")?;
+        let parsed = EndEntityCert::try_from(&leaf.normalized).map_err(|error| explain(&error))?;
+        let all = provider().signature_verification_algorithms.all;
+        let verifiers: Vec<_> = all.iter().map(|algorithm| leaf.verifier(*algorithm)).collect();
+        let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = verifiers.iter().map(|it| it as _).collect();
+        let objection = Cell::new(None);
+        let check = |path: &VerifiedPath<'_>| {
+            self.check_path(certificate, path).map_err(|why| {
+                objection.set(Some(why));
+                webpki::Error::CertRevoked
+            })
+        };
+        purpose.check(certificate)?;
+        let path = parsed.verify_for_usage(&algorithms, &self.anchors, intermediates, now, purpose, None, Some(&check));
+        path.map(drop).map_err(|error| objection.take().unwrap_or_else(|| explain(&error)))
+    }
+
+    /// Checks the key usage of the intermediate CAs, and that nothing on the path is revoked.
+    fn check_path(&self, leaf: &Certificate, path: &VerifiedPath<'_>) -> Result<(), String> {
+        let unreadable = "has an issuer whose certificate cannot be read";
+        let issuers = path.intermediate_certificates().map(|issuer| Certificate::parse(&issuer.der()));
+        let issuers: Vec<Certificate> = issuers.collect::<Option<_>>().ok_or(unreadable)?;
+        if let Some(ca) = issuers.iter().find(|ca| !ca.usage.signs_certificates) {
+            return Err(format!("is below the CA {}, whose keyUsage lacks keyCertSign; reissue that CA", ca.subject));
+        }
+        let root = PublicKey::parse(&element(SEQUENCE, &[&path.anchor().subject_public_key_info])).ok_or(unreadable)?;
+        let signers = issuers.iter().map(|ca| &ca.public_key).chain([&root]);
+        match [leaf].into_iter().chain(&issuers).zip(signers).position(|(it, key)| self.revoked.contains(it, Some(key)))
+        {
+            None => Ok(()),
+            Some(0) => Err("is revoked".into()),
+            Some(nth) => Err(format!("is below the CA {}, which is revoked", issuers[nth - 1].subject)),
+        }
     }
 
     /// The names by which a client finds a certificate that this side accepts.
-    fn hints(&self) -> Vec<DistinguishedName> {
+    pub(super) fn hints(&self) -> Vec<DistinguishedName> {
         let mut names: Vec<&[u8]> = Vec::new();
         for certificate in &self.certificates {
             let name = if certificate.is_ca { &certificate.subject_name } else { &certificate.issuer_name };
@@ -134,185 +190,33 @@ impl Trust {
     }
 }
 
-fn has_signed(
-    key: &PublicKey,
-    algorithm: &dyn SignatureVerificationAlgorithm,
-    message: &[u8],
-    signature: &[u8],
-) -> bool {
-    *algorithm.public_key_alg_id() == *key.algorithm
-        && algorithm.verify_signature(&key.bits, message, signature).is_ok()
-}
-
-/// Judges the certificates of clients.
-#[derive(Debug)]
-pub(super) struct Clients {
-    trust: Trust,
-    /// `None` without a CA in the trust store.
-    library: Option<Arc<dyn ClientCertVerifier>>,
-    hints: Vec<DistinguishedName>,
-    is_mandatory: bool,
-    /// The certificate must be for one of these.
-    hosts: Option<Arc<Hosts>>,
-}
-
-impl Clients {
-    /// `revoked` lists certificates that are refused although a CA has signed them. If there are `hosts`, the certificate must
-    /// be for one of them.
-    ///
-    /// # Errors
-    /// The reason, and what to do.
-    pub(super) fn new(
-        mut trust: Trust,
-        revoked: Vec<CertificateRevocationListDer<'static>>,
-        is_mandatory: bool,
-        hosts: Option<Arc<Hosts>>,
-    ) -> Result<Clients, String> {
-        trust.has_lists = !revoked.is_empty();
-        let library = (!trust.roots.is_empty()).then(|| {
-            let builder = WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), Arc::new(provider()));
-            builder.with_crls(revoked).build().map_err(|error| format!("{REVOKED}: {error}"))
-        });
-        Ok(Clients { library: library.transpose()?, hints: trust.hints(), trust, is_mandatory, hosts })
-    }
-}
-
-impl ClientCertVerifier for Clients {
-    fn client_auth_mandatory(&self) -> bool {
-        self.is_mandatory
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.hints
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        match (self.trust.judge(end_entity, now), &self.library) {
-            (Some(judged), _) => judged?,
-            (None, Some(library)) => {
-                library.verify_client_cert(end_entity, intermediates, now)?;
-            }
-            (None, None) => return Err(CertificateError::UnknownIssuer.into()),
+/// An error of webpki as the rest of a sentence that begins with the certificate.
+fn explain(error: &webpki::Error) -> String {
+    use webpki::Error;
+    let text = match error {
+        Error::UnknownIssuer => "is signed by nobody in the trust store; add its CA there, or the certificate itself",
+        Error::InvalidSignatureForPublicKey => {
+            "has a signature that the CA with its issuer's name does not confirm; add the right CA to the trust store, and check \
+             that an RSA key has at least 2048 bits"
         }
-        match &self.hosts {
-            Some(hosts) if !hosts.has_one_with(end_entity) => {
-                Err(CertificateError::ApplicationVerificationFailure.into())
-            }
-            _ => Ok(ClientCertVerified::assertion()),
+        Error::CertExpired { .. } | Error::CertNotValidYet { .. } => {
+            "is below an intermediate CA that is outside its dates; renew that CA"
         }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.check_signature(message, certificate, signed, false)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.check_signature(message, certificate, signed, true)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.algorithms.supported_schemes()
-    }
-}
-
-/// Judges the certificate of a server.
-#[derive(Debug)]
-pub(super) struct Servers {
-    trust: Trust,
-    /// Knows the lists of revoked certificates. `None` without such lists.
-    library: Option<Arc<WebPkiServerVerifier>>,
-    /// The certificate must be for the name or address that was dialled.
-    checks_name: bool,
-}
-
-impl Servers {
-    /// `revoked` lists certificates that are refused although a CA has signed them.
-    ///
-    /// # Errors
-    /// The reason, and what to do.
-    pub(super) fn new(
-        mut trust: Trust,
-        revoked: Vec<CertificateRevocationListDer<'static>>,
-        checks_name: bool,
-    ) -> Result<Servers, String> {
-        trust.has_lists = !revoked.is_empty();
-        let library = (trust.has_lists && !trust.roots.is_empty()).then(|| {
-            let builder = WebPkiServerVerifier::builder_with_provider(trust.roots.clone(), Arc::new(provider()));
-            builder.with_crls(revoked).build().map_err(|error| format!("{REVOKED}: {error}"))
-        });
-        Ok(Servers { library: library.transpose()?, trust, checks_name })
-    }
-}
-
-impl ServerCertVerifier for Servers {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let Trust { roots, algorithms, .. } = &self.trust;
-        match (self.trust.judge(end_entity, now), &self.library) {
-            (Some(judged), _) => judged?,
-            (None, Some(library)) => {
-                let judged = library.verify_server_cert(end_entity, intermediates, name, ocsp, now);
-                // It looks at the name last.
-                judged.map(drop).or_else(|error| if is_about_the_name(&error) { Ok(()) } else { Err(error) })?;
-            }
-            (None, None) => {
-                let parsed = ParsedCertificate::try_from(end_entity)?;
-                verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms.all)?;
-            }
+        Error::NameConstraintViolation | Error::MalformedDnsIdentifier => {
+            "has a name that the name constraints of its CA do not permit; reissue it with permitted names"
         }
-        if self.checks_name {
-            check_name(end_entity, name)?;
+        Error::EndEntityUsedAsCa | Error::PathLenConstraintViolated => {
+            "is signed by a certificate that may not be its CA; check the basicConstraints of its issuers"
         }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.check_signature(message, certificate, signed, false)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.check_signature(message, certificate, signed, true)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.algorithms.supported_schemes()
-    }
-}
-
-fn is_about_the_name(error: &Error) -> bool {
-    use CertificateError::{NotValidForName, NotValidForNameContext};
-    matches!(error, Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
+        Error::EmptyEkuExtension => {
+            "is below a CA whose extendedKeyUsage excludes this use; reissue it from another CA"
+        }
+        Error::UnsupportedSignatureAlgorithmContext(_) | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            return format!("is signed with an algorithm that is not supported; {ALGORITHMS}");
+        }
+        other => return format!("cannot be used ({other}); reissue it"),
+    };
+    text.into()
 }
 
 #[cfg(test)]

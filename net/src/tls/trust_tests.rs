@@ -1,6 +1,7 @@
 //! Tests of [`super`]: who is accepted, with real handshakes in memory.
 
-use crate::tls::samples::{client, client_options, meet, server, server_options, store};
+use crate::tls::samples::{NOW, client, client_options, meet, server, server_options, store};
+use crate::tls::self_test::unix_time;
 use crate::tls::{ClientAuth, Offer, ServerOptions};
 
 /// Connects a client with a key store to a server with a trust store.
@@ -57,10 +58,30 @@ fn revoked_certificates_are_refused() {
     let options = ServerOptions { revoked: Some(store("revoked.pem")), ..options("lab-ca.pem") };
     assert_eq!(greet(&options, Some("carol.pem")), Ok(Some("CN=carol,O=Lab".into())));
     let error = greet(&options, Some("ann.pem")).unwrap_err();
-    assert_eq!(error, "its certificate is refused: Revoked");
-    // Nobody looks up a certificate of version 1 in the list.
-    let error = greet(&options, Some("plain-version1.pem")).unwrap_err();
-    assert!(error.starts_with("its certificate cannot be used"), "{error}");
+    assert!(error.starts_with("its certificate is revoked (subject CN=ann,O=Lab"), "{error}");
+    // Regression: any list locked out the certificates of version 1.
+    assert_eq!(greet(&options, Some("plain-version1.pem")), Ok(Some("CN=plain,O=Lab".into())));
+    let pinned = ServerOptions { trust_store: Some(store("ann.pem")), ..options };
+    assert!(greet(&pinned, Some("ann.pem")).unwrap_err().starts_with("its certificate is revoked"));
+}
+
+/// The signature must cover what is judged, although the validator sees a copy.
+#[test]
+fn no_byte_of_a_certificate_can_be_changed() {
+    let trust = super::Trust::read(&store("lab-ca.pem"), None, &mut Vec::new()).unwrap();
+    let verify = |der: &[u8]| {
+        let certificate = crate::tls::Certificate::parse(der)?;
+        trust.verify(&certificate, &[], super::Purpose::Client, unix_time(NOW)).ok()
+    };
+    for name in ["ann.pem", "plain-version1.pem"] {
+        let der = store(name).read().unwrap().certificates.remove(0).der.to_vec();
+        assert_eq!(verify(&der), Some(()));
+        for (place, bit) in (0..der.len()).flat_map(|place| [(place, 1), (place, 0x20)]) {
+            let mut changed = der.clone();
+            changed[place] ^= bit;
+            assert_eq!(verify(&changed), None, "{name}: byte {place}");
+        }
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The commands that need an identity: `snapshot`, `restore` and `shed_connections`.
 //!
-//! As with Apache, the header `Authorization` has a scheme and its data, like `digest user:password`. The identity
-//! needs all permissions on the root node.
+//! As with Apache, the header `Authorization` has a scheme and its data, like `digest user:password`, or `x509` for the
+//! certificate of an HTTPS connection. The identity needs all permissions on the root node.
 //!
 //! **Not here**: how a snapshot is made ([`super::exact_snapshot`]), how connections are closed ([`crate::process`]).
 
@@ -77,18 +77,30 @@ impl Protected {
         access: &AccessOptions,
         tree: &Tree,
     ) -> Result<(), Response> {
+        self.check_sender(authorization, &Identities::from_address(remote), access, tree)
+    }
+
+    /// The same for a sender whose connection has given it these identities: its address, and the subject of its certificate.
+    ///
+    /// # Errors
+    /// The response.
+    pub fn check_sender(
+        self,
+        authorization: Option<&str>,
+        sender: &Identities,
+        access: &AccessOptions,
+        tree: &Tree,
+    ) -> Result<(), Response> {
         let refused = |status, why| Err(self.failed(status, why));
         let Some(authorization) = authorization else {
             return refused("401 Unauthorized", "Auth info is missing for the command");
         };
         let (scheme, data) = authorization.split_once(' ').unwrap_or((authorization, ""));
         let data = Some(data.as_bytes()).filter(|data| !data.is_empty());
-        let Some(who) = access.authenticate(&Identities::from_address(remote), scheme, data) else {
+        let Some(who) = access.authenticate(sender, scheme, data) else {
             return refused("401 Unauthorized", "Not authenticated");
         };
-        let each = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
-        let acl = tree.acl(tree.find("/").expect("every tree has a root"));
-        match each.into_iter().all(|wanted| access.allows(&who, acl, wanted)) {
+        match owns_root(&who, access, tree) {
             true => Ok(()),
             false => refused("403 Forbidden", "Not authorized"),
         }
@@ -146,6 +158,14 @@ impl Protected {
             false => Response { headers, ..Response::ok("application/json", commands::outcome(&[], "snapshot", None)) },
         }
     }
+}
+
+/// Returns true if these identities have all permissions on the root node, and so may use the protected commands.
+pub fn owns_root(who: &Identities, access: &AccessOptions, tree: &Tree) -> bool {
+    let acl = tree.acl(tree.find("/").expect("every tree has a root"));
+    [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN]
+        .into_iter()
+        .all(|it| access.allows(who, acl, it))
 }
 
 #[cfg(test)]

@@ -344,6 +344,8 @@ pub struct CertificateReport {
     pub subject: String,
     /// The last second in which it is valid, since 1970.
     pub not_after: i64,
+    /// Its files have changed, but the new ones were rejected, so this certificate is still in use.
+    pub is_reload_rejected: bool,
 }
 
 impl CertificateReport {

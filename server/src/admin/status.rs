@@ -169,6 +169,9 @@ fn warnings(facts: &ServerFacts, report: &ServerReport) -> Vec<String> {
     let of_clients = report.tls.as_ref().map(|tls| ("TLS", &tls.certificate));
     let of_peers = report.peer_certificate.as_ref().map(|certificate| ("other servers", certificate));
     for (what, certificate) in of_clients.into_iter().chain(of_peers) {
+        if certificate.is_reload_rejected {
+            all.push(format!("The changed certificate files for {what} were rejected; the log says why."));
+        }
         all.push(match certificate.days_left(report.wall_ms) {
             WARN_DAYS.. => continue,
             ..0 => format!("The certificate for {what} has expired."),
@@ -433,7 +436,7 @@ mod tests {
     #[test]
     fn a_certificate_that_expires_soon_is_a_warning() {
         let warned = |days: i64| {
-            let certificate = CertificateReport { not_after: days * 86_400 + 1, subject: "CN=server".into() };
+            let certificate = CertificateReport { not_after: days * 86_400 + 1, ..CertificateReport::default() };
             let tls = TlsReport { certificate, ..TlsReport::default() };
             let report = ServerReport { tls: Some(tls), ..ServerReport::default() };
             warnings(&ServerFacts::default(), &report)
@@ -442,7 +445,7 @@ mod tests {
         assert_eq!(warned(13), ["The certificate for TLS expires in 13 days."]);
         assert_eq!(warned(0), ["The certificate for TLS expires within a day."]);
         assert_eq!(warned(-1), ["The certificate for TLS has expired."]);
-        let certificate = CertificateReport { not_after: 86_401, subject: "CN=server".into() };
+        let certificate = CertificateReport { not_after: 86_401, ..CertificateReport::default() };
         let report = ServerReport { peer_certificate: Some(certificate), ..ServerReport::default() };
         let said = warnings(&ServerFacts::default(), &report);
         assert_eq!(said, ["The certificate for other servers expires in 1 days."]);

@@ -1,21 +1,24 @@
 //! The settings of a client, as `zkCli.sh` has them: those of the file behind `-client-configuration`, and flags of Java. Only
 //! TLS and SASL are of interest.
 //!
-//! **Invariant**: a setting for TLS that cannot be followed is an error.
+//! **Invariant**: a setting for TLS that cannot be followed is an error, wherever it is set. The file wins over the flags.
 //!
 //! **Not here**: reading the stores and the JAAS file ([`corral_net`]).
 
 use super::effective::{EffectiveSettings, bad};
-use super::file::Setting;
-use super::java_flags::{self, JAAS};
+use super::file::{Origin, Setting};
+use super::java_flags::{self, DIR, JAAS, JavaFlags, Side};
 use super::tls::{offer, store};
-use super::{ConfigError, JaasFile, file, keys, text};
+use super::{ConfigError, Environment, JaasFile, file, keys, text};
 use corral_net::tls::ClientOptions;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The section of a JAAS file for clients, if no other one is named.
 const CLIENT: &str = "Client";
+/// The directory of the scripts with Java's flags, if no other one is named.
+const DEFAULT_DIR: &str = "/etc/corral";
+const SECURE: &str = "zookeeper.client.secure";
 
 /// How a client connects.
 #[derive(Clone, Debug, Default)]
@@ -44,15 +47,43 @@ pub struct LoginSettings {
 /// # Errors
 /// The first problem.
 pub fn load(path: Option<&Path>, flags: &str) -> Result<ClientSettings, ConfigError> {
-    let flags = java_flags::properties(flags, Path::new("."));
-    let Some(path) = path else { return Ok(ClientSettings { tls: None, login: login(&[], flags) }) };
-    let bytes = std::fs::read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?;
-    parse(path, &text::decode(&bytes), flags)
+    let environment = Environment::from([("JVMFLAGS".to_owned(), flags.to_owned())]);
+    from_sources(path, &[], &environment).map(|(settings, _)| settings)
 }
 
-fn parse(path: &Path, text: &str, flags: BTreeMap<String, String>) -> Result<ClientSettings, ConfigError> {
-    let settings = file::parse(path, text)?;
-    Ok(ClientSettings { login: login(&settings, flags), tls: tls(path, settings)? })
+/// Reads the settings file, if there is one, and the flags that `zkCli.sh` would get in this environment. Also returns warnings,
+/// one line each.
+///
+/// # Errors
+/// The first problem.
+pub fn load_in(environment: &Environment, path: Option<&Path>) -> Result<(ClientSettings, Vec<String>), ConfigError> {
+    let dir = environment.get(DIR).map(String::as_str).filter(|dir| !dir.is_empty()).unwrap_or(DEFAULT_DIR);
+    from_sources(path, &[Path::new(dir)], environment)
+}
+
+fn from_sources(
+    path: Option<&Path>,
+    dirs: &[&Path],
+    environment: &Environment,
+) -> Result<(ClientSettings, Vec<String>), ConfigError> {
+    let flags = JavaFlags::read(Side::Client, dirs, environment, &text::read)?;
+    let mut settings = Vec::new();
+    if let Some(path) = path {
+        let bytes = std::fs::read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?;
+        settings = file::parse(path, &text::decode(&bytes))?;
+    }
+    resolve(settings, flags, environment)
+}
+
+fn resolve(
+    of_file: Vec<Setting>,
+    flags: JavaFlags,
+    environment: &Environment,
+) -> Result<(ClientSettings, Vec<String>), ConfigError> {
+    let login = login(&of_file, flags.for_jaas(environment));
+    let JavaFlags { properties, mut warnings, .. } = flags;
+    let tls = tls([properties, of_file].concat(), &mut warnings)?;
+    Ok((ClientSettings { tls, login }, warnings))
 }
 
 /// The names are those of Java's properties, in the file as well as in the flags.
@@ -84,14 +115,26 @@ fn login(settings: &[Setting], flags: BTreeMap<String, String>) -> Option<LoginS
     })
 }
 
-fn tls(path: &Path, mut settings: Vec<Setting>) -> Result<Option<ClientOptions>, ConfigError> {
-    let secure = settings.iter().rfind(|setting| setting.key == "zookeeper.client.secure");
-    if !secure.is_some_and(|setting| setting.value.eq_ignore_ascii_case("true")) {
+fn tls(mut settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<ClientOptions>, ConfigError> {
+    let Some(secure) = settings.iter().rfind(|setting| setting.key == SECURE).cloned() else {
+        // In `JVMFLAGS` the stores may be those of a server.
+        let is_for_tls = |setting: &&Setting| {
+            setting.key.ends_with("client.secure")
+                || setting.key.starts_with("zookeeper.ssl.") && !setting.key.starts_with("zookeeper.ssl.quorum.")
+        };
+        let idle = settings.iter().find(is_for_tls);
+        let why = format!("has no effect, and the connection is not encrypted; set {SECURE}=true");
+        warnings.extend(idle.map(|Setting { key, origin, .. }| format!("{origin}: {key} {why}")));
         return Ok(None);
+    };
+    match keys::parse_bool(&secure.value) {
+        None => return Err(bad(&secure, format!("{:?} is invalid", secure.value), "true or false")),
+        Some(false) => return Ok(None),
+        Some(true) => {}
     }
     // The rest has the same names as the settings of a server.
     settings.retain_mut(|setting| match setting.key.strip_prefix("zookeeper.").map(str::to_owned) {
-        Some(key) if key.starts_with("ssl.") => {
+        Some(key) if key.starts_with("ssl.") && !key.starts_with("ssl.quorum.") => {
             setting.key = key;
             true
         }
@@ -102,13 +145,19 @@ fn tls(path: &Path, mut settings: Vec<Setting>) -> Result<Option<ClientOptions>,
     if let Some(setting) = given.get("ssl.crl").filter(|_| given.flag("ssl.crl")) {
         return Err(bad(setting, "only servers look for revoked certificates".into(), "false"));
     }
+    if let Some(Setting { origin, key, .. }) = given.get("ssl.crl.location") {
+        warnings.push(format!("{origin}: {key} has no effect: only servers look for revoked certificates"));
+    }
     let named = |location: &'static str| {
         let mut store = store(&given, location)?;
         store.setting.insert_str(0, "zookeeper.");
         Some(store)
     };
     let trust_store = named("ssl.trustStore.location").ok_or_else(|| ConfigError::Missing {
-        path: path.into(),
+        path: match &secure.origin {
+            Origin::File { path, .. } => path.clone(),
+            origin => origin.to_string().into(),
+        },
         key: "zookeeper.ssl.trustStore.location",
         allowed: "a file with the server's certificate, or with that of the CA which has signed it".into(),
     })?;
@@ -117,7 +166,7 @@ fn tls(path: &Path, mut settings: Vec<Setting>) -> Result<Option<ClientOptions>,
         key_store: named("ssl.keyStore.location"),
         trust_store,
         checks_name: verification != Some(false),
-        offer: offer(&given, "ssl.", &mut Vec::new())?,
+        offer: offer(&given, "ssl.", warnings)?,
     }))
 }
 
@@ -126,10 +175,27 @@ mod tests {
     use super::*;
     use corral_net::tls::Password;
 
-    fn read(text: &str) -> Result<Option<ClientOptions>, String> {
-        parse(Path::new("client.cfg"), text, BTreeMap::new())
-            .map(|settings| settings.tls)
+    fn with(text: &str, flags: &str) -> Result<(ClientSettings, Vec<String>), String> {
+        let environment = Environment::from([("CLIENT_JVMFLAGS".to_owned(), flags.to_owned())]);
+        let flags = JavaFlags::read(Side::Client, &[], &environment, &text::read).unwrap();
+        resolve(file::parse(Path::new("client.cfg"), text).unwrap(), flags, &environment)
             .map_err(|error| error.to_string())
+    }
+
+    fn read(text: &str) -> Result<Option<ClientOptions>, String> {
+        with(text, "").map(|(settings, _)| settings.tls)
+    }
+
+    /// Regression: the login was taken from the flags, but TLS was not.
+    #[test]
+    fn the_flags_of_java_turn_tls_on() {
+        let flags = "-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=/flags";
+        let store = |text| with(text, flags).unwrap().0.tls.map(|tls| tls.trust_store.path);
+        assert_eq!([store(""), store(SECURE)], [Some("/flags".into()), Some("/t.jks".into())]);
+        let error = with("", "-Dzookeeper.client.secure=yes").unwrap_err();
+        assert_eq!(error, "$CLIENT_JVMFLAGS: zookeeper.client.secure: \"yes\" is invalid; allowed: true or false");
+        let (settings, warnings) = with("zookeeper.ssl.trustStore.location=/t", "").unwrap();
+        assert!(settings.tls.is_none() && warnings[0].contains("the connection is not encrypted"), "{warnings:?}");
     }
 
     const SECURE: &str = "zookeeper.client.secure=true\nzookeeper.ssl.trustStore.location=/t.jks\n";
@@ -152,8 +218,7 @@ mod tests {
     #[test]
     fn the_file_wins_over_the_flags_of_java() {
         let login = |text: &str, flags: &str| {
-            let flags = java_flags::properties(flags, Path::new("."));
-            let login = parse(Path::new("client.cfg"), text, flags).unwrap().login?;
+            let login = with(text, flags).unwrap().0.login?;
             Some((login.jaas.path.display().to_string(), login.section, login.is_needed, login.server))
         };
         let expected = |path: &str, section: &str, is_needed, server: &str| {

@@ -3,7 +3,7 @@
 //! **Not here**: checks between settings (`resolve`), the known keys ([`super::keys`]).
 
 use super::ConfigError;
-use super::file::{Setting, one_line};
+use super::file::{Origin, Setting, one_line};
 use super::keys::{self, Key, KeySupport, Kind};
 use std::path::Path;
 use std::time::Duration;
@@ -67,10 +67,10 @@ impl EffectiveSettings {
         Ok(warnings)
     }
 
-    /// A warning for each of `all` settings that has no effect, because a later line of a file has another value.
+    /// A warning for each of `all` settings that has no effect, because a file or a flag of Java with precedence has another value.
     pub(super) fn overruled(&self, all: &[Setting]) -> impl Iterator<Item = String> {
         all.iter().filter_map(|Setting { key, value, origin }| {
-            let last = self.get(key).filter(|last| last.is_from_file() && last.value != *value)?;
+            let last = self.get(key).filter(|last| last.origin != Origin::CommandLine && last.value != *value)?;
             Some(format!("{origin}: {} has no effect here: it is set again in {}", one_line(key), last.origin))
         })
     }

@@ -29,12 +29,17 @@ pub enum Origin {
     },
     /// An argument `-o key=value`.
     CommandLine,
+    /// A system property of Java, at this place: a line of a script, or a variable.
+    Java(String),
 }
 
 impl Origin {
     /// Returns true if a setting from here overrides a contradicting one from `other`.
     pub(super) fn outranks(&self, other: &Origin) -> bool {
-        matches!((self, other), (Origin::CommandLine, Origin::File { .. }))
+        matches!(
+            (self, other),
+            (Origin::CommandLine, Origin::File { .. } | Origin::Java(_)) | (Origin::File { .. }, Origin::Java(_))
+        )
     }
 }
 
@@ -43,6 +48,7 @@ impl fmt::Display for Origin {
         match self {
             Origin::File { path, line } => write!(f, "{}:{line}", one_line(&path.to_string_lossy())),
             Origin::CommandLine => f.write_str("-o"),
+            Origin::Java(place) => f.write_str(&one_line(place)),
         }
     }
 }
@@ -193,7 +199,7 @@ mod tests {
     fn read(text: &str) -> Vec<(usize, String, String)> {
         let line = |origin| match origin {
             Origin::File { line, .. } => line,
-            Origin::CommandLine => unreachable!("this came from a file"),
+            Origin::CommandLine | Origin::Java(_) => unreachable!("this came from a file"),
         };
         let settings = parse(Path::new("zoo.cfg"), text).unwrap();
         settings.into_iter().map(|s| (line(s.origin), s.key, s.value)).collect()

@@ -233,6 +233,7 @@ const NEAR: f64 = 0.91;
 
 pub(super) const ENSEMBLE_ONLY: &str = "concerns other members, and a standalone server has none";
 const JAVA: &str = "tunes a part of the Java server that does not exist here";
+const WARNED: &str = "has no effect, and a value that asks for protection gets a warning";
 const BATCHES: &str = "transactions gather while the disk writes; log.groupCommitDelayUs can make them wait longer";
 const GONE: &str = "the waiting requests of a lost client are dropped; throttled_op_wait_time limits the others";
 const LIGHT: &str = "an observer that looks for a leader costs the voters next to nothing";
@@ -502,8 +503,8 @@ pub const KEYS: &[Key] = &[
         "refuses clients that have not authenticated with one of enforce.auth.schemes"),
     supported("enforce.auth.schemes", Kind::Text, "(none)",
         "schemes accepted by enforce.auth.enabled, separated by commas: digest, ip, sasl, x509"),
-    supported("sasl.jaasFile", Kind::Path, "(the one that java.env names)",
-        "JAAS file with the users who may log in with SASL; java.env is looked for beside the configuration file"),
+    supported("sasl.jaasFile", Kind::Path, "(java.security.auth.login.config)",
+        "JAAS file with the users who may log in with SASL"),
     supported("sasl.serverconfig", Kind::Text, "Server", "section of the JAAS file for clients"),
     supported("sessionRequireClientSASLAuth", Kind::Bool, "false", "refuses clients that have not logged in with SASL"),
     supported("allowSaslFailedClients", Kind::Bool, "false",
@@ -524,7 +525,8 @@ pub const KEYS: &[Key] = &[
         "section of the JAAS file with the logins of the other members"),
     supported("quorum.auth.kerberos.servicePrincipal", Kind::Text, "zkquorum/localhost",
         "Kerberos name of the members that are connected to; _HOST stands for the host in the server line"),
-    ignored("kerberos.canonicalizeHostNames", Kind::Bool, "dns_canonicalize_hostname in krb5.conf decides"),
+    supported("kerberos.canonicalizeHostNames", Kind::Bool, "false",
+        "the Kerberos names of members have the canonical DNS names of the hosts in the server lines"),
     not_yet("IPAuthenticationProvider.usexforwardedfor", Kind::Bool),
     supported("X509AuthenticationProvider.superUser", Kind::Text, "(none)",
         "subject of the certificate with which a client may do everything, as whoami shows it"),
@@ -533,7 +535,7 @@ pub const KEYS: &[Key] = &[
     supported("zookeeper.superUser", Kind::Text, "(none)", "the same as superUser"),
     not_yet("authProvider", Kind::Text),
     not_yet("authProvider.*", Kind::Text), not_yet("ensembleAuthName", Kind::Text),
-    java("jaasLoginRenew"), java("requireClientAuthScheme"), java("requireKerberosConfig"),
+    java("jaasLoginRenew"), ignored("requireClientAuthScheme", Kind::Text, WARNED), java("requireKerberosConfig"),
     not_yet("kerberos.*", Kind::Text),
     supported("client.portUnification", Kind::Bool, "false", "clientPort takes clients with TLS and without"),
     supported("ssl.keyStore.location", Kind::Path, "(none)",
@@ -597,7 +599,7 @@ pub const KEYS: &[Key] = &[
     supported("admin.portUnification", Kind::Bool, "false", "the admin server takes HTTP and HTTPS"),
     supported("admin.needClientAuth", Kind::Bool, "false", "operators have to show a certificate, if they use HTTPS"),
     supported("audit.enable", Kind::Bool, "false", "logs each change by a client, and who made it, with the target audit"),
-    java("audit.impl.class"), java("fips-mode"),
+    ignored("audit.impl.class", Kind::Text, WARNED), ignored("fips-mode", Kind::Text, WARNED),
 
     // Administration, metrics, diagnostics.
     supported("4lw.commands.whitelist", Kind::Text, "srvr",

@@ -6,11 +6,11 @@
 //! ZooKeeper's keys keep their names and meaning. Corral's own keys are dotted and in lower camel case. Without any
 //! configuration the server runs standalone on 127.0.0.1:2181 with its data in `./corral-data`. A file has no such defaults:
 //! as with Apache, it must set `dataDir` and a port for clients, and clients are then served on all addresses. Settings on
-//! the command line override the file.
+//! the command line override the file. Java's system properties are a third source (`java_flags`, `java_settings`).
 //!
 //! **Invariants**: a [`Config`] is complete and consistent, and no other code reads the keys; a
 //! [`ConfigError`] is displayed on one line with the place, the key, the problem and the allowed values; the
-//! only I/O is reading the file, the one that `dynamicConfigFile` names, `java.env`, and `myid`.
+//! only I/O is reading the file, the one that `dynamicConfigFile` names, the scripts with Java's flags, and `myid`.
 //!
 //! **Not here**: creating directories, resolving host names, the choice behind `auto`, the syntax of the
 //! command line. Every configuration error ends the process with exit code 2, as in ZooKeeper.
@@ -24,8 +24,10 @@ mod effective;
 mod file;
 mod host;
 mod java_flags;
+mod java_settings;
 pub mod keys;
 mod limits;
+mod loading;
 #[cfg(test)]
 mod ordinary_files_tests;
 mod peer_sasl;
@@ -33,12 +35,15 @@ mod peer_tls;
 pub(crate) mod processors;
 mod resolve;
 mod sasl;
+mod security;
 mod server_lines;
+mod shell;
 pub mod text;
 mod tls;
 
 pub use file::{Origin, Setting, parse};
 pub use host::HostConfig;
+pub use loading::{check, check_in, check_settings, check_settings_in, load, load_in};
 pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};
 pub use sasl::{JaasFile, SaslConfig};
@@ -58,9 +63,12 @@ use corral_proto::ServerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The environment variables of a process.
+pub type Environment = BTreeMap<String, String>;
 
 /// Defaults that depend on the machine.
 #[derive(Clone, Copy, Debug)]
@@ -467,195 +475,5 @@ impl ConfigError {
     fn means(&self, key: &str) -> bool {
         self.key() == Some(key)
             || matches!(self, ConfigError::UnknownKey { nearest: Some(nearest), .. } if *nearest == key)
-    }
-}
-
-/// Reads the configuration. `path` is the argument of `--config`, `overrides` are the arguments of `-o`. Also
-/// returns warnings for the operator, one line each.
-///
-/// # Errors
-/// The first problem, in the order of the settings.
-pub fn load(
-    path: Option<&Path>,
-    overrides: &[String],
-    defaults: &Defaults,
-) -> Result<(Config, Vec<String>), ConfigError> {
-    resolve::resolve(settings(path, overrides)?, path, defaults, text::read)
-}
-
-/// All settings, those of the command line last.
-fn settings(path: Option<&Path>, overrides: &[String]) -> Result<Vec<Setting>, ConfigError> {
-    let mut settings = Vec::new();
-    if let Some(path) = path {
-        let bytes = std::fs::read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?;
-        settings = file::parse(path, &text::decode(&bytes))?;
-    }
-    for argument in overrides {
-        settings.push(file::parse_override(argument)?);
-    }
-    Ok(settings)
-}
-
-/// Reads the configuration and returns all its problems, and the warnings. After an error the rest is checked
-/// without that setting.
-pub fn check(path: Option<&Path>, overrides: &[String], defaults: &Defaults) -> (Vec<ConfigError>, Vec<String>) {
-    match settings(path, overrides) {
-        Ok(settings) => check_settings(settings, path, defaults, text::read),
-        Err(error) => (vec![error], Vec::new()),
-    }
-}
-
-/// The same for settings that may be those of another machine. `path` is their file, and `read` reads `myid` and the file
-/// of members.
-pub fn check_settings(
-    mut settings: Vec<Setting>,
-    path: Option<&Path>,
-    defaults: &Defaults,
-    read: impl Fn(&Path) -> io::Result<String>,
-) -> (Vec<ConfigError>, Vec<String>) {
-    let mut errors: Vec<ConfigError> = Vec::new();
-    loop {
-        let error = match resolve::resolve(settings.clone(), path, defaults, &read) {
-            Ok((_, warnings)) => return (errors, warnings),
-            Err(error) => error,
-        };
-        // A key that was removed here is not missing, whatever its spelling.
-        let was_removed = matches!(&error, ConfigError::Missing { key, .. } if errors.iter().any(|it| it.means(key)));
-        let count = settings.len();
-        settings.retain(|setting| error.key() != Some(&setting.key));
-        if !was_removed {
-            errors.push(error);
-        }
-        if settings.len() == count {
-            return (errors, Vec::new());
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const DEFAULTS: Defaults = Defaults { cores: 4 };
-
-    fn write(dir: &Path, name: &str, text: impl AsRef<[u8]>) -> PathBuf {
-        let path = dir.join(name);
-        std::fs::write(&path, text).unwrap();
-        path
-    }
-
-    #[test]
-    fn nothing_configured() {
-        let (config, warnings) = load(None, &[], &DEFAULTS).unwrap();
-        assert_eq!(warnings, [""; 0]);
-        assert_eq!((config.client_address.as_deref(), config.client_port), (Some("127.0.0.1"), Some(2181)));
-        assert_eq!(config.data_dir, Path::new("./corral-data"));
-        assert_eq!((config.server_id, config.host.core_threads), (ServerId(0), 4));
-    }
-
-    #[test]
-    fn the_file_is_read_and_the_command_line_wins() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = write(dir.path(), "zoo.cfg", "dataDir=/d\nclientPort=2181\ntickTime=2000\ntickTime=1000\n");
-        let overrides = ["clientPort=0".to_owned(), "log.pipelineDepth=2".into(), "log.pipelineDepth=4".into()];
-        let (config, warnings) = load(Some(&path), &overrides, &DEFAULTS).unwrap();
-        assert_eq!(warnings, [format!("{0}:3: tickTime has no effect here: it is set again in {0}:4", path.display())]);
-        assert_eq!((config.tick_ms, config.client_port, config.log.pipeline_depth), (1000, Some(0), 4));
-        assert_eq!(config.client_address, None);
-    }
-
-    /// Files from all editors mean the same, and so does `myid`.
-    #[test]
-    fn files_as_people_save_them() {
-        let dir = tempfile::tempdir().unwrap();
-        let text = format!(
-            "# für Server 2\ndataDir={0}\n\n  clientPort = 2181\nserver.1=a:1:2\n\tserver.2=b:1:2 \nserver.3=c:1:2",
-            dir.path().display()
-        );
-        for (config, id) in editors::saved(&text).into_iter().zip(editors::saved("2\n")) {
-            let path = write(dir.path(), "zoo.cfg", &config);
-            write(dir.path(), "myid", &id);
-            let (config, warnings) = load(Some(&path), &[], &DEFAULTS).unwrap();
-            assert_eq!((config.server_id, config.data_dir.as_path(), warnings), (ServerId(2), dir.path(), vec![]));
-        }
-    }
-
-    /// Regression: the server started with defaults, beside its data. A failed export leaves such a file.
-    #[test]
-    fn a_file_without_settings_is_refused() {
-        let dir = tempfile::tempdir().unwrap();
-        for text in ["", "\n", "\u{feff}", "# dataDir=/d\rclientPort=2181\r"] {
-            let path = write(dir.path(), "zoo.cfg", text);
-            let error = load(Some(&path), &[], &DEFAULTS).unwrap_err().to_string();
-            assert_eq!(error, format!("{}: dataDir: is not set; allowed: a path", path.display()), "{text:?}");
-        }
-    }
-
-    #[test]
-    fn a_misspelt_key_is_one_error() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = write(dir.path(), "zoo.cfg", "datadir=/d\nclientport=2181\n");
-        let (errors, _) = check(Some(&path), &[], &DEFAULTS);
-        let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
-        let expected = [("1: datadir", "dataDir"), ("2: clientport", "clientPort")];
-        let expected = expected.map(|(at, key)| format!("{}:{at}: unknown key; did you mean {key}?", path.display()));
-        assert_eq!(errors, expected);
-    }
-
-    /// Apache's server moves the members into such a file by itself.
-    #[test]
-    fn members_may_be_in_a_file_of_their_own() {
-        let dir = tempfile::tempdir().unwrap();
-        let members = write(dir.path(), "zoo.cfg.dynamic.1f0", "server.1=a:1:2:participant;2181\nserver.2=b:1:2\n");
-        write(dir.path(), "myid", "1");
-        let base = format!("dataDir={}\ndynamicConfigFile={}\n", dir.path().display(), members.display());
-        let load = |more: &str| {
-            let path = write(dir.path(), "zoo.cfg", format!("{base}{more}"));
-            load(Some(&path), &[], &DEFAULTS).map_err(|error| error.to_string())
-        };
-        let (config, _) = load("").unwrap();
-        assert_eq!((config.client_port, config.members.as_ref().unwrap().all.len()), (Some(2181), 2));
-        assert!(config.members.unwrap().config_text.ends_with("\nversion=1f0"));
-        let twice = load("server.3=c:1:2").unwrap_err();
-        assert!(twice.contains(":3: server.3: the members are in a file of their own"), "{twice}");
-        write(dir.path(), "zoo.cfg.dynamic.1f0", "server.1=a:1:2\ntickTime=2000\n");
-        let other = load("clientPort=1").unwrap_err();
-        assert!(other.contains("zoo.cfg.dynamic.1f0:2: tickTime: this file lists only members"), "{other}");
-        std::fs::remove_file(&members).unwrap();
-        assert!(load("clientPort=1").unwrap_err().contains("zoo.cfg.dynamic.1f0: cannot be read"));
-    }
-
-    #[test]
-    fn a_file_that_cannot_be_read() {
-        let dir = tempfile::tempdir().unwrap();
-        for path in [dir.path().join("none"), dir.path().into()] {
-            let error = load(Some(&path), &[], &DEFAULTS).unwrap_err().to_string();
-            assert!(error.starts_with(&format!("{}: cannot be read: ", path.display())), "{error}");
-        }
-    }
-
-    #[test]
-    fn myid_is_read_when_a_server_is_listed() {
-        let dir = tempfile::tempdir().unwrap();
-        let base = format!("dataDir={}\nclientPort=2181\n", dir.path().display());
-        let alone = write(dir.path(), "alone.cfg", &base);
-        let listed = write(dir.path(), "listed.cfg", format!("{base}server.7=host:2888:3888\n"));
-        let id = |path: &Path| load(Some(path), &[], &DEFAULTS).map(|(config, _)| config.server_id.0);
-
-        assert_eq!(id(&listed).unwrap(), 0);
-        write(dir.path(), "myid", "7\n");
-        assert_eq!((id(&listed).unwrap(), id(&alone).unwrap()), (7, 0));
-        write(dir.path(), "myid", "8\n");
-        let error = id(&listed).unwrap_err().to_string();
-        let expected = format!("{}/myid:1: myid: server 8 is not in the list", dir.path().display());
-        assert!(error.starts_with(&expected), "{error}");
-        assert_eq!(id(&alone).unwrap(), 0);
-    }
-
-    #[test]
-    fn srvr_is_always_answered() {
-        let listed = FourLetterWords::Listed(BTreeSet::from(["ruok".to_owned()]));
-        assert!(listed.allows("ruok") && listed.allows("srvr") && !listed.allows("stat"));
-        assert!(FourLetterWords::All.allows("stat"));
     }
 }

@@ -65,7 +65,7 @@ const TAKEN: &[Row] = &[
         "clientPort=2181\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
          jaasLoginRenew=3600000\nrequireClientAuthScheme=sasl",
         |config| config.access.sasl.is_some(),
-        &[],
+        &["requireClientAuthScheme has no effect"],
     ),
     // TLS for clients, with and without a port for the others.
     (

@@ -18,6 +18,8 @@ pub struct PeerSaslConfig {
     pub sections: [String; 2],
     /// With Kerberos, the name of the accepting side. `_HOST` stands for its host.
     pub service_principal: String,
+    /// Kerberos names have the canonical DNS names of the hosts, not those in the server lines.
+    pub canonicalizes_hosts: bool,
 }
 
 pub(super) fn peer_sasl(
@@ -50,6 +52,7 @@ pub(super) fn peer_sasl(
         is_required,
         sections: [section("quorum.auth.learner.saslLoginContext"), section("quorum.auth.server.saslLoginContext")],
         service_principal: given.text("quorum.auth.kerberos.servicePrincipal").to_owned(),
+        canonicalizes_hosts: given.flag("kerberos.canonicalizeHostNames"),
     }))
 }
 

@@ -5,9 +5,11 @@
 //! **Not here**: reading the stores ([`corral_net::tls`]), TLS for clients (`tls`).
 
 use super::effective::{EffectiveSettings, bad};
+use super::server_lines::is_loopback;
 use super::tls::{client_auth, offer, revoked, store};
 use super::{ConfigError, Members};
-use corral_net::tls::{ClientAuth, Hosts, PeerOptions};
+use corral_net::tls::{ClientAuth, Hosts, MemberHosts, PeerOptions};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,6 +90,7 @@ pub(super) fn peer_tls(
             client_auth: client_auth(given, "ssl.quorum."),
             hosts: checks_callers.then(|| hosts.clone()),
             operator_auth: if needs_operators { ClientAuth::Need } else { ClientAuth::None },
+            member: used.and(members).map(member_hosts),
         },
         members: used.map(|_| MemberTls {
             dials: given.flag("sslQuorum"),
@@ -95,6 +98,16 @@ pub(super) fn peer_tls(
             detection: given.millis("ssl.quorum.handshakeDetectionTimeoutMillis"),
         }),
     }))
+}
+
+/// Containers often have a wildcard or loopback address in their own server line, which is not what the others dial.
+fn member_hosts(members: &Members) -> MemberHosts {
+    let others: Vec<String> =
+        members.all.iter().filter(|(id, _)| **id != members.me).map(|(_, it)| it.host.clone()).collect();
+    let own = &members.all[&members.me].host;
+    let is_only_local = own.parse().is_ok_and(|address: IpAddr| address.is_unspecified())
+        || is_loopback(own) && !others.iter().all(|other| is_loopback(other));
+    MemberHosts { own: (!is_only_local).then(|| own.clone()), others }
 }
 
 /// What the admin server speaks.

@@ -21,6 +21,7 @@ use super::limits::throttle;
 use super::peer_sasl::peer_sasl;
 use super::peer_tls::{https, peer_tls};
 use super::sasl::{jaas, sasl};
+use super::security::without_effect;
 use super::server_lines;
 use super::tls::tls;
 use super::{
@@ -52,7 +53,7 @@ const SNAP_COUNT_MIN: u64 = 2;
 const READ_ONLY_AFTER_MS: u32 = 2000;
 
 /// Checks `settings` and fills in defaults. If a key is set several times, the last one counts. `file` is the
-/// configuration file, if there is one. `read` reads `myid`, the file of members, and `java.env`. Also returns warnings, one line each.
+/// configuration file, if there is one. `read` reads `myid` and the file of members. Also returns warnings, one line each.
 pub(super) fn resolve(
     settings: Vec<Setting>,
     file: Option<&Path>,
@@ -78,7 +79,7 @@ pub(super) fn resolve(
         }
     }
 
-    let jaas = jaas(&given, file, &read, &mut warnings);
+    let jaas = jaas(&given);
     let (me, members) = server_lines::members(&given, &listed, &data_dir, read, &mut warnings)?;
     let mine = listed.iter().find(|member| me == Some(member.id) || listed.len() == 1);
     let tls = tls(&given, mine, &mut warnings)?;
@@ -212,6 +213,7 @@ pub(super) fn resolve(
         http: http(&given),
         settings,
     };
+    warnings.extend(without_effect(&given, &config));
     Ok((config, warnings))
 }
 

@@ -1,15 +1,18 @@
-//! The banner that an operator sees at the start: where the server runs, where its data is, and how it makes
+//! The banner that an operator sees at the start: where the server runs, who may use it, where its data is, and how it makes
 //! writes durable.
 
+use crate::admin::protected::owns_root;
 use crate::config::processors::listed;
 use crate::config::{Config, HostConfig, Https};
-use crate::process::Server;
 use crate::process::store::Store;
+use crate::process::{Server, security};
+use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_engine::txnlog::Recovered;
 use std::fmt::Write;
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 /// The text of the banner, without a final newline.
@@ -35,6 +38,7 @@ pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSi
     }
     let scheme = if config.http.https == Https::Only { "https" } else { "http" };
     server.admin_address().into_iter().for_each(|address| line("admin", format!("{scheme}://{address}/")));
+    line("access", security::access(config, Some(is_root_open(config, server))));
     line("data", store.data.clone());
     line("log", store.log.clone());
     line("log mode", store.mode.clone());
@@ -60,6 +64,12 @@ pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSi
         ),
     );
     out.trim_end().to_owned()
+}
+
+/// Returns true if the ACL of `/` gives all permissions to whoever connects.
+pub(super) fn is_root_open(config: &Config, server: &Server) -> bool {
+    let stranger = Identities::from_address(Ipv4Addr::UNSPECIFIED.into());
+    owns_root(&stranger, &config.access, &server.shared.exchange.tree.read())
 }
 
 /// The store's directories, log mode and segment size as text.

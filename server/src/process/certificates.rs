@@ -3,7 +3,8 @@
 //! A thread of its own looks at the files every few seconds, because a disk may hang. It follows links: Kubernetes changes
 //! a secret by pointing a link to another directory.
 //!
-//! **Invariants**: key store and trust store change together, or neither does; files that cannot be used change nothing;
+//! **Invariants**: key store and trust store change together, or neither does; files that cannot be used, or whose
+//! certificate others would reject, change nothing, and are reported until they are corrected;
 //! connections that exist are not touched.
 //!
 //! **Not here**: reading the files ([`corral_net::tls`]).
@@ -20,6 +21,7 @@ use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 /// How often the files are looked at.
@@ -39,6 +41,8 @@ pub(super) struct Certificates<S: Stores> {
     /// The files of the start, as they were before they were read.
     first: Stamp,
     current: Mutex<Loaded<S::Config>>,
+    /// The files have changed, and were not taken.
+    has_rejected: AtomicBool,
 }
 
 /// What tells a file from the same file before a change: device, inode, size, and time of the change.
@@ -105,13 +109,18 @@ impl<S: Stores> Certificates<S> {
     fn load_at(options: S, whom: &'static str, now: i64) -> Result<Certificates<S>, TlsError> {
         let first = stamp(&options);
         let current = Mutex::new(options.load(now)?);
-        Ok(Certificates { options, whom, first, current })
+        Ok(Certificates { options, whom, first, current, has_rejected: AtomicBool::new(false) })
     }
 
     /// The server's certificate, as operators read it.
     pub(super) fn describe(&self) -> String {
         let (subject, not_after) = self.own();
         format!("{subject}, valid until {}", date(not_after))
+    }
+
+    /// What the operator should know about the files in use.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        self.current.lock().warnings.clone()
     }
 
     /// What the next handshake needs.
@@ -131,7 +140,7 @@ impl<S: Stores> Certificates<S> {
     /// The same for the reports of the server.
     pub(super) fn report(&self) -> CertificateReport {
         let (subject, not_after) = self.own();
-        CertificateReport { subject, not_after }
+        CertificateReport { subject, not_after, is_reload_rejected: self.has_rejected.load(Ordering::Relaxed) }
     }
 
     /// Starts to look for changes, until the result is dropped. The thread is not waited for: it may hang with its disk.
@@ -178,12 +187,19 @@ impl Watch {
             _ => found == self.taken,
         };
         if !is_old {
-            let loaded = options.load(now);
+            let loaded = options.load(now).and_then(|new| {
+                let checked = new.may_replace(&certificates.current.lock());
+                checked.map(|()| new)
+            });
             // Files that change while they are read may not fit together.
             if stamp(options) == found {
                 self.take(certificates, found, loaded);
             }
+        } else if found == self.taken {
+            // The old files are back.
+            self.failed = None;
         }
+        certificates.has_rejected.store(self.failed.is_some(), Ordering::Relaxed);
         let (subject, not_after) = certificates.own();
         let days = (not_after - now).div_euclid(DAY);
         if days < WARN_BEFORE && self.warned != now / DAY {
@@ -203,6 +219,7 @@ impl Watch {
             Ok(loaded) => {
                 let (subject, day) = (&loaded.subject, date(loaded.not_after));
                 tracing::info!("the certificates{whom} have changed: {subject}, valid until {day}");
+                loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
                 *certificates.current.lock() = loaded;
                 (self.taken, self.failed) = (found, None);
             }
@@ -264,10 +281,14 @@ mod tests {
             watch.look(&certificates, NOW);
             assert!(Arc::ptr_eq(&first, &certificates.config()));
         }
+        // Regression: a certificate of a CA that nobody trusts was taken.
         copy("ann.pem", &own);
         watch.look(&certificates, NOW);
-        assert_eq!(certificates.own().0, "CN=ann,O=Lab");
+        assert!(certificates.report().is_reload_rejected && Arc::ptr_eq(&first, &certificates.config()));
         copy("lab-ca.pem", &trust);
+        watch.look(&certificates, NOW);
+        assert!(!certificates.report().is_reload_rejected && certificates.own().0 == "CN=ann,O=Lab");
+        copy("ca.pem", &trust);
         let second = certificates.config();
         watch.look(&certificates, NOW);
         assert!(!Arc::ptr_eq(&second, &certificates.config()), "the trust store counts, too");
@@ -278,10 +299,10 @@ mod tests {
     fn a_link_to_another_directory_is_a_change() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
-        for (version, own) in [("..1", "bob.pem"), ("..2", "ann.pem")] {
+        for (version, own, ca) in [("..1", "bob.pem", "ca.pem"), ("..2", "ann.pem", "lab-ca.pem")] {
             std::fs::create_dir(at(version)).unwrap();
             copy(own, &at(version).join("own.pem"));
-            copy("ca.pem", &at(version).join("trust.pem"));
+            copy(ca, &at(version).join("trust.pem"));
         }
         symlink("..1", at("..data")).unwrap();
         for name in ["own.pem", "trust.pem"] {

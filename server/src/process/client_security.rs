@@ -2,10 +2,7 @@
 //!
 //! **Not here**: the settings file ([`crate::config::client`]), connecting ([`corral_net::client`]).
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "people set the flags of Java with variables, and certificates depend on the date"
-)]
+#![expect(clippy::disallowed_methods, reason = "certificates depend on the date")]
 
 use crate::config::client::{self, LoginSettings};
 use corral_net::sasl::{Initiators, Names};
@@ -14,16 +11,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// The variables with flags of Java that `zkCli.sh` reads, in its order.
-const FLAGS: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
-
-/// Reads the settings file of a client, if there is one, the flags of Java, and the files that they name.
+/// Reads the settings file of a client, if there is one, the flags of Java, and the files that they name. Prints a warning
+/// for each security setting that has no effect.
 ///
 /// # Errors
 /// One line: a setting is wrong, or a file cannot be used.
 pub fn client_security(file: Option<&Path>) -> Result<ClientSecurity, String> {
-    let flags = FLAGS.map(|variable| std::env::var(variable).unwrap_or_default()).join(" ");
-    let settings = client::load(file, &flags).map_err(|error| error.to_string())?;
+    let (settings, warnings) = client::load_in(&super::variables(), file).map_err(|error| error.to_string())?;
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64);
     let tls = settings.tls.map(|options| options.load(now)).transpose().map_err(|error| error.to_string())?;
     let login = settings.login.map(login).transpose()?.flatten();

@@ -74,7 +74,7 @@ impl Election {
         let patience = shared.config.peer_connect_timeout;
         let greetings = Arc::new(greetings);
         let (is_greeted, greets) = (greetings.is_greeted(), greetings.greets());
-        let reception = is_greeted.then(|| Reception::new(greetings.clone()));
+        let reception = is_greeted.then(|| Reception::new(greetings.clone(), members));
         let lookup = move |(_, port), host: &str, number: u16| {
             let all = (host, number).to_socket_addrs()?.collect::<Vec<_>>();
             let greet = |socket, address| greetings.dialed(socket, address, host, port);

@@ -57,6 +57,11 @@ impl Greetings {
         Ok(Greetings { tls, sasl, hello, patience, troubles: Arc::default() })
     }
 
+    /// Returns true if other members log in with Kerberos.
+    pub(super) fn uses_kerberos(&self) -> bool {
+        self.sasl.as_ref().is_some_and(PeerSasl::uses_kerberos)
+    }
+
     /// Returns true if a connection that this member has opened must be greeted.
     pub(super) fn greets(&self) -> bool {
         self.tls.as_ref().is_some_and(|(mode, _)| mode.dials) || self.sasl.as_ref().is_some_and(PeerSasl::dials)

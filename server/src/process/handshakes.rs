@@ -103,10 +103,9 @@ struct Guest {
 #[derive(Clone, Copy)]
 enum State {
     /// It has said nothing yet. On a port for both kinds of clients, its first bytes will tell what it is.
-    Silent {
-        may_be_plain: bool,
-    },
-    Greeting,
+    Silent { may_be_plain: bool },
+    /// The handshake is in progress. The flag says that its first bytes were those of TLS.
+    Greeting(bool),
     /// It is refused. It may read why until this time.
     Refused(Duration),
 }
@@ -127,7 +126,7 @@ impl Guest {
                 None => return Err(ErrorKind::WouldBlock.into()),
                 Some(false) => return Ok(()),
                 Some(true) => {
-                    self.state = State::Greeting;
+                    self.state = State::Greeting(begins_tls(&start[..len]) != Some(false));
                     if let Some(Stream::Plain(socket)) = self.stream.take() {
                         self.stream = Some(Stream::server(socket, certificates.config())?);
                     }
@@ -304,7 +303,11 @@ impl TlsAcceptor {
             Err(error) => error.to_string(),
         };
         let remote = guest.remote;
-        tracing::debug!("the TLS handshake with {remote} has failed: {why}");
+        match guest.state {
+            // Port scanners and health checks would use up the log's rate limit.
+            State::Greeting(true) => tracing::warn!("the TLS handshake with {remote} has failed: {why}"),
+            _ => tracing::debug!("the TLS handshake with {remote} has failed: {why}"),
+        }
         tls.figures.failed.fetch_add(1, Ordering::Relaxed);
         let Some(stream) = &mut guest.stream else { return self.remove(slot, shared, tls) };
         // With unread bytes, the kernel would send a reset, and the client could not read why it is refused.
@@ -322,7 +325,7 @@ impl TlsAcceptor {
         for slot in 0..self.guests.capacity() {
             match self.guests.get(slot) {
                 Some(Guest { state: State::Refused(until), .. }) if now >= *until => self.remove(slot, shared, tls),
-                Some(Guest { since, state: State::Silent { .. } | State::Greeting, .. })
+                Some(Guest { since, state: State::Silent { .. } | State::Greeting(_), .. })
                     if now >= *since + patience =>
                 {
                     tls.figures.failed.fetch_add(1, Ordering::Relaxed);

@@ -1,11 +1,11 @@
 //! The `admin` thread: HTTP and HTTPS connections of operators and of their monitoring.
 //!
 //! One thread serves all connections and waits for none of them. Each connection carries one request. After
-//! every event, all connections are moved on as far as they go; there are at most [`CONNS_MAX`]. HTTP libraries without an async
+//! every event, all connections are moved on as far as they go; each port has at most [`CONNS_MAX`]. HTTP libraries without an async
 //! runtime have a thread for each connection and no time limits, so idle clients could stop the monitoring.
 //!
 //! **Invariants**: a slow or hostile client cannot stop the others. When there is no room for a new connection
-//! or response, the oldest one is closed. The rest of the server never waits for this thread.
+//! or response, the oldest one is closed, but never one of the admin port for the metrics port. The rest of the server never waits for this thread.
 //!
 //! **Not here**: HTTP messages ([`crate::admin::http`]), the pages ([`crate::admin::pages`]), how a snapshot is made
 //! (`downloads`), how connections are closed for an operator (`shedding`).
@@ -19,9 +19,10 @@ use crate::admin::pages::Page;
 use crate::admin::protected::Protected;
 use crate::admin::{Readings, SAMPLE_EVERY};
 use crate::config::{HttpConfig, Https};
+use crate::requests::identity::Identities;
 use corral_net::WakeUp;
 use corral_net::listener;
-use corral_net::tls::{Stream, begins_tls};
+use corral_net::tls::{Certificate, Stream, begins_tls, with_quorum_keys};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use std::fs::File;
@@ -32,7 +33,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Upper bound for open connections.
+/// Upper bound for the open connections of one port.
 const CONNS_MAX: usize = 32;
 /// Upper bound in bytes for all responses that are not sent yet, unless there is only one.
 const UNSENT_MAX: usize = 64 << 20;
@@ -164,7 +165,7 @@ impl Http {
     }
 
     fn run(&mut self, shared: &Arc<Shared>) -> io::Result<()> {
-        let mut events = Events::with_capacity(2 * CONNS_MAX);
+        let mut events = Events::with_capacity(4 * CONNS_MAX);
         while !shared.stopping() {
             self.wake_up.about_to_sleep();
             let sample = if let Sampling::Due(at) = self.sampling { Some(at) } else { None };
@@ -208,11 +209,14 @@ impl Http {
                 });
                 match accepted {
                     Ok((stream, remote)) => {
-                        if self.conns.len() == CONNS_MAX {
-                            let oldest = self.conns.iter().position(|conn| !conn.is_download());
+                        let only_metrics = listener.only_metrics;
+                        if self.conns.iter().filter(|conn| conn.only_metrics == only_metrics).count() == CONNS_MAX {
+                            let oldest = self
+                                .conns
+                                .iter()
+                                .position(|conn| conn.only_metrics == only_metrics && !conn.is_download());
                             self.conns.remove(oldest.expect("there is only one download"));
                         }
-                        let only_metrics = listener.only_metrics;
                         let is_plain = only_metrics || self.config.https == Https::Off;
                         let state = if is_plain { State::Receiving(Vec::new()) } else { State::Arriving };
                         let (stream, remote) = (Stream::Plain(stream), remote.ip());
@@ -237,12 +241,13 @@ impl Http {
         }
     }
 
-    /// Closes the oldest connections with a response until the rest is small enough.
+    /// Closes the oldest connections with a response until the rest is small enough. Those of the metrics port go first.
     fn limit_memory(&mut self) {
         while self.conns.iter().map(Conn::unsent).sum::<usize>() > UNSENT_MAX {
             let mut sending = (0..self.conns.len()).filter(|nth| self.conns[*nth].unsent() > 0);
             let (Some(oldest), Some(_)) = (sending.next(), sending.next()) else { return };
-            self.conns.remove(oldest);
+            let of_metrics = self.conns.iter().position(|conn| conn.only_metrics && conn.unsent() > 0);
+            self.conns.remove(of_metrics.unwrap_or(oldest));
         }
     }
 }
@@ -328,13 +333,21 @@ impl Conn {
                 State::Arriving => return !is_late,
                 State::Receiving(bytes) => {
                     let mut chunk = [0; 4096];
-                    self.stream.read(&mut chunk).inspect(|&n| {
+                    let read = self.stream.read(&mut chunk);
+                    read.inspect(|&n| {
                         bytes.extend_from_slice(&chunk[..n]);
                         match Request::parse(bytes) {
                             Ok(None) => {}
                             Ok(Some(request)) => {
                                 let is_head = request.method == Method::Head;
-                                let begun = begin(&request, self.remote, shared, config, self.only_metrics, downloads);
+                                let begun = begin(
+                                    &request,
+                                    (self.remote, self.stream.certificate()),
+                                    shared,
+                                    config,
+                                    self.only_metrics,
+                                    downloads,
+                                );
                                 next = Some(begun.unwrap_or_else(|response| sending(response, is_head, config)));
                             }
                             Err(response) => next = Some(sending(response, false, config)),
@@ -393,7 +406,8 @@ impl Conn {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 // The client may read why its certificate is refused.
                 Err(error) if error.kind() == ErrorKind::InvalidData => {
-                    tracing::debug!("HTTPS with {} has failed: {error}", self.remote);
+                    let why = error.to_string().replace("ssl.clientAuth=want", "admin.needClientAuth=false");
+                    tracing::warn!("HTTPS with {} has failed: {}", self.remote, with_quorum_keys(&why));
                     self.shut();
                 }
                 Err(error) => return error.kind() == ErrorKind::WouldBlock && !is_late,
@@ -452,7 +466,7 @@ fn refill(bytes: &mut Vec<u8>, rest: &mut Option<Rest>) -> bool {
 /// The response, if there is nothing to wait for.
 fn begin(
     request: &Request,
-    remote: IpAddr,
+    (remote, certificate): (IpAddr, Option<&[u8]>),
     shared: &Arc<Shared>,
     config: &HttpConfig,
     only_metrics: bool,
@@ -461,7 +475,17 @@ fn begin(
     let is_head = request.method == Method::Head;
     if let Some(command) = Protected::find(request, &config.command_path).filter(|_| !only_metrics) {
         let authorization = request.authorization.as_deref();
-        command.check(authorization, remote, &shared.config.access, &shared.exchange.tree.read())?;
+        let (access, subject) = (&shared.config.access, certificate.and_then(Certificate::parse).map(|it| it.subject));
+        let sender = Identities::from_address(remote);
+        let sender = subject.as_ref().and_then(|subject| access.certify(&sender, subject)).unwrap_or(sender);
+        command.check_sender(authorization, &sender, access, &shared.exchange.tree.read()).inspect_err(|response| {
+            let subject = subject.as_ref().map_or(String::new(), |subject| format!(" ({subject:.200})"));
+            tracing::warn!(
+                "the admin command {} from {remote}{subject} is refused: {}",
+                command.name(),
+                response.status
+            );
+        })?;
         let is_sent = match command {
             Protected::Snapshot { is_sent } => is_sent,
             Protected::ShedConnections => {

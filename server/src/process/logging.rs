@@ -146,6 +146,14 @@ impl Logger {
     }
 }
 
+/// The target of warnings about the configuration. They are written once, so none of them is left out.
+const SETTINGS: &str = "corral_server::config";
+
+/// Logs warnings about the configuration.
+pub fn warn_of_settings(warnings: &[String]) {
+    warnings.iter().for_each(|warning| tracing::warn!(target: SETTINGS, "{warning}"));
+}
+
 /// The priority of syslog for a level.
 fn priority(level: Level) -> u8 {
     match level {
@@ -198,7 +206,7 @@ fn credit_max(level: Level) -> u32 {
 impl LimitedLogger {
     /// Returns the number of messages left out since the last one, or `None` if this one is left out too.
     fn admit(&self, metadata: &Metadata<'_>) -> Option<u64> {
-        if metadata.target() == audit::TARGET {
+        if [audit::TARGET, SETTINGS].contains(&metadata.target()) {
             return Some(0);
         }
         let (mut places, now) = (self.places.lock(), Instant::now());

@@ -10,9 +10,14 @@
 use super::{Shared, spawn};
 use crate::clients::worker::{LoginOptions, LoginStep};
 use crate::config::{Config, SaslConfig};
+use crate::requests::scheme::Scheme;
 use corral_net::sasl::{Acceptors, Names, fresh_nonce};
 use corral_net::tls::Password;
 use crossbeam::channel::{Receiver, Sender, unbounded};
+use std::fs::OpenOptions;
+use std::io::ErrorKind;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// How many steps are done at the same time. Each takes well below a millisecond, if the disk does not hang.
@@ -24,23 +29,33 @@ const SUPER: &str = "super";
 ///
 /// # Errors
 /// One line for the operator: the file cannot be used, or Kerberos is not there.
-pub(super) fn load(config: &Config) -> Result<Option<LoginOptions>, String> {
+pub(super) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option<LoginOptions>, String> {
     let Some(file) = &config.jaas else { return Ok(None) };
     let SaslConfig { section, is_needed, super_password, rules, tolerates_failures } = &config.sasl;
     let jaas = file.read()?;
     let mut login = match jaas.needs(section) {
         Ok(login) => login.clone(),
         // As with Apache: such a file has only the sections of others.
-        Err(_) if !is_needed => return Ok(None),
+        Err(error) if !is_needed => {
+            if config.peer_sasl.is_none() || config.access.enforced.contains(&Scheme::Sasl) {
+                warnings.push(format!(
+                    "no client can log in: {error}; add the section, or name another one with sasl.serverconfig"
+                ));
+            }
+            return Ok(None);
+        }
         Err(error) => return Err(error.to_string()),
     };
     if let Password::Text(password) = super_password
         && !login.set_password(SUPER, password)
     {
         let file = file.path.display();
-        tracing::warn!("SASLAuthenticationProvider.superPassword is without effect: {file} has no user {SUPER}");
+        warnings
+            .push(format!("SASLAuthenticationProvider.superPassword is without effect: {file} has no user {SUPER}"));
     }
-    let acceptors = Acceptors::new(&login, Names::CLIENTS).map_err(|error| error.to_string())?;
+    warnings.extend(login.idle_users());
+    let acceptors = Acceptors::with_replay_cache(&login, Names::CLIENTS, Some(&replay_cache(config)));
+    let acceptors = acceptors.map_err(|error| error.to_string())?;
     Ok(Some(LoginOptions {
         runs_aside: acceptors.uses_files(),
         acceptors,
@@ -55,7 +70,29 @@ pub(super) fn load(config: &Config) -> Result<Option<LoginOptions>, String> {
 /// # Errors
 /// One line for the operator.
 pub fn describe(config: &Config) -> Result<Option<String>, String> {
-    Ok(load(config)?.map(|options| options.acceptors.to_string()))
+    Ok(load(config, &mut Vec::new())?.map(|options| options.acceptors.to_string()))
+}
+
+/// The file in which Kerberos remembers the tickets that it has seen. The library's own choice, `/var/tmp`, is read-only in many
+/// containers.
+pub(super) fn replay_cache(config: &Config) -> PathBuf {
+    config.data_dir.join("kerberos-replay-cache")
+}
+
+/// Opens that file as the library will at each login.
+///
+/// # Errors
+/// One line for the operator.
+pub(super) fn try_replay_cache(config: &Config) -> Result<(), String> {
+    let path = replay_cache(config);
+    let open = || OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
+    let opened = match open() {
+        // A container may get another uid at each start. The entries matter for five minutes only.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && std::fs::remove_file(&path).is_ok() => open(),
+        opened => opened,
+    };
+    let advice = "every Kerberos login would fail; let this user write there";
+    opened.map(drop).map_err(|error| format!("{}: cannot write the replay cache: {error}; {advice}", path.display()))
 }
 
 /// What the cores need for logins.

@@ -39,6 +39,7 @@ pub mod embedded;
 pub mod logging;
 pub mod logins;
 pub mod peer_sasl;
+pub mod security;
 pub mod start;
 pub mod store;
 pub mod usage;
@@ -83,7 +84,7 @@ use crate::admin::report::ServerFacts;
 use crate::admin::storage::{DirectoryFigures, StorageFigures, newest_snapshot};
 use crate::budget::LargeRequests;
 use crate::clients::worker::{LoginOptions, LoginStepDone};
-use crate::config::{Config, Defaults};
+use crate::config::{Config, Defaults, Environment};
 use crate::machine::{CoreExchange, Host, Machine};
 use crate::process::store::Store;
 use crate::replica::Now;
@@ -254,6 +255,11 @@ fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<
 /// The defaults on this machine, with the cores that affinity and the cgroup allow.
 pub fn host_defaults() -> Defaults {
     Defaults { cores: std::thread::available_parallelism().map_or(1, usize::from) }
+}
+
+/// The environment variables of this process. They may have flags of Java.
+pub fn variables() -> Environment {
+    std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into())).collect()
 }
 
 /// The number of open descriptors. Since Linux 6.2, it is the size of the directory that lists them.

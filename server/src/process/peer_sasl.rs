@@ -8,8 +8,10 @@
 //!
 //! **Not here**: the mechanisms ([`corral_net::sasl`]), when a proof is due ([`super::greetings`]).
 
+use super::logins::replay_cache;
 use super::talk::{Talk, invalid};
 use crate::config::{Config, PeerSaslConfig};
+use corral_net::names::canonical_name;
 use corral_net::sasl::{Acceptors, Initiators, Names, Refused, SaslError, Step, fresh_nonce};
 use corral_net::tls::Hosts;
 use corral_proto::Jute;
@@ -28,6 +30,7 @@ pub(super) struct PeerSasl {
     /// Others are not accepted without a proof.
     is_required: bool,
     service_principal: String,
+    canonicalizes_hosts: bool,
     hosts: Arc<Hosts>,
 }
 
@@ -46,20 +49,34 @@ impl PeerSasl {
     /// One line for the operator: a file cannot be used.
     pub(super) fn load(config: &Config) -> Result<Option<PeerSasl>, String> {
         let Some((file, sasl)) = config.jaas.as_ref().zip(config.peer_sasl.as_ref()) else { return Ok(None) };
-        let PeerSaslConfig { dials, is_required, sections: [dialing, accepting], service_principal } = sasl;
+        let PeerSaslConfig {
+            dials,
+            is_required,
+            sections: [dialing, accepting],
+            service_principal,
+            canonicalizes_hosts,
+        } = sasl;
         let jaas = file.read()?;
         let failed = |error: SaslError| error.to_string();
         // As with Apache, both sections must be there from the first step of a change on.
         let dialing = jaas.needs(dialing).and_then(|login| Initiators::new(login, Names::MEMBERS)).map_err(failed)?;
+        let cache = replay_cache(config);
         let acceptors =
-            jaas.needs(accepting).and_then(|login| Acceptors::new(login, Names::MEMBERS)).map_err(failed)?;
+            jaas.needs(accepting).and_then(|login| Acceptors::with_replay_cache(login, Names::MEMBERS, Some(&cache)));
+        let acceptors = acceptors.map_err(failed)?;
         Ok(Some(PeerSasl {
             initiators: Some(dialing).filter(|_| *dials),
             acceptors,
             is_required: *is_required,
             service_principal: service_principal.clone(),
+            canonicalizes_hosts: *canonicalizes_hosts,
             hosts: config.hosts.clone(),
         }))
+    }
+
+    /// Returns true if others log in with Kerberos.
+    pub(super) fn uses_kerberos(&self) -> bool {
+        self.acceptors.uses_files()
     }
 
     /// Returns true if this member proves who it is when it connects.
@@ -74,6 +91,8 @@ impl PeerSasl {
     pub(super) fn prove(&self, talk: &mut Talk<'_>, host: &str) -> io::Result<()> {
         let Some(initiators) = &self.initiators else { return Ok(()) };
         let refused = |why: Refused| invalid(format!("this member cannot log in: {why}"));
+        let host =
+            if self.canonicalizes_hosts && self.uses_kerberos() { canonical_name(host) } else { host.to_owned() };
         let server = self.service_principal.replace("_HOST", &host.to_lowercase());
         let mut initiator = initiators.begin(&server, fresh_nonce());
         let mut token = initiator.first().map_err(refused)?;
@@ -151,7 +170,11 @@ impl PeerSasl {
     /// Returns true if somebody with this name may be a member. Users with a password are listed in the JAAS file, but everybody
     /// in a realm may have a Kerberos ticket.
     fn is_member(&self, name: &str) -> bool {
-        !self.acceptors.uses_files() || names_member(name, &self.hosts)
+        // The names are looked up at each login, because a member's host may not have existed at the start.
+        let canonical = || Hosts::new(self.hosts.all().iter().map(|host| canonical_name(host)));
+        !self.uses_kerberos()
+            || names_member(name, &self.hosts)
+            || self.canonicalizes_hosts && names_member(name, &canonical())
     }
 }
 

@@ -58,13 +58,18 @@ impl PeerSocket {
             // this makes an event.
             let _ = self.stream.socket().shutdown(Shutdown::Read);
         }
-        if let (Err(error), Some((troubles, remote))) = (&read, &self.troubles)
+        self.reported(read)
+    }
+
+    /// Tells the operator of an error of TLS. With TLS 1.3, a member that connects learns only at a read that its certificate is
+    /// refused.
+    fn reported(&self, result: io::Result<usize>) -> io::Result<usize> {
+        if let (Err(error), Some((troubles, remote))) = (&result, &self.troubles)
             && error.kind() == ErrorKind::InvalidData
         {
-            // With TLS 1.3, a member that connects learns only here that its certificate is refused.
             troubles.tell(*remote, &error.to_string());
         }
-        read
+        result
     }
 }
 
@@ -84,11 +89,13 @@ impl Read for PeerSocket {
 
 impl Write for PeerSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream.write(bytes)
+        let written = self.stream.write(bytes);
+        self.reported(written)
     }
 
     fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.stream.write_vectored(parts)
+        let written = self.stream.write_vectored(parts);
+        self.reported(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {

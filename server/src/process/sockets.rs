@@ -187,6 +187,10 @@ impl Socket {
                 Ok(n) => written += n,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::InvalidData => {
+                    tracing::warn!("a client's TLS connection is closed: {error}");
+                    return Err(error);
+                }
                 Err(error) => return Err(error),
             }
         }

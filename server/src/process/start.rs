@@ -18,7 +18,7 @@ use crate::process::logins;
 use crate::process::pinning::Pinning;
 use crate::process::ports::Ports;
 use crate::process::store::Store;
-use crate::process::{Opened, Server};
+use crate::process::{Opened, Server, logging, security};
 use crate::requests::audit::log_server;
 use corral_engine::StorageError;
 use corral_engine::history::restore::{Progress, Restored};
@@ -67,10 +67,16 @@ pub fn start(mut config: Config) -> Result<(Server, String), StartError> {
 
 fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     let (certificates, peer_certificates) = (certificates::for_clients(&config)?, certificates::for_peers(&config)?);
-    let logins = logins::load(&config).map_err(StartError::Sasl)?;
+    let mut warnings: Vec<String> = certificates.iter().flat_map(|it| it.warnings()).collect();
+    warnings.extend(peer_certificates.iter().flat_map(|it| it.warnings()));
+    let logins = logins::load(&config, &mut warnings).map_err(StartError::Sasl)?;
+    logging::warn_of_settings(&warnings);
     let greetings = config.members.as_ref().map(|_| Greetings::load(&config, peer_certificates.clone()));
     let greetings = greetings.transpose().map_err(StartError::Sasl)?;
     let mut store = Store::open(&config)?;
+    if logins.as_ref().is_some_and(|it| it.runs_aside) || greetings.as_ref().is_some_and(Greetings::uses_kerberos) {
+        logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
+    }
     config.host = dedicated::claim(&config.host, &store.history.places().log_dir());
     let seed = rand::rngs::SmallRng::from_os_rng().random();
     let before = Instant::now();
@@ -113,6 +119,9 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
         .starting_threads(|| Server::start(config.clone(), pinning.clone(), opened, facts, seed))
         .inspect_err(|_| last_end::end(&config.data_dir))
         .map_err(StartError::System)?;
+    logging::warn_of_settings(
+        security::open_snapshots(&config).filter(|_| banner::is_root_open(&config, &server)).as_slice(),
+    );
     let banner = banner::banner(&config, &server, &described, &size);
     Ok((server, banner))
 }

@@ -2,6 +2,7 @@
 //!
 //! **Invariant**: the memory for them is bounded, whoever connects.
 
+use corral_net::tls::with_quorum_keys;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -19,8 +20,7 @@ pub(super) struct Troubles(Mutex<BTreeMap<IpAddr, (String, Instant)>>);
 impl Troubles {
     /// Warns that the connection to or from a member has failed.
     pub(super) fn tell(&self, remote: SocketAddr, why: &str) {
-        // The same library serves clients, whose keys have no `quorum`.
-        let why = why.replace("ssl.", "ssl.quorum.");
+        let why = with_quorum_keys(why);
         if self.is_new(remote.ip(), &why, Instant::now()) {
             tracing::warn!("the connection with member {remote} has failed: {why}");
         } else {

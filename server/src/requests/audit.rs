@@ -1,11 +1,11 @@
 //! The audit log (`audit.enable`): a line for each change that a client makes or fails to make, in the format of
 //! Apache's `AuditEvent`.
 //!
-//! **Invariant**: a value never contains a tab or a line break, whatever the client sends.
+//! **Invariant**: a value never contains a tab or a line break, whatever the client sends, and never a password's hash.
 //!
 //! **Not here**: where the lines go. They are log messages with the target [`TARGET`].
 
-use super::acl::AccessOptions;
+use super::acl::{AccessOptions, mask_hashes};
 use super::identity::Identities;
 use super::is_write;
 use corral_proto::acl::perms;
@@ -169,6 +169,8 @@ fn describe(acl: AclList<'_>) -> String {
         let granted: String = bits.iter().filter(|(bit, _)| perms & bit != 0).map(|(_, letter)| letter).collect();
         format!("{}:{}:{granted}", scheme.unwrap_or("null"), id.unwrap_or("null"))
     };
+    let masked = mask_hashes(acl);
+    let acl = AclList::from_encoded(&masked).expect("encoded by the previous line");
     clean(&acl.iter().map(entry).collect::<Vec<_>>().join(","))
 }
 

@@ -64,8 +64,20 @@ impl Ca {
 
     /// The same with a certificate for these hosts.
     pub(crate) fn issue_for(&self, name: &str, hosts: &[String], year: i32) -> PathBuf {
-        let (mut parameters, key) = (parameters(name, hosts), key());
+        let mut parameters = parameters(name, hosts);
         parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
+        self.sign(name, &parameters)
+    }
+
+    /// The same with a certificate that no server may use.
+    pub(crate) fn issue_for_clients_only(&self, name: &str) -> PathBuf {
+        let mut parameters = parameters(name, &this_machine());
+        parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(name, &parameters)
+    }
+
+    fn sign(&self, name: &str, parameters: &CertificateParams) -> PathBuf {
+        let key = key();
         let certificate = parameters.signed_by(&key, &self.issuer).expect("the parameters are good");
         let path = self.dir.join(name).with_extension("pem");
         std::fs::write(&path, key.serialize_pem() + &certificate.pem()).expect("the directory is writable");

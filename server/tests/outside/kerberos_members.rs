@@ -4,16 +4,21 @@ use crate::common::ensemble::{Ensemble, Implementation, Writers, debians_zookeep
 use crate::common::kdc::Kdc;
 use crate::common::sasl::write_jaas;
 use crate::common::trials::{Test, test};
-use crate::common::{eventually, temp_dir};
+use crate::common::{Server, WAIT_MAX, command, eventually, temp_dir};
 use crate::mixed::leader_dies_and_follows;
 use crate::tls::SASL;
+use corral_net::client::four_letter_word;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 const CORRAL: Implementation = Implementation::Corral;
 
 /// The tests of this module.
 pub(crate) fn tests() -> Vec<Test> {
-    let mut tests = vec![test("only_hosts_of_the_ensemble_are_members", Kdc::missing(), members)];
+    let mut tests = vec![
+        test("only_hosts_of_the_ensemble_are_members", Kdc::missing(), members),
+        test("principals_may_have_canonical_host_names", Kdc::missing(), canonical_names),
+    ];
     for (release, apache) in [("debian", debians_zookeeper()), ("other", other_zookeeper())] {
         let missing =
             apache.is_none().then(|| "needs Java, and the jars of ZooKeeper".to_owned()).or_else(Kdc::missing);
@@ -81,4 +86,31 @@ fn members() {
     ensemble.start(3, &CORRAL);
     ensemble.await_serving(3);
     ensemble.check(&writers.finish());
+}
+
+/// The server lines have `127.0.0.1`, and the principals `localhost`.
+fn canonical_names() {
+    let dir = temp_dir();
+    let kdc = Kdc::start(dir.path());
+    let sections = ["QuorumLearner", "QuorumServer"].map(|section| kdc.section(section, "zookeeper/localhost"));
+    let ports = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|it| it.local_addr().unwrap().port());
+    let settings = format!(
+        "{SASL}\nsasl.jaasFile={}\nquorum.auth.kerberos.servicePrincipal=zookeeper/_HOST\nkerberos.canonicalizeHostNames=true\n\
+         server.1=127.0.0.1:{}:{}\nserver.2=127.0.0.1:{}:{}",
+        write_jaas(dir.path(), &sections.concat()).display(),
+        ports[0],
+        ports[1],
+        ports[2],
+        ports[3]
+    );
+    let members = ["1", "2"].map(|id| {
+        let data = dir.path().join(id);
+        std::fs::create_dir(&data).unwrap();
+        std::fs::write(data.join("myid"), id).unwrap();
+        let mut command = command(&data, &Vec::from_iter(settings.lines()));
+        command.envs(kdc.environment());
+        Server::run(command)
+    });
+    let follows = || four_letter_word(members[0].address, "srvr", WAIT_MAX).is_ok_and(|said| said.contains("Mode: "));
+    eventually("they form a quorum", || follows().then_some(()));
 }

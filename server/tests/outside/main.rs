@@ -9,6 +9,7 @@ mod browser;
 mod common;
 
 mod addresses;
+mod certificates;
 mod clients;
 mod disks;
 mod kerberos_members;
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         ("mounts", mounts::tests(mounts.as_ref())),
         ("addresses", addresses::tests(network.as_ref(), mounts.as_ref())),
         ("tls", tls::tests()),
+        ("certificates", certificates::tests()),
         ("kerberos_members", kerberos_members::tests()),
         ("sasl", sasl::tests()),
         ("clients", clients::tests()),

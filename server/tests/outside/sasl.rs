@@ -36,6 +36,7 @@ pub(crate) fn tests() -> Vec<Test> {
     let other = shell.clone();
     tests.push(test("c_client", missing.clone(), move || c_client_with_password(&shell)));
     tests.push(test("c_client_with_ticket", missing.or_else(Kdc::missing), move || c_client_with_ticket(&other)));
+    tests.push(test("what_kerberos_needs_is_tried_at_the_start", Kdc::missing(), kerberos_is_tried));
     let with = |modules: &str| {
         let python =
             python().filter(|python| succeeds(Command::new(python).args(["-c", &format!("import {modules}")])));
@@ -63,8 +64,22 @@ fn start_with_tickets(client: &str, settings: &[&str]) -> (Server, Kdc, tempfile
     let sections = kdc.section("Server", "zookeeper/localhost") + &kdc.section("Client", client);
     let jaas = format!("sasl.jaasFile={}", write_jaas(dir.path(), &sections).display());
     let mut command = common::command(&dir.path().join("data"), &[settings, &[&jaas]].concat());
-    command.args(["--log", "info,corral_server::clients::worker::login=debug"]).envs(kdc.environment());
+    // The library's own place for its replay cache cannot be written, as in a container with a read-only root.
+    command.envs(kdc.environment()).env("KRB5RCACHEDIR", dir.path().join("missing"));
     (Server::run(command), kdc, dir)
+}
+
+fn kerberos_is_tried() {
+    let (server, kdc, dir) = start_with_tickets("bob", &[]);
+    drop(server);
+    let cache = dir.path().join("data/kerberos-replay-cache");
+    std::fs::remove_file(&cache).unwrap();
+    std::fs::create_dir(&cache).unwrap();
+    let jaas = format!("sasl.jaasFile={}", dir.path().join("jaas.conf").display());
+    let mut command = common::command(&dir.path().join("data"), &[&jaas]);
+    let output = command.envs(kdc.environment()).stderr(std::process::Stdio::piped()).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && said.contains("cannot write the replay cache"), "{said}");
 }
 
 /// The shell of a release, which logs in with the section `Client`.

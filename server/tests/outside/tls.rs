@@ -36,7 +36,7 @@ const SCENES: [(&str, Scene); 3] = [
 ];
 
 /// Apache's servers speak TLS with clients only with this.
-const NETTY: &str = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory";
+pub(crate) const NETTY: &str = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory";
 
 /// The tests of this module.
 pub(crate) fn tests() -> Vec<Test> {
@@ -70,7 +70,7 @@ pub(crate) fn secure_c_client() -> (PathBuf, Option<String>) {
 
 /// The release whose jars `CORRAL_TEST_ZOOKEEPER_JARS` names, with netty and other libraries of Debian's if they are not there.
 #[expect(clippy::disallowed_methods, reason = "the environment names the other release")]
-fn other_with_netty() -> Option<Implementation> {
+pub(crate) fn other_with_netty() -> Option<Implementation> {
     let jars = std::env::var("CORRAL_TEST_ZOOKEEPER_JARS").ok()?;
     let is_complete = std::fs::read_dir(&jars)
         .ok()?

@@ -383,3 +383,25 @@ fn the_manual_has_a_row_for_each_alert_and_its_metric() {
         assert!(alerts[alert].iter().any(is_it), "{alert} does not look at {metric}: {:?}", alerts[alert]);
     }
 }
+
+/// Regression: connections to the open metrics port pushed those of operators out.
+#[test]
+fn the_metrics_port_cannot_crowd_out_the_admin_port() {
+    use std::io::{Read, Write};
+    let dir = temp_dir();
+    let metrics = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let settings = format!(
+        "admin.enableServer=true admin.serverPort=0 metricsProvider.httpHost=127.0.0.1 metricsProvider.httpPort={} \
+         metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        metrics.port()
+    );
+    let server = Server::start(dir.path(), &Vec::from_iter(settings.split(' ')));
+    let mut operator = TcpStream::connect(server.admin.unwrap()).unwrap();
+    operator.write_all(b"GET /commands/ruok HTTP/1.1\r\n").unwrap();
+    let _silent: Vec<TcpStream> = (0..100).map(|_| TcpStream::connect(metrics).unwrap()).collect();
+    assert_eq!(crate::common::http::get(metrics, "/metrics").0, 200);
+    operator.write_all(b"\r\n").unwrap();
+    let mut response = String::new();
+    operator.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
+}

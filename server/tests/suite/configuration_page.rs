@@ -16,9 +16,10 @@ const HEAD: &str = "\
 Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./corral-data`.
 
 - Keys that Apache's server takes only as Java system properties (`-Dzookeeper.NAME`) are ordinary keys here, without the
-  prefix.
+  prefix. The [flags of Java](security.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
 - An unknown key is an error that names the most similar known one. An invalid value is an error that names the allowed ones.
-- `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and starts nothing.
+- `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
+  source. It starts nothing.
 
 ";
 

@@ -2,7 +2,7 @@
 
 use crate::common::sasl::{bobs_sections, log_in, write_jaas};
 use crate::common::tls::who_am_i;
-use crate::common::{Server, command, create, get, high_water_mib, run_to_end, temp_dir};
+use crate::common::{Server, create, eventually, get, high_water_mib, run_to_end, temp_dir};
 use corral_proto::acl::{AclList, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathWatch, Request};
 use corral_proto::response::Response;
@@ -13,9 +13,7 @@ use std::process::{Command, Stdio};
 /// A server with the users `bob` and `root`, and these settings.
 fn start(dir: &Path, more: &[&str]) -> Server {
     let jaas = format!("sasl.jaasFile={}", write_jaas(dir, &bobs_sections()).display());
-    let mut command = command(&dir.join("data"), &[&[&*jaas], more].concat());
-    command.args(["--log", "info,corral_server::clients::worker::login=debug"]);
-    Server::run(command)
+    Server::start(&dir.join("data"), &[&[&*jaas], more].concat())
 }
 
 #[test]
@@ -36,25 +34,30 @@ fn a_login_is_an_identity_for_access_lists() {
     }
 }
 
-/// An existing installation names the file only in the flags of Java.
+/// An existing installation names the file, and demands logins, only in the flags of Java.
 #[test]
 fn the_users_of_a_java_server_are_taken_over() {
     let dir = temp_dir();
     let at = |name: &str| dir.path().join(name);
     write_jaas(dir.path(), &bobs_sections());
-    let flags = "export SERVER_JVMFLAGS=\"-Xmx1g -Djava.security.auth.login.config=$ZOOCFGDIR/jaas.conf\"\n";
+    let flags = "export SERVER_JVMFLAGS=\"$SERVER_JVMFLAGS -Djava.security.auth.login.config=$ZOOCFGDIR/jaas.conf\"\n\
+                 CLIENT_JVMFLAGS=-Djava.security.auth.login.config=/client.conf\n";
     std::fs::write(at("java.env"), flags).unwrap();
-    let settings =
-        "clientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\nsessionRequireClientSASLAuth=true";
+    let settings = "clientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false";
     std::fs::write(at("zoo.cfg"), format!("dataDir={}\n{settings}\n", at("data").display())).unwrap();
     let program = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_corral-server"));
         command.arg("--config").arg(at("zoo.cfg")).stdin(Stdio::null()).stdout(Stdio::piped());
+        command.env("SERVER_JVMFLAGS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true");
         command
     };
     let checked = program().arg("--check-config").output().unwrap();
-    assert_eq!(String::from_utf8_lossy(&checked.stdout), "sasl: DIGEST-MD5, 2 users\nok\n");
+    let expected = "security: sessionRequireClientSASLAuth=true ($SERVER_JVMFLAGS)\n\
+                    security: sasl.jaasFile=DIR/jaas.conf (DIR/java.env:1)\n\
+                    access: clients: with a SASL login; snapshots: nobody\nsasl: DIGEST-MD5, 2 users\nok\n";
+    assert_eq!(String::from_utf8_lossy(&checked.stdout), expected.replace("DIR", dir.path().to_str().unwrap()));
     let server = Server::run(program());
+    assert!(server.banner.contains("  access    clients: with a SASL login; snapshots: nobody"), "{}", server.banner);
     assert_eq!(get(&mut log_in(server.address, "bob", "bobsecret").unwrap(), "/none"), None);
     let refused = server.client().request(&Request::WhoAmI).unwrap_err();
     assert_eq!(refused.code(), Some(ErrorCode::SessionClosedRequireSaslAuth));
@@ -68,7 +71,25 @@ fn what_is_wrong_with_a_jaas_file_is_one_line() {
     let dir = temp_dir();
     let jaas = write_jaas(dir.path(), "Server {\n  a.B required x=y;\n};");
     let (code, said) = run_to_end(&dir.path().join("data"), &[&format!("sasl.jaasFile={}", jaas.display())]);
-    assert!(code == Some(1) && said.contains("jaas.conf:1: section Server: the login module \"a.B\""), "{said}");
+    assert!(code == Some(1) && said.contains("jaas.conf:1: section Server: it has no users"), "{said}");
+}
+
+#[test]
+fn the_users_may_be_in_the_login_module_of_kafka() {
+    let dir = temp_dir();
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
+    let jaas =
+        write_jaas(dir.path(), &format!("Server {{ {module} required username=a password=b user_bob=bobsecret; }};"));
+    let server = Server::start(&dir.path().join("data"), &[&format!("sasl.jaasFile={}", jaas.display())]);
+    assert_eq!(who_am_i(&mut log_in(server.address, "bob", "bobsecret").unwrap())[1].1, "bob");
+}
+
+#[test]
+fn a_jaas_file_without_a_section_for_clients_gets_a_warning() {
+    let dir = temp_dir();
+    let jaas = write_jaas(dir.path(), &bobs_sections().replace("Server", "Other"));
+    let server = Server::start(&dir.path().join("data"), &[&format!("sasl.jaasFile={}", jaas.display())]);
+    eventually("it is in the log", || server.log_text().contains("no client can log in: ").then_some(()));
 }
 
 /// Wrong passwords, long tokens and noise cost nobody else anything, and the log says what happened without a secret.
@@ -105,4 +126,5 @@ fn bad_logins_harm_nobody() {
         assert!(log.contains(part), "{part}: {log}");
     }
     assert!(!log.contains("hunter2") && !log.contains("bobsecret"));
+    assert!(log.matches("cannot log in").count() < 100, "the log has a rate limit: {log}");
 }

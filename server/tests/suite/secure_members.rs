@@ -113,11 +113,16 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     ensemble.set("quorum.auth.serverRequireSasl=true\ndb.autocreate=true");
     let elsewhere = dir.path().join("elsewhere");
     std::fs::create_dir(&elsewhere).unwrap();
-    let foreign = Ca::new(&elsewhere, "other-ca").issue_for("foreign", &[ensemble.address(3).ip().to_string()], 4000);
+    let other_ca = Ca::new(&elsewhere, "other-ca");
+    let foreign = other_ca.issue_for("foreign", &[ensemble.address(3).ip().to_string()], 4000);
     let of_another_host = ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000);
     let own = dir.path().join("member-3.pem");
     let right = std::fs::read(&own).unwrap();
     std::fs::copy(&foreign, &own).unwrap();
+    // Only this member trusts the other CA, so its handshake with itself succeeds.
+    let both = [&ca.path, &other_ca.path].map(|path| std::fs::read(path).unwrap());
+    std::fs::write(elsewhere.join("both.pem"), both.concat()).unwrap();
+    ensemble.set_for_member(3, &peer_stores(&own, &elsewhere.join("both.pem")));
     [1, 2, 3].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
     [1, 2].into_iter().for_each(|id| _ = ensemble.await_serving(id));
     let said = |id: usize, words: &str| {
@@ -128,8 +133,8 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     said(1, "its certificate is signed by nobody in the trust store");
     said(3, "it does not accept this side's certificate");
     std::fs::copy(&of_another_host, &own).unwrap();
-    said(3, "the certificates for other servers have changed: CN=lost,O=Lab");
-    said(1, "its certificate is for none of the members' hosts");
+    said(3, "but the old ones stay in use");
+    said(3, "other members would reject this one: its certificate is not valid for name");
     assert_eq!(ensemble.mode(3), None);
     // A running member takes the right one, and joins.
     std::fs::write(&own, right).unwrap();
@@ -149,4 +154,23 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     for id in 1..=3 {
         assert!(!ensemble.log_text(id).contains("secret") && !ensemble.log_text(id).contains("guessed"));
     }
+}
+
+/// Regression: the log advised `ssl.quorum.quorum.clientHostnameVerification`.
+#[test]
+fn the_advice_about_a_certificate_for_another_host_works() {
+    let (dir, mut ensemble) = (temp_dir(), Ensemble::new(2, 0));
+    let ca = Ca::new(dir.path(), "ca");
+    give_to_members(&ca, &ensemble);
+    ensemble.set("sslQuorum=true");
+    let lost = ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000);
+    ensemble.set_for_member(2, &format!("{}\nssl.quorum.hostnameVerification=false", peer_stores(&lost, &ca.path)));
+    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    let advice =
+        "is for none of the members' hosts; add its host to it, or set ssl.quorum.clientHostnameVerification=false";
+    eventually("the log has advice", || ensemble.log_text(1).contains(advice).then_some(()));
+    ensemble.kill(1);
+    ensemble.set_for_member(1, "ssl.quorum.hostnameVerification=false");
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
 }

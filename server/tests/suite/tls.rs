@@ -8,7 +8,7 @@ use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, Session, four_letter_word};
 use corral_net::tls::{ClientConfig, ServerName, Stream};
 use corral_proto::acl::{AclList, encode_acls, perms};
-use corral_proto::request::{CreateRequest, PathWatch, Request};
+use corral_proto::request::{CreateRequest, PathWatch, Request, SetAclRequest};
 use corral_proto::{Acl, ErrorCode};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -147,6 +147,14 @@ fn whoever_is_refused_is_told_why() {
     let plain = connect(server.address, &config).map(drop).unwrap_err().to_string();
     assert!(plain.contains("is this its port for TLS?") || plain.contains("it does not speak TLS"), "{plain}");
     eventually("all failures are counted", || (server.metric("zk_unsuccessful_handshake") == 4.0).then_some(()));
+    let is_about_eve = |line: &str| {
+        ["WARN", "127.0.0.1:", "signed by nobody", "subject CN=eve,O=Lab; issuer CN=other"]
+            .iter()
+            .all(|it| line.contains(it))
+    };
+    eventually("the log names address, identity and reason", || {
+        server.log_text().lines().find(|line| is_about_eve(line)).map(drop)
+    });
 }
 
 /// As Kubernetes does it: a link points to another directory.
@@ -178,11 +186,43 @@ fn new_certificates_are_taken_and_no_connection_is_lost() {
     assert!(server.log_text().contains("the certificates have changed: CN=server,O=Lab, valid until 4000-01-01"));
 }
 
-/// The response to a request over HTTPS.
+/// Regression: such a renewal was taken, and nobody could connect any more.
+#[test]
+fn a_renewal_that_clients_would_reject_keeps_the_old_certificate_and_raises_the_alert() {
+    let dir = temp_dir();
+    let (server, ca) = start(dir.path(), &[]);
+    let client = config(&options(Some(&ca.issue("bob")), &ca.path));
+    for (renewed, why) in [
+        (ca.issue_for_clients_only("client"), "extendedKeyUsage without serverAuth"),
+        (Ca::new(dir.path(), "other").issue("foreign"), "is signed by nobody in the trust store"),
+        (ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000), "is for none of the old one's hosts"),
+    ] {
+        std::fs::rename(renewed, dir.path().join("server.pem")).unwrap();
+        eventually(why, || {
+            (server.log_text().contains(why) && server.metric("zk_tls_reload_rejected") == 1.0).then_some(())
+        });
+        connect(secure(&server), &client).expect("the old certificate is still in use");
+    }
+    ca.issue("server");
+    eventually("a good one ends the alert", || (server.metric("zk_tls_reload_rejected") == 0.0).then_some(()));
+}
+
+#[test]
+fn an_expired_key_before_a_valid_one_is_passed_over() {
+    let dir = temp_dir();
+    let ca = Ca::new(dir.path(), "ca");
+    let both = [ca.issue_until("old", 2001), ca.issue("new")].map(|path| std::fs::read(path).unwrap());
+    std::fs::write(dir.path().join("both.pem"), both.concat()).unwrap();
+    let settings = settings(&dir.path().join("both.pem"), &ca.path);
+    let server = Server::start(&dir.path().join("data"), &Vec::from_iter(settings.iter().map(String::as_str)));
+    assert!(server.banner.contains("CN=new,O=Lab"), "{}", server.banner);
+}
+
+/// The response to a request over HTTPS, in which the sender's certificate is its identity.
 fn https(admin: SocketAddr, config: &Arc<ClientConfig>, path: &str) -> std::io::Result<String> {
     let name = ServerName::try_from("localhost").unwrap();
     let mut stream = Stream::client(TcpStream::connect(admin)?, config.clone(), name, true)?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: x509\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     Ok(response)
@@ -220,6 +260,14 @@ fn operators_may_use_https() {
     let mut answer = Vec::new();
     plain.read_to_end(&mut answer).unwrap();
     assert_eq!(answer.first(), Some(&0x15), "an alert");
+    // A certificate is an identity for the commands that need one.
+    let only_bob = encode_acls([Acl { perms: perms::ALL, scheme: Some("x509"), id: Some("CN=bob,O=Lab") }].into_iter());
+    let acl = AclList::from_encoded(&only_bob).unwrap();
+    server.client().request(&Request::SetAcl(SetAclRequest { path: "/", acl, version: -1 })).unwrap();
+    let eve = config(&options(Some(&ca.issue("eve")), &ca.path));
+    let statuses =
+        [&bob, &eve].map(|who| https(admin, who, "/commands/snapshot?streaming=false").unwrap()[9..12].to_owned());
+    assert_eq!(statuses, ["200", "403"]);
 }
 
 #[test]
@@ -293,8 +341,13 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
         child.stdout.take().unwrap().read_to_string(&mut said).unwrap();
         (code, said)
     };
-    let good = "certificate: CN=server,O=Lab, valid until 4000-01-01\nok\n".to_owned();
-    assert_eq!(check(&ca.issue("server")), (Some(0), good));
+    let (code, said) = check(&ca.issue("server"));
+    assert!(
+        code == Some(0) && said.ends_with("\ncertificate: CN=server,O=Lab, valid until 4000-01-01\nok\n"),
+        "{said}"
+    );
+    let (code, said) = check(&ca.issue_for_clients_only("client"));
+    assert!(code == Some(2) && said.contains("clients would reject the certificate of CN=client,O=Lab"), "{said}");
     let (code, said) = check(&old);
     assert!(code == Some(2) && said.starts_with("error: ssl.keyStore.location: "), "{said}");
 }

@@ -84,7 +84,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     servers.iter().for_each(|server| found.extend(rules::of_server(server, &members, file.is_some())));
     found.extend(missing(&members, options.check.len()));
     if let Some((path, text)) = &file {
-        found.extend(rules::of_config(path, text, &ServerView::default(), &members));
+        found.extend(rules::of_file(path, text, &members, &corral_server::process::variables()));
     }
     let found = rules::joined(found);
     if options.json {

@@ -6,7 +6,7 @@ use super::acls::AclSurvey;
 use super::server::ServerView;
 use crate::log::counted;
 use corral_server::config::keys::{self, KeySupport};
-use corral_server::config::{self, ConfigError, Defaults, Origin, Setting};
+use corral_server::config::{self, ConfigError, Defaults, Environment, Origin, Setting};
 use serde::Serialize;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -89,8 +89,24 @@ pub(super) fn of_server(server: &ServerView, members: &str, has_file: bool) -> V
     found.into_iter().map(|finding| finding.at(&server.name)).collect()
 }
 
-/// Checks a configuration file. The Java properties of `server` count as settings, too.
-pub(super) fn of_config(path: &Path, text: &str, server: &ServerView, members: &str) -> Vec<Finding> {
+/// Checks the configuration of a running server. Its Java properties count as settings, too.
+fn of_config(path: &Path, text: &str, server: &ServerView, members: &str) -> Vec<Finding> {
+    of_settings(path, text, server, members, None)
+}
+
+/// Checks a configuration file on this machine, with the flags of Java that a server would find beside it and in `environment`.
+pub(super) fn of_file(path: &Path, text: &str, members: &str, environment: &Environment) -> Vec<Finding> {
+    of_settings(path, text, &ServerView::default(), members, Some(environment))
+}
+
+/// `local` is the environment, if the file is on this machine.
+fn of_settings(
+    path: &Path,
+    text: &str,
+    server: &ServerView,
+    members: &str,
+    local: Option<&Environment>,
+) -> Vec<Finding> {
     let mut settings = match config::parse(path, text) {
         Ok(settings) => settings,
         Err(error) => return vec![Finding::new(Weight::Change, error.to_string(), "")],
@@ -102,7 +118,9 @@ pub(super) fn of_config(path: &Path, text: &str, server: &ServerView, members: &
         if let Some(KeySupport::Supported { default, .. }) = keys::find(key).map(|known| known.support)
             && default != setting.value
         {
-            let what = format!("{key} is set on the command line of Java, which Corral does not have");
+            let what = format!(
+                "{key} is set on the command line of Java; Corral finds it only in java.env, zookeeper-env.sh or their variables"
+            );
             found.push(Finding::new(Weight::Change, what, format!("add {key}={} to zoo.cfg", setting.shown())));
         }
     }
@@ -131,8 +149,14 @@ pub(super) fn of_config(path: &Path, text: &str, server: &ServerView, members: &
     found.extend(local_sessions(&mut settings));
     let first = settings.iter().find_map(|setting| setting.key.strip_prefix("server.")?.parse().ok());
     let id = server.id.or(first);
-    let my_id = |_: &Path| id.map(|id| id.to_string()).ok_or(io::Error::from(ErrorKind::NotFound));
-    let (errors, warnings) = config::check_settings(settings, Some(path), &Defaults { cores: 1 }, my_id);
+    let read = |path: &Path| match id {
+        Some(id) if path.ends_with("myid") => Ok(id.to_string()),
+        _ if local.is_some() && !path.ends_with("myid") => config::text::read(path),
+        _ => Err(io::Error::from(ErrorKind::NotFound)),
+    };
+    let environment = local.cloned().unwrap_or_default();
+    let (errors, warnings) =
+        config::check_settings_in(&environment, settings, Some(path), &Defaults { cores: 1 }, read);
     found.extend(errors.iter().map(problem));
     found.extend(warnings.into_iter().map(|warning| Finding::new(Weight::Note, warning, "")));
     found
@@ -174,7 +198,7 @@ fn java_settings(server: &ServerView, file: &[Setting]) -> Vec<Setting> {
 fn place(origin: &Origin, key: &str) -> String {
     match origin {
         Origin::File { line: 0, .. } | Origin::CommandLine => format!("Java property {key}"),
-        origin @ Origin::File { .. } => format!("{origin}: {key}"),
+        origin @ (Origin::File { .. } | Origin::Java(_)) => format!("{origin}: {key}"),
     }
 }
 

@@ -8,6 +8,7 @@ mod common;
 #[path = "../../../server/tests/common/own_certificate.rs"]
 mod own_certificate;
 
+mod advice;
 mod backup;
 mod bad_input;
 mod completeness;

@@ -148,8 +148,8 @@ fn load() -> Result<Functions, String> {
 #[cfg(target_feature = "crt-static")]
 fn load() -> Result<Functions, String> {
     let _ = Functions::find;
-    Err("this program is static, as those of the releases are, and cannot load the Kerberos library; \
-         use one that was built with `cargo build --release`"
+    Err("this program is linked statically, and cannot load the Kerberos library; use the Debian package, the \
+         container image, or `cargo build --release`"
         .to_owned())
 }
 

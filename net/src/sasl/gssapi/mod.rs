@@ -19,6 +19,7 @@ use super::login::Login;
 use super::{Refused, SaslError, Step};
 use library::{Context, Credentials, Library, Name};
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 
 /// No encryption, and messages of up to 64 KiB, which nobody uses.
@@ -56,7 +57,7 @@ fn path<'a>(login: &'a Login, option: &str) -> Option<&'a str> {
 }
 
 impl KeyTab {
-    pub(super) fn new(login: &Login) -> Result<KeyTab, SaslError> {
+    pub(super) fn new(login: &Login, replay_cache: Option<&Path>) -> Result<KeyTab, SaslError> {
         let library = Library::load().map_err(|why| login.error(why))?;
         let principal = login.option("principal").ok_or_else(|| {
             login.error("there is no principal; add principal=\"zookeeper/HOST@REALM\" with the name of this host")
@@ -64,7 +65,13 @@ impl KeyTab {
         let failed = |why: String| login.error(format!("{principal}: {why}"));
         let name = library.name(principal, false).map_err(failed)?;
         let store: Vec<_> = path(login, "keyTab").map(|path| ("keytab", path)).into_iter().collect();
-        let keys = library.credentials(Some(&name), true, &store).map_err(failed)?;
+        let cache = replay_cache.map(|path| format!("file2:{}", path.display()));
+        let with_cache: Vec<_> = store.iter().copied().chain(cache.as_deref().map(|cache| ("rcache", cache))).collect();
+        // Releases before 1.18 do not have this kind of cache.
+        let keys = library
+            .credentials(Some(&name), true, &with_cache)
+            .or_else(|_| library.credentials(Some(&name), true, &store));
+        let keys = keys.map_err(failed)?;
         let principal = name.text().map_err(failed)?;
         let realm = |name: &str| name.rsplit_once('@').map(|(_, realm)| realm.to_owned());
         // A name without a realm gets the default one. Without any, that of this server will do.
@@ -173,6 +180,13 @@ impl Tickets {
                 .ok_or_else(|| login.error("useKeyTab needs a principal; add principal=\"NAME@REALM\""))?;
             store.extend(path(login, "keyTab").map(|path| ("client_keytab", path.to_owned())));
             if !login.flag("useTicketCache") {
+                // A missing key shows now, and not at the first connection. The KDC is not asked.
+                if let Some(key_tab) = path(login, "keyTab") {
+                    let keys = library
+                        .name(owner, false)
+                        .and_then(|name| library.credentials(Some(&name), true, &[("keytab", key_tab)]));
+                    keys.map_err(|why| login.error(format!("{owner}: {why}")))?;
+                }
                 // The library renews what it has there. Nobody else's tickets are touched.
                 store.push(("ccache", format!("MEMORY:corral-{owner}")));
             }

@@ -176,6 +176,12 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
         let help = "Days until the certificate for other servers and for operators expires.";
         gauge("quorum_tls_certificate_days_left", help, certificate.days_left(report.wall_ms))
     }));
+    let certificates: Vec<_> = report.tls.iter().map(|tls| &tls.certificate).chain(&report.peer_certificate).collect();
+    all.extend(certificates.first().map(|_| {
+        let help =
+            "Key and trust stores whose changed files were rejected, so that the old certificates are still in use.";
+        gauge("tls_reload_rejected", help, certificates.iter().filter(|it| it.is_reload_rejected).count())
+    }));
     all.extend(storage(facts, report, replica));
     all.extend(apache::all(facts, report, replica));
     let stages = report.stages();

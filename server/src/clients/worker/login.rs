@@ -11,6 +11,7 @@
 use super::Worker;
 use super::conn::{Login, Phase};
 use super::incoming::Incoming;
+use crate::requests::identity::Identities;
 use crate::requests::scheme::Scheme;
 use crate::requests::session::ConnId;
 use corral_net::sasl::{Acceptor, Acceptors, NameRules, Nonce, Refused, Step};
@@ -74,6 +75,13 @@ impl LoginStep {
         let outcome = acceptor.step(&token);
         LoginStepDone { conn, acceptor, outcome }
     }
+}
+
+/// A client's address, and the subject of its certificate, for the log.
+pub(super) fn describe(who: &Identities) -> String {
+    let id = |scheme: Scheme| who.list().iter().find(|(name, _)| *name == scheme.name()).map(|(_, id)| id);
+    let address = id(Scheme::Ip).unwrap_or_default();
+    id(Scheme::X509).map_or_else(|| address.to_owned(), |subject| format!("{address} ({subject:.200})"))
 }
 
 impl Worker {
@@ -162,8 +170,7 @@ impl Worker {
 
     fn refuse_login(&mut self, now: Duration, since: Duration, slot: u32, xid: Xid, why: &str) {
         let conn = &mut self.conns[slot as usize];
-        let address = conn.identities.list().iter().next().map_or("", |(_, address)| address);
-        tracing::debug!("a client at {address} cannot log in: {why}");
+        tracing::warn!("a client at {} cannot log in: {why:.300}", describe(&conn.identities));
         conn.login = Login::None;
         let is_enforced = self.options.access.enforced.contains(&Scheme::Sasl);
         if self.options.login.as_ref().is_some_and(|options| options.tolerates_failures) && !is_enforced {

@@ -279,7 +279,11 @@ impl Worker {
         let (Incoming { xid, op, .. }, body) = (request, request.body());
         let is_showing = matches!(op, Some(OpCode::Auth | OpCode::Sasl));
         if !is_showing && !self.options.access.is_authenticated(&self.conns[slot as usize].identities) {
-            let error = ErrorCode::SessionClosedRequireSaslAuth;
+            let (who, error) = (&self.conns[slot as usize].identities, ErrorCode::SessionClosedRequireSaslAuth);
+            tracing::warn!(
+                "a client at {} is refused: it has not authenticated as this server demands",
+                login::describe(who)
+            );
             return self.reject_unauthenticated(now, since, slot, op.unwrap_or(OpCode::Error), xid, error);
         }
         let never = is_showing || matches!(op, None | Some(OpCode::Ping | OpCode::CloseSession));
@@ -325,7 +329,13 @@ impl Worker {
                         let header = ReplyHeader { xid, zxid: Zxid::ZERO, error: 0 };
                         self.answer(now, since, slot, op, header, &Response::Empty);
                     }
-                    None => self.reject_unauthenticated(now, since, slot, op, xid, ErrorCode::AuthFailed),
+                    None => {
+                        let (who, scheme) = (login::describe(&conn.identities), scheme.unwrap_or_default());
+                        tracing::warn!(
+                            "a client at {who} is refused: it cannot authenticate with the scheme \"{scheme:.40}\""
+                        );
+                        self.reject_unauthenticated(now, since, slot, op, xid, ErrorCode::AuthFailed);
+                    }
                 }
             }
             None | Some(OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error) => {

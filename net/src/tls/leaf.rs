@@ -1,0 +1,118 @@
+//! Lets the path validator, webpki, judge the leaf certificates that Java takes and that it would refuse or check too little.
+//!
+//! The validator gets a *normalized* copy of the leaf:
+//!
+//! - it has X.509 version 3, because `openssl x509 -req` makes version 1;
+//! - it has no basic constraints, because `openssl req -x509` writes `CA:TRUE`, and no policies, which nobody evaluates;
+//! - a common name that looks like a host is among its alternative names. The CAs' name constraints then apply to it, as in Java.
+//!
+//! **Invariants**: the issuer's signature is verified over the original bytes; the copy has the key, names, dates and all other
+//! extensions of the original; the copy is no CA, so it cannot appear higher in a path.
+//!
+//! **Not here**: the validation (`trust`).
+
+use super::certificate::Certificate;
+use super::der::{self, Element, OCTET_STRING, SEQUENCE, TAGGED, element};
+use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm};
+use std::net::IpAddr;
+
+const VERSION_3: &[u8] = &[TAGGED[0], 3, 2, 1, 2];
+/// `[3]` around the extensions.
+const EXTENSIONS: u8 = 0xa3;
+/// The encoded OIDs of extensions.
+const ALTERNATIVE_NAMES: &[u8] = &[6, 3, 0x55, 0x1d, 17];
+const BASIC_CONSTRAINTS: &[u8] = &[6, 3, 0x55, 0x1d, 19];
+const POLICIES: &[u8] = &[6, 3, 0x55, 0x1d, 32];
+/// The tags of two kinds of alternative names.
+const DNS_NAME: u8 = 0x82;
+const IP_ADDRESS: u8 = 0x87;
+
+/// The normalized copy of a leaf certificate.
+#[derive(Debug)]
+pub(super) struct Leaf<'a> {
+    pub(super) normalized: CertificateDer<'static>,
+    /// The signed parts of the copy and of the original.
+    bodies: (Vec<u8>, &'a [u8]),
+}
+
+impl<'a> Leaf<'a> {
+    /// `None` if the certificate is not DER.
+    pub(super) fn new(original: &'a Certificate) -> Option<Leaf<'a>> {
+        let [signed, algorithm, signature]: [Element<'_>; 3] = der::sequence(&original.der)?.try_into().ok()?;
+        let mut fields = der::sequence(signed.whole)?;
+        if fields.first()?.tag == TAGGED[0] {
+            fields.remove(0);
+        }
+        let listed = match fields.pop_if(|field| field.tag == EXTENSIONS) {
+            Some(field) => der::sequence(field.content)?,
+            None => Vec::new(),
+        };
+        let extensions = extensions(&listed, original.common_name.as_deref().and_then(as_host))?;
+        let extensions = (!extensions.is_empty()).then(|| element(EXTENSIONS, &[&element(SEQUENCE, &[&extensions])]));
+        let fields = fields.iter().map(|field| field.whole);
+        let parts: Vec<&[u8]> = [VERSION_3].into_iter().chain(fields).chain(extensions.as_deref()).collect();
+        let body = element(SEQUENCE, &parts);
+        let normalized = element(SEQUENCE, &[&body, algorithm.whole, signature.whole]).into();
+        Some(Leaf { normalized, bodies: (body, signed.whole) })
+    }
+
+    /// A signature algorithm that verifies the original when it is asked for the copy.
+    pub(super) fn verifier(&'a self, algorithm: &'static dyn SignatureVerificationAlgorithm) -> OverOriginal<'a> {
+        OverOriginal { leaf: self, algorithm }
+    }
+}
+
+/// A common name as an encoded alternative name. `None` if no host could have it.
+fn as_host(name: &str) -> Option<Vec<u8>> {
+    let is_dns_name =
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_*".contains(&byte));
+    match name.parse() {
+        Ok(IpAddr::V4(address)) => Some(element(IP_ADDRESS, &[&address.octets()])),
+        Ok(IpAddr::V6(address)) => Some(element(IP_ADDRESS, &[&address.octets()])),
+        Err(_) => is_dns_name.then(|| element(DNS_NAME, &[name.as_bytes()])),
+    }
+}
+
+/// The encoded extensions of the copy. `host` is added unless there is an alternative name of its kind.
+fn extensions(listed: &[Element<'_>], mut host: Option<Vec<u8>>) -> Option<Vec<u8>> {
+    let with_names =
+        |names: &[&[u8]]| element(SEQUENCE, &[ALTERNATIVE_NAMES, &element(OCTET_STRING, &[&element(SEQUENCE, names)])]);
+    let mut copied = Vec::new();
+    for extension in listed {
+        let parts = der::sequence(extension.whole)?;
+        match parts.first()?.whole {
+            BASIC_CONSTRAINTS | POLICIES => {}
+            ALTERNATIVE_NAMES => {
+                let names = der::sequence(parts.last()?.content)?;
+                let host = host.take().filter(|host| names.iter().all(|name| name.tag != host[0]));
+                let names: Vec<&[u8]> = names.iter().map(|name| name.whole).chain(host.as_deref()).collect();
+                copied.extend(with_names(&names));
+            }
+            _ => copied.extend(extension.whole),
+        }
+    }
+    copied.extend(host.iter().flat_map(|host| with_names(&[host])));
+    Some(copied)
+}
+
+/// See [`Leaf::verifier`].
+#[derive(Debug)]
+pub(super) struct OverOriginal<'a> {
+    leaf: &'a Leaf<'a>,
+    algorithm: &'static dyn SignatureVerificationAlgorithm,
+}
+
+impl SignatureVerificationAlgorithm for OverOriginal<'_> {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let (copy, original) = &self.leaf.bodies;
+        self.algorithm.verify_signature(key, if message == copy { original } else { message }, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+}

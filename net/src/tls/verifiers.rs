@@ -1,0 +1,160 @@
+//! What the TLS library asks about the other side's certificate: whether it is trusted, whether it is for the right host, and
+//! whether the other side has its private key.
+//!
+//! **Invariants**: the signature of the handshake is checked in every case, so a certificate without its private key is worth
+//! nothing; a rejection names the certificate's subject and issuer.
+//!
+//! **Not here**: who is trusted (`trust`), for which hosts a certificate is (`hosts`).
+
+use super::certificate::Certificate;
+use super::hosts::{Hosts, is_for};
+use super::leaf::Leaf;
+use super::provider::provider;
+use super::trust::{ALGORITHMS, Purpose, Trust};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+use std::sync::Arc;
+
+/// Why a certificate is rejected, as one sentence. "It" is the side that has shown it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Rejection(String);
+
+/// Parses a certificate and applies a check, whose error continues the words "its certificate".
+fn judge<T>(shown: &CertificateDer<'_>, check: impl FnOnce(&Certificate) -> Result<T, String>) -> Result<T, Error> {
+    let checked = Certificate::parse(shown).ok_or_else(|| "cannot be read".to_owned()).and_then(|certificate| {
+        let Certificate { subject, issuer, .. } = &certificate;
+        check(&certificate).map_err(|why| format!("{why} (subject {subject:.200}; issuer {issuer:.200})"))
+    });
+    let rejection = |why| Arc::new(Rejection(format!("its certificate {why}")));
+    checked.map_err(|why| CertificateError::Other(OtherError(rejection(why))).into())
+}
+
+/// The library's check of a handshake's signature, for one version of TLS.
+type SignatureCheck = fn(
+    &[u8],
+    &CertificateDer<'_>,
+    &DigitallySignedStruct,
+    &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error>;
+
+/// Checks that the other side has the private key of its certificate.
+fn check_signature(
+    check: SignatureCheck,
+    message: &[u8],
+    shown: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    judge(shown, |certificate| {
+        let leaf = Leaf::new(certificate).ok_or("is not valid DER")?;
+        check(message, &leaf.normalized, signed, &provider().signature_verification_algorithms)
+            .map_err(|_| format!("has a key that does not confirm the handshake; {ALGORITHMS}"))
+    })
+}
+
+/// The part that both of the library's traits have.
+macro_rules! signature_checks {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            shown: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            check_signature(verify_tls12_signature, message, shown, signed)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            shown: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            check_signature(verify_tls13_signature, message, shown, signed)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            provider().signature_verification_algorithms.supported_schemes()
+        }
+    };
+}
+
+/// Judges the certificates of clients.
+#[derive(Debug)]
+pub(super) struct Clients {
+    trust: Trust,
+    hints: Vec<DistinguishedName>,
+    is_mandatory: bool,
+    hosts: Option<Arc<Hosts>>,
+}
+
+impl Clients {
+    /// If there are `hosts`, the certificate must be for one of them.
+    pub(super) fn new(trust: Trust, is_mandatory: bool, hosts: Option<Arc<Hosts>>) -> Clients {
+        Clients { hints: trust.hints(), trust, is_mandatory, hosts }
+    }
+}
+
+impl ClientCertVerifier for Clients {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.hints
+    }
+
+    fn verify_client_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        judge(shown, |certificate| {
+            self.trust.verify(certificate, intermediates, Purpose::Client, now)?;
+            if self.hosts.as_ref().is_some_and(|hosts| !hosts.has_one_with(certificate)) {
+                let advice = "add its host to it, or set ssl.quorum.clientHostnameVerification=false";
+                return Err(format!("is for none of the members' hosts; {advice}"));
+            }
+            Ok(ClientCertVerified::assertion())
+        })
+    }
+
+    signature_checks!();
+}
+
+/// Judges the certificate of a server.
+#[derive(Debug)]
+pub(super) struct Servers {
+    pub(super) trust: Trust,
+    /// If the certificate must be for the name or address that was dialled: the key that turns this check off.
+    pub(super) name_check: Option<&'static str>,
+}
+
+impl ServerCertVerifier for Servers {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        judge(shown, |certificate| {
+            self.trust.verify(certificate, intermediates, Purpose::Server, now)?;
+            let name = name.to_str();
+            if let Some(key) = self.name_check.filter(|_| !is_for(certificate, &name)) {
+                let hosts = certificate.hosts().join(", ");
+                return Err(format!(
+                    "is not valid for name {name:?}, only for [{hosts:.200}]; use one of these, reissue it, or set {key}=false"
+                ));
+            }
+            Ok(ServerCertVerified::assertion())
+        })
+    }
+
+    signature_checks!();
+}

@@ -1,0 +1,159 @@
+//! Tests of [`super`]: the flags of Java as people write them, and what becomes of them in a server's configuration.
+
+use super::super::{Config, Defaults, editors, load_in};
+use super::*;
+use std::process::Command;
+
+/// Loads a `zoo.cfg` with these further lines. `files` lie beside it.
+fn load(lines: &str, files: &[(&str, &[u8])], variables: &[(&str, &str)]) -> Result<(Config, Vec<String>), String> {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("zoo.cfg");
+    std::fs::write(&path, format!("dataDir=/d\nclientPort=2181\n{lines}")).unwrap();
+    files.iter().for_each(|(name, text)| std::fs::write(dir.path().join(name), text).unwrap());
+    let environment = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let short = |text: String| text.replace(&format!("{}/", dir.path().display()), "");
+    match load_in(&environment, Some(&path), &[], &Defaults { cores: 1 }) {
+        Ok((config, warnings)) => Ok((config, warnings.into_iter().map(short).collect())),
+        Err(error) => Err(short(error.to_string())),
+    }
+}
+
+fn with_script(script: &str) -> Result<(Config, Vec<String>), String> {
+    load("", &[("java.env", script.as_bytes())], &[])
+}
+
+/// Regression: the JAAS file of this line was used, and the rest was dropped.
+#[test]
+fn a_guard_beside_the_jaas_file_is_applied_however_the_script_is_saved() {
+    let script = format!(
+        "# für den Server\nexport SERVER_JVMFLAGS=\"-Xmx1g -D{JAAS}=/server \\\n  -Dzookeeper.sessionRequireClientSASLAuth=true\n\
+         -Djute.maxbuffer=0x500000\"\nCLIENT_JVMFLAGS=\"-D{JAAS}=/client -Dzookeeper.skipACL=yes\"\n"
+    );
+    for bytes in editors::saved(&script) {
+        let (config, warnings) = load("", &[("java.env", &bytes)], &[]).unwrap();
+        assert_eq!((config.access.enforced.len(), config.access.skip, config.frame_bytes_max), (1, false, 5 << 20));
+        assert_eq!((config.jaas.unwrap().path, warnings), ("/server".into(), vec![]));
+    }
+}
+
+/// Bash is the reference.
+#[test]
+fn the_flags_are_those_that_the_shell_would_pass() {
+    for script in [
+        "JVMFLAGS=-Dzookeeper.a=1",
+        "export JVMFLAGS='-Dzookeeper.a=$1' # -Dzookeeper.b=2",
+        "A=1; B=\"x $A\"\nJVMFLAGS=\"-Dzookeeper.a=${A}0 $B\"; export JVMFLAGS",
+        "JVMFLAGS=\"-Dzookeeper.a=1\"\nJVMFLAGS+=\" -Dzookeeper.b=\\\"2\\\"\"",
+        "declare -x JVMFLAGS=\"-Dzookeeper.a=\"/p/q\" -Dzookeeper.b=a#b\"",
+        "E=\nJVMFLAGS=\"-Dzookeeper.a=${E:-d} -Dzookeeper.b=${E-d} -Dzookeeper.c=${NONE:+x} -Dzookeeper.d=${PATH:+x}\"",
+        "JVMFLAGS=\"$JVMFLAGS -Dzookeeper.a=1\"\nif [ -d /x ]; then\n  JVMFLAGS=\"$JVMFLAGS -Xmx1g\"\nfi\nJVMFLAGS+=' -Dzookeeper.b=2'",
+        "f() { echo hi; }\ncase $A in a) B=1 ;; *) B=2 ;; esac\nJVMFLAGS=\"-Xmx$(echo 1)g -Dzookeeper.a=1\"",
+        "JVMFLAGS=-Dzookeeper.a=1\nunset JVMFLAGS\nJVMFLAGS=\"${JVMFLAGS}-Dzookeeper.b=2\"",
+        "true >/dev/null 2>&1 && A=1\nJVMFLAGS=-Dzookeeper.a=1\\\n2",
+    ] {
+        let read = |path: &Path| if path.ends_with("java.env") { Ok(script.to_owned()) } else { Ok(String::new()) };
+        let environment = Environment::from([("PATH".to_owned(), "/bin".to_owned())]);
+        let flags = JavaFlags::read(Side::Server, &[Path::new("/conf")], &environment, &read).unwrap();
+        let ours: Vec<String> = flags.properties.iter().map(|it| format!("-D{}={}", it.key, it.value)).collect();
+        let mut bash = Command::new("/bin/bash");
+        let said =
+            bash.env_clear().envs(&environment).args(["-c", &format!("{script}\necho $JVMFLAGS")]).output().unwrap();
+        let said = String::from_utf8(said.stdout).unwrap();
+        let theirs: Vec<&str> = said.split_whitespace().filter(|word| word.starts_with("-D")).collect();
+        assert!(!theirs.is_empty() && ours == theirs, "{script}: {ours:?} {theirs:?}");
+    }
+}
+
+#[test]
+fn each_source_has_the_precedence_that_zookeeper_gives_it() {
+    let flag = |number: u32| format!("-Dzookeeper.maxCnxns={number}");
+    let script = |number| format!("SERVER_JVMFLAGS=\"$SERVER_JVMFLAGS {}\"", flag(number));
+    let (first, second, (own, common)) = (script(2), script(3), (flag(1), flag(4)));
+    let files = [("zookeeper-env.sh", first.as_bytes()), ("java.env", second.as_bytes())];
+    let variables = [("SERVER_JVMFLAGS", &*own), ("CLIENT_JVMFLAGS", "-Dzookeeper.maxCnxns=9"), ("JVMFLAGS", &*common)];
+    let max = |lines, files, variables| load(lines, files, variables).unwrap().0.max_cnxns.unwrap();
+    assert_eq!([0, 1, 2].map(|count| max("", &files[..count], &variables[..2])), [1, 2, 3]);
+    assert_eq!([max("", &files, &variables), max("maxCnxns=5", &files, &variables)], [4, 5]);
+    let (_, warnings) = load("maxCnxns=5", &files[1..], &[]).unwrap();
+    assert_eq!(warnings, ["java.env:1: maxCnxns has no effect here: it is set again in zoo.cfg:3"]);
+    // ZooKeeper never reads this one from the file.
+    let (config, _) = load("jute.maxbuffer=2000", &[], &[("JAVA_TOOL_OPTIONS", "-Djute.maxbuffer=3000")]).unwrap();
+    assert_eq!(config.frame_bytes_max, 3000);
+}
+
+#[test]
+fn a_script_may_read_another_one() {
+    let files = [("java.env", &b". \"$ZOOCFGDIR/more\""[..]), ("more", b"\nJVMFLAGS=-Dzookeeper.audit.enable=true")];
+    let (config, _) = load("", &files, &[]).unwrap();
+    assert!(matches!(&config.security_settings()[..], [only] if only.origin.to_string().ends_with("/more:2")));
+}
+
+/// `§` stands for a flag whose value must be in no message.
+#[test]
+fn a_property_that_cannot_be_known_stops_the_start() {
+    for (script, expected) in [
+        ("\nif true; then\n JVMFLAGS=§\nfi", "java.env:3: zookeeper.skipACL is set under a condition"),
+        ("A=§\n[ -f /x ] &&\n  JVMFLAGS=$A", "java.env:3: zookeeper.skipACL is set under a condition"),
+        ("JVMFLAGS=§\n[ -f /x ] || JVMFLAGS=", "java.env:2: zookeeper.skipACL is set under a condition"),
+        ("f() {\nJVMFLAGS=§\n}", "java.env:2: zookeeper.skipACL is set under a condition"),
+        ("[ -f /x ] && return\nJVMFLAGS=§", "java.env:2: zookeeper.skipACL is set under a condition"),
+        ("JVMFLAGS=-Xmx1g §", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
+        ("export JVMFLAGS=-Xmx1g §", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
+        ("JVMFLAGS = \"§\"", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
+        ("JVMFLAGS=(§)", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
+        ("JVMFLAGS=\"§", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
+        ("JVMFLAGS=$(echo §)", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
+        ("JVMFLAGS=§`cat /x`", "java.env:1: zookeeper.skipACL depends on a command"),
+        ("JVMFLAGS=§$NONE", "java.env:1: zookeeper.skipACL depends on a command"),
+        ("A=1\ntrue && A=2\nJVMFLAGS=§$A", "java.env:3: zookeeper.skipACL depends on a command"),
+        ("JVMFLAGS=\u{2013}Dzookeeper.skipACL=secret", "java.env:1: a property does not begin with -D"),
+        ("JVMFLAGS=-Dzookeeper.sslQuorum=true", "java.env:1: sslQuorum: ZooKeeper reads this key only from zoo.cfg"),
+        ("JVMFLAGS=-Dzookeeper.ssl.ocsp=true", "java.env:1: ssl.ocsp: OCSP is not supported"),
+        (". $ZOOCFGDIR/java.env", "java.env:1: the script is too large, or nests too deeply"),
+        (&format!("A=1\n{}", "A=$A$A\n".repeat(99)), "java.env:23: the script is too large"),
+    ] {
+        let error = with_script(&script.replace('§', "-Dzookeeper.skipACL=secret"));
+        let error = error.map(drop).unwrap_err();
+        assert!(error.starts_with(expected) && !error.contains("secret"), "{script}: {error}");
+    }
+    let error = load("", &[("java.env", b"A=f\xfcr")], &[]).unwrap_err();
+    assert!(error.starts_with("java.env: cannot be read: line 1 is not UTF-8"), "{error}");
+}
+
+#[test]
+fn a_property_without_effect_is_named() {
+    for (script, expected) in [
+        ("JVMFLAGS=-Dzookeeper.audit.enable=true\nJVMFLAGS=-Xmx1g", "a later line replaces JVMFLAGS"),
+        ("SERVER_FLAGS=-Dzookeeper.audit.enable=true", "do not pass SERVER_FLAGS on; use SERVER_JVMFLAGS"),
+        ("JAVA_OPTS=-Djava.security.auth.login.config=/j", "it is used, but move it to SERVER_JVMFLAGS"),
+        ("JVMFLAGS=-Dzookeeper.sessionRequireClientSaslAuth=true", "did you mean sessionRequireClientSASLAuth?"),
+        ("JVMFLAGS=-DrequireClientAuthScheme=sasl", "has no effect without the prefix"),
+        ("JVMFLAGS=-Dzookeeper.tickTime=1", "ZooKeeper reads this key only from zoo.cfg"),
+        ("JVMFLAGS=-Djdk.tls.disabledAlgorithms=RSA", "is for Java only"),
+        ("JVMFLAGS=-Djava.security.krb5.conf=/k", "KRB5_CONFIG"),
+        ("JVMFLAGS=$(cat /flags)", "flags from a command or another file are not read"),
+        (". $NONE/more", "the script that is read here is not known"),
+    ] {
+        let (_, warnings) = with_script(script).unwrap();
+        assert!(
+            matches!(&warnings[..], [only] if only.starts_with("java.env:1: ") && only.contains(expected)),
+            "{warnings:?}"
+        );
+    }
+}
+
+#[test]
+fn what_is_only_for_java_or_for_clients_is_left_alone() {
+    let script = "JVMFLAGS=\"-Xmx$(calc)m -Dzookeeper.log.dir=$LOGS -Dzookeeper.client.secure=true -Dcom.sun.management.jmxremote\"\n\
+                  if true; then CLIENT_JVMFLAGS=-Dzookeeper.sasl.client=false; JVMFLAGS=\"$JVMFLAGS -Dzookeeper.root.logger=X\"; fi\n\
+                  echo \"flags: $JVMFLAGS\"\necho it's";
+    let (config, warnings) = with_script(script).unwrap();
+    assert_eq!((config.settings.len(), warnings), (2, vec![]));
+}
+
+#[test]
+fn a_file_may_be_a_url() {
+    for value in ["/a/b", "=/a/b", "file:/a/b", "file:///a/b", "=file:/a/b"] {
+        assert_eq!(path(value), Path::new("/a/b"), "{value}");
+    }
+}

@@ -1,0 +1,83 @@
+//! Merges a server's Java system properties with its `zoo.cfg`, with the precedence that ZooKeeper gives them.
+//!
+//! ZooKeeper copies most keys of the file into properties with the prefix `zookeeper.`, so the file wins over a flag. A few
+//! properties have no prefix, so only the flag counts. And some keys are read from the file alone.
+//!
+//! **Invariant**: each property of ZooKeeper becomes a setting, or is for clients, or is named in a warning or an error.
+//!
+//! **Not here**: where the properties are found ([`super::java_flags`]), checking their values (`resolve`).
+
+use super::effective::bad;
+use super::java_flags::{self, DIR, JAAS, JavaFlags, Side, is_of_zookeeper};
+use super::{ConfigError, Environment, Origin, Setting, keys, security};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+/// How the keys begin that `QuorumPeerConfig` reads from the file alone.
+const FILE_ONLY: &str = "dataDir dataLogDir clientPort secureClientPort localSessions observerMasterPort tickTime maxClientCnxns \
+    minSessionTimeout maxSessionTimeout initLimit syncLimit connectToLearnerMasterLimit electionAlg quorumListenOnAllIPs peerType \
+    syncEnabled dynamicConfigFile autopurge. standaloneEnabled reconfigEnabled sslQuorum portUnification server. group. weight. \
+    quorum.auth. metricsProvider. oraclePath";
+/// How the properties begin that only clients read. `JVMFLAGS` is for both sides.
+const CLIENTS_ONLY: &str =
+    "client.secure sasl.client server.principal server.realm request.timeout disableAutoWatchReset kinit";
+
+/// The settings from all sources.
+pub(super) struct Merged {
+    /// In the order of their precedence: the last one of several counts.
+    pub(super) settings: Vec<Setting>,
+    /// What `${name}` stands for in the JAAS file.
+    pub(super) properties: BTreeMap<String, String>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// Adds the properties to `settings`. The scripts are looked for in `ZOOCFGDIR`, and beside the configuration `file`.
+pub(super) fn merge(
+    settings: Vec<Setting>,
+    file: Option<&Path>,
+    environment: &Environment,
+    read: &dyn Fn(&Path) -> io::Result<String>,
+) -> Result<Merged, ConfigError> {
+    let beside = file.and_then(Path::parent).map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir });
+    let named = environment.get(DIR).map(Path::new).filter(|dir| !dir.as_os_str().is_empty() && Some(*dir) != beside);
+    let flags = JavaFlags::read(Side::Server, &Vec::from_iter(named.into_iter().chain(beside)), environment, read)?;
+    let properties = flags.for_jaas(environment);
+    let JavaFlags { properties: mut given, stray_jaas, mut warnings } = flags;
+    if let Some(stray) = stray_jaas.filter(|_| !properties.contains_key(JAAS)) {
+        let why =
+            "is in a variable that ZooKeeper's scripts do not pass on; it is used, but move it to SERVER_JVMFLAGS";
+        warnings.push(format!("{}: {JAAS} {why}", stray.origin));
+        given.push(stray);
+    }
+    let (mut weaker, mut stronger) = (Vec::new(), Vec::new());
+    for Setting { key: name, value, origin } in given {
+        let key = name.strip_prefix("zookeeper.").unwrap_or(&name).to_owned();
+        let begins_with = |list: &str| list.split(' ').any(|start| key.starts_with(start));
+        let (is_known, setting) = (keys::find(&key).is_some(), Setting { key: key.clone(), value, origin });
+        let origin = &setting.origin;
+        if name == JAAS {
+            let value = java_flags::path(&setting.value).display().to_string();
+            weaker.push(Setting { key: "sasl.jaasFile".into(), value, ..setting });
+        } else if !is_of_zookeeper(&name) {
+            if is_known && key == name && security::is_security_key(&key) {
+                warnings.push(format!("{origin}: {name} has no effect without the prefix; write -Dzookeeper.{name}"));
+            }
+        } else if begins_with(CLIENTS_ONLY) {
+        } else if !is_known {
+            let nearest = keys::nearest(&key).map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
+            warnings.push(format!("{origin}: {name} is an unknown property, and has no effect{nearest}"));
+        } else if !begins_with(FILE_ONLY) {
+            if key == name { stronger.push(setting) } else { weaker.push(setting) }
+        } else if !settings.iter().any(|other| other.key == key && other.value == setting.value) {
+            let why = "ZooKeeper reads this key only from zoo.cfg, so the flag has no effect";
+            if security::is_security_key(&key) && !settings.iter().any(|other| other.key == key) {
+                return Err(bad(&setting, why.into(), "a line in zoo.cfg instead of the flag"));
+            }
+            warnings.push(format!("{origin}: {key}: {why}; move it there"));
+        }
+    }
+    let (of_command_line, of_file): (Vec<_>, Vec<_>) =
+        settings.into_iter().partition(|it| it.origin == Origin::CommandLine);
+    Ok(Merged { settings: [weaker, of_file, stronger, of_command_line].concat(), properties, warnings })
+}

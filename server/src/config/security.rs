@@ -1,0 +1,147 @@
+//! The security settings as a whole: which keys they are, and which of them have no effect in their combination.
+//!
+//! **Invariant**: a setting that reads like a guard and guards nothing is named in a warning, with what would make it work.
+//!
+//! **Not here**: checks that need the stores or the JAAS file ([`crate::process`]).
+
+use super::effective::EffectiveSettings;
+use super::{Config, Https, Setting};
+use crate::requests::scheme::Scheme;
+use corral_net::tls::ClientAuth;
+
+/// How the keys begin that decide who may connect, who is who, and who may do what.
+const KEYS: &str = "ssl sasl. secureClientPort client.portUnification portUnification quorum.auth. kerberos. security. enforce.auth. \
+    sessionRequireClientSASLAuth allowSaslFailedClients requireClientAuthScheme letAnySaslUserDoX superUser zookeeper.superUser \
+    authProvider DigestAuthenticationProvider. SASLAuthenticationProvider. X509AuthenticationProvider. IPAuthenticationProvider. \
+    skipACL admin.forceHttps admin.portUnification admin.needClientAuth admin.snapshot.enabled audit. fips-mode";
+/// The audit loggers that come with ZooKeeper. They write what this server writes.
+const AUDIT_LOGGERS: &str = "org.apache.zookeeper.audit.";
+
+pub(super) fn is_security_key(key: &str) -> bool {
+    KEYS.split(' ').any(|start| key.starts_with(start))
+}
+
+impl Config {
+    /// The security settings that are in effect, each key once. Those that are not listed have their defaults.
+    pub fn security_settings(&self) -> Vec<&Setting> {
+        let is_last =
+            |(nth, setting): &(usize, &Setting)| self.settings[nth + 1..].iter().all(|it| it.key != setting.key);
+        let effective = self.settings.iter().enumerate().filter(is_last).map(|(_, setting)| setting);
+        effective.filter(|setting| is_security_key(&setting.key)).collect()
+    }
+}
+
+/// One warning for each setting without effect.
+pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<String> {
+    let Config { access, tls, peer_tls, http, jaas, .. } = config;
+    let is_on = |key: &str| given.get(key).is_some_and(|setting| setting.value.eq_ignore_ascii_case("true"));
+    let asks_clients = tls.as_ref().is_some_and(|tls| tls.options.client_auth != ClientAuth::None);
+    let asks_operators = http.admin.is_some() && http.https != Https::Off && is_on("admin.needClientAuth");
+    let of_members = peer_tls.as_ref().filter(|tls| tls.members.is_some()).map(|tls| &tls.options);
+    let (needs_login, enforces) = (is_on("sessionRequireClientSASLAuth"), |scheme| access.enforced.contains(&scheme));
+    let has_own_logger = given.get("audit.impl.class").is_some_and(|class| !class.value.starts_with(AUDIT_LOGGERS));
+    #[rustfmt::skip] // One rule in each row: the keys, when they are without effect, and why.
+    let rules = [
+        ("admin.needClientAuth", http.admin.is_some() && http.https == Https::Off,
+            "has no effect without HTTPS; set admin.forceHttps=true"),
+        ("admin.needClientAuth", http.admin.is_some() && http.https == Https::Also,
+            "has no effect on plain HTTP, which is served too; set admin.forceHttps=true"),
+        ("enforce.auth.schemes", !is_on("enforce.auth.enabled") && !needs_login,
+            "has no effect; set enforce.auth.enabled=true"),
+        ("enforce.auth.schemes", needs_login && given.text("enforce.auth.schemes") != "sasl",
+            "has no effect, because sessionRequireClientSASLAuth=true wins; remove one of the two"),
+        ("enforce.auth.schemes", enforces(Scheme::Ip), "refuses nobody, because every client has an ip identity; remove ip"),
+        ("enforce.auth.schemes", enforces(Scheme::X509) && !asks_clients,
+            "lists x509, but no client is asked for a certificate; set secureClientPort and ssl.clientAuth=need"),
+        ("enforce.auth.schemes", enforces(Scheme::Sasl) && jaas.is_none(), "lists sasl, but nobody can log in; set sasl.jaasFile"),
+        ("requireClientAuthScheme", !needs_login && access.enforced != [Scheme::Sasl],
+            "has no effect, as in ZooKeeper; set sessionRequireClientSASLAuth=true to demand logins"),
+        ("allowSaslFailedClients", enforces(Scheme::Sasl), "has no effect while logins are demanded; remove it"),
+        ("fips-mode", true, "has no effect: this server is not FIPS validated, and accepts DIGEST-MD5 logins; remove it"),
+        ("audit.impl.class", has_own_logger,
+            "has no effect: Java classes are not loaded; with audit.enable=true, the audit trail is in the server's log"),
+        ("ssl.crl ssl.crl.location ssl.trustStore.location", tls.is_some() && !asks_clients,
+            "has no effect, because clients are not asked for certificates; set a trust store and ssl.clientAuth=need"),
+        ("X509AuthenticationProvider.superUser", !asks_clients && !asks_operators,
+            "has no effect, because nobody is asked for a certificate; set secureClientPort and ssl.clientAuth=need"),
+        ("DigestAuthenticationProvider.superDigest", access.digest.is_none(),
+            "has no effect; set DigestAuthenticationProvider.enabled=true"),
+        ("superUser superUser.1 zookeeper.superUser letAnySaslUserDoX", access.sasl.is_none(),
+            "has no effect without logins; set sasl.jaasFile"),
+        ("allowSaslFailedClients SASLAuthenticationProvider.superPassword sasl.serverconfig security.auth_to_local", jaas.is_none(),
+            "has no effect without logins; set sasl.jaasFile"),
+        ("zookeeper.superUser", true, "makes a super user here, although ZooKeeper ignores it in zoo.cfg; write superUser, or remove it"),
+        ("ssl.quorum.clientHostnameVerification", of_members.is_some_and(|it| !it.checks_name || it.client_auth == ClientAuth::None),
+            "has no effect; it needs ssl.quorum.hostnameVerification=true and ssl.quorum.clientAuth=need"),
+        ("ssl.quorum.clientAuth", peer_tls.is_some() && of_members.is_none() && !asks_operators && config.members.is_some(),
+            "has no effect; set sslQuorum=true for members, or admin.needClientAuth=true for operators"),
+        ("ssl.quorum.crl ssl.quorum.crl.location", peer_tls.is_some() && of_members.is_none() && !asks_operators,
+            "has no effect, because nobody is asked for a certificate; set sslQuorum=true or admin.needClientAuth=true"),
+        ("quorum.auth.kerberos.servicePrincipal quorum.auth.learner.saslLoginContext quorum.auth.server.saslLoginContext",
+            config.members.is_some() && config.peer_sasl.is_none(), "has no effect; set quorum.auth.enableSasl=true"),
+        ("secureClientPort", given.get("clientPort").is_none() && config.members.is_none() && config.client_port == Some(2181),
+            "does not close the plain port 2181, which is the default without a configuration file; use a file without clientPort"),
+    ];
+    let mut warnings = Vec::new();
+    for (keys, _, why) in rules.into_iter().filter(|(_, applies, _)| *applies) {
+        let set = keys.split(' ').filter_map(|key| given.get(key));
+        let asking = set.filter(|setting| !setting.value.is_empty() && !setting.value.eq_ignore_ascii_case("false"));
+        warnings.extend(asking.map(|Setting { key, origin, .. }| format!("{origin}: {key} {why}")));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Defaults, load};
+
+    fn warnings(settings: &str) -> Vec<String> {
+        let settings = format!("clientPort=1 {settings}").replace("TLS", "secureClientPort=2 ssl.keyStore.location=/k");
+        let settings = settings.replace("STORES", "ssl.quorum.keyStore.location=/k ssl.quorum.trustStore.location=/t");
+        let settings: Vec<String> = settings.split(' ').map(str::to_owned).collect();
+        load(None, &settings, &Defaults { cores: 1 }).unwrap().1
+    }
+
+    /// The first key of each row is the one without effect.
+    #[test]
+    fn a_guard_without_effect_is_named() {
+        for settings in [
+            "admin.needClientAuth=true",
+            "admin.needClientAuth=true admin.portUnification=true STORES",
+            "enforce.auth.schemes=sasl sasl.jaasFile=/j",
+            "enforce.auth.schemes=digest sasl.jaasFile=/j sessionRequireClientSASLAuth=true",
+            "enforce.auth.schemes=ip,digest enforce.auth.enabled=true",
+            "enforce.auth.schemes=x509 enforce.auth.enabled=true",
+            "requireClientAuthScheme=sasl",
+            "allowSaslFailedClients=true sasl.jaasFile=/j sessionRequireClientSASLAuth=true",
+            "fips-mode=true",
+            "audit.impl.class=com.example.Audit",
+            "ssl.crl.location=/missing ssl.clientAuth=none TLS",
+            "ssl.trustStore.location=/t ssl.clientAuth=none TLS",
+            "X509AuthenticationProvider.superUser=CN=root",
+            "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4= DigestAuthenticationProvider.enabled=false",
+            "superUser=ann",
+            "sasl.serverconfig=Mine",
+            "zookeeper.superUser=ann sasl.jaasFile=/j",
+            "ssl.quorum.crl.location=/c admin.forceHttps=true STORES",
+        ] {
+            let (key, said) = (settings.split('=').next().unwrap(), warnings(settings));
+            assert!(matches!(&said[..], [only] if only.starts_with(&format!("-o: {key} "))), "{settings}: {said:?}");
+        }
+        let settings = ["secureClientPort=2", "ssl.keyStore.location=/k", "ssl.clientAuth=none"].map(str::to_owned);
+        let (_, said) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+        assert!(said[0].contains("does not close the plain port 2181"), "{said:?}");
+    }
+
+    #[test]
+    fn guards_that_work_and_those_that_are_off_get_no_warning() {
+        for settings in [
+            "admin.needClientAuth=true admin.forceHttps=true X509AuthenticationProvider.superUser=CN=root STORES",
+            "admin.needClientAuth=false fips-mode=false audit.impl.class=org.apache.zookeeper.audit.Slf4jAuditLogger",
+            "requireClientAuthScheme=sasl sessionRequireClientSASLAuth=true sasl.jaasFile=/j superUser=ann",
+            "enforce.auth.schemes=x509 enforce.auth.enabled=true ssl.trustStore.location=/t ssl.crl.location=/c TLS",
+        ] {
+            assert_eq!(warnings(settings), [""; 0], "{settings}");
+        }
+    }
+}

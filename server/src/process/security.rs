@@ -1,0 +1,142 @@
+//! Tells the operator what the security settings amount to: at the start, and with `--check-config`.
+//!
+//! **Invariant**: the check loads the same files in the same way as a start does, and changes nothing.
+//!
+//! **Not here**: settings without effect ([`crate::config`]), loading each part ([`super::certificates`], [`super::logins`],
+//! [`super::peer_sasl`]).
+
+use super::{certificates, logins, peer_sasl};
+use crate::config::{Config, Https};
+use crate::requests::scheme::Scheme;
+use corral_net::tls::ClientAuth;
+
+/// What `--check-config` prints about security.
+#[derive(Clone, Debug, Default)]
+pub struct Summary {
+    /// The settings with their sources, and what the files hold. Empty without any security setting.
+    pub lines: Vec<String>,
+    /// One line each.
+    pub warnings: Vec<String>,
+}
+
+/// Loads the stores and the JAAS file, and tests them.
+///
+/// # Errors
+/// One line: why a server would not start.
+pub fn check(config: &Config) -> Result<Summary, String> {
+    let of_clients = certificates::for_clients(config).map_err(|error| error.to_string())?;
+    let of_peers = certificates::for_peers(config).map_err(|error| error.to_string())?;
+    let mut warnings: Vec<String> = of_clients.iter().flat_map(|it| it.warnings()).collect();
+    warnings.extend(of_peers.iter().flat_map(|it| it.warnings()));
+    let logins = logins::load(config, &mut warnings)?;
+    warnings.extend(open_snapshots(config));
+    let settings = config.security_settings();
+    let mut lines: Vec<String> = settings
+        .iter()
+        .map(|it| format!("security: {}={} ({})", it.key, it.shown().escape_debug(), it.origin))
+        .collect();
+    lines.extend(settings.first().map(|_| format!("access: {}", access(config, None))));
+    lines.extend(of_clients.map(|it| format!("certificate: {}", it.describe())));
+    lines.extend(of_peers.map(|it| format!("certificate for other servers: {}", it.describe())));
+    lines.extend(logins.map(|it| format!("sasl: {}", it.acceptors)));
+    lines.extend(peer_sasl::describe(config)?.map(|it| format!("sasl for other members: {it}")));
+    Ok(Summary { lines, warnings })
+}
+
+/// Says in one line who may connect, and who may download a snapshot. `is_root_open`: the ACL of `/` gives everybody all
+/// permissions, if that is known.
+pub(super) fn access(config: &Config, is_root_open: Option<bool>) -> String {
+    let clients = clients(config).unwrap_or_else(|| "anyone".to_owned());
+    let members = config.members.as_ref().map_or(String::new(), |_| format!("; members: {}", members(config)));
+    let operators = if needs_operator_certificate(config) { "any trusted certificate" } else { "anyone" };
+    let snapshots = match (config.http.admin.as_ref().zip(config.http.snapshot_interval), is_root_open) {
+        (None, _) => "nobody".to_owned(),
+        (Some(_), Some(false)) => "identities with all permissions on /".to_owned(),
+        (Some(((host, _), _)), Some(true)) => format!("{operators} that reaches {host}"),
+        (Some(((host, _), _)), None) => format!("{operators} that reaches {host}, unless the ACL of / is restricted"),
+    };
+    format!("clients: {clients}{members}; snapshots: {snapshots}")
+}
+
+/// A warning if clients must authenticate, but a snapshot needs nothing except an open ACL on `/`.
+pub(super) fn open_snapshots(config: &Config) -> Option<String> {
+    let ((host, _), _) = config.http.admin.as_ref().zip(config.http.snapshot_interval)?;
+    clients(config).filter(|_| !needs_operator_certificate(config))?;
+    Some(format!(
+        "clients must authenticate, but while the ACL of / is open, anyone who reaches the admin server on {host} can download all \
+         nodes; restrict that ACL, or set admin.snapshot.enabled=false"
+    ))
+}
+
+/// What a client needs. `None`: nothing that it could not make up.
+fn clients(config: &Config) -> Option<String> {
+    let enforced = &config.access.enforced;
+    let needs_certificate = config.client_port.is_none()
+        && config.tls.as_ref().is_some_and(|tls| tls.options.client_auth == ClientAuth::Need);
+    // Every client has an address, and can send some password.
+    let needs_login =
+        !enforced.is_empty() && enforced.iter().all(|scheme| matches!(scheme, Scheme::Sasl | Scheme::X509));
+    let name = |scheme: &Scheme| if *scheme == Scheme::Sasl { "a SASL login" } else { "a trusted certificate" };
+    match (needs_certificate, needs_login) {
+        (true, _) if *enforced == [Scheme::Sasl] => Some("with a trusted certificate and a SASL login".to_owned()),
+        (true, _) => Some("with a trusted certificate".to_owned()),
+        (false, true) => Some(format!("with {}", enforced.iter().map(name).collect::<Vec<_>>().join(" or "))),
+        (false, false) => None,
+    }
+}
+
+fn members(config: &Config) -> &'static str {
+    let needs_certificate = config.peer_tls.as_ref().is_some_and(|tls| {
+        tls.members.is_some_and(|mode| !mode.takes_plain) && tls.options.client_auth == ClientAuth::Need
+    });
+    match (needs_certificate, config.peer_sasl.as_ref().is_some_and(|sasl| sasl.is_required)) {
+        (true, true) => "with a trusted certificate and a SASL login",
+        (true, false) => "with a trusted certificate",
+        (false, true) => "with a SASL login",
+        (false, false) => "anyone",
+    }
+}
+
+fn needs_operator_certificate(config: &Config) -> bool {
+    config.http.https == Https::Only
+        && config.peer_tls.as_ref().is_some_and(|tls| tls.options.operator_auth == ClientAuth::Need)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Defaults, load};
+
+    #[test]
+    fn one_line_says_who_gets_in() {
+        let login = "sasl.jaasFile=/j enforce.auth.enabled=true enforce.auth.schemes=";
+        for (settings, is_root_open, expected, is_warned) in [
+            ("tickTime=1".to_owned(), true, "clients: anyone; snapshots: anyone that reaches 127.0.0.1", false),
+            (
+                format!("{login}sasl"),
+                true,
+                "clients: with a SASL login; snapshots: anyone that reaches 127.0.0.1",
+                true,
+            ),
+            (
+                format!("{login}sasl,digest"),
+                false,
+                "clients: anyone; snapshots: identities with all permissions on /",
+                false,
+            ),
+            (
+                format!("{login}sasl,x509 admin.snapshot.enabled=false"),
+                true,
+                "clients: with a SASL login or a trusted certificate; snapshots: nobody",
+                false,
+            ),
+        ] {
+            let settings: Vec<String> = settings.split(' ').map(str::to_owned).collect();
+            let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+            assert_eq!(
+                (&*access(&config, Some(is_root_open)), open_snapshots(&config).is_some()),
+                (expected, is_warned)
+            );
+        }
+    }
+}
