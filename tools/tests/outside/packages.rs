@@ -1,6 +1,6 @@
 //! What people install works where nothing else is. `server/packaging/build` makes the packages, and each is installed here.
 //!
-//! They contain the programs of the test build, which need the system's libraries. A release needs nothing:
+//! They contain the programs of the test build, which need the system's libraries. A release's archive needs nothing:
 //! `CORRAL_TEST_PACKAGES=DIR` installs the packages in `DIR`, and adds the tests that need minutes or a quiet disk.
 //!
 //! **Not here**: how large a release may be, and that it is static. The build checks that.
@@ -35,6 +35,9 @@ mount --rbind /dev "$MEMORY/system/dev"
 const ON_DEBIAN: &str = r#"
 export DEBIAN_FRONTEND=noninteractive
 dpkg --install "$PACKAGE"
+test "$(stat -c %U:%G:%a /etc/corral/zoo.cfg)" = root:corral:640
+ldd /usr/bin/corral-server | grep -q libc.so
+dpkg --status corral-server | grep -q "^Recommends: libgssapi-krb5-2"
 setpriv --reuid corral --regid corral --init-groups corral-server --config /etc/corral/zoo.cfg &
 until corral-cli create /greeting hello; do sleep 0.02; done
 dpkg --install "$PACKAGE"
