@@ -60,12 +60,6 @@ impl Bounds {
         self.learner / 8
     }
 
-    /// By how much shed requests may exceed the window and the backlog. Only Apache's learners and earlier releases forward so much
-    /// that requests are shed.
-    pub const fn overdraft(&self) -> usize {
-        self.window() / 4
-    }
-
     /// Log on the disk that a leader keeps only for learners that are being synchronized, with a newest snapshot of this size.
     pub fn learner_log(&self, snapshot_bytes: u64) -> u64 {
         (32 * self.learner as u64).max(4 * snapshot_bytes)

@@ -311,6 +311,10 @@ impl Election {
         }
         self.heard.insert(from);
         self.gone.remove(&from);
+        if is_looking && !self.ensemble.is_voter(self.me) {
+            // The voters tell an observer their result only when it asks.
+            self.ask_again_soon(now);
+        }
         // Only the newest word of a member counts.
         let older = if is_looking { &mut self.settled } else { &mut self.ballots };
         older.remove(&from);
@@ -381,10 +385,6 @@ impl Election {
             self.round = self.round.max(ballot.round);
             self.ask_again_soon(now);
             return;
-        }
-        if !self.ensemble.is_voter(self.me) {
-            // The voters tell an observer their result only when it asks.
-            self.ask_again_soon(now);
         }
         let before = (self.round, self.vote);
         if ballot.round > self.round {

@@ -309,7 +309,8 @@ fn an_observer_asks_again_soon_while_the_voters_look_for_a_leader() {
     let voters = (1..=2).map(|id| (ServerId(id), Voter { weight: 1, group: None }));
     let timeouts = ElectionTimeouts::default();
     let mut observer = Election::new(ServerId(9), Arc::new(Ensemble::new(voters, [ServerId(9)]).unwrap()), timeouts);
-    observer.look(NOW, Zxid(5), 1, &mut vec![]);
+    // Voters that have restarted are in an earlier round.
+    (0..2).for_each(|_| observer.look(NOW, Zxid(5), 1, &mut vec![]));
     let mut now = NOW;
     for _ in 0..20 {
         now = observer.deadline().unwrap();

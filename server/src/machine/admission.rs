@@ -6,12 +6,11 @@
 //! read. Reads, acknowledgements, session activity and reconnects do not wait.
 //!
 //! Apache's learners do not bound what they forward, and their acknowledgements travel behind their requests. A link that is not
-//! read may therefore hold what would open the window. After a tick of such congestion, its oldest requests are *shed*: large
-//! writes fail with `ThrottledOp`, and small ones are admitted, so that the link is read on. Either takes a small transaction.
+//! read may therefore hold what would open the window. After a tick of such congestion, its waiting writes are *shed*, so that it
+//! is read on ([`super::deferred`]).
 //!
-//! **Invariants**: the window and the backlog are exceeded by at most one write, and by [`Bounds::overdraft`] for shed requests; the
-//! writes of a core, and the requests of a link, keep their order; the learners and the cores get equal shares of the bytes, and
-//! the cores take turns by batches, so none of them starves.
+//! **Invariants**: at most one write exceeds the window; the writes of a core, and the requests of a link, keep their order; the
+//! learners and the cores get equal shares of the bytes, and the cores take turns by batches, so none of them starves.
 //!
 //! **Not here**: the charges ([`crate::replica`]), the queues ([`super::exchange`], [`super::links`]).
 
@@ -58,20 +57,11 @@ impl Admission {
 
     /// Returns true if the replica may take another write. One that does not serve refuses writes, which takes no memory.
     pub(super) fn is_open(&self, replica: &Replica, log: &GroupCommit) -> bool {
-        self.is_within(0, replica.in_flight_bytes(), log.bytes())
+        let has_room = replica.in_flight_bytes() < self.bounds.window() && log.bytes() < self.bounds.backlog;
+        has_room
             || replica.state().is_none()
             || mutation::is_on(Mutation::RetriedWritesPileUp)
             || mutation::is_on(Mutation::BurstsCloseLinks)
-    }
-
-    /// Returns true if another request may be shed, with these bytes in flight and in the log's backlog. If not, the congested
-    /// link stays unread until writes commit or `syncLimit` closes it.
-    pub(super) fn may_shed(&self, in_flight: usize, backlog: usize) -> bool {
-        self.is_within(self.bounds.overdraft(), in_flight, backlog)
-    }
-
-    fn is_within(&self, overdraft: usize, in_flight: usize, backlog: usize) -> bool {
-        in_flight < self.bounds.window() + overdraft && backlog < self.bounds.backlog + overdraft
     }
 
     /// Returns true if a write that has just arrived may be admitted without waiting for its turn.
@@ -149,14 +139,6 @@ mod tests {
             admission.own.is_empty()
         };
         assert_eq!((1..=200).filter(is_own_turn).collect::<Vec<_>>(), [64, 128, 192]);
-    }
-
-    /// Regression: small writes of a congested link were admitted without any bound.
-    #[test]
-    fn shedding_ends_at_the_overdraft() {
-        let admission = Admission::new(Bounds::PRODUCTION, 1);
-        let mib = [(16, 64), (19, 67), (20, 0), (0, 68)];
-        assert_eq!(mib.map(|(writes, log)| admission.may_shed(writes << 20, log << 20)), [true, true, false, false]);
     }
 
     /// Regression: each acknowledgement that got through admitted one write, and then the link was not read for another tick.

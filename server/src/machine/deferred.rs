@@ -1,15 +1,23 @@
 //! The requests that one learner has forwarded and that wait on its leader for admission.
 //!
+//! A write that is *shed* keeps its place, but only its session and its number. When it is admitted, it fails with `ThrottledOp`.
+//!
 //! **Invariant**: they leave in the order in which they came.
 //!
 //! **Not here**: when they are admitted ([`super::admission`]), and the turns among the links ([`super::links`]).
 
 use crate::budget::Budget;
 use crate::consensus::message::Message;
+use crate::requests::is_write;
 use bytes::Bytes;
-use corral_proto::SessionId;
+use corral_proto::peer::PacketKind;
+use corral_proto::peer::learner::ForwardedRequest;
+use corral_proto::{Jute, OpCode, SessionId};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
+
+/// Writes of more than the first size are shed first, in bytes. Shedding one of at most the second size would free nothing.
+const SHED_ABOVE: [usize; 2] = [1 << 10, 0];
 
 /// The waiting requests of one link.
 pub(super) struct DeferredRequests {
@@ -18,6 +26,8 @@ pub(super) struct DeferredRequests {
     pub(super) bytes: Budget,
     /// How many of them each session has.
     sessions: BTreeMap<SessionId, usize>,
+    /// For each size of [`SHED_ABOVE`], how many of the first requests have no larger write among them.
+    searched: [usize; 2],
 }
 
 /// The memory of a deferred request.
@@ -33,7 +43,12 @@ pub(super) fn session_of(message: &Message) -> SessionId {
 impl DeferredRequests {
     /// An empty queue that is full at `max` bytes.
     pub(super) fn new(max: usize) -> DeferredRequests {
-        DeferredRequests { requests: VecDeque::new(), bytes: Budget::new(max), sessions: BTreeMap::new() }
+        DeferredRequests {
+            requests: VecDeque::new(),
+            bytes: Budget::new(max),
+            sessions: BTreeMap::new(),
+            searched: [0; 2],
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -53,8 +68,30 @@ impl DeferredRequests {
         self.requests.push_back(Message { data: copy(message.data), auth: copy(message.auth), ..message });
     }
 
+    /// Sheds the oldest writes, the large ones first, until the queue is below its bound. Returns false if that is not enough.
+    pub(super) fn shed(&mut self) -> bool {
+        for (above, searched) in SHED_ABOVE.into_iter().zip(&mut self.searched) {
+            while self.bytes.is_full()
+                && let Some(message) = self.requests.get_mut(*searched)
+            {
+                *searched += 1;
+                let request =
+                    ForwardedRequest::decode(message.bytes()).ok().filter(|_| message.kind == PacketKind::Request);
+                let is_shed =
+                    |it: &ForwardedRequest<'_>| it.body.len() > above && OpCode::from_code(it.op).is_some_and(is_write);
+                let Some(request) = request.filter(is_shed) else { continue };
+                let data = ForwardedRequest { op: OpCode::Error.code(), body: &[], ..request }.to_vec();
+                self.bytes.release(bytes_of(message));
+                (message.data, message.auth) = (Some(data.into()), None);
+                self.bytes.hold(bytes_of(message));
+            }
+        }
+        !self.bytes.is_full()
+    }
+
     pub(super) fn pop(&mut self) -> Option<Message> {
         let message = self.requests.pop_front()?;
+        self.searched = self.searched.map(|count| count.saturating_sub(1));
         self.bytes.release(bytes_of(&message));
         match self.sessions.entry(session_of(&message)) {
             Entry::Occupied(mut count) if *count.get() > 1 => *count.get_mut() -= 1,
@@ -62,5 +99,35 @@ impl DeferredRequests {
             Entry::Vacant(_) => unreachable!("every request is counted"),
         }
         Some(message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_proto::{Xid, Zxid};
+
+    /// Regression: shed writes became transactions at once, which took memory without a bound, or deadlocked at a bound.
+    #[test]
+    fn shed_writes_keep_their_places_and_the_large_ones_go_first() {
+        let sizes = [(OpCode::SetData, 900), (OpCode::Sync, 2000), (OpCode::SetData, 50_000), (OpCode::SetData, 800)];
+        let shed = |max| {
+            let mut deferred = DeferredRequests::new(max);
+            for (xid, (op, len)) in (0..).zip(sizes) {
+                let request =
+                    ForwardedRequest { session: SessionId(7), xid: Xid(xid), op: op.code(), body: &vec![0; len] };
+                deferred.push(Message::with(PacketKind::Request, Zxid(-1), request.to_vec()));
+            }
+            let is_enough = deferred.shed();
+            let left = (0..).zip(std::iter::from_fn(|| deferred.pop())).map(|(xid, message)| {
+                let request = ForwardedRequest::decode(message.bytes()).unwrap();
+                assert_eq!((request.xid, request.op == OpCode::Error.code()), (Xid(xid), request.body.is_empty()));
+                request.body.len()
+            });
+            (is_enough, left.collect::<Vec<_>>(), deferred.bytes.held())
+        };
+        assert_eq!(shed(10_000), (true, vec![900, 2000, 0, 800], 0));
+        assert_eq!(shed(4000), (true, vec![0, 2000, 0, 800], 0));
+        assert_eq!(shed(1000), (false, vec![0, 2000, 0, 0], 0));
     }
 }

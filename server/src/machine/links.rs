@@ -215,10 +215,17 @@ impl<S: Read + Write> Links<S> {
         Some((*id, message))
     }
 
-    /// The oldest waiting request of a link that is not read because too many of them wait.
-    pub(super) fn next_excess(&mut self) -> Option<(LinkId, Message)> {
-        let (id, link) = self.links.iter_mut().find(|(_, link)| link.deferred.bytes.is_full())?;
-        Some((*id, link.deferred.pop()?))
+    /// Sheds waiting writes of each link that is not read because too many of them wait.
+    pub(super) fn shed(&mut self) {
+        for Link { deferred, remote, .. } in self.links.values_mut().filter(|link| link.deferred.bytes.is_full()) {
+            let outcome = match deferred.shed() {
+                true => "some of them fail with ThrottledOp",
+                false => "its link is not read, so syncLimit may close it",
+            };
+            tracing::warn!(
+                "learner {remote} forwards more writes than can wait here, and {outcome}; lower its globalOutstandingLimit"
+            );
+        }
     }
 
     /// Queues a stream on a link. `wanted` lives as long as the stream is queued.
@@ -444,7 +451,7 @@ mod tests {
                 && links.has_deferred(small, SessionId(2))
                 && !links.has_deferred(small, SessionId(1))
         );
-        assert_eq!([(); 2].map(|()| links.next_excess().map(|(link, _)| link)), [Some(large), None]);
+        links.links.get_mut(&large).unwrap().deferred.pop();
         let order: Vec<_> = std::iter::from_fn(|| links.next_deferred()).map(|(link, _)| link).collect();
         assert_eq!(order, [large, small, small, small, small, small, large]);
         assert!(!links.has_deferred(small, SessionId(2)));

@@ -240,16 +240,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    /// Sheds the oldest requests of links that are not read, if they have been congested for a tick ([`Admission`]).
+    /// Sheds writes of the links that are not read, if they have been congested for a tick ([`Admission`]).
     pub(super) fn shed(&mut self, now: Now) {
-        let Member { exchange, replica, log, admission, peers: Some(peers), .. } = self else { return };
-        if admission.must_shed(peers.links.deferred_bytes(), self.options.tick, now.uptime) {
-            let log = &mut log.as_mut().expect(OPEN).group;
-            while admission.may_shed(replica.in_flight_bytes(), log.bytes())
-                && let Some((link, message)) = peers.links.next_excess()
-            {
-                replica.shed(&exchange.tree.read(), log, now, link, message);
-            }
+        let Some(peers) = &mut self.peers else { return };
+        if self.admission.must_shed(peers.links.deferred_bytes(), self.options.tick, now.uptime) {
+            peers.links.shed();
         }
     }
 

@@ -37,9 +37,6 @@ const EXPIRE_STEP: usize = 256;
 /// No more sessions expire while this many are being closed.
 const CLOSING_MAX: usize = 2048;
 
-/// A write of at most this many bytes is never shed.
-const SMALL_WRITE: usize = 1 << 10;
-
 /// The session and xid of transactions that a leader creates by itself.
 const NOBODYS: (SessionId, Xid) = (SessionId::NONE, Xid(0));
 
@@ -418,21 +415,6 @@ impl Replica {
         }
     }
 
-    /// Handles a learner's request although the write window is full. A large write fails with `ThrottledOp`. Anything else
-    /// takes hardly more memory than that refusal would.
-    pub fn shed(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, said: Message) {
-        let request = ForwardedRequest::decode(said.bytes()).ok().filter(|_| said.kind == PacketKind::Request);
-        let is_large = |request: &ForwardedRequest<'_>| {
-            request.body.len() > SMALL_WRITE && OpCode::from_code(request.op).is_some_and(crate::requests::is_write)
-        };
-        match request.filter(is_large) {
-            Some(request) if self.leadership().is_some_and(|leadership| leadership.is_synchronized(link)) => {
-                self.refused(log, now, (request.session, request.xid), link, ErrorCode::ThrottledOp);
-            }
-            _ => self.hear(tree, log, now, link, said),
-        }
-    }
-
     fn forwarded(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, said: &Message) {
         let Ok(ForwardedRequest { session, xid, op, body }) = ForwardedRequest::decode(said.bytes()) else {
             return self.refuse(link, "a request that cannot be decoded");
@@ -461,6 +443,8 @@ impl Replica {
                 }
                 Err(error) => self.refused(log, now, place, link, error),
             },
+            // What is left of a write that was shed while it waited for admission.
+            Some(OpCode::Error) => self.refused(log, now, place, link, ErrorCode::ThrottledOp),
             _ => self.refused(log, now, place, link, ErrorCode::Unimplemented),
         }
     }
