@@ -58,7 +58,8 @@ pub(super) fn is_for(certificate: &Certificate, host: &str) -> bool {
         };
         // The normalized copy lists the common name, too, if there is no host of its kind.
         let has_kind = |listed: &String| listed.parse::<IpAddr>().is_ok() == matches!(name, ServerName::IpAddress(_));
-        return certificate.alternative_hosts.iter().any(has_kind) && Leaf::new(certificate).is_some_and(is_listed);
+        return certificate.alternative_hosts.iter().any(has_kind)
+            && Leaf::new(certificate, true).is_some_and(is_listed);
     };
     let text = name.to_str();
     // A wildcard stands for the first label of a name, never for a part of an address.

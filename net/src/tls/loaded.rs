@@ -23,7 +23,9 @@ pub struct Loaded<C> {
     /// What the operator should know about the files, one line each.
     pub warnings: Vec<String>,
     key_store: StoreFile,
-    certificate: Certificate,
+    pub(super) own: OwnKey,
+    /// The certificates of the trust store. Empty if it is not used.
+    pub(super) trust_store: Vec<Certificate>,
     /// Whether this side's own trust store accepts the certificate as a server's, and why not.
     trusted: Result<(), String>,
 }
@@ -37,12 +39,22 @@ impl<C> Loaded<C> {
         warnings: Vec<String>,
         now: i64,
     ) -> Loaded<C> {
-        let certificate = own.chain[0].clone();
+        let certificate = &own.chain[0];
         let issuers: Vec<_> = own.chain[1..].iter().map(|issuer| issuer.der.clone()).collect();
         let trusted =
-            trust.map_or(Ok(()), |trust| trust.verify(&certificate, &issuers, Purpose::Server, unix_time(now)));
+            trust.map_or(Ok(()), |trust| trust.verify(certificate, &issuers, Purpose::Server, false, unix_time(now)));
         let (subject, not_after) = (certificate.subject.clone(), last_second(&own.chain));
-        Loaded { config, subject, not_after, warnings, key_store: key_store.clone(), certificate, trusted }
+        let trust_store = trust.map_or(Vec::new(), |trust| trust.certificates.clone());
+        Loaded {
+            config,
+            subject,
+            not_after,
+            warnings,
+            key_store: key_store.clone(),
+            own: own.clone(),
+            trust_store,
+            trusted,
+        }
     }
 
     /// Checks that a renewed certificate may replace the one in use. Nobody here knows which CAs others trust, or which names they
@@ -51,13 +63,14 @@ impl<C> Loaded<C> {
     /// # Errors
     /// Others would probably reject the new certificate.
     pub fn may_replace(&self, old: &Loaded<C>) -> Result<(), TlsError> {
-        if self.certificate == old.certificate {
+        let (certificate, old_certificate) = (&self.own.chain[0], &old.own.chain[0]);
+        if certificate == old_certificate {
             return Ok(());
         }
-        let (hosts, old_hosts) = (self.certificate.hosts(), old.certificate.hosts());
-        let shares_a_host = old.certificate.alternative_hosts.is_empty()
-            || old_hosts.iter().any(|host| hosts.contains(host) || is_for(&self.certificate, host))
-            || hosts.iter().any(|host| is_for(&old.certificate, host));
+        let (hosts, old_hosts) = (certificate.hosts(), old_certificate.hosts());
+        let shares_a_host = old_certificate.alternative_hosts.is_empty()
+            || old_hosts.iter().any(|host| hosts.contains(host) || is_for(certificate, host))
+            || hosts.iter().any(|host| is_for(old_certificate, host));
         let why = match (&self.trusted, &old.trusted) {
             (Err(why), Ok(())) => why.clone(),
             _ if !shares_a_host => format!("is for none of the old one's hosts ({})", old_hosts.join(", ")),
@@ -83,4 +96,10 @@ pub trait Stores {
     /// # Errors
     /// A file cannot be used, or others would reject the certificate.
     fn load(&self, now: i64) -> Result<Loaded<Self::Config>, TlsError>;
+
+    /// Reads only the revocation lists, and keeps the key and the trust store of `old`. A revocation thus counts even while the other
+    /// files are rejected. `None` if there are no lists, or they cannot be used.
+    fn load_revocations(&self, _old: &Loaded<Self::Config>, _now: i64) -> Option<Loaded<Self::Config>> {
+        None
+    }
 }

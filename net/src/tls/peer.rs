@@ -87,6 +87,13 @@ impl Stores for PeerOptions {
         tested.map_err(|why| key_store.error(with_quorum_keys(&why)))?;
         Ok(Loaded::new(config, key_store, &own, Some(&trust), warnings, now))
     }
+
+    fn load_revocations(&self, old: &Loaded<PeerConfigs>, now: i64) -> Option<Loaded<PeerConfigs>> {
+        let (lists, mut warnings) = (self.revoked.as_ref()?, Vec::new());
+        let trust = Trust::new(old.trust_store.clone(), &self.trust_store, Some(lists), &mut warnings).ok()?;
+        let config = self.configs(&old.own, &trust, true).ok()?;
+        Some(Loaded::new(config, &self.key_store, &old.own, Some(&trust), warnings, now))
+    }
 }
 
 impl PeerOptions {

@@ -94,3 +94,15 @@ fn a_member_need_not_know_its_own_host_or_pin_itself() {
     let pinning = PeerOptions { trust_store: store("carol.pem"), ..member("self-signed-ca.pem", LOCAL) };
     assert_eq!(load_as_member(pinning, Some("localhost")), Ok(()));
 }
+
+/// Regression: a list that revoked the member's own certificate was rejected as a whole, so it revoked nobody else either.
+#[test]
+fn new_revocations_count_although_the_member_rejects_its_own_certificate() {
+    let hosts = MemberHosts { own: Some("localhost".into()), others: vec!["127.0.0.1".into(); 2] };
+    let before = PeerOptions { member: Some(hosts), ..member("ann.pem", LOCAL) };
+    let (old, options) = (before.load(NOW).unwrap(), PeerOptions { revoked: Some(store("revoked.pem")), ..before });
+    assert!(options.load(NOW).is_err());
+    let careless = PeerOptions { trust_store: store("ann.pem"), ..member("ann.pem", LOCAL) }.load(NOW).unwrap().config;
+    let accepts = options.load_revocations(&old, NOW).unwrap().config.accepts;
+    assert!(meet(&accepts, &careless.dials, "localhost").unwrap_err().starts_with("its certificate is revoked"));
+}

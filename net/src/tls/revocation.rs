@@ -1,7 +1,8 @@
 //! Certificate revocation lists (CRLs) from a file.
 //!
 //! The file is configuration, like the trust store, and a list can only take rights away. So every list counts, whatever its age,
-//! its version or its place in the file. A signature only tells apart CAs that have the same name.
+//! its version or its place in the file. As in RFC 5280, a CA is known by its name, so its lists survive a
+//! change of its key. A signature only decides whether the operator is warned that a CA has no list.
 //!
 //! **Invariant**: a certificate is revoked if any list of its issuer names it. Otherwise the lists change nothing for it.
 //!
@@ -23,7 +24,7 @@ pub(super) struct Revocations(Vec<List>);
 struct List {
     /// The issuer's name as text in lower case, because a CA may encode it differently in lists and in certificates.
     issuer: String,
-    /// The key in the trust store that has signed it. `None`: the list counts for every CA with that name.
+    /// The key in the trust store that has signed it.
     key: Option<PublicKey>,
     /// Serial numbers without leading zeros.
     serials: BTreeSet<Vec<u8>>,
@@ -41,14 +42,10 @@ impl Revocations {
         lists.iter().map(|list| List::parse(list, trusted)).collect::<Result<_, _>>().map(Revocations)
     }
 
-    /// Returns true if a list names the certificate. `signer` is the key of its issuer, if that is known.
-    pub(super) fn contains(&self, certificate: &Certificate, signer: Option<&PublicKey>) -> bool {
+    /// Returns true if a list names the certificate.
+    pub(super) fn contains(&self, certificate: &Certificate) -> bool {
         let issuer = certificate.issuer.to_lowercase();
-        self.0.iter().any(|list| {
-            list.issuer == issuer
-                && list.key.as_ref().zip(signer).is_none_or(|(key, signer)| key == signer)
-                && list.serials.contains(without_zeros(&certificate.serial))
-        })
+        self.0.iter().any(|list| list.issuer == issuer && list.serials.contains(without_zeros(&certificate.serial)))
     }
 
     /// Returns true if this CA has signed one of the lists.

@@ -55,9 +55,27 @@ impl Stores for ServerOptions {
         let mut warnings = Vec::new();
         let trust_store = self.trust_store.as_ref().filter(|_| self.client_auth != ClientAuth::None);
         let trust = trust_store.map(|store| Trust::read(store, self.revoked.as_ref(), &mut warnings)).transpose()?;
-        let clients = trust.clone().map(|trust| Clients::new(trust, self.client_auth == ClientAuth::Need, None));
-        let config = ServerConfig::new(offer, &own, clients)?;
         self_test::as_any_client(offer, &own, now).map_err(|why| key_store.error(why))?;
-        Ok(Loaded::new(config, key_store, &own, trust.as_ref(), warnings, now))
+        self.assemble(&own, trust, warnings, now)
+    }
+
+    fn load_revocations(&self, old: &Loaded<Arc<ServerConfig>>, now: i64) -> Option<Loaded<Arc<ServerConfig>>> {
+        let (store, lists, mut warnings) = (self.trust_store.as_ref()?, self.revoked.as_ref()?, Vec::new());
+        let trust = Trust::new(old.trust_store.clone(), store, Some(lists), &mut warnings).ok()?;
+        self.assemble(&old.own, Some(trust), warnings, now).ok()
+    }
+}
+
+impl ServerOptions {
+    fn assemble(
+        &self,
+        own: &OwnKey,
+        trust: Option<Trust>,
+        warnings: Vec<String>,
+        now: i64,
+    ) -> Result<Loaded<Arc<ServerConfig>>, TlsError> {
+        let clients = trust.clone().map(|trust| Clients::new(trust, self.client_auth == ClientAuth::Need, None));
+        let config = ServerConfig::new(&self.offer, own, clients)?;
+        Ok(Loaded::new(config, &self.key_store, own, trust.as_ref(), warnings, now))
     }
 }

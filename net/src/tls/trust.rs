@@ -9,8 +9,7 @@
 //! **Not here**: reading the trust store (`store`), hosts (`hosts`), the proof of the private key (`verifiers`).
 
 use super::TlsError;
-use super::certificate::{Certificate, PublicKey, date};
-use super::der::{SEQUENCE, element};
+use super::certificate::{Certificate, date};
 use super::leaf::Leaf;
 use super::provider::provider;
 use super::revocation::Revocations;
@@ -18,6 +17,7 @@ use super::store::StoreFile;
 use rustls::DistinguishedName;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, VerifiedPath};
 
@@ -71,6 +71,8 @@ pub(super) struct Trust {
     /// Those that vouch for others.
     anchors: Vec<TrustAnchor<'static>>,
     revoked: Arc<Revocations>,
+    /// Those of the certificates that are revoked, or are below others of them that are.
+    withdrawn: Vec<Certificate>,
 }
 
 impl Trust {
@@ -83,7 +85,16 @@ impl Trust {
         lists: Option<&StoreFile>,
         warnings: &mut Vec<String>,
     ) -> Result<Trust, TlsError> {
-        let certificates = store.read()?.trusted;
+        Trust::new(store.read()?.trusted, store, lists, warnings)
+    }
+
+    /// The same with the `certificates` that the store has had.
+    pub(super) fn new(
+        certificates: Vec<Certificate>,
+        store: &StoreFile,
+        lists: Option<&StoreFile>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Trust, TlsError> {
         if certificates.is_empty() {
             return Err(
                 store.error("it has no certificate; a trust store holds the certificates of those who are trusted")
@@ -93,9 +104,11 @@ impl Trust {
             Some(file) => Revocations::new(&file.read_revoked()?, &certificates).map_err(|why| file.error(why))?,
             None => Revocations::default(),
         };
-        let mut anchors = Vec::new();
-        for ca in certificates.iter().filter(|ca| ca.is_ca && ca.usage.signs_certificates) {
-            if !ca.is_self_issued() && revoked.contains(ca, None) {
+        let (mut anchors, is_revoked) = (Vec::new(), revoked_among(&certificates, &revoked));
+        for (ca, is_revoked) in
+            certificates.iter().zip(&is_revoked).filter(|(ca, _)| ca.is_ca && ca.usage.signs_certificates)
+        {
+            if *is_revoked {
                 warnings
                     .push(store.error(format!("the CA {} is revoked, and is not trusted; remove it", ca.subject)).0);
                 continue;
@@ -110,15 +123,21 @@ impl Trust {
             let unusable = |error| store.error(format!("the certificate of {} cannot be used: {error}", ca.subject));
             anchors.push(webpki::anchor_from_trusted_cert(&ca.der).map_err(unusable)?.to_owned());
         }
-        Ok(Trust { certificates, anchors, revoked: Arc::new(revoked) })
+        let withdrawn = certificates.iter().zip(is_revoked).filter(|it| it.1).map(|it| it.0.clone()).collect();
+        Ok(Trust { certificates, anchors, revoked: Arc::new(revoked), withdrawn })
     }
 
     /// Trusts this one certificate, and nothing that it has signed.
     pub(super) fn only(pinned: &Certificate) -> Trust {
-        Trust { certificates: vec![pinned.clone()], anchors: Vec::new(), revoked: Arc::default() }
+        Trust {
+            certificates: vec![pinned.clone()],
+            anchors: Vec::new(),
+            revoked: Arc::default(),
+            withdrawn: Vec::new(),
+        }
     }
 
-    /// Checks that a certificate is trusted for this purpose.
+    /// Checks that a certificate is trusted for this purpose. `is_of_host`: the caller will compare it with a host.
     ///
     /// # Errors
     /// The reason and what to do, as the rest of a sentence that begins with the certificate.
@@ -127,6 +146,7 @@ impl Trust {
         certificate: &Certificate,
         intermediates: &[CertificateDer<'_>],
         purpose: Purpose,
+        is_of_host: bool,
         now: UnixTime,
     ) -> Result<(), String> {
         let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
@@ -136,10 +156,10 @@ impl Trust {
         if seconds < certificate.not_before {
             return Err(format!("is not valid before {}; check both clocks", date(certificate.not_before)));
         }
-        if self.certificates.iter().any(|pinned| pinned.der == certificate.der) {
-            return if self.revoked.contains(certificate, None) { Err("is revoked".into()) } else { Ok(()) };
+        if self.certificates.contains(certificate) {
+            return if self.withdrawn.contains(certificate) { Err("is revoked".into()) } else { Ok(()) };
         }
-        let leaf = Leaf::new(certificate).ok_or("is not valid DER")?;
+        let leaf = Leaf::new(certificate, is_of_host).ok_or("is not valid DER")?;
         let parsed = EndEntityCert::try_from(&leaf.normalized).map_err(|error| explain(&error))?;
         let all = provider().signature_verification_algorithms.all;
         let verifiers: Vec<_> = all.iter().map(|algorithm| leaf.verifier(*algorithm)).collect();
@@ -164,10 +184,7 @@ impl Trust {
         if let Some(ca) = issuers.iter().find(|ca| !ca.usage.signs_certificates) {
             return Err(format!("is below the CA {}, whose keyUsage lacks keyCertSign; reissue that CA", ca.subject));
         }
-        let root = PublicKey::parse(&element(SEQUENCE, &[&path.anchor().subject_public_key_info])).ok_or(unreadable)?;
-        let signers = issuers.iter().map(|ca| &ca.public_key).chain([&root]);
-        match [leaf].into_iter().chain(&issuers).zip(signers).position(|(it, key)| self.revoked.contains(it, Some(key)))
-        {
+        match [leaf].into_iter().chain(&issuers).position(|it| self.revoked.contains(it)) {
             None => Ok(()),
             Some(0) => Err("is revoked".into()),
             Some(nth) => Err(format!("is below the CA {}, which is revoked", issuers[nth - 1].subject)),
@@ -190,6 +207,25 @@ impl Trust {
     }
 }
 
+/// Says for each certificate of a trust store whether it is revoked, or all of its issuers in the store are.
+fn revoked_among(certificates: &[Certificate], revoked: &Revocations) -> Vec<bool> {
+    // A root does not revoke itself. It may have given its own serial number to another certificate, too.
+    let is_root = |it: &Certificate| it.is_ca && it.is_self_issued();
+    let mut marks: Vec<bool> = certificates.iter().map(|it| !is_root(it) && revoked.contains(it)).collect();
+    while marks.contains(&true) {
+        let names = |mark: bool| {
+            BTreeSet::from_iter(certificates.iter().zip(&marks).filter(|it| *it.1 == mark).map(|it| &it.0.subject_name))
+        };
+        let (gone, left) = (names(true), names(false));
+        let is_below = |it: &Certificate| gone.contains(&it.issuer_name) && !left.contains(&it.issuer_name);
+        let next: Vec<bool> = certificates.iter().zip(&marks).map(|(it, mark)| *mark || is_below(it)).collect();
+        if std::mem::replace(&mut marks, next) == marks {
+            break;
+        }
+    }
+    marks
+}
+
 /// An error of webpki as the rest of a sentence that begins with the certificate.
 fn explain(error: &webpki::Error) -> String {
     use webpki::Error;
@@ -203,7 +239,7 @@ fn explain(error: &webpki::Error) -> String {
             "is below an intermediate CA that is outside its dates; renew that CA"
         }
         Error::NameConstraintViolation | Error::MalformedDnsIdentifier => {
-            "has a name that the name constraints of its CA do not permit; reissue it with permitted names"
+            "has a name that the name constraints of its CA do not permit; only constraints on DNS names and IP addresses can be met"
         }
         Error::EndEntityUsedAsCa | Error::PathLenConstraintViolated => {
             "is signed by a certificate that may not be its CA; check the basicConstraints of its issuers"

@@ -71,7 +71,7 @@ fn no_byte_of_a_certificate_can_be_changed() {
     let trust = super::Trust::read(&store("lab-ca.pem"), None, &mut Vec::new()).unwrap();
     let verify = |der: &[u8]| {
         let certificate = crate::tls::Certificate::parse(der)?;
-        trust.verify(&certificate, &[], super::Purpose::Client, unix_time(NOW)).ok()
+        trust.verify(&certificate, &[], super::Purpose::Client, true, unix_time(NOW)).ok()
     };
     for name in ["ann.pem", "plain-version1.pem"] {
         let der = store(name).read().unwrap().certificates.remove(0).der.to_vec();

@@ -49,7 +49,7 @@ fn check_signature(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
     judge(shown, |certificate| {
-        let leaf = Leaf::new(certificate).ok_or("is not valid DER")?;
+        let leaf = Leaf::new(certificate, false).ok_or("is not valid DER")?;
         check(message, &leaf.normalized, signed, &provider().signature_verification_algorithms)
             .map_err(|_| format!("has a key that does not confirm the handshake; {ALGORITHMS}"))
     })
@@ -114,7 +114,7 @@ impl ClientCertVerifier for Clients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         judge(shown, |certificate| {
-            self.trust.verify(certificate, intermediates, Purpose::Client, now)?;
+            self.trust.verify(certificate, intermediates, Purpose::Client, self.hosts.is_some(), now)?;
             if self.hosts.as_ref().is_some_and(|hosts| !hosts.has_one_with(certificate)) {
                 let advice = "add its host to it, or set ssl.quorum.clientHostnameVerification=false";
                 return Err(format!("is for none of the members' hosts; {advice}"));
@@ -144,7 +144,7 @@ impl ServerCertVerifier for Servers {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         judge(shown, |certificate| {
-            self.trust.verify(certificate, intermediates, Purpose::Server, now)?;
+            self.trust.verify(certificate, intermediates, Purpose::Server, self.name_check.is_some(), now)?;
             let name = name.to_str();
             if let Some(key) = self.name_check.filter(|_| !is_for(certificate, &name)) {
                 let hosts = certificate.hosts().join(", ");

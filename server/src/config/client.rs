@@ -7,12 +7,14 @@
 
 use super::effective::{EffectiveSettings, bad};
 use super::file::{Origin, Setting};
-use super::java_flags::{self, DIR, JAAS, JavaFlags, Side};
+use super::java_flags::{self, DIR, JAAS, JavaFlags, SCRIPTS, Side};
 use super::tls::{offer, store};
 use super::{ConfigError, Environment, JaasFile, file, keys, text};
 use corral_net::tls::ClientOptions;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::fs::File;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 
 /// The section of a JAAS file for clients, if no other one is named.
 const CLIENT: &str = "Client";
@@ -48,7 +50,7 @@ pub struct LoginSettings {
 /// The first problem.
 pub fn load(path: Option<&Path>, flags: &str) -> Result<ClientSettings, ConfigError> {
     let environment = Environment::from([("JVMFLAGS".to_owned(), flags.to_owned())]);
-    from_sources(path, &[], &environment).map(|(settings, _)| settings)
+    from_sources(path, None, &environment).map(|(settings, _)| settings)
 }
 
 /// Reads the settings file, if there is one, and the flags that `zkCli.sh` would get in this environment. Also returns warnings,
@@ -57,16 +59,25 @@ pub fn load(path: Option<&Path>, flags: &str) -> Result<ClientSettings, ConfigEr
 /// # Errors
 /// The first problem.
 pub fn load_in(environment: &Environment, path: Option<&Path>) -> Result<(ClientSettings, Vec<String>), ConfigError> {
-    let dir = environment.get(DIR).map(String::as_str).filter(|dir| !dir.is_empty()).unwrap_or(DEFAULT_DIR);
-    from_sources(path, &[Path::new(dir)], environment)
+    if let Some(dir) = environment.get(DIR).filter(|dir| !dir.is_empty()) {
+        return from_sources(path, Some(Path::new(dir)), environment);
+    }
+    // The scripts of a server may have passwords, and be readable only for its user.
+    let is_denied =
+        |script: &PathBuf| File::open(script).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+    let denied = SCRIPTS.map(|script| Path::new(DEFAULT_DIR).join(script)).into_iter().find(is_denied);
+    let (settings, mut warnings) = from_sources(path, denied.is_none().then_some(Path::new(DEFAULT_DIR)), environment)?;
+    let advice = format!("so its flags for clients are left out; set {DIR} to a directory of your own");
+    warnings.extend(denied.map(|script| format!("{}: this user may not read it, {advice}", script.display())));
+    Ok((settings, warnings))
 }
 
 fn from_sources(
     path: Option<&Path>,
-    dirs: &[&Path],
+    dir: Option<&Path>,
     environment: &Environment,
 ) -> Result<(ClientSettings, Vec<String>), ConfigError> {
-    let flags = JavaFlags::read(Side::Client, dirs, environment, &text::read)?;
+    let flags = JavaFlags::read(Side::Client, dir, environment, &text::read)?;
     let mut settings = Vec::new();
     if let Some(path) = path {
         let bytes = std::fs::read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?;
@@ -177,7 +188,7 @@ mod tests {
 
     fn with(text: &str, flags: &str) -> Result<(ClientSettings, Vec<String>), String> {
         let environment = Environment::from([("CLIENT_JVMFLAGS".to_owned(), flags.to_owned())]);
-        let flags = JavaFlags::read(Side::Client, &[], &environment, &text::read).unwrap();
+        let flags = JavaFlags::read(Side::Client, None, &environment, &text::read).unwrap();
         resolve(file::parse(Path::new("client.cfg"), text).unwrap(), flags, &environment)
             .map_err(|error| error.to_string())
     }

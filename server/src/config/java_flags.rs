@@ -9,19 +9,23 @@
 //! **Not here**: the syntax of the scripts ([`super::shell`]), what the properties mean ([`super::java_settings`],
 //! [`super::client`]).
 
-use super::shell::{Doubt, OUTPUT, Shell, UNKNOWN, Value};
+use super::shell::{Doubt, OUTPUT, Shell, UNKNOWN, Word};
 use super::{ConfigError, Environment, Origin, Setting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 
 /// The property that names the JAAS file.
 pub(super) const JAAS: &str = "java.security.auth.login.config";
 /// The variable for the directory of the scripts.
 pub(super) const DIR: &str = "ZOOCFGDIR";
 /// The scripts in that directory, in the order in which they are read.
-const SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
+pub(super) const SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
+/// The variables that the JVM reads by itself. The last one wins over its arguments.
+const OF_JVM: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
+/// How the properties begin that our clients read.
+const OF_CLIENTS: [&str; 5] =
+    ["zookeeper.client.secure", "zookeeper.ssl.", "zookeeper.sasl.client", "zookeeper.server.", JAAS];
 /// How ZooKeeper's own properties begin.
 const PREFIXES: [&str; 5] = ["zookeeper.", "jute.", "znode.", "readonlymode.", "fsync."];
 /// How those begin that only configure Java's logging and JMX.
@@ -53,6 +57,15 @@ impl Side {
             Side::Client => ("CLIENT_JVMFLAGS", "SERVER_JVMFLAGS"),
         }
     }
+
+    /// The first property of ZooKeeper in a text that this side reads.
+    fn mentioned(self, text: &str) -> Option<String> {
+        let is_read = |name: &&str| match self {
+            Side::Server => is_of_zookeeper(name),
+            Side::Client => OF_CLIENTS.iter().any(|start| name.starts_with(start)),
+        };
+        text.split("-D").skip(1).map(name_in).find(is_read).map(str::to_owned)
+    }
 }
 
 /// The properties of one side.
@@ -66,34 +79,37 @@ pub(super) struct JavaFlags {
 }
 
 impl JavaFlags {
-    /// Reads the variables, and the scripts in each of `dirs`.
+    /// Reads the variables, and the scripts in `dir`.
     ///
     /// # Errors
     /// A script cannot be read, or a line that is not understood mentions a property of ZooKeeper.
     pub(super) fn read(
         side: Side,
-        dirs: &[&Path],
+        dir: Option<&Path>,
         environment: &Environment,
         read: &dyn Fn(&Path) -> io::Result<String>,
     ) -> Result<JavaFlags, ConfigError> {
         let (own, other) = side.variables();
-        let passed = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", own, "JVMFLAGS", "_JAVA_OPTIONS"];
+        let passed = [OF_JVM[0], OF_JVM[1], own, "JVMFLAGS", OF_JVM[2]];
         let mut shell = Shell::new(environment, read);
         for name in passed.into_iter().chain([other]) {
             shell.set(name, environment.get(name).map_or("", String::as_str));
             shell.assigned.push((name.to_owned(), shell.get(name)));
         }
-        for dir in dirs {
+        if let Some(dir) = dir {
             shell.set(DIR, &dir.to_string_lossy());
             for script in SCRIPTS {
                 shell.source(&dir.join(script), true).map_err(|(place, why)| error(&place, why))?;
             }
         }
         let mut flags = JavaFlags::default();
-        shell.doubts.iter().try_for_each(|doubt| flags.judge(doubt, other))?;
-        passed.iter().flat_map(|name| Vec::from_iter(shell.get(name).words())).try_for_each(|word| flags.take(word))?;
-        flags.find_strays(&shell, &passed, (own, other));
-        flags.warn_of_java_security(environment);
+        shell.doubts.iter().try_for_each(|doubt| flags.judge(side, doubt))?;
+        let passed: Vec<&str> =
+            passed.into_iter().filter(|name| !OF_JVM.contains(name) || shell.is_exported(name)).collect();
+        for word in passed.iter().flat_map(|name| shell.get(name).words(OF_JVM.contains(name))) {
+            flags.take(side, word, environment)?;
+        }
+        flags.find_strays(side, &shell, &passed);
         Ok(flags)
     }
 
@@ -105,64 +121,64 @@ impl JavaFlags {
         built_in.chain(self.properties.iter().map(|it| (it.key.clone(), it.value.clone()))).collect()
     }
 
-    fn judge(&mut self, doubt: &Doubt, other_side: &str) -> Result<(), ConfigError> {
-        let (place, name, why) = match doubt {
-            Doubt::Command { place, text } => (place, mentioned(text), "in a line that is not understood"),
-            Doubt::Assignment { name, .. } if name == other_side => return Ok(()),
-            Doubt::Assignment { place, old, new, .. } => {
-                let [old, new] = [old, new].map(|value| Vec::from_iter(flags_in(value).map(|(word, _)| word)));
-                let changed =
-                    new.iter().find(|it| !old.contains(it)).or_else(|| old.iter().find(|it| !new.contains(it)));
-                (
-                    place,
-                    changed.or(new.first().filter(|_| old != new)).and_then(|it| mentioned(it)),
-                    "under a condition",
-                )
+    fn judge(&mut self, side: Side, doubt: &Doubt) -> Result<(), ConfigError> {
+        let advice = "the script is not executed, so write plain NAME=\"…\" lines, and whole paths";
+        match doubt {
+            Doubt::Command(place, text) => side.mentioned(text).map_or(Ok(()), |name| {
+                Err(error(place, format!("{name} is set in a line that is not understood; {advice}")))
+            }),
+            Doubt::Opaque(place) => {
+                self.warnings.push(format!("{place}: any flags that this line sets are left out; {advice}"));
+                Ok(())
             }
-            Doubt::Source { place } => {
-                self.warnings.push(format!(
-                    "{place}: the script that is read here is not known, and is left out; write its whole path"
-                ));
-                return Ok(());
-            }
-        };
-        let advice = "the script is not executed, so write a plain NAME=\"…\" line, or move the setting into the configuration file";
-        name.map_or(Ok(()), |name| Err(error(place, format!("{name} is set {why}; {advice}"))))
+        }
     }
 
     /// Takes one argument of Java.
-    fn take(&mut self, (word, place): (String, Rc<str>)) -> Result<(), ConfigError> {
+    fn take(
+        &mut self,
+        side: Side,
+        Word { text, place, doubt }: Word,
+        environment: &Environment,
+    ) -> Result<(), ConfigError> {
         let word =
-            ['"', '\''].iter().find_map(|quote| word.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(&word);
-        let property = word.strip_prefix("-D").map(|flag| flag.split_once('=').unwrap_or((flag, "")));
-        match (property, mentioned(word)) {
-            (Some(_), Some(name)) if word.contains([UNKNOWN, OUTPUT]) => {
-                let why = "depends on a command, on a condition, or on a variable that is not set; write its value";
-                return Err(error(&place, format!("{name} {why}")));
+            ['"', '\''].iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(&text);
+        let Some(flag) = word.strip_prefix("-D") else {
+            if PREFIXES.iter().any(|it| word.starts_with(it)) || word.contains("Dzookeeper.") || word.contains(JAAS) {
+                return Err(error(
+                    &place,
+                    "a property does not begin with -D, or lacks a space before it; correct it".into(),
+                ));
             }
-            (Some((key, value)), _) if !word.contains([UNKNOWN, OUTPUT]) => {
+            if word.starts_with([OUTPUT, '@']) || word.starts_with("-XX:VMOptionsFile") {
+                self.warnings
+                    .push(format!("{place}: flags from a command or another file are not read; write them here"));
+            }
+            return Ok(());
+        };
+        let (key, (_, value)) = (name_in(flag), flag.split_once('=').unwrap_or_default());
+        self.warnings.extend(java_only(key, value, environment).map(|why| format!("{place}: {key} {why}")));
+        if let Some(name) = side.mentioned(value) {
+            return Err(error(&place, format!("{name} is a part of the value of {key}; put a space before it")));
+        }
+        let is_whole = matches!(flag[key.len()..].chars().next(), None | Some('='));
+        match (doubt, side.mentioned(word)) {
+            (Some(doubt), Some(name)) => {
+                let why = "depends on a condition, a command, or a variable that is not set; the script is not executed, so write it plainly";
+                return Err(error(&doubt, format!("{name} {why}")));
+            }
+            (None, Some(name)) if !is_whole => {
+                return Err(error(&place, format!("{name} is not followed by =; correct it")));
+            }
+            (Some(_), None) if flag.starts_with([UNKNOWN, OUTPUT]) => {
+                self.warnings.push(format!("{place}: a property whose name is not known is left out; write its name"));
+            }
+            (None, _) if is_whole => {
                 self.properties.push(Setting {
                     key: key.into(),
                     value: value.into(),
                     origin: Origin::Java(place.to_string()),
                 });
-            }
-            _ if word.starts_with([OUTPUT, '@']) || word.starts_with("-XX:VMOptionsFile") => {
-                self.warnings
-                    .push(format!("{place}: flags from a command or another file are not read; write them here"));
-            }
-            (Some((key, _)), _) if key.starts_with([UNKNOWN, OUTPUT]) => {
-                self.warnings.push(format!("{place}: a property whose name is not known is left out; write its name"));
-            }
-            (None, _)
-                if PREFIXES.iter().any(|it| word.starts_with(it))
-                    || word.contains("Dzookeeper.")
-                    || word.contains(JAAS) =>
-            {
-                return Err(error(
-                    &place,
-                    "a property does not begin with -D, so Java would not start; correct it".into(),
-                ));
             }
             _ => {}
         }
@@ -170,45 +186,52 @@ impl JavaFlags {
     }
 
     /// Warns of properties that reach neither side: their variable is overwritten, or is not passed on.
-    fn find_strays(&mut self, shell: &Shell<'_>, passed: &[&str], (own, other): (&str, &str)) {
-        let mut seen: BTreeSet<_> =
-            passed.iter().chain([&other]).flat_map(|name| Vec::from_iter(flags_in(&shell.get(name)))).collect();
+    fn find_strays(&mut self, side: Side, shell: &Shell<'_>, passed: &[&str]) {
+        let (own, other) = side.variables();
+        let identify = |word: &Word| Some((side.mentioned(&word.text)?, word.place.clone()));
+        let used = passed.iter().chain([&other]).flat_map(|name| shell.get(name).words(false));
+        let mut seen: BTreeSet<_> = used.filter_map(|word| identify(&word)).collect();
         for (variable, value) in shell.assigned.iter().filter(|(variable, _)| variable != other) {
-            for (word, place) in flags_in(value).filter(|flag| seen.insert(flag.clone())) {
-                let (name, origin) = (mentioned(&word).unwrap_or_default(), Origin::Java(place.to_string()));
-                let is_passed = passed.contains(&variable.as_str());
-                let path =
-                    word.strip_prefix(&format!("-D{JAAS}=")).filter(|it| !is_passed && !it.contains([UNKNOWN, OUTPUT]));
-                if let Some(path) = path.filter(|_| own == Side::Server.variables().0) {
-                    self.stray_jaas = Some(Setting { key: name, value: path.into(), origin });
-                    continue;
-                }
-                self.warnings.push(match is_passed {
-                    true => format!(
-                        "{origin}: {name} has no effect: a later line replaces {variable}; add ${variable} to that line"
-                    ),
-                    false => format!(
-                        "{origin}: {name} has no effect: ZooKeeper's scripts do not pass {variable} on; use {own}"
-                    ),
-                });
+            for word in value.words(false) {
+                let Some((name, place)) = identify(&word).filter(|flag| seen.insert(flag.clone())) else { continue };
+                let why = match variable.as_str() {
+                    variable if passed.contains(&variable) => {
+                        format!("a later line replaces {variable}; add ${variable} to that line")
+                    }
+                    variable if OF_JVM.contains(&variable) => format!("{variable} is not exported; use {own}"),
+                    variable => match word.text.strip_prefix(&format!("-D{JAAS}=")) {
+                        Some(path) if side == Side::Server && word.doubt.is_none() => {
+                            self.stray_jaas = Some(Setting {
+                                key: name,
+                                value: path.into(),
+                                origin: Origin::Java(place.to_string()),
+                            });
+                            continue;
+                        }
+                        _ => format!("ZooKeeper's scripts do not pass {variable} on; use {own}"),
+                    },
+                };
+                self.warnings.push(format!("{place}: {name} has no effect: {why}"));
             }
         }
     }
+}
 
-    fn warn_of_java_security(&mut self, environment: &Environment) {
-        let kerberos = environment.get("KRB5_CONFIG").map_or("/etc/krb5.conf", String::as_str);
-        for Setting { key, value, origin } in &self.properties {
-            let advice = match key.as_str() {
-                "java.security.krb5.conf" if value == kerberos => continue,
-                _ if key.starts_with("java.security.krb5.") => "set the variable KRB5_CONFIG to a krb5.conf instead",
-                _ if JAVA_SECURITY.iter().any(|prefix| key.starts_with(prefix)) => {
-                    "use ZooKeeper's own settings for TLS instead"
-                }
-                _ => continue,
-            };
-            self.warnings.push(format!("{origin}: {key} is for Java only, and has no effect; {advice}"));
+/// Why a property with which Java itself restricts TLS or Kerberos has no effect. `None` for any other property.
+fn java_only(key: &str, value: &str, environment: &Environment) -> Option<String> {
+    let advice = match key {
+        "java.security.krb5.conf"
+            if value == environment.get("KRB5_CONFIG").map_or("/etc/krb5.conf", String::as_str) =>
+        {
+            return None;
         }
-    }
+        _ if key.starts_with("java.security.krb5.") => "set the variable KRB5_CONFIG to a krb5.conf instead",
+        _ if JAVA_SECURITY.iter().any(|prefix| key.starts_with(prefix)) => {
+            "use ZooKeeper's own settings for TLS instead"
+        }
+        _ => return None,
+    };
+    Some(format!("is for Java only, and has no effect; {advice}"))
 }
 
 fn error(place: &str, why: String) -> ConfigError {
@@ -221,18 +244,9 @@ pub(super) fn is_of_zookeeper(name: &str) -> bool {
     name == JAAS || PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !is_logging
 }
 
-/// The first such property in a text.
-fn mentioned(text: &str) -> Option<String> {
-    let names = text
-        .split("-D")
-        .skip(1)
-        .filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).next());
-    names.into_iter().find(|name| is_of_zookeeper(name)).map(str::to_owned)
-}
-
-/// The words of a value that mention such a property.
-fn flags_in(value: &Value) -> impl Iterator<Item = (String, Rc<str>)> {
-    value.words().filter(|(word, _)| mentioned(word).is_some())
+/// The name of the property with which a text begins.
+fn name_in(text: &str) -> &str {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).next().unwrap_or_default()
 }
 
 /// The path in a property that may be a URL. A second `=` before it means that no other file counts, which is always so here.

@@ -49,11 +49,13 @@ fn the_flags_are_those_that_the_shell_would_pass() {
         "JVMFLAGS=\"$JVMFLAGS -Dzookeeper.a=1\"\nif [ -d /x ]; then\n  JVMFLAGS=\"$JVMFLAGS -Xmx1g\"\nfi\nJVMFLAGS+=' -Dzookeeper.b=2'",
         "f() { echo hi; }\ncase $A in a) B=1 ;; *) B=2 ;; esac\nJVMFLAGS=\"-Xmx$(echo 1)g -Dzookeeper.a=1\"",
         "JVMFLAGS=-Dzookeeper.a=1\nunset JVMFLAGS\nJVMFLAGS=\"${JVMFLAGS}-Dzookeeper.b=2\"",
+        "if [ ! -d / ]; then exit 1; fi\nf() { return 0; }\ncat >/dev/null <<-'END'\nJVMFLAGS=it's\nEND\nJVMFLAGS=-Dzookeeper.a=1",
+        "A=1; unset A; JVMFLAGS=\"${A--Dzookeeper.a=1}\"; JVMFLAGS=-Xmx1g true; JVMFLAGS=-Xmx2g | cat",
         "true >/dev/null 2>&1 && A=1\nJVMFLAGS=-Dzookeeper.a=1\\\n2",
     ] {
         let read = |path: &Path| if path.ends_with("java.env") { Ok(script.to_owned()) } else { Ok(String::new()) };
         let environment = Environment::from([("PATH".to_owned(), "/bin".to_owned())]);
-        let flags = JavaFlags::read(Side::Server, &[Path::new("/conf")], &environment, &read).unwrap();
+        let flags = JavaFlags::read(Side::Server, Some(Path::new("/conf")), &environment, &read).unwrap();
         let ours: Vec<String> = flags.properties.iter().map(|it| format!("-D{}={}", it.key, it.value)).collect();
         let mut bash = Command::new("/bin/bash");
         let said =
@@ -83,33 +85,74 @@ fn each_source_has_the_precedence_that_zookeeper_gives_it() {
 
 #[test]
 fn a_script_may_read_another_one() {
-    let files = [("java.env", &b". \"$ZOOCFGDIR/more\""[..]), ("more", b"\nJVMFLAGS=-Dzookeeper.audit.enable=true")];
-    let (config, _) = load("", &files, &[]).unwrap();
-    assert!(matches!(&config.security_settings()[..], [only] if only.origin.to_string().ends_with("/more:2")));
+    let more = ("more", &b"\nJVMFLAGS=-Dzookeeper.audit.enable=true"[..]);
+    for script in [
+        ". \"$ZOOCFGDIR/more\"",
+        "HOME=$ZOOCFGDIR; source ~/more",
+        ". \"$(dirname \"${BASH_SOURCE[0]}\")/more\"",
+        "F=$ZOOCFGDIR/more; [ -f $F ] && . $F",
+        "F=$ZOOCFGDIR/more\nif [[ -r $F ]]; then\n  . $F\nfi",
+    ] {
+        let (config, warnings) = load("", &[("java.env", script.as_bytes()), more], &[]).unwrap();
+        assert!(
+            matches!(&config.security_settings()[..], [only] if only.origin.to_string().ends_with("/more:2")),
+            "{script}"
+        );
+        assert_eq!(warnings, [""; 0]);
+    }
+    for script in ["[ -f /x ] && . $ZOOCFGDIR/more", "F=$ZOOCFGDIR/more; [ -f $F ] || . $F"] {
+        assert!(load("", &[("java.env", script.as_bytes()), more], &[]).is_err(), "{script}");
+    }
+}
+
+#[test]
+fn the_variables_of_the_jvm_may_have_quotes() {
+    let (config, _) = with_script("export JAVA_TOOL_OPTIONS='-Dzookeeper.superUser=\"a b\"'").unwrap();
+    assert_eq!(config.security_settings()[0].value, "a b");
 }
 
 /// `§` stands for a flag whose value must be in no message.
 #[test]
 fn a_property_that_cannot_be_known_stops_the_start() {
     for (script, expected) in [
-        ("\nif true; then\n JVMFLAGS=§\nfi", "java.env:3: zookeeper.skipACL is set under a condition"),
-        ("A=§\n[ -f /x ] &&\n  JVMFLAGS=$A", "java.env:3: zookeeper.skipACL is set under a condition"),
-        ("JVMFLAGS=§\n[ -f /x ] || JVMFLAGS=", "java.env:2: zookeeper.skipACL is set under a condition"),
-        ("f() {\nJVMFLAGS=§\n}", "java.env:2: zookeeper.skipACL is set under a condition"),
-        ("[ -f /x ] && return\nJVMFLAGS=§", "java.env:2: zookeeper.skipACL is set under a condition"),
+        ("\nif true; then\n JVMFLAGS=§\nfi", "java.env:3: zookeeper.skipACL depends on a condition"),
+        ("A=§\n[ -f /x ] &&\n  JVMFLAGS=$A", "java.env:3: zookeeper.skipACL depends on a condition"),
+        ("JVMFLAGS=§\n[ -f /x ] || JVMFLAGS=", "java.env:2: zookeeper.skipACL depends on a condition"),
+        ("f() {\nJVMFLAGS=§\n}", "java.env:2: zookeeper.skipACL depends on a condition"),
+        ("[ -f /x ] && return\nJVMFLAGS=§", "java.env:2: zookeeper.skipACL depends on a condition"),
+        (
+            "true && CLIENT_JVMFLAGS=§\nJVMFLAGS=$CLIENT_JVMFLAGS",
+            "java.env:1: zookeeper.skipACL depends on a condition",
+        ),
+        ("JVMFLAGS=${HOSTNAME:+§}", "java.env:1: zookeeper.skipACL depends on a condition"),
+        ("A=1; for A in 2; do :; done\nJVMFLAGS=§$A", "java.env:1: zookeeper.skipACL depends on a condition"),
+        (
+            "JVMFLAGS=-Dzookeeper.ssl.keyStore.password:secret",
+            "java.env:1: zookeeper.ssl.keyStore.password is not followed by =",
+        ),
+        ("JVMFLAGS=-Da=b\\\n§", "java.env:1: zookeeper.skipACL is a part of the value of a"),
+        (
+            "JVMFLAGS=-Dzookeeper.sessionRequireClientSaslAuth=true",
+            "java.env:1: sessionRequireClientSaslAuth: unknown key; did you",
+        ),
+        (
+            &format!("A='a '\n{}{}", "A=$A$A;".repeat(16), "true && A=b;".repeat(999)),
+            "java.env:2: the script is too large",
+        ),
+        (&format!("A={}", "${A:-".repeat(9999)), "java.env:1: the script is too large"),
         ("JVMFLAGS=-Xmx1g §", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
         ("export JVMFLAGS=-Xmx1g §", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
         ("JVMFLAGS = \"§\"", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
         ("JVMFLAGS=(§)", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
         ("JVMFLAGS=\"§", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
         ("JVMFLAGS=$(echo §)", "java.env:1: zookeeper.skipACL is set in a line that is not understood"),
-        ("JVMFLAGS=§`cat /x`", "java.env:1: zookeeper.skipACL depends on a command"),
-        ("JVMFLAGS=§$NONE", "java.env:1: zookeeper.skipACL depends on a command"),
-        ("A=1\ntrue && A=2\nJVMFLAGS=§$A", "java.env:3: zookeeper.skipACL depends on a command"),
+        ("JVMFLAGS=§`cat /x`", "java.env:1: zookeeper.skipACL depends on a condition"),
+        ("JVMFLAGS=§$NONE", "java.env:1: zookeeper.skipACL depends on a condition"),
+        ("A=1\ntrue && A=2\nJVMFLAGS=§$A", "java.env:2: zookeeper.skipACL depends on a condition"),
         ("JVMFLAGS=\u{2013}Dzookeeper.skipACL=secret", "java.env:1: a property does not begin with -D"),
         ("JVMFLAGS=-Dzookeeper.sslQuorum=true", "java.env:1: sslQuorum: ZooKeeper reads this key only from zoo.cfg"),
         ("JVMFLAGS=-Dzookeeper.ssl.ocsp=true", "java.env:1: ssl.ocsp: OCSP is not supported"),
-        (". $ZOOCFGDIR/java.env", "java.env:1: the script is too large, or nests too deeply"),
+        (". $ZOOCFGDIR/java.env", "java.env: the script is too large, or nests too deeply"),
         (&format!("A=1\n{}", "A=$A$A\n".repeat(99)), "java.env:23: the script is too large"),
     ] {
         let error = with_script(&script.replace('§', "-Dzookeeper.skipACL=secret"));
@@ -126,13 +169,20 @@ fn a_property_without_effect_is_named() {
         ("JVMFLAGS=-Dzookeeper.audit.enable=true\nJVMFLAGS=-Xmx1g", "a later line replaces JVMFLAGS"),
         ("SERVER_FLAGS=-Dzookeeper.audit.enable=true", "do not pass SERVER_FLAGS on; use SERVER_JVMFLAGS"),
         ("JAVA_OPTS=-Djava.security.auth.login.config=/j", "it is used, but move it to SERVER_JVMFLAGS"),
-        ("JVMFLAGS=-Dzookeeper.sessionRequireClientSaslAuth=true", "did you mean sessionRequireClientSASLAuth?"),
+        ("JVMFLAGS=-Dzookeeper.snapCont=1", "did you mean snapCount?"),
         ("JVMFLAGS=-DrequireClientAuthScheme=sasl", "has no effect without the prefix"),
         ("JVMFLAGS=-Dzookeeper.tickTime=1", "ZooKeeper reads this key only from zoo.cfg"),
         ("JVMFLAGS=-Djdk.tls.disabledAlgorithms=RSA", "is for Java only"),
         ("JVMFLAGS=-Djava.security.krb5.conf=/k", "KRB5_CONFIG"),
         ("JVMFLAGS=$(cat /flags)", "flags from a command or another file are not read"),
-        (". $NONE/more", "the script that is read here is not known"),
+        ("true && JVMFLAGS=\"$JVMFLAGS $(cat /flags)\"", "flags from a command or another file are not read"),
+        ("read -r JVMFLAGS </flags", "flags from a command or another file are not read"),
+        ("JAVA_TOOL_OPTIONS=-Dzookeeper.skipACL=yes", "JAVA_TOOL_OPTIONS is not exported"),
+        (". $NONE/more", "any flags that this line sets are left out"),
+        (". /conf/*.sh", "any flags that this line sets are left out"),
+        ("cd /conf; . ./more", "any flags that this line sets are left out"),
+        ("eval \"$(cat /more)\"", "any flags that this line sets are left out"),
+        ("export $(cat /more)", "any flags that this line sets are left out"),
     ] {
         let (_, warnings) = with_script(script).unwrap();
         assert!(

@@ -8,7 +8,7 @@
 //! **Not here**: where the properties are found ([`super::java_flags`]), checking their values (`resolve`).
 
 use super::effective::bad;
-use super::java_flags::{self, DIR, JAAS, JavaFlags, Side, is_of_zookeeper};
+use super::java_flags::{self, DIR, JAAS, JavaFlags, SCRIPTS, Side, is_of_zookeeper};
 use super::{ConfigError, Environment, Origin, Setting, keys, security};
 use std::collections::BTreeMap;
 use std::io;
@@ -32,7 +32,7 @@ pub(super) struct Merged {
     pub(super) warnings: Vec<String>,
 }
 
-/// Adds the properties to `settings`. The scripts are looked for in `ZOOCFGDIR`, and beside the configuration `file`.
+/// Adds the properties to `settings`. The scripts are those in `ZOOCFGDIR`, or else beside the configuration `file`.
 pub(super) fn merge(
     settings: Vec<Setting>,
     file: Option<&Path>,
@@ -40,8 +40,18 @@ pub(super) fn merge(
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> Result<Merged, ConfigError> {
     let beside = file.and_then(Path::parent).map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir });
-    let named = environment.get(DIR).map(Path::new).filter(|dir| !dir.as_os_str().is_empty() && Some(*dir) != beside);
-    let flags = JavaFlags::read(Side::Server, &Vec::from_iter(named.into_iter().chain(beside)), environment, read)?;
+    let scripts = |dir: &Path| SCRIPTS.map(|script| read(&dir.join(script)).map_err(|error| error.kind()));
+    let has_scripts = |dir: &&Path| scripts(dir).iter().any(|text| *text != Err(io::ErrorKind::NotFound));
+    let named = environment.get(DIR).filter(|dir| !dir.is_empty()).map(Path::new).filter(has_scripts);
+    let mut flags = JavaFlags::read(Side::Server, named.or(beside), environment, read)?;
+    if let Some((_, beside)) =
+        named.zip(beside.filter(has_scripts)).filter(|(named, beside)| scripts(named) != scripts(beside))
+    {
+        flags.warnings.push(format!(
+            "{}: its scripts with Java's flags are not read, because {DIR} names others",
+            beside.display()
+        ));
+    }
     let properties = flags.for_jaas(environment);
     let JavaFlags { properties: mut given, stray_jaas, mut warnings } = flags;
     if let Some(stray) = stray_jaas.filter(|_| !properties.contains_key(JAAS)) {
@@ -65,7 +75,11 @@ pub(super) fn merge(
             }
         } else if begins_with(CLIENTS_ONLY) {
         } else if !is_known {
-            let nearest = keys::nearest(&key).map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
+            let nearest = keys::nearest(&key);
+            if nearest.is_some_and(security::is_security_key) {
+                return Err(ConfigError::UnknownKey { origin: setting.origin, key, nearest });
+            }
+            let nearest = nearest.map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
             warnings.push(format!("{origin}: {name} is an unknown property, and has no effect{nearest}"));
         } else if !begins_with(FILE_ONLY) {
             if key == name { stronger.push(setting) } else { weaker.push(setting) }

@@ -100,12 +100,14 @@ pub(super) fn peer_tls(
     }))
 }
 
-/// Containers often have a wildcard or loopback address in their own server line, which is not what the others dial.
+/// In containers and behind a NAT, a member's own server line often has the address on which it listens, and the others dial
+/// something else.
 fn member_hosts(members: &Members) -> MemberHosts {
     let others: Vec<String> =
         members.all.iter().filter(|(id, _)| **id != members.me).map(|(_, it)| it.host.clone()).collect();
     let own = &members.all[&members.me].host;
-    let is_only_local = own.parse().is_ok_and(|address: IpAddr| address.is_unspecified())
+    let are_names = others.iter().all(|other| other.parse::<IpAddr>().is_err());
+    let is_only_local = own.parse().is_ok_and(|address: IpAddr| address.is_unspecified() || are_names)
         || is_loopback(own) && !others.iter().all(|other| is_loopback(other));
     MemberHosts { own: (!is_only_local).then(|| own.clone()), others }
 }
@@ -173,6 +175,22 @@ mod tests {
         assert!(options.checks_name && options.client_auth == ClientAuth::Need);
         let hosts = options.hosts.unwrap();
         assert!(hosts.contains("zk2") && hosts.contains("10.0.0.3") && !hosts.contains("zk4"));
+    }
+
+    #[test]
+    fn a_member_does_not_take_its_listening_address_for_what_others_dial() {
+        for (own, other, is_dialed) in [
+            ("zk1", "zk2", true),
+            ("10.0.0.1", "10.0.0.2", true),
+            ("localhost", "localhost", true),
+            ("0.0.0.0", "10.0.0.2", false),
+            ("10.0.0.1", "zk2", false),
+            ("localhost", "zk2", false),
+        ] {
+            let (config, _) =
+                with(&format!("server.1={own}:1:2\nserver.2={other}:3:4\n{STORES}sslQuorum=true")).unwrap();
+            assert_eq!(config.peer_tls.unwrap().options.member.unwrap().own.is_some(), is_dialed, "{own} {other}");
+        }
     }
 
     #[test]

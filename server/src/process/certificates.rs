@@ -4,7 +4,8 @@
 //! a secret by pointing a link to another directory.
 //!
 //! **Invariants**: key store and trust store change together, or neither does; files that cannot be used, or whose
-//! certificate others would reject, change nothing, and are reported until they are corrected;
+//! certificate others would reject, change nothing, and are reported until they are corrected; a new
+//! revocation list counts even then;
 //! connections that exist are not touched.
 //!
 //! **Not here**: reading the files ([`corral_net::tls`]).
@@ -147,7 +148,7 @@ impl<S: Stores> Certificates<S> {
     pub(super) fn watch(self: &Arc<Self>) -> Result<Sender<()>, String>
     where
         S: Send + Sync + 'static,
-        S::Config: Send,
+        S::Config: Clone + Send,
     {
         let (owner, stop) = bounded(0);
         let certificates = self.clone();
@@ -176,7 +177,7 @@ impl Watch {
         Watch { taken: certificates.first.clone(), failed: None, warned: 0 }
     }
 
-    fn look<S: Stores>(&mut self, certificates: &Certificates<S>, now: i64) {
+    fn look<S: Stores<Config: Clone>>(&mut self, certificates: &Certificates<S>, now: i64) {
         let options = &certificates.options;
         let found = stamp(options);
         let is_old = match &mut self.failed {
@@ -193,7 +194,7 @@ impl Watch {
             });
             // Files that change while they are read may not fit together.
             if stamp(options) == found {
-                self.take(certificates, found, loaded);
+                self.take(certificates, found, loaded, now);
             }
         } else if found == self.taken {
             // The old files are back.
@@ -208,11 +209,12 @@ impl Watch {
         }
     }
 
-    fn take<S: Stores>(
+    fn take<S: Stores<Config: Clone>>(
         &mut self,
         certificates: &Certificates<S>,
         found: Stamp,
         loaded: Result<Loaded<S::Config>, TlsError>,
+        now: i64,
     ) {
         let whom = certificates.whom;
         match loaded {
@@ -224,8 +226,18 @@ impl Watch {
                 (self.taken, self.failed) = (found, None);
             }
             Err(error) => {
+                // The lists are read without the lock, which handshakes need.
+                let old = certificates.current.lock().clone();
+                let except = certificates.options.load_revocations(&old, now).map_or("", |with_new_lists| {
+                    *certificates.current.lock() = with_new_lists;
+                    // The files in use are no longer those of any one moment.
+                    self.taken.clear();
+                    ", with the new revocation lists"
+                });
                 if self.failed.as_ref().is_none_or(|(failed, _)| *failed != found) {
-                    tracing::warn!("the certificates{whom} have changed, but the old ones stay in use: {error}");
+                    tracing::warn!(
+                        "the certificates{whom} have changed, but the old ones stay in use{except}: {error}"
+                    );
                     self.failed = Some((found, 0));
                 }
             }

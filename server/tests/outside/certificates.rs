@@ -8,8 +8,10 @@ use crate::clients::succeeds;
 use crate::common::ensemble::{Ensemble, Implementation, debians_zookeeper};
 use crate::common::tls::{self, options};
 use crate::common::trials::{Test, test};
-use crate::common::{Server, temp_dir};
+use crate::common::{Server, WAIT_MAX, temp_dir};
 use crate::tls::{NETTY, other_with_netty};
+use corral_net::Endpoint;
+use corral_net::client::four_letter_word;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -25,14 +27,17 @@ const KEYS: [(&str, &str); 5] = [("rsa", RSA), ("p256", P256), ("p384", P384), (
 const CA: &str = "basicConstraints=critical,CA:TRUE";
 const LEAF: &str = "basicConstraints=CA:FALSE";
 
+/// A test. The argument is the Java server.
+type Scene = fn(&Implementation);
+
 /// The tests of this module.
 pub(crate) fn tests() -> Vec<Test> {
     let apache =
         other_with_netty().or_else(debians_zookeeper).filter(|_| succeeds(Command::new("openssl").arg("version")));
     let missing = apache.is_none().then(|| "needs openssl, Java, and the jars of ZooKeeper and netty".to_owned());
-    let scenes: [(&str, fn(&Implementation)); 2] =
+    let scenes: [(&str, Scene); 2] =
         [("chains_are_judged_as_java_does", chains), ("revocation_is_judged_as_java_does", revocation)];
-    let trial = |(name, scene): (&str, fn(&Implementation))| {
+    let trial = |(name, scene): (&str, Scene)| {
         let apache = apache.clone();
         test(name, missing.clone(), move || scene(&apache.expect("the test is not ignored")))
     };
@@ -172,10 +177,13 @@ impl Pki {
         // Regression: with TLS 1.2, a client must list the curve of the server's key, and members are clients of each other.
         let mut options = options(Some(&self.at("usual.pem")), &trusted);
         options.offer.set_versions("TLSv1.2");
-        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64;
-        addresses.iter().for_each(|address| _ = tls::connect(*address, &options.load(now).unwrap()).unwrap());
+        addresses.iter().for_each(|address| _ = tls::connect(*address, &options.load(now()).unwrap()).unwrap());
         corral
     }
+}
+
+fn now() -> i64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64
 }
 
 fn chains(apache: &Implementation) {
@@ -186,6 +194,14 @@ fn chains(apache: &Implementation) {
     versions_and_usages(&mut pki);
     constraints(&mut pki);
     pki.compare(apache, P384, "maxClientCnxns=0", "");
+    // Where a certificate stands for a host, even a common name that Java does not constrain must be permitted.
+    pki.run("cat '*.zk.example.pem' limited.crt >wildcard-server.pem");
+    let settings = tls::settings(&pki.at("wildcard-server.pem"), &pki.at("trust.pem"));
+    let server = Server::start(&pki.at("other-data"), &Vec::from_iter(settings.iter().map(String::as_str)));
+    let client = options(Some(&pki.at("usual.pem")), &pki.at("trust.pem")).load(now()).unwrap();
+    let endpoint = Endpoint::with_tls(server.secure.unwrap(), "a.zk.example", &client).unwrap();
+    let error = four_letter_word(endpoint, "srvr", WAIT_MAX).unwrap_err().to_string();
+    assert!(error.contains("the name constraints of its CA"), "{error}");
 }
 
 fn algorithms(pki: &mut Pki) {
@@ -268,6 +284,15 @@ fn constraints(pki: &mut Pki) {
     pki.intermediate("limited", "root", "", &[CA, permitted]);
     pki.intermediate("excluding", "root", "", &[CA, "nameConstraints=critical,excluded;DNS:zk.example"]);
     pki.intermediate("for-lab", "root", "", &[CA, "nameConstraints=critical,permitted;dirName:lab", "[lab]", "O=Lab"]);
+    pki.intermediate("excluding-one", "root", "", &[CA, "nameConstraints=critical,excluded;DNS:a.zk.example"]);
+    pki.intermediate("for-email", "root", "", &[CA, "nameConstraints=critical,permitted;email:apps.example"]);
+    pki.intermediate("demands-policy", "root", "", &[CA, "policyConstraints=requireExplicitPolicy:0"]);
+    pki.run(
+        "openssl req -new -key usual.key -subj '/CN=Bob S/emailAddress=bob@other.example' |
+           openssl x509 -req -CA for-email.crt -CAkey for-email.key | cat usual.key - >subject-email.pem
+         cp for-email.crt subject-email.chain",
+    );
+    pki.expect("subject-email", Refused);
     pki.intermediate("with-policy", "root", "", &[CA, "certificatePolicies=critical,1.2.3.4"]);
     pki.trusted("limited-root", "limited-root", P256, "", &[CA, permitted]);
     for (name, issuer, extensions, expected) in [
@@ -281,7 +306,16 @@ fn constraints(pki: &mut Pki) {
         ("zk1.example+address", "limited", &["subjectAltName=IP:10.1.2.3"], Refused),
         ("zk1.example+uri", "limited", &["subjectAltName=URI:spiffe://apps.example/a"], Refused),
         ("192.0.2.1", "limited", &[LEAF], Refused),
-        ("*.zk.example", "limited", &[LEAF], OnlyHereRefused("a wildcard in the common name")),
+        ("*.zk.example", "limited", &[LEAF], Served),
+        ("kafka_client", "limited", &[LEAF], Served),
+        (
+            "wildcard",
+            "excluding-one",
+            &["subjectAltName=DNS:*.zk.example"],
+            OnlyHereRefused("a wildcard that covers a host"),
+        ),
+        ("with-email", "for-email", &["subjectAltName=email:bob@apps.example"], OnlyHereRefused("e-mail addresses")),
+        ("needs-policy", "demands-policy", &[LEAF], OnlyHereServed("without the policy that")),
         ("a.zk.example", "excluding", &[LEAF], Refused),
         ("a.other.example", "excluding", &[LEAF], Served),
         (
@@ -339,6 +373,11 @@ fn revocation(apache: &Implementation) {
     ] {
         pki.client(name, issuer, &[&point(issuer)], expected);
     }
+    pki.trusted("trusted-ca", "root", P256, "", &[CA]);
+    pki.trusted("below-trusted-ca", "trusted-ca", P256, "", &[CA]);
+    pki.revoke("below-trusted-ca", "", true);
+    let in_store = OnlyHereRefused("below a revoked CA that is in the trust store");
+    pki.client("far-below-revoked", "below-trusted-ca", &[&point("below-trusted-ca")], in_store);
     pki.client("version-1", "root", &[], unknown);
     pki.client("revoked-version-1", "root", &[], Refused);
     pki.issue("foreign", "foreign", P256, "", &[CA]);
@@ -346,7 +385,7 @@ fn revocation(apache: &Implementation) {
     pki.expect("pinned", Served);
     // Regression: only the first list of a CA counted.
     pki.revoke("root", "", true);
-    pki.revoke("root", "revoked revoked-ca revoked-version-1", true);
+    pki.revoke("root", "revoked revoked-ca revoked-version-1 trusted-ca", true);
     pki.revoke("issuing", "revoked-below", true);
     pki.revoke("revoked-ca", "", true);
     pki.revoke("old-style", "revoked-old-style", false);

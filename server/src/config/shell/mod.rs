@@ -1,0 +1,324 @@
+//! Finds the values that a shell script such as `java.env` gives to variables, without executing it.
+//!
+//! It understands assignments, `export`, `unset`, quotes, `~`, `$NAME`, `${NAME:-default}`, and scripts that are read with `.` or
+//! `source`. It does not know what a command prints, or which branch of an `if` is taken.
+//!
+//! **Invariants**: nothing is guessed: text that cannot be known is marked as such (`value`), and whatever else is not understood is
+//! returned as a [`Doubt`]; time and memory are bounded, whatever the script says.
+//!
+//! **Not here**: which variables matter, and which doubts ([`super::java_flags`]).
+
+mod syntax;
+mod value;
+
+pub(super) use value::{OUTPUT, Place, UNKNOWN, Value, Word};
+
+use super::Environment;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use syntax::{Cursor, Flow, ends_word, name_len};
+
+/// Upper bound for the characters that are read and copied in all. A variable can double with each line.
+const WORK_MAX: usize = 4 << 20;
+/// Upper bound for scripts that read scripts, and for expansions within expansions.
+const DEPTH_MAX: usize = 16;
+/// Variables that Bash or ZooKeeper's scripts set by themselves.
+const PRESET: &str = "HOSTNAME HOSTTYPE OSTYPE UID EUID PPID RANDOM PWD BASH BASH_VERSION ZOOBINDIR ZOOKEEPER_PREFIX";
+/// Commands whose arguments may be assignments.
+const DECLARATIONS: [&str; 5] = ["export", "declare", "typeset", "readonly", "local"];
+
+/// Something in a script that is not understood.
+#[derive(Debug)]
+pub(super) enum Doubt {
+    /// A command, as it is written.
+    Command(Place, String),
+    /// A command that may set any variable, such as `eval`, or `source` with a path that is not known.
+    Opaque(Place),
+}
+
+/// The variables of a shell that reads scripts.
+pub(super) struct Shell<'a> {
+    read: &'a dyn Fn(&Path) -> io::Result<String>,
+    variables: BTreeMap<String, Value>,
+    exported: BTreeSet<String>,
+    /// `set -a` was there.
+    exports_all: bool,
+    /// Every value that was assigned, with its variable.
+    pub(super) assigned: Vec<(String, Value)>,
+    pub(super) doubts: Vec<Doubt>,
+    work: usize,
+    depth: usize,
+}
+
+/// Why a script cannot be read: the place, and the reason.
+pub(super) type Failure = (Place, String);
+
+/// Why a word cannot be read.
+enum Stop {
+    /// A quote or a bracket has no end.
+    Unclosed,
+    Failed(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Failed(failure)
+    }
+}
+
+impl<'a> Shell<'a> {
+    /// A shell with these variables. `read` reads scripts.
+    pub(super) fn new(environment: &Environment, read: &'a dyn Fn(&Path) -> io::Result<String>) -> Shell<'a> {
+        let (variables, assigned, doubts) = Default::default();
+        let exported = environment.keys().cloned().collect();
+        let mut shell = Shell { read, variables, exported, exports_all: false, assigned, doubts, work: 0, depth: 0 };
+        PRESET.split(' ').for_each(|name| shell.set(name, &UNKNOWN.to_string()));
+        environment.iter().for_each(|(name, text)| shell.set(name, text));
+        shell
+    }
+
+    /// The value of a variable. Empty if it is not set.
+    pub(super) fn get(&self, name: &str) -> Value {
+        self.variables.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Returns true if programs get this variable.
+    pub(super) fn is_exported(&self, name: &str) -> bool {
+        self.exported.contains(name)
+    }
+
+    /// Sets a variable.
+    pub(super) fn set(&mut self, name: &str, text: &str) {
+        self.variables.insert(name.to_owned(), Value::new(text, &format!("${name}").into()));
+    }
+
+    /// Reads a script, if it exists. Without `is_certain`, the shell may or may not read it.
+    pub(super) fn source(&mut self, path: &Path, is_certain: bool) -> Result<(), Failure> {
+        let place: Place = path.display().to_string().into();
+        let text = match (self.read)(path) {
+            Ok(text) => text,
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(()),
+            Err(error) => return Err((place, format!("cannot be read: {error}"))),
+        };
+        self.depth += 1;
+        self.charge(text.len(), &place)?;
+        let (mut cursor, mut flow) = (Cursor::new(path, &text), Flow::default());
+        flow.is_lost = !is_certain;
+        while !cursor.rest.is_empty() {
+            let (start, place) = (cursor.rest, cursor.place.clone());
+            match self.command(&mut cursor, &mut flow) {
+                Ok(true) => {}
+                Ok(false) | Err(Stop::Unclosed) => self.doubts.push(Doubt::Command(place, cursor.since(start).into())),
+                Err(Stop::Failed(failure)) => return Err(failure),
+            }
+            flow.separate(&mut cursor);
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+
+    /// Counts work, and checks the bounds.
+    fn charge(&mut self, work: usize, place: &Place) -> Result<(), Failure> {
+        self.work += work;
+        match self.depth <= DEPTH_MAX && self.work <= WORK_MAX {
+            true => Ok(()),
+            false => Err((place.clone(), "the script is too large, or nests too deeply; shorten it".into())),
+        }
+    }
+
+    /// Reads one command up to its separator. Returns false if it is not understood.
+    fn command(&mut self, cursor: &mut Cursor<'_>, flow: &mut Flow) -> Result<bool, Stop> {
+        let (place, is_certain, mut tested) = (cursor.place.clone(), flow.conditions() == 0, flow.tested.take());
+        // The words that are no assignments and no keywords, and the values that the assignments have replaced.
+        let (mut words, mut replaced) = (Vec::<String>::new(), Vec::new());
+        let (assigned, mut is_negated) = (self.assigned.len(), false);
+        loop {
+            while cursor.eat(" ") || cursor.eat("\t") || cursor.eat("\\\n") {}
+            if cursor.peek().is_none_or(|c| c == '#' || ends_word(c)) {
+                break;
+            }
+            let after_name = &cursor.rest[name_len(cursor.rest)..];
+            let is_assignment =
+                after_name.len() < cursor.rest.len() && (after_name.starts_with('=') || after_name.starts_with("+="));
+            if is_assignment && words.first().is_none_or(|program| DECLARATIONS.contains(&program.as_str())) {
+                let (place, name) = (cursor.place.clone(), cursor.name());
+                let mut value = if cursor.eat("+") { self.copy(&name, &place)? } else { Value::default() };
+                cursor.eat("=");
+                value.0.extend(self.word(cursor, None)?.0);
+                words.extend(words.first().map(|_| name.clone()));
+                replaced.push((name.clone(), self.assign(&name, value, &place, flow)?));
+                continue;
+            }
+            let word = self.word(cursor, None)?.text();
+            match (words.first().map(String::as_str), word.as_str()) {
+                (None, "then" | "do") => {}
+                (None, "else" | "elif" | "!") => (tested, is_negated) = (None, true),
+                (None, "if" | "while" | "until" | "{") | (Some("function"), "{") => {
+                    flow.blocks.push(word == "{");
+                    words.clear();
+                }
+                (None, "fi" | "done" | "esac" | "}") => _ = flow.blocks.pop(),
+                _ => words.push(word),
+            }
+        }
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let declares = words.first().is_none_or(|program| DECLARATIONS.contains(program));
+        let is_in_subshell =
+            ["|", "&"].iter().any(|it| cursor.rest.starts_with(it) && !cursor.rest[1..].starts_with(it));
+        if !declares || is_in_subshell {
+            // Such assignments hold only for this command.
+            self.assigned.truncate(assigned);
+            for (name, old) in replaced.into_iter().rev() {
+                self.variables.remove(&name);
+                self.variables.extend(old.map(|old| (name, old)));
+            }
+        }
+        if let Some(at) = words.iter().position(|word| word.starts_with("<<") && !word.starts_with("<<<")) {
+            let end = Some(words[at].trim_start_matches(['<', '-'])).filter(|end| !end.is_empty());
+            flow.document_end = end.or(words.get(at + 1).copied()).map(str::to_owned);
+        }
+        match words[..] {
+            [] => flow.tested = tested,
+            ["[" | "[[", "-f" | "-e" | "-r" | "-s", path, _] | ["test", "-f" | "-e" | "-r" | "-s", path] => {
+                flow.tested = (is_certain && !is_negated).then(|| path.to_owned());
+            }
+            ["." | "source", path, ..] => {
+                let is_beside = cursor.path.parent().is_some_and(|dir| Path::new(path).starts_with(dir));
+                match path.contains([UNKNOWN, OUTPUT, '*', '?', '[']) || !path.starts_with('/') && !is_beside {
+                    true => self.doubts.push(Doubt::Opaque(place)),
+                    // A script that is missing changes nothing, so a test for it is no condition.
+                    false => {
+                        self.source(Path::new(path), flow.conditions() <= usize::from(tested.as_deref() == Some(path)))?
+                    }
+                }
+            }
+            _ => self.run(&words, &place, flow)?,
+        }
+        let is_name =
+            |word: &&str| word.trim_start_matches('-').bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        Ok(declares && !is_in_subshell && words.iter().all(is_name))
+    }
+
+    /// Does what a command other than `source` does to the variables and to the flow.
+    fn run(&mut self, words: &[&str], place: &Place, flow: &mut Flow) -> Result<(), Failure> {
+        let Some((program, arguments)) = words.split_first() else { return Ok(()) };
+        let names = || arguments.iter().filter(|word| !word.is_empty() && name_len(word) == word.len());
+        match *program {
+            "case" => flow.blocks.push(false),
+            "for" | "select" | "read" | "mapfile" => {
+                let is_loop = matches!(*program, "for" | "select");
+                for name in names().take(if is_loop { 1 } else { usize::MAX }) {
+                    self.assign(name, Value(vec![(OUTPUT, place.clone())]), place, flow)?;
+                }
+                flow.blocks.extend(is_loop.then_some(false));
+            }
+            "unset" => {
+                for name in names() {
+                    self.assign(name, Value::default(), place, flow)?;
+                    if flow.conditions() == 0 {
+                        self.variables.remove(*name);
+                    }
+                }
+            }
+            "return" => flow.is_lost |= !flow.blocks.contains(&true),
+            "set" => self.exports_all |= arguments.contains(&"-a") || arguments == ["-o", "allexport"],
+            "eval" => self.doubts.push(Doubt::Opaque(place.clone())),
+            _ if !DECLARATIONS.contains(program) => {}
+            _ if arguments.iter().any(|word| word.contains(['=', UNKNOWN, OUTPUT])) => {
+                self.doubts.push(Doubt::Opaque(place.clone()))
+            }
+            _ if *program == "export" || arguments.contains(&"-x") => {
+                self.exported.extend(names().map(|name| (*name).to_owned()))
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the value that it replaces.
+    fn assign(&mut self, name: &str, mut new: Value, place: &Place, flow: &Flow) -> Result<Option<Value>, Failure> {
+        if flow.conditions() > 0 {
+            new = self.copy(name, place)?.or(&new, place);
+        }
+        if self.exports_all {
+            self.exported.insert(name.to_owned());
+        }
+        self.assigned.push((name.to_owned(), new.clone()));
+        Ok(self.variables.insert(name.to_owned(), new))
+    }
+
+    /// A copy of a variable's value.
+    fn copy(&mut self, name: &str, place: &Place) -> Result<Value, Failure> {
+        let value = self.get(name);
+        self.charge(value.0.len(), place).map(|()| value)
+    }
+
+    /// Reads and expands a word, or with `close` the text up to that character.
+    fn word(&mut self, cursor: &mut Cursor<'_>, close: Option<char>) -> Result<Value, Stop> {
+        let (mut value, mut quote) = (Value::default(), None);
+        if cursor.rest.starts_with("~/") && cursor.eat("~") {
+            value = self.variables.get("HOME").cloned().unwrap_or_else(|| Value(vec![(UNKNOWN, cursor.place.clone())]));
+            self.charge(value.0.len(), &cursor.place)?;
+        }
+        loop {
+            if quote.is_none() && close.is_none() && cursor.peek().is_none_or(ends_word) {
+                return Ok(value);
+            }
+            let (place, start) = (cursor.place.clone(), cursor.rest);
+            match (cursor.take().ok_or(Stop::Unclosed)?, quote) {
+                (c, None) if Some(c) == close => return Ok(value),
+                (c, Some(open)) if c == open => quote = None,
+                (c, Some('\'')) => value.0.push((c, place)),
+                (c @ ('"' | '\''), None) => quote = Some(c),
+                ('\\', _) if cursor.eat("\n") => {}
+                ('\\', _) if quote.is_none() || cursor.rest.starts_with(['$', '`', '"', '\\']) => {
+                    value.0.extend(cursor.take().map(|c| (c, place)));
+                }
+                (c @ ('$' | '`'), _) => match self.expansion(cursor, c)? {
+                    Some(expanded) => value.0.extend(expanded.0),
+                    None => {
+                        value.0.push((OUTPUT, place.clone()));
+                        self.doubts.push(Doubt::Command(place, cursor.since(start).to_owned()));
+                    }
+                },
+                (c, _) => value.0.push((c, place)),
+            }
+        }
+    }
+
+    /// Expands what follows a dollar sign or a backtick. `None`: only a command, or a feature that is missing here, could tell.
+    fn expansion(&mut self, cursor: &mut Cursor<'_>, sign: char) -> Result<Option<Value>, Stop> {
+        let (place, start) = (cursor.place.clone(), cursor.rest);
+        if sign == '`' || cursor.eat("(") {
+            let skipped = if sign == '`' { cursor.skip_to(None, '`') } else { cursor.skip_to(Some('('), ')') };
+            skipped.ok_or(Stop::Unclosed)?;
+            // This is how a script finds its own directory.
+            let command = cursor.since(start).replace(['"', '{', '}', '(', ')', '`'], "").replace("[0]", "");
+            let dir = cursor.path.parent().filter(|_| command == "dirname $BASH_SOURCE");
+            return Ok(dir.map(|dir| Value::new(&dir.to_string_lossy(), &place)));
+        }
+        let has_braces = cursor.eat("{");
+        let name = cursor.name();
+        if name.is_empty() && !has_braces {
+            return Ok(Some(Value::new("$", &place)));
+        }
+        let (value, is_set) = (self.copy(&name, &place)?, self.variables.contains_key(&name));
+        if !has_braces || cursor.eat("}") {
+            return Ok(Some(if is_set { value } else { Value(vec![(UNKNOWN, place)]) }));
+        }
+        let has_value = if cursor.eat(":") { !value.0.is_empty() } else { is_set };
+        let is_default = cursor.eat("-");
+        if !is_default && !cursor.eat("+") {
+            return cursor.skip_to(Some('{'), '}').map(|()| None).ok_or(Stop::Unclosed);
+        }
+        self.depth += 1;
+        let other = self.word(cursor, Some('}'));
+        self.depth -= 1;
+        Ok(Some(match (other?, value.is_uncertain()) {
+            (other, true) => (if is_default { value } else { Value::default() }).or(&other, &place),
+            (other, false) if has_value != is_default => other,
+            _ => value,
+        }))
+    }
+}

@@ -1,0 +1,125 @@
+//! The position in a shell script, and whether the commands there are executed for certain.
+//!
+//! **Not here**: what the commands do ([`super`]).
+
+use super::value::Place;
+use std::path::Path;
+
+/// The rest of a script.
+pub(super) struct Cursor<'a> {
+    pub(super) path: &'a Path,
+    pub(super) rest: &'a str,
+    line: usize,
+    pub(super) place: Place,
+}
+
+impl<'a> Cursor<'a> {
+    pub(super) fn new(path: &'a Path, text: &'a str) -> Cursor<'a> {
+        Cursor { path, rest: text, line: 1, place: format!("{}:1", path.display()).into() }
+    }
+
+    /// What was taken since the rest was `start`.
+    pub(super) fn since(&self, start: &'a str) -> &'a str {
+        &start[..start.len() - self.rest.len()]
+    }
+
+    /// Takes the rest of the line, without its end.
+    pub(super) fn line(&mut self) -> &'a str {
+        let (line, rest) = self.rest.split_at(self.rest.find('\n').unwrap_or(self.rest.len()));
+        self.rest = rest;
+        line
+    }
+
+    pub(super) fn peek(&self) -> Option<char> {
+        self.rest.chars().next()
+    }
+
+    pub(super) fn take(&mut self) -> Option<char> {
+        let c = self.peek()?;
+        self.rest = &self.rest[c.len_utf8()..];
+        if c == '\n' {
+            self.line += 1;
+            self.place = format!("{}:{}", self.path.display(), self.line).into();
+        }
+        Some(c)
+    }
+
+    pub(super) fn eat(&mut self, text: &str) -> bool {
+        let is_next = self.rest.starts_with(text);
+        text.chars().filter(|_| is_next).for_each(|_| _ = self.take());
+        is_next
+    }
+
+    /// The name of a variable, which may be empty.
+    pub(super) fn name(&mut self) -> String {
+        let (name, rest) = self.rest.split_at(name_len(self.rest));
+        self.rest = rest;
+        name.to_owned()
+    }
+
+    /// Goes on behind the next `close` that no `open` has matched. `None` if there is none.
+    pub(super) fn skip_to(&mut self, open: Option<char>, close: char) -> Option<()> {
+        let mut depth = 1;
+        while depth > 0 {
+            match self.take()? {
+                '\\' => _ = self.take(),
+                c if c == close => depth -= 1,
+                c => depth += usize::from(Some(c) == open),
+            }
+        }
+        Some(())
+    }
+}
+
+/// The length of the variable name with which a text begins.
+pub(super) fn name_len(text: &str) -> usize {
+    text.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'_').count()
+}
+
+pub(super) fn ends_word(c: char) -> bool {
+    matches!(c, ' ' | '\t' | '\n' | ';' | '&' | '|' | '(' | ')')
+}
+
+/// The conditions around the commands at the cursor.
+#[derive(Default)]
+pub(super) struct Flow {
+    /// The open blocks. True for braces, which enclose functions.
+    pub(super) blocks: Vec<bool>,
+    subshells: usize,
+    /// An `&&`, `||` or `|` has come before in this list of commands.
+    is_chained: bool,
+    /// The rest of the script may not be executed.
+    pub(super) is_lost: bool,
+    /// The last command was `[ -f PATH ]` with this path, under no other condition.
+    pub(super) tested: Option<String>,
+    /// The line that ends the here-document after this line.
+    pub(super) document_end: Option<String>,
+}
+
+impl Flow {
+    /// The number of conditions. Without any, a command is executed for certain.
+    pub(super) fn conditions(&self) -> usize {
+        self.blocks.len() + self.subshells + usize::from(self.is_chained) + usize::from(self.is_lost)
+    }
+
+    /// Takes the separators, comments and here-documents up to the next command.
+    pub(super) fn separate(&mut self, cursor: &mut Cursor<'_>) {
+        // A line that ends with `&&` goes on in the next one.
+        let mut has_operator = false;
+        while let Some(c) = cursor.peek().filter(|c| *c == '#' || ends_word(*c)) {
+            cursor.take();
+            match c {
+                '#' => _ = cursor.line(),
+                '&' => (self.is_chained, has_operator) = (true, true),
+                '|' => (self.is_chained, has_operator, self.tested) = (true, true, None),
+                '\n' | ';' => self.is_chained = has_operator,
+                '(' => self.subshells += 1,
+                ')' => self.subshells = self.subshells.saturating_sub(1),
+                _ => {}
+            }
+            if let Some(end) = self.document_end.take_if(|_| c == '\n') {
+                while cursor.line().trim() != end && cursor.take().is_some() {}
+            }
+        }
+    }
+}
