@@ -57,7 +57,10 @@ impl World {
         let follows_at_once = self.now - process.turned_at[core] < AT_ONCE;
         process.turned_at[core] = self.now;
         let is_restless = cause == Cause::WakeUp || cause == Cause::Timer && follows_at_once;
-        process.turns_without_input[core] = if is_restless { process.turns_without_input[core] + 1 } else { 0 };
+        // A burst of input queues one wake-up for each turn. An eventfd would coalesce them, so those that an earlier turn has
+        // served do not count.
+        let counts = u32::from(is_due || cause != Cause::WakeUp);
+        process.turns_without_input[core] = if is_restless { process.turns_without_input[core] + counts } else { 0 };
         assert!(
             process.turns_without_input[core] < RESTLESS_MAX,
             "spinning: a core takes turn after turn without input"
