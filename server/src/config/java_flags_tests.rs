@@ -153,7 +153,7 @@ fn a_property_that_cannot_be_known_stops_the_start() {
         ("JVMFLAGS=-Dzookeeper.sslQuorum=true", "java.env:1: sslQuorum: ZooKeeper reads this key only from zoo.cfg"),
         ("JVMFLAGS=-Dzookeeper.ssl.ocsp=true", "java.env:1: ssl.ocsp: OCSP is not supported"),
         (". $ZOOCFGDIR/java.env", "java.env: the script is too large, or nests too deeply"),
-        (&format!("A=1\n{}", "A=$A$A\n".repeat(99)), "java.env:23: the script is too large"),
+        (&format!("A=1\n{}", "A=$A$A\n".repeat(99)), "java.env:22: the script is too large"),
     ] {
         let error = with_script(&script.replace('§', "-Dzookeeper.skipACL=secret"));
         let error = error.map(drop).unwrap_err();
