@@ -338,9 +338,12 @@ impl World {
 
     fn settle(&mut self) {
         let began = self.now;
-        let until = |world: &mut World, most: Duration, what: &str, is_done: &dyn Fn(&World) -> bool| {
+        // The tree shrinks when sessions expire, but a transfer that has begun still carries their ephemeral nodes.
+        let mut sending_time = Duration::ZERO;
+        let mut until = |world: &mut World, most: Duration, what: &str, is_done: &dyn Fn(&World) -> bool| {
             while !is_done(world) {
-                let most = most + 3 * world.sending_time();
+                sending_time = sending_time.max(world.sending_time());
+                let most = most + 3 * sending_time;
                 assert!(world.now < began + most, "liveness: {what} {} ms after the last fault", most.as_millis());
                 world.step();
             }
