@@ -41,7 +41,7 @@ use crate::coverage::Probe;
 use crate::disk::files::Files;
 use crate::disk::place::OpenedDir;
 use crate::disk::removal;
-use crate::disk::replace_file::make_dir;
+use crate::disk::replace_file::{make_dir, sync_dir};
 use crate::error::StorageError;
 use belonging::Missing;
 use corral_proto::Zxid;
@@ -174,6 +174,9 @@ impl History {
             Probe::SnapshotInstallResumed.hit();
             tracing::info!("finished replacing the history by the leader's snapshot of {zxid}");
         }
+        // A killed process may have named its last snapshot without syncing the directory. The log is about to continue from
+        // that snapshot, and retention to delete what it covers, so a power loss must not undo the rename.
+        sync_dir(&*self.files, &snapshots)?;
         let restored = restore::restore(&snapshots, &log, seed, progress)?;
         restored.damage().iter().for_each(|damage| scrub::keep(&*self.files, damage));
         self.check_end(&restored)?;

@@ -8,9 +8,12 @@ use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{LogIo, LogSync};
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::history::places::LOG_DIR;
+use corral_engine::history::restore::restore;
 use corral_engine::history::{History, Places, adoption};
+use corral_engine::snapshot::format::Compression;
+use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::segment;
-use corral_engine::{StorageError, Tree};
+use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::{ServerId, Zxid};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -18,6 +21,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tempfile::TempDir;
 
 /// Where server 1 keeps its data, with the log on a disk of its own.
@@ -65,6 +69,32 @@ fn lose_history(places: &Places) {
     bytes[4096 + 100] ^= 1;
     fs::write(path, bytes).unwrap();
     assert_eq!(start(real(), places.clone()).unwrap(), (Zxid::ZERO, true));
+}
+
+/// Regression: a member was killed between the rename of a snapshot and the sync of its directory. It restarted from that snapshot,
+/// a power loss undid the rename, and the log that continued from it was corrupt.
+#[test]
+fn a_start_makes_the_snapshot_that_it_loads_durable() {
+    let survives = |seed: u64, restarts: bool| {
+        let home = member();
+        let places = places(home.path());
+        let dir = places.snapshot_dir();
+        let tree = RwLock::new(restore(&dir, &places.log_dir(), 1, |_| ()).unwrap().tree);
+        let options =
+            SnapshotOptions { files: real(), dir: dir.clone(), compression: Compression::None, rate_limit: 0 };
+        let path = take(&options, &tree, 0, &AtomicBool::new(false)).unwrap().unwrap().path;
+        let unnamed = path.with_extension("new");
+        fs::rename(&path, &unnamed).unwrap();
+        let sim_disk = SimulatedDisk::new(home.path(), seed);
+        sim_disk.rename(&unnamed, &path).unwrap();
+        if restarts {
+            assert_eq!(start(Arc::new(sim_disk.clone()), places).unwrap(), (Zxid(4), false));
+        }
+        sim_disk.lose_power();
+        !snapshot::list(&dir).unwrap().is_empty()
+    };
+    assert!((0..20).any(|seed| !survives(seed, false)), "the rename alone is not durable");
+    assert!((0..20).all(|seed| survives(seed, true)));
 }
 
 #[test]
