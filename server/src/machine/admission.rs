@@ -19,7 +19,6 @@ use crate::budget::Bounds;
 use crate::mutation::{self, Mutation};
 use crate::replica::Replica;
 use corral_engine::txnlog::GroupCommit;
-use std::time::Duration;
 
 /// The writes of this member's clients that wait on `core-0`.
 pub(super) struct Admission {
@@ -28,10 +27,8 @@ pub(super) struct Admission {
     pub(super) own: RequestBatch,
     /// The batch that is being admitted, from any core.
     pub(super) current: RequestBatch,
-    /// Forwarded requests wait on a link, or did so at the last look.
+    /// Forwarded requests wait on a link, or did so when the links were last polled.
     pub(super) has_deferred: bool,
-    /// The last time at which the forwarded requests that wait took less than half of one link's bound.
-    uncongested_at: Duration,
     /// By how many bytes the cores are ahead of the learners, while writes of both wait.
     cores_lead: isize,
     /// The number of cores beside `core-0`. They share one queue.
@@ -48,7 +45,6 @@ impl Admission {
             own: batch(),
             current: batch(),
             has_deferred: false,
-            uncongested_at: Duration::ZERO,
             cores_lead: 0,
             other_cores: cores - 1,
             until_own_turn: cores - 1,
@@ -79,14 +75,6 @@ impl Admission {
         let lead = self.cores_lead + if is_forwarded { -(bytes as isize) } else { bytes as isize };
         let is_contended = self.has_deferred && !(is_forwarded && self.current.is_empty());
         self.cores_lead = if is_contended { lead } else { 0 };
-    }
-
-    /// Returns true if the links have been congested for a `tick`. `deferred` are the bytes that wait on them now.
-    pub(super) fn must_shed(&mut self, deferred: usize, tick: Duration, now: Duration) -> bool {
-        if deferred < self.bounds.learner / 2 {
-            self.uncongested_at = now;
-        }
-        now >= self.uncongested_at + tick
     }
 
     /// Makes the next waiting batch the current one, if that is used up. `other` takes the next batch of another core.
@@ -139,15 +127,5 @@ mod tests {
             admission.own.is_empty()
         };
         assert_eq!((1..=200).filter(is_own_turn).collect::<Vec<_>>(), [64, 128, 192]);
-    }
-
-    /// Regression: each acknowledgement that got through admitted one write, and then the link was not read for another tick.
-    #[test]
-    fn an_admitted_write_does_not_end_the_congestion() {
-        let (mut admission, full, s) =
-            (Admission::new(Bounds::PRODUCTION, 1), Bounds::PRODUCTION.learner, Duration::from_secs);
-        let waiting = [(0, 10), (full, 11), (full - 1, 12), (full, 13), (full / 4, 14), (full, 15)];
-        let sheds = waiting.map(|(deferred, at)| admission.must_shed(deferred, s(2), s(at)));
-        assert_eq!(sheds, [false, false, true, true, false, false]);
     }
 }

@@ -15,8 +15,10 @@ use corral_proto::peer::learner::ForwardedRequest;
 use corral_proto::{Jute, OpCode, SessionId};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
-/// Writes of more than the first size are shed first, in bytes. Shedding one of at most the second size would free nothing.
+/// Shedding makes two passes over the queue, and each sheds the writes whose body has more bytes than its entry here. The first
+/// spares small writes, which free little memory. The second sheds every write that has not been shed yet.
 const SHED_ABOVE: [usize; 2] = [1 << 10, 0];
 
 /// The waiting requests of one link.
@@ -26,8 +28,10 @@ pub(super) struct DeferredRequests {
     pub(super) bytes: Budget,
     /// How many of them each session has.
     sessions: BTreeMap<SessionId, usize>,
-    /// For each size of [`SHED_ABOVE`], how many of the first requests have no larger write among them.
+    /// For each pass of [`SHED_ABOVE`], the index in `requests` at which it resumes. No request is examined twice by a pass.
     searched: [usize; 2],
+    /// Since when the queue has been at least half full.
+    congested_since: Option<Duration>,
 }
 
 /// The memory of a deferred request.
@@ -48,6 +52,7 @@ impl DeferredRequests {
             bytes: Budget::new(max),
             sessions: BTreeMap::new(),
             searched: [0; 2],
+            congested_since: None,
         }
     }
 
@@ -66,6 +71,13 @@ impl DeferredRequests {
         self.bytes.hold(bytes_of(&message));
         *self.sessions.entry(session_of(&message)).or_default() += 1;
         self.requests.push_back(Message { data: copy(message.data), auth: copy(message.auth), ..message });
+    }
+
+    /// Returns true if the queue is full and has been at least half full for a `tick`. Call it in every event-loop iteration.
+    pub(super) fn must_shed(&mut self, tick: Duration, now: Duration) -> bool {
+        let is_congested = self.bytes.held() >= self.bytes.max() / 2;
+        self.congested_since = is_congested.then(|| self.congested_since.unwrap_or(now));
+        self.bytes.is_full() && self.congested_since.is_some_and(|since| now >= since + tick)
     }
 
     /// Sheds the oldest writes, the large ones first, until the queue is below its bound. Returns false if that is not enough.
@@ -106,6 +118,19 @@ impl DeferredRequests {
 mod tests {
     use super::*;
     use corral_proto::{Xid, Zxid};
+
+    /// Regression: each acknowledgement that got through admitted one write, and then the link was not read for another tick.
+    #[test]
+    fn only_draining_half_of_the_queue_ends_the_congestion() {
+        let write = || Message::with(PacketKind::Request, Zxid(-1), vec![0; 100]);
+        let (mut deferred, s) = (DeferredRequests::new(8 * bytes_of(&write())), Duration::from_secs);
+        let sheds = [(8, 10), (8, 11), (8, 12), (7, 13), (8, 14), (3, 15), (8, 16), (8, 18)].map(|(waiting, at)| {
+            while deferred.pop().is_some() {}
+            (0..waiting).for_each(|_| deferred.push(write()));
+            deferred.must_shed(s(2), s(at))
+        });
+        assert_eq!(sheds, [false, false, true, false, true, false, false, true]);
+    }
 
     /// Regression: shed writes became transactions at once, which took memory without a bound, or deadlocked at a bound.
     #[test]

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Size of the read buffer in bytes.
 const READ: usize = 256 << 10;
@@ -215,9 +216,12 @@ impl<S: Read + Write> Links<S> {
         Some((*id, message))
     }
 
-    /// Sheds waiting writes of each link that is not read because too many of them wait.
-    pub(super) fn shed(&mut self) {
-        for Link { deferred, remote, .. } in self.links.values_mut().filter(|link| link.deferred.bytes.is_full()) {
+    /// Sheds waiting writes of each link that has been congested for a `tick` and is not read because too many of them wait.
+    pub(super) fn shed(&mut self, tick: Duration, now: Duration) {
+        for Link { deferred, remote, .. } in self.links.values_mut() {
+            if !deferred.must_shed(tick, now) {
+                continue;
+            }
             let outcome = match deferred.shed() {
                 true => "some of them fail with ThrottledOp",
                 false => "its link is not read, so syncLimit may close it",

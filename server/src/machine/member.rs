@@ -242,9 +242,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Sheds writes of the links that are not read, if they have been congested for a tick ([`Admission`]).
     pub(super) fn shed(&mut self, now: Now) {
-        let Some(peers) = &mut self.peers else { return };
-        if self.admission.must_shed(peers.links.deferred_bytes(), self.options.tick, now.uptime) {
-            peers.links.shed();
+        if let Some(peers) = &mut self.peers {
+            peers.links.shed(self.options.tick, now.uptime);
         }
     }
 
