@@ -25,10 +25,19 @@ pub const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 7] = [
     ("tools", &["corral-proto", "corral-engine", "corral-net", "corral-server", "corral-lab"]),
 ];
 
-/// The top-level modules of large crates, lowest layer first. Each may use only those before it.
-pub const LAYERS: [(&str, &[&str]); 2] = [
+/// The modules directly below a large crate or module, lowest layer first. Each may use only those before it.
+pub const LAYERS: [(&str, &str, &[&str]); 3] = [
     (
         "server",
+        "process/",
+        &[
+            "host", "auth", "shared", "storage", "peers", "clients", "admin", "core", "security", "server", "banner",
+            "start", "embedded",
+        ],
+    ),
+    (
+        "server",
+        "",
         &[
             "mutation",
             "coverage",
@@ -47,6 +56,7 @@ pub const LAYERS: [(&str, &[&str]); 2] = [
     ),
     (
         "bench",
+        "",
         &[
             "statistics",
             "terminal",
@@ -202,22 +212,31 @@ pub fn forbidden_imports(krate: &str, text: &str) -> Vec<String> {
 /// Finds uses of modules in higher layers, and files without a layer. `name` is the path of a file from the `src` directory of
 /// `krate`. Crates without [`LAYERS`] may do as they like.
 pub fn uses_above(krate: &str, name: &str, text: &str) -> Vec<String> {
-    let Some((_, layers)) = LAYERS.iter().find(|(layered, _)| *layered == krate) else { return Vec::new() };
-    let place = |room: &str| layers.iter().position(|known| *known == room);
-    let room = name.split(['/', '.']).next().unwrap_or_default();
-    let Some(own) = place(room) else {
-        let is_root = ["lib", "main"].contains(&room);
-        return (!is_root).then(|| format!("{krate}/src/{name}: {room} has no layer")).into_iter().collect();
+    let within = |(layered, parent, layers): &(&str, &'static str, &'static [&'static str])| {
+        Some((*parent, *layers, name.strip_prefix(parent).filter(|_| *layered == krate)?))
     };
     let code: Vec<&str> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-    let inline = code.iter().flat_map(|line| line.split("crate::").skip(1)).map(str::to_owned);
-    // These have no braces.
-    let imported =
-        imports(&code.join("\n")).into_iter().filter_map(|path| Some(path.strip_prefix("crate::")?.to_owned()));
-    let rooms: BTreeSet<String> =
-        inline.chain(imported).filter_map(|path| words(&path).next().map(str::to_owned)).collect();
-    let above = rooms.into_iter().filter(|room| place(room).is_some_and(|place| place > own));
-    above.map(|room| format!("{krate}/src/{name}: uses {room}, which is in a higher layer")).collect()
+    let inline = code.iter().flat_map(|line| line.split("crate::").skip(1)).map(|path| format!("crate::{path}"));
+    // Imports have their braces expanded.
+    let paths: Vec<String> = inline.chain(imports(&code.join("\n"))).collect();
+    let mut found = Vec::new();
+    for (parent, layers, rest) in LAYERS.iter().filter_map(within) {
+        let rank = |module: &str| layers.iter().position(|known| *known == module);
+        let module = rest.split(['/', '.']).next().unwrap_or_default();
+        let Some(own) = rank(module) else {
+            let is_root = ["lib", "main", "mod"].contains(&module);
+            found.extend((!is_root).then(|| format!("{krate}/src/{name}: {module} has no layer")));
+            continue;
+        };
+        let absolute = format!("crate::{}", parent.replace('/', "::"));
+        let relative = "super::".repeat(self::module(rest).len());
+        let below =
+            paths.iter().filter_map(|path| path.strip_prefix(&absolute).or_else(|| path.strip_prefix(&relative)));
+        let used: BTreeSet<&str> = below.filter_map(|path| words(path).next()).collect();
+        let above = used.into_iter().filter(|module| rank(module).is_some_and(|rank| rank > own));
+        found.extend(above.map(|module| format!("{krate}/src/{name}: uses {module}, which is in a higher layer")));
+    }
+    found
 }
 
 /// Finds import cycles between the files of one crate, each as the names of its modules. `files` has the path
@@ -337,6 +356,11 @@ mod tests {
         assert_eq!(uses_above("server", "requests/acl.rs", "fn a() { crate::replica::b() }\n").len(), 1);
         assert_eq!(uses_above("bench", "load/mod.rs", "use crate::{host::Machine, pages::draw};\n").len(), 1);
         assert_eq!(uses_above("bench", "loose.rs", "").len(), 1);
+        assert_eq!(
+            uses_above("server", "process/peers/a.rs", "use crate::process::core::B;\nuse super::admin;\n").len(),
+            1
+        );
+        assert_eq!(uses_above("server", "process/server.rs", "use super::start::start;\n").len(), 1);
         assert!(uses_above("bench", "main.rs", "").is_empty() && uses_above("engine", "loose.rs", "").is_empty());
     }
 

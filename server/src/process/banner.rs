@@ -1,11 +1,12 @@
 //! The banner that an operator sees at the start: where the server runs, who may use it, where its data is, and how it makes
 //! writes durable.
 
+use super::security;
+use super::server::Server;
+use super::storage::store::Store;
 use crate::admin::protected::owns_root;
 use crate::config::processors::listed;
 use crate::config::{Config, HostConfig, Https};
-use crate::process::store::Store;
-use crate::process::{Server, security};
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_engine::disk::durability::Durability;

@@ -1,7 +1,8 @@
 //! A whole server in the process of another program: the benchmark that is given no hosts, and tests.
 
+use super::host::host_defaults;
+use super::server::Server;
 use crate::config;
-use crate::process::{Server, host_defaults};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

@@ -2,10 +2,11 @@
 //!
 //! **Invariant**: the check loads the same files in the same way as a start does, and changes nothing.
 //!
-//! **Not here**: settings without effect ([`crate::config`]), loading each part ([`super::certificates`], [`super::logins`],
-//! [`super::peer_sasl`]).
+//! **Not here**: settings without effect ([`crate::config`]), loading each part ([`super::auth::certificates`], [`super::auth::logins`],
+//! [`super::peers::sasl`]).
 
-use super::{certificates, logins, peer_sasl};
+use super::auth::{certificates, logins};
+use super::peers::sasl;
 use crate::config::{Config, Https};
 use crate::requests::scheme::Scheme;
 use corral_net::tls::ClientAuth;
@@ -39,7 +40,7 @@ pub fn check(config: &Config) -> Result<Summary, String> {
     lines.extend(of_clients.map(|it| format!("certificate: {}", it.describe())));
     lines.extend(of_peers.map(|it| format!("certificate for other servers: {}", it.describe())));
     lines.extend(logins.map(|it| format!("sasl: {}", it.acceptors)));
-    lines.extend(peer_sasl::describe(config)?.map(|it| format!("sasl for other members: {it}")));
+    lines.extend(sasl::describe(config)?.map(|it| format!("sasl for other members: {it}")));
     Ok(Summary { lines, warnings })
 }
 

@@ -1,24 +1,26 @@
 //! What happens at a start, in order: the store is opened and locked, the tree restored, the ports of a member opened, and the
 //! threads started.
 //!
-//! **Not here**: what counts as a whole history ([`corral_engine::history`]); the threads ([`super::Server`]).
+//! **Not here**: what counts as a whole history ([`corral_engine::history`]); the threads ([`super::server::Server`]).
 
 #![expect(clippy::disallowed_methods, reason = "the duration of the recovery is only logged")]
 
+use super::auth::certificates;
+use super::auth::logins;
+use super::banner::{self, Described, TreeSize};
+use super::host::dedicated;
+use super::host::logging;
+use super::host::pinning::Pinning;
+use super::peers::handshake::PeerHandshake;
+use super::peers::ports::Ports;
+use super::security;
+use super::server::{Opened, Server};
+use super::storage::last_end;
+use super::storage::store::Store;
 use crate::admin::environment::{environment, user_name};
 use crate::admin::report::ServerFacts;
 use crate::config::Config;
 use crate::config::processors::listed;
-use crate::process::banner::{self, Described, TreeSize};
-use crate::process::certificates;
-use crate::process::dedicated;
-use crate::process::greetings::Greetings;
-use crate::process::last_end;
-use crate::process::logins;
-use crate::process::pinning::Pinning;
-use crate::process::ports::Ports;
-use crate::process::store::Store;
-use crate::process::{Opened, Server, logging, security};
 use crate::requests::audit::log_server;
 use corral_engine::StorageError;
 use corral_engine::history::restore::{Progress, Restored};
@@ -71,10 +73,10 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     warnings.extend(peer_certificates.iter().flat_map(|it| it.warnings()));
     let logins = logins::load(&config, &mut warnings).map_err(StartError::Sasl)?;
     logging::warn_of_settings(&warnings);
-    let greetings = config.members.as_ref().map(|_| Greetings::load(&config, peer_certificates.clone()));
+    let greetings = config.members.as_ref().map(|_| PeerHandshake::load(&config, peer_certificates.clone()));
     let greetings = greetings.transpose().map_err(StartError::Sasl)?;
     let mut store = Store::open(&config)?;
-    if logins.as_ref().is_some_and(|it| it.runs_aside) || greetings.as_ref().is_some_and(Greetings::uses_kerberos) {
+    if logins.as_ref().is_some_and(|it| it.runs_aside) || greetings.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
         logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
     }
     config.host = dedicated::claim(&config.host, &store.history.places().log_dir());

@@ -123,7 +123,7 @@ pub(crate) fn serve(plan: Plan) {
 }
 
 impl Core {
-    /// The loop of a core, as in `process/core.rs`.
+    /// The loop of a core, as in `process/core/event_loop.rs`.
     fn run(&mut self) {
         let shared = self.shared.clone();
         let (poll, wake_up) = &shared.sleepers[self.index];

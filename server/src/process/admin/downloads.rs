@@ -1,0 +1,325 @@
+//! Makes the snapshots that operators request over HTTP, in a thread, one at a time.
+//!
+//! A snapshot that is sent is exact and in Apache's format ([`crate::admin::exact_snapshot`]). It is made in files that
+//! have no name, so nothing is left when the server stops. One that stays on the server is an ordinary snapshot.
+//!
+//! **Invariants**: memory is bounded by [`CHANGES_MAX`] and the nodes changed meanwhile; the tree's lock is held for a
+//! few nodes at a time; writes to the disk are as slow as those of ordinary snapshots.
+
+#![expect(clippy::disallowed_methods, reason = "this is where the thread waits")]
+
+use crate::admin::exact_snapshot::{Walk, write_exact};
+use crate::admin::report::Extra;
+use crate::admin::storage::newest_snapshot;
+use crate::consensus::transfer::SnapshotEncoder;
+use crate::process::host::spawn;
+use crate::process::shared::Shared;
+use corral_engine::disk::pace::Pace;
+use corral_engine::txnlog::LiveLogReader;
+use corral_proto::Zxid;
+use crossbeam::channel::{Receiver, bounded};
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::ops::ControlFlow::Break;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Upper bound in bytes for the transactions that are applied while the tree is read.
+const CHANGES_MAX: usize = 256 << 20;
+/// Nodes and bytes that are read while the tree's lock is held once.
+const STEP: (usize, usize) = (64, 256 << 10);
+/// Pause between two looks at something that another thread does.
+const WAIT: Duration = Duration::from_millis(20);
+
+/// The snapshots of this server's operators.
+#[derive(Default)]
+pub(crate) struct Downloads {
+    current: Weak<()>,
+    /// When the newest one was requested.
+    last: Option<Duration>,
+}
+
+/// A snapshot that is being made. Dropping it cancels that.
+pub(crate) struct Download {
+    made: Receiver<Result<Made, Failed>>,
+    /// Present until the snapshot has been sent. Until then there is no other one.
+    pub(crate) hold: Arc<()>,
+}
+
+/// A complete snapshot.
+pub(crate) struct Made {
+    pub(crate) zxid: Zxid,
+    pub(crate) bytes: u64,
+    /// The contents, if they are to be sent.
+    pub(crate) file: Option<File>,
+}
+
+/// Why there is no snapshot.
+pub(crate) enum Failed {
+    /// The server does not serve clients.
+    NotServing,
+    /// One line for the operator.
+    Error(String),
+    /// Nobody waits for it any more.
+    Cancelled,
+}
+
+impl From<String> for Failed {
+    fn from(why: String) -> Failed {
+        Failed::Error(why)
+    }
+}
+
+impl Downloads {
+    /// Starts to make a snapshot. `None` if it is too early for another one.
+    pub(crate) fn start(
+        &mut self,
+        shared: &Arc<Shared>,
+        interval: Duration,
+        is_sent: bool,
+    ) -> Option<Result<Download, String>> {
+        let now = shared.uptime();
+        if self.current.strong_count() > 0 || self.last.is_some_and(|last| now < last + interval) {
+            return None;
+        }
+        let hold = Arc::new(());
+        (self.current, self.last) = (Arc::downgrade(&hold), Some(now));
+        let (outbox, made) = bounded(1);
+        let (shared, wanted) = (shared.clone(), self.current.clone());
+        let thread = spawn("download", move || {
+            let job = Job { shared: &shared, wanted };
+            let make = |served| if is_sent { job.exact(served) } else { job.ordinary() };
+            let _ = outbox.send(job.serves().and_then(make));
+            shared.http.iter().for_each(|http| http.wake());
+        });
+        Some(thread.map(|_| Download { made, hold }))
+    }
+}
+
+impl Download {
+    /// True if the result is there.
+    pub(crate) fn is_ready(&self) -> bool {
+        !self.made.is_empty()
+    }
+
+    /// The result, once.
+    pub(crate) fn take(&self) -> Option<Result<Made, Failed>> {
+        self.made.try_recv().ok()
+    }
+}
+
+struct Job<'a> {
+    shared: &'a Shared,
+    wanted: Weak<()>,
+}
+
+impl Job<'_> {
+    /// Waits until `is_done`.
+    fn wait(&self, is_done: impl Fn() -> bool) -> Result<(), Failed> {
+        while !is_done() {
+            self.go_on()?;
+            std::thread::sleep(WAIT);
+        }
+        Ok(())
+    }
+
+    fn go_on(&self) -> Result<(), Failed> {
+        match self.shared.stopping() || self.wanted.strong_count() == 0 {
+            true => Err(Failed::Cancelled),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that the server serves clients. Otherwise its tree may be incomplete. Returns the number of elections so far,
+    /// and the mode: a read-only server may find a leader without another election.
+    fn serves(&self) -> Result<(u64, &'static str), Failed> {
+        let asked = self.shared.want_reports(&[]);
+        self.wait(|| self.shared.reported(&asked))?;
+        let report = self.shared.report(&asked);
+        let replica = report.replica();
+        replica.mode().map(|mode| (replica.elections.count, mode)).ok_or(Failed::NotServing)
+    }
+
+    /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has said before.
+    fn exact(&self, served: (u64, &'static str)) -> Result<Made, Failed> {
+        let (shared, dir) = (self.shared, &self.shared.facts.snapshot_dir);
+        let mut image = Paced::create(dir, shared.config.snapshots.rate_limit)?;
+        let mut bytes = Vec::new();
+        let (start, mut walk) = {
+            let tree = shared.exchange.tree.read();
+            let start = tree.last_applied();
+            (start, SnapshotEncoder::new(&tree, start, &mut bytes))
+        };
+        let (end, digest) = loop {
+            self.go_on()?;
+            let tree = shared.exchange.tree.read();
+            let has_more = walk.step(&tree, STEP.0, STEP.1, &mut bytes);
+            let end = (tree.last_applied(), tree.digest());
+            drop(tree);
+            if bytes.len() >= STEP.1 || !has_more {
+                image.write_all(&bytes).map_err(|error| unwritten(dir, &error))?;
+                bytes.clear();
+            }
+            if !has_more {
+                break end;
+            }
+        };
+        // Another leader may have had the tree replaced meanwhile.
+        if self.serves()? != served {
+            return Err("the leader has changed while the tree was read; try again".to_owned().into());
+        }
+        // A leader's tree may be ahead of its log.
+        self.wait(|| shared.exchange.is_durable(end))?;
+        let changes = changes(&shared.facts.segment_dir, start, end)?;
+        let mut out = Paced::create(dir, shared.config.snapshots.rate_limit)?;
+        image.file.rewind().map_err(|error| unwritten(dir, &error))?;
+        write_exact(&mut image.file, Walk { start, end, digest }, &changes, &mut out)?;
+        out.file.rewind().map_err(|error| unwritten(dir, &error))?;
+        Ok(Made { zxid: end, bytes: out.pace.bytes(), file: Some(out.file) })
+    }
+
+    /// Lets the server take one of its own snapshots, unless the newest one has everything.
+    fn ordinary(&self) -> Result<Made, Failed> {
+        let shared = self.shared;
+        let upto = shared.exchange.tree.read().last_applied();
+        let (mut extra, mut failures) = (&[Extra::Snapshot][..], None);
+        loop {
+            let newest = newest_snapshot(&shared.facts.snapshot_dir).filter(|newest| newest.zxid >= upto);
+            if let Some(newest) = newest {
+                return Ok(Made { zxid: newest.zxid, bytes: newest.bytes, file: None });
+            }
+            let asked = shared.want_reports(std::mem::take(&mut extra));
+            self.wait(|| shared.reported(&asked))?;
+            let now = shared.report(&asked).replica().snapshot_failures;
+            if now > *failures.get_or_insert(now) {
+                return Err(Failed::Error("no snapshot was taken; the server's log says why".to_owned()));
+            }
+            std::thread::sleep(WAIT);
+        }
+    }
+}
+
+/// The encoded transactions after `start`, up to `end`.
+fn changes(dir: &Path, start: Zxid, end: Zxid) -> Result<Vec<Box<[u8]>>, String> {
+    if start == end {
+        return Ok(Vec::new());
+    }
+    let unread = |error| format!("cannot read the log: {error}");
+    let mut log = LiveLogReader::open(dir, start).map_err(unread)?;
+    let (mut txns, mut bytes) = (Vec::new(), 0);
+    let mut keep = |zxid: Zxid, txn: &[u8]| {
+        if (start.0 + 1..=end.0).contains(&zxid.0) && bytes <= CHANGES_MAX {
+            bytes += txn.len();
+            txns.push(txn.into());
+        }
+    };
+    while log.last() < end {
+        if let Break(stop) = log.next_batch(|record| keep(record.entry.header.zxid, record.bytes)).map_err(unread)? {
+            return Err(format!(
+                "cannot read the log up to transaction {end}: {stop}; try again after the next snapshot"
+            ));
+        }
+    }
+    if bytes > CHANGES_MAX {
+        let limit = CHANGES_MAX >> 20;
+        return Err(format!(
+            "clients wrote more than {limit} MiB while the tree was read; try again when they write less"
+        ));
+    }
+    Ok(txns)
+}
+
+fn unwritten(dir: &Path, error: &io::Error) -> Failed {
+    Failed::Error(format!("cannot write a snapshot in {}: {error}", dir.display()))
+}
+
+/// A file without a name that is written slowly, so that clients' writes to the same disk are not held up.
+struct Paced {
+    file: File,
+    pace: Pace,
+}
+
+impl Paced {
+    fn create(dir: &Path, limit: u64) -> Result<Paced, Failed> {
+        // If the server is killed before it removes the name, the next start does.
+        let path = dir.join("download.new");
+        let created = File::options().read(true).write(true).create(true).truncate(true).open(&path);
+        let file = created.and_then(|file| std::fs::remove_file(&path).map(|()| file));
+        let file = file.map_err(|error| unwritten(dir, &error))?;
+        Ok(Paced { file, pace: Pace::new(limit) })
+    }
+}
+
+impl Write for Paced {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let len = self.file.write(bytes)?;
+        self.pace.after(len as u64);
+        Ok(len)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consensus::log_range::LogRange;
+    use crate::consensus::transfer::{TransferError, read_log_range};
+    use corral_engine::disk::device::Device;
+    use corral_engine::disk::files::real;
+    use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
+    use corral_engine::txnlog::{Log, LogOptions, recover, segment};
+    use corral_proto::{ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid};
+    use std::os::unix::fs::FileExt;
+
+    /// A log of ten batches with one transaction each.
+    fn write_log(dir: &Path) {
+        let block = BlockSize::MAX;
+        let options = LogOptions {
+            files: real(),
+            dir: dir.to_owned(),
+            mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block, why: String::new() },
+            segment_bytes: 1 << 20,
+            pipeline_depth: 1,
+            group_commit_delay: Duration::ZERO,
+        };
+        let (wake, ready) = std::sync::mpsc::channel();
+        let device = Device::open(&options.mode).unwrap();
+        let wake = Arc::new(move || wake.send(()).unwrap_or_default());
+        let mut log = Log::open(&options, device, &recover(dir, |_| ()).unwrap(), wake).unwrap();
+        for zxid in 1..=10 {
+            let header = TxnHeader { session: SessionId(1), cxid: Xid(2), zxid: Zxid(zxid), time_ms: 3 };
+            log.group.append(&TxnEntry { header, txn: Txn::Delete { path: "/a" }, digest: None }, Duration::ZERO);
+            log.flush_blocking(&ready).unwrap();
+        }
+    }
+
+    /// Both know which transactions are durable, so a log that ends early is never taken for the whole.
+    #[test]
+    fn neither_a_download_nor_a_learner_gets_a_log_that_cannot_be_read_on() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        write_log(dir.path());
+        let range = |upto| {
+            let (sid, have, newest) = (ServerId(2), Zxid(3), Zxid(11));
+            LogRange { sid, have, have_crc: None, upto, newest, continues: false }
+        };
+        let sent = |upto| read_log_range(dir.path(), range(upto), |_| Ok::<_, ()>(())).map(|walk| walk.sent());
+        assert_eq!(changes(dir.path(), Zxid(3), Zxid(9)).unwrap().len(), 6);
+        assert!(matches!(sent(Zxid(9)), Ok(6)));
+        let (_, path) = segment::list(dir.path()).unwrap().remove(0);
+        // The header takes a block, and each batch another one.
+        let place = 7 * BlockSize::MAX.bytes() as u64;
+        File::options().write(true).open(&path).unwrap().write_all_at(b"damaged", place + 70).unwrap();
+        assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the damage is behind this");
+        let place = format!("{} is damaged at offset {}", path.display(), place + 64);
+        let why = changes(dir.path(), Zxid(3), Zxid(9)).unwrap_err();
+        assert!(why.contains(&place), "{why}");
+        match sent(Zxid(9)) {
+            Err(TransferError::Lacking(why)) => assert!(why.contains(&place), "{why}"),
+            _ => panic!("a part was sent as if it were all"),
+        }
+    }
+}

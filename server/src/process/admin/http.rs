@@ -1,0 +1,545 @@
+//! The `admin` thread: HTTP and HTTPS connections of operators and of their monitoring.
+//!
+//! One thread serves all connections and waits for none of them. Each connection carries one request. After
+//! every event, all connections are moved on as far as they go; each port has at most [`CONNS_MAX`]. HTTP libraries without an async
+//! runtime have a thread for each connection and no time limits, so idle clients could stop the monitoring.
+//!
+//! **Invariants**: a slow or hostile client cannot stop the others. When there is no room for a new connection
+//! or response, the oldest one is closed, but never one of the admin port for the metrics port. The rest of the server never waits for this thread.
+//!
+//! **Not here**: HTTP messages ([`crate::admin::http`]), the pages ([`crate::admin::pages`]), how a snapshot is made
+//! (`downloads`), how connections are closed for an operator (`shedding`).
+
+use super::downloads::{Download, Downloads, Failed, Made};
+use crate::admin::http::{Method, Request, Response};
+use crate::admin::pages::Page;
+use crate::admin::protected::Protected;
+use crate::admin::{Readings, SAMPLE_EVERY};
+use crate::config::{HttpConfig, Https};
+use crate::process::host::spawn;
+use crate::process::shared::reports::Wanted;
+use crate::process::shared::shedding::Shedding;
+use crate::process::shared::{Shared, WAKE_UP};
+use crate::requests::identity::Identities;
+use corral_net::WakeUp;
+use corral_net::listener;
+use corral_net::tls::{Certificate, Stream, begins_tls, with_quorum_keys};
+use mio::net::TcpStream;
+use mio::{Events, Interest, Poll, Token};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{IpAddr, Shutdown, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// Upper bound for the open connections of one port.
+const CONNS_MAX: usize = 32;
+/// Upper bound in bytes for all responses that are not sent yet, unless there is only one.
+const UNSENT_MAX: usize = 64 << 20;
+/// How long the cores may take to report. They answer at once, unless one is stuck.
+const REPORTS_WITHIN: Duration = Duration::from_secs(5);
+/// How long a closing connection is read. With unread bytes, the kernel would send a reset, and the client could
+/// lose the response.
+const DRAIN: Duration = Duration::from_secs(1);
+
+/// The listeners and connections of the `admin` thread.
+pub(crate) struct Http {
+    config: HttpConfig,
+    poll: Poll,
+    wake_up: Arc<WakeUp>,
+    listeners: Vec<Listener>,
+    /// The oldest one is first.
+    conns: Vec<Conn>,
+    readings: Readings,
+    sampling: Sampling,
+    downloads: Downloads,
+}
+
+/// The next sample for the lines on the status page.
+enum Sampling {
+    /// Only metrics are served.
+    Off,
+    /// It is taken at this time.
+    Due(Duration),
+    /// It waits for the reports.
+    Wanted(Wanted),
+}
+
+struct Listener {
+    socket: listener::Listener,
+    /// Only the metrics are served here.
+    only_metrics: bool,
+}
+
+struct Conn {
+    stream: Stream<TcpStream>,
+    remote: IpAddr,
+    only_metrics: bool,
+    /// When bytes were last received or sent.
+    moved: Duration,
+    state: State,
+}
+
+enum State {
+    /// Its first bytes will tell whether it uses TLS.
+    Arriving,
+    Receiving(Vec<u8>),
+    /// The page waits for the reports of all cores, which answer the request with this number.
+    Waiting {
+        page: Page,
+        is_head: bool,
+        wanted: Wanted,
+    },
+    /// The snapshot that was requested is being made.
+    Making {
+        command: Protected,
+        is_head: bool,
+        download: Download,
+    },
+    /// Client connections are being closed.
+    Shedding(Shedding),
+    /// The next bytes of the response, and how many of them are sent. The file follows.
+    Sending(Vec<u8>, usize, Option<Rest>),
+    Draining,
+}
+
+/// A snapshot that is being sent.
+struct Rest {
+    file: File,
+    /// There is no other snapshot until this one is sent.
+    _hold: Arc<()>,
+}
+
+impl Http {
+    /// Opens the configured ports. `None` if there are none. A port that cannot be opened is only a warning, as in
+    /// an ensemble of Apache's: clients can be served without it.
+    ///
+    /// # Errors
+    /// The system refuses a poll.
+    pub(crate) fn open(config: &HttpConfig) -> io::Result<Option<Http>> {
+        let poll = Poll::new()?;
+        let mut listeners = Vec::new();
+        for (address, key, only_metrics) in
+            [(&config.admin, "admin.serverPort", false), (&config.metrics, "metricsProvider.httpPort", true)]
+        {
+            let Some((host, port)) = address else { continue };
+            let opened = listen(host, *port).and_then(|mut socket| {
+                poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
+                Ok(Listener { socket, only_metrics })
+            });
+            match opened {
+                Ok(listener) => listeners.push(listener),
+                Err(error) => {
+                    tracing::warn!("{host}:{port}: no admin server here: {error}; free the port or change {key}");
+                }
+            }
+        }
+        if listeners.is_empty() {
+            return Ok(None);
+        }
+        let wake_up = Arc::new(WakeUp::new(poll.registry(), WAKE_UP)?);
+        let (conns, readings, downloads) = Default::default();
+        let has_page = listeners.iter().any(|listener| !listener.only_metrics);
+        let sampling = if has_page { Sampling::Due(SAMPLE_EVERY) } else { Sampling::Off };
+        Ok(Some(Http { config: config.clone(), poll, wake_up, listeners, conns, readings, sampling, downloads }))
+    }
+
+    pub(crate) fn wake_up(&self) -> Arc<WakeUp> {
+        self.wake_up.clone()
+    }
+
+    /// The address on which everything is served.
+    pub(crate) fn admin_address(&self) -> Option<SocketAddr> {
+        self.listeners.iter().find(|listener| !listener.only_metrics)?.socket.local_addr().ok()
+    }
+
+    /// Starts the thread. It ends when the server stops.
+    pub(crate) fn start(mut self, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
+        let body = move || {
+            if let Err(error) = self.run(&shared) {
+                tracing::error!("the admin server has ended: it cannot wait for events: {error}");
+            }
+        };
+        spawn("admin", body)
+    }
+
+    fn run(&mut self, shared: &Arc<Shared>) -> io::Result<()> {
+        let mut events = Events::with_capacity(4 * CONNS_MAX);
+        while !shared.stopping() {
+            self.wake_up.about_to_sleep();
+            let sample = if let Sampling::Due(at) = self.sampling { Some(at) } else { None };
+            let next = self.conns.iter().map(|conn| conn.deadline(&self.config)).chain(sample).min();
+            let is_sampled = matches!(&self.sampling, Sampling::Wanted(wanted) if shared.reported(wanted));
+            let has_work = shared.stopping() || is_sampled || self.conns.iter().any(|conn| conn.is_ready(shared));
+            let timeout = next.map(|at| at.saturating_sub(shared.uptime()));
+            let polled = self.poll.poll(&mut events, if has_work { Some(Duration::ZERO) } else { timeout });
+            self.wake_up.awake();
+            polled.or_else(|error| if error.kind() == ErrorKind::Interrupted { Ok(()) } else { Err(error) })?;
+            let now = shared.uptime();
+            self.sample(now, shared);
+            self.accept(now);
+            self.tell_apart(shared);
+            let (config, readings, downloads) = (&self.config, &mut self.readings, &mut self.downloads);
+            self.conns.retain_mut(|conn| conn.proceed(now, shared, config, readings, downloads));
+            self.limit_memory();
+        }
+        Ok(())
+    }
+
+    /// Takes the next sample for the status page, if it is time. If a core is stuck, the sample is late, and has what happened
+    /// until then.
+    fn sample(&mut self, now: Duration, shared: &Arc<Shared>) {
+        match &self.sampling {
+            Sampling::Due(at) if now >= *at => self.sampling = Sampling::Wanted(shared.want_reports(&[])),
+            Sampling::Wanted(wanted) if shared.reported(wanted) => {
+                self.readings.sample(&shared.report(wanted));
+                self.sampling = Sampling::Due(now + SAMPLE_EVERY);
+            }
+            _ => {}
+        }
+    }
+
+    fn accept(&mut self, now: Duration) {
+        for listener in &self.listeners {
+            loop {
+                let accepted = listener.socket.accept().and_then(|(mut stream, remote)| {
+                    let both = Interest::READABLE | Interest::WRITABLE;
+                    self.poll.registry().register(&mut stream, Token(0), both).map(|()| (stream, remote))
+                });
+                match accepted {
+                    Ok((stream, remote)) => {
+                        let only_metrics = listener.only_metrics;
+                        if self.conns.iter().filter(|conn| conn.only_metrics == only_metrics).count() == CONNS_MAX {
+                            let oldest = self
+                                .conns
+                                .iter()
+                                .position(|conn| conn.only_metrics == only_metrics && !conn.is_download());
+                            self.conns.remove(oldest.expect("there is only one download"));
+                        }
+                        let is_plain = only_metrics || self.config.https == Https::Off;
+                        let state = if is_plain { State::Receiving(Vec::new()) } else { State::Arriving };
+                        let (stream, remote) = (Stream::Plain(stream), remote.ip());
+                        self.conns.push(Conn { stream, remote, only_metrics, moved: now, state });
+                    }
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                    Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
+                    Err(error) => {
+                        tracing::warn!("the admin server cannot accept a connection: {error}");
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Finds out which of the new connections use TLS.
+    fn tell_apart(&mut self, shared: &Shared) {
+        if self.conns.iter().any(|conn| matches!(conn.state, State::Arriving)) {
+            let conns = std::mem::take(&mut self.conns).into_iter();
+            self.conns = conns.filter_map(|conn| conn.arrived(shared, self.config.https)).collect();
+        }
+    }
+
+    /// Closes the oldest connections with a response until the rest is small enough. Those of the metrics port go first.
+    fn limit_memory(&mut self) {
+        while self.conns.iter().map(Conn::unsent).sum::<usize>() > UNSENT_MAX {
+            let mut sending = (0..self.conns.len()).filter(|nth| self.conns[*nth].unsent() > 0);
+            let (Some(oldest), Some(_)) = (sending.next(), sending.next()) else { return };
+            let of_metrics = self.conns.iter().position(|conn| conn.only_metrics && conn.unsent() > 0);
+            self.conns.remove(of_metrics.unwrap_or(oldest));
+        }
+    }
+}
+
+fn listen(host: &str, port: u16) -> io::Result<listener::Listener> {
+    listener::Listener::new(&Vec::from_iter((host, port).to_socket_addrs()?), false, -1)
+}
+
+impl Conn {
+    /// Begins to receive the request, if it is clear whether the connection uses TLS. `None` if it is to be closed.
+    fn arrived(mut self, shared: &Shared, https: Https) -> Option<Conn> {
+        let (State::Arriving, Stream::Plain(socket)) = (&self.state, &self.stream) else { return Some(self) };
+        let mut start = [0; 5];
+        let is_tls = match socket.peek(&mut start) {
+            Ok(0) => return None,
+            Ok(_) if https == Https::Only => Some(true),
+            Ok(size) => begins_tls(&start[..size]),
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => None,
+            Err(_) => return None,
+        };
+        if is_tls.is_some() {
+            self.state = State::Receiving(Vec::new());
+        }
+        match (is_tls, self.stream) {
+            (Some(true), Stream::Plain(socket)) => {
+                let certificates = shared.peer_certificates.as_ref().expect("HTTPS needs them");
+                let stream = Stream::server(socket, certificates.config().operators);
+                let stream =
+                    stream.inspect_err(|error| tracing::warn!("no HTTPS for {}: {error}", self.remote)).ok()?;
+                Some(Conn { stream, ..self })
+            }
+            (_, stream) => Some(Conn { stream, ..self }),
+        }
+    }
+
+    /// The bytes of memory that its response takes.
+    fn unsent(&self) -> usize {
+        if let State::Sending(response, ..) = &self.state { response.len() } else { 0 }
+    }
+
+    fn is_download(&self) -> bool {
+        matches!(self.state, State::Making { .. } | State::Sending(_, _, Some(_)))
+    }
+
+    /// When the connection is closed if nothing moves.
+    fn deadline(&self, config: &HttpConfig) -> Duration {
+        self.moved
+            + match self.state {
+                State::Arriving | State::Receiving(_) | State::Sending(..) => config.idle_timeout,
+                State::Waiting { .. } => REPORTS_WITHIN,
+                // A large snapshot takes as long as it takes.
+                State::Making { .. } => Duration::from_secs(u32::MAX.into()),
+                // So do many connections, unless a core is stuck.
+                State::Shedding(_) => Duration::from_secs(u32::MAX.into()),
+                State::Draining => DRAIN,
+            }
+    }
+
+    /// Returns true if what it waits for is there.
+    fn is_ready(&self, shared: &Shared) -> bool {
+        match &self.state {
+            State::Waiting { wanted, .. } => shared.reported(wanted),
+            State::Making { download, .. } => download.is_ready(),
+            State::Shedding(shedding) => shedding.is_ready(shared),
+            State::Sending(part, sent, Some(_)) => *sent == part.len(),
+            _ => false,
+        }
+    }
+
+    /// Does everything that is possible now. Returns false when the connection is to be closed.
+    fn proceed(
+        &mut self,
+        now: Duration,
+        shared: &Arc<Shared>,
+        config: &HttpConfig,
+        readings: &mut Readings,
+        downloads: &mut Downloads,
+    ) -> bool {
+        loop {
+            let is_late = now >= self.deadline(config);
+            let mut next = None;
+            let moved = match &mut self.state {
+                State::Arriving => return !is_late,
+                State::Receiving(bytes) => {
+                    let mut chunk = [0; 4096];
+                    let read = self.stream.read(&mut chunk);
+                    read.inspect(|&n| {
+                        bytes.extend_from_slice(&chunk[..n]);
+                        match Request::parse(bytes) {
+                            Ok(None) => {}
+                            Ok(Some(request)) => {
+                                let is_head = request.method == Method::Head;
+                                let begun = begin(
+                                    &request,
+                                    (self.remote, self.stream.certificate()),
+                                    shared,
+                                    config,
+                                    self.only_metrics,
+                                    downloads,
+                                );
+                                next = Some(begun.unwrap_or_else(|response| sending(response, is_head, config)));
+                            }
+                            Err(response) => next = Some(sending(response, false, config)),
+                        }
+                    })
+                }
+                State::Waiting { page, is_head, wanted } => {
+                    let response = match shared.reported(wanted) {
+                        true => page.response(&shared.facts, &shared.report(wanted), readings),
+                        false if is_late => Response::text("503 Service Unavailable", STUCK),
+                        false => return true,
+                    };
+                    self.state = sending(response, *is_head, config);
+                    continue;
+                }
+                State::Making { command, is_head, download } => {
+                    let Some(made) = download.take() else { return !has_left(&mut self.stream) };
+                    let next = made_known(shared, made, *command, *is_head, &download.hold, config);
+                    let Some(next) = next else { return false };
+                    self.moved = now;
+                    self.state = next;
+                    continue;
+                }
+                State::Shedding(shedding) => {
+                    let Some(outcome) = shedding.proceed(shared) else { return !has_left(&mut self.stream) };
+                    let response = Protected::ShedConnections.shed(outcome, shedding.percentage());
+                    self.moved = now;
+                    self.state = sending(response, false, config);
+                    continue;
+                }
+                State::Sending(bytes, sent, rest) => {
+                    if *sent == bytes.len() {
+                        if !refill(bytes, rest) {
+                            self.shut();
+                            continue;
+                        }
+                        *sent = 0;
+                    }
+                    let written = self.stream.write(&bytes[*sent..]).inspect(|&n| *sent += n);
+                    if *sent == bytes.len() && rest.is_some() {
+                        // The other connections take turns with the parts of a file.
+                        self.moved = now;
+                        return true;
+                    }
+                    written
+                }
+                // One read is enough: the connection is closed soon in any case.
+                State::Draining => return !is_late && !has_left(&mut self.stream),
+            };
+            if let Some(next) = next {
+                self.state = next;
+            }
+            match moved {
+                Ok(0) => return false,
+                Ok(_) => self.moved = now,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                // The client may read why its certificate is refused.
+                Err(error) if error.kind() == ErrorKind::InvalidData => {
+                    let why = error.to_string().replace("ssl.clientAuth=want", "admin.needClientAuth=false");
+                    tracing::warn!("HTTPS with {} has failed: {}", self.remote, with_quorum_keys(&why));
+                    self.shut();
+                }
+                Err(error) => return error.kind() == ErrorKind::WouldBlock && !is_late,
+            }
+        }
+    }
+
+    /// Ends the stream to the client.
+    fn shut(&mut self) {
+        self.stream.say_goodbye();
+        let _ = self.stream.socket().shutdown(Shutdown::Write);
+        self.state = State::Draining;
+    }
+}
+
+/// Bytes of a file that are read at once.
+const FILE_PART: u64 = 256 << 10;
+const NO_RESTORE: &str = "the data of a running server cannot be replaced; `corral-tool import SNAPSHOT NEW_DIR` makes \
+    the data of a new server from a snapshot, and `corral-tool restore` from a backup";
+const STUCK: &str = "a core of this server has not answered for 5 s\n";
+
+/// Returns true if the client has closed the connection. What it sends is ignored.
+fn has_left(stream: &mut Stream<TcpStream>) -> bool {
+    match stream.socket_mut().read(&mut [0; 4096]) {
+        Ok(len) => len == 0,
+        Err(error) => !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted),
+    }
+}
+
+/// Browsers that have seen this use HTTPS for a day, also for other ports of the host.
+const ONLY_HTTPS: (&str, &str) = ("Strict-Transport-Security", "max-age=86400; includeSubDomains");
+
+fn sending(response: Response, is_head: bool, config: &HttpConfig) -> State {
+    State::Sending(encoded(response, is_head, config), 0, None)
+}
+
+fn encoded(mut response: Response, is_head: bool, config: &HttpConfig) -> Vec<u8> {
+    if config.https == Https::Only {
+        response.headers.push((ONLY_HTTPS.0, ONLY_HTTPS.1.to_owned()));
+    }
+    response.encode(is_head)
+}
+
+/// Reads the next part of a file that is sent. Returns false after its end.
+fn refill(bytes: &mut Vec<u8>, rest: &mut Option<Rest>) -> bool {
+    let Some(Rest { file, .. }) = rest else { return false };
+    bytes.clear();
+    // After an error the client gets less than the announced length, and so knows that something is missing.
+    let read = file.take(FILE_PART).read_to_end(bytes);
+    read.inspect_err(|error| tracing::warn!("cannot read a snapshot that is being sent: {error}")).is_ok_and(|n| n > 0)
+}
+
+/// Begins to answer a request.
+///
+/// # Errors
+/// The response, if there is nothing to wait for.
+fn begin(
+    request: &Request,
+    (remote, certificate): (IpAddr, Option<&[u8]>),
+    shared: &Arc<Shared>,
+    config: &HttpConfig,
+    only_metrics: bool,
+    downloads: &mut Downloads,
+) -> Result<State, Response> {
+    let is_head = request.method == Method::Head;
+    if let Some(command) = Protected::find(request, &config.command_path).filter(|_| !only_metrics) {
+        let authorization = request.authorization.as_deref();
+        let (access, subject) = (&shared.config.access, certificate.and_then(Certificate::parse).map(|it| it.subject));
+        let sender = Identities::from_address(remote);
+        let sender = subject.as_ref().and_then(|subject| access.certify(&sender, subject)).unwrap_or(sender);
+        command.check_sender(authorization, &sender, access, &shared.exchange.tree.read()).inspect_err(|response| {
+            let subject = subject.as_ref().map_or(String::new(), |subject| format!(" ({subject:.200})"));
+            tracing::warn!(
+                "the admin command {} from {remote}{subject} is refused: {}",
+                command.name(),
+                response.status
+            );
+        })?;
+        let is_sent = match command {
+            Protected::Snapshot { is_sent } => is_sent,
+            Protected::ShedConnections => {
+                return command.percentage(request).map(|share| State::Shedding(Shedding::new(shared, share)));
+            }
+            Protected::Restore => return Err(command.failed("501 Not Implemented", NO_RESTORE)),
+        };
+        let Some(interval) = config.snapshot_interval else {
+            return Err(command.failed("503 Service Unavailable", "admin.snapshot.enabled is false"));
+        };
+        return match downloads.start(shared, interval, is_sent) {
+            Some(Ok(download)) => Ok(State::Making { command, is_head, download }),
+            Some(Err(why)) => Err(has_failed(shared, command, &why)),
+            None => {
+                shared.downloads_failed[1].fetch_add(1, Ordering::Relaxed);
+                Err(command.failed("429 Too Many Requests", "it is too early for another snapshot"))
+            }
+        };
+    }
+    if request.method == Method::Post {
+        return Err(Response::not_allowed());
+    }
+    let page = Page::find(&request.path, &config.command_path).filter(|page| !only_metrics || *page == Page::Metrics);
+    let page = page.ok_or_else(|| Response::text("404 Not Found", "there is no such page\n"))?;
+    let wanted = shared.want_reports(page.extras());
+    Ok(State::Waiting { page, is_head, wanted })
+}
+
+/// Begins to send the result of a download. `None` if nobody waits for it.
+fn made_known(
+    shared: &Shared,
+    made: Result<Made, Failed>,
+    command: Protected,
+    is_head: bool,
+    hold: &Arc<()>,
+    config: &HttpConfig,
+) -> Option<State> {
+    let response = match made {
+        Ok(Made { zxid, bytes, file }) => {
+            let response = Protected::snapshot(zxid, bytes, file.is_some());
+            let rest = file.filter(|_| !is_head).map(|file| Rest { file, _hold: hold.clone() });
+            return Some(State::Sending(encoded(response, is_head, config), 0, rest));
+        }
+        Err(Failed::NotServing) => command.not_serving(),
+        Err(Failed::Error(why)) => has_failed(shared, command, &why),
+        Err(Failed::Cancelled) => return None,
+    };
+    Some(sending(response, is_head, config))
+}
+
+/// Logs and counts a failed request for a snapshot. Returns the response.
+fn has_failed(shared: &Shared, command: Protected, why: &str) -> Response {
+    shared.downloads_failed[0].fetch_add(1, Ordering::Relaxed);
+    tracing::warn!("a request for a snapshot over HTTP has failed: {why}");
+    command.failed("500 Internal Server Error", why)
+}

@@ -1,0 +1,4 @@
+//! The HTTP admin server, and the snapshots that operators download from it.
+
+mod downloads;
+pub(super) mod http;

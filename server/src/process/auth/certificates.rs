@@ -1,0 +1,330 @@
+//! The certificates of a running server. Changed files are taken within seconds.
+//!
+//! A thread of its own looks at the files every few seconds, because a disk may hang. It follows links: Kubernetes changes
+//! a secret by pointing a link to another directory.
+//!
+//! **Invariants**: key store and trust store change together, or neither does; files that cannot be used, or whose
+//! certificate others would reject, change nothing, and are reported until they are corrected; a new
+//! revocation list counts even then;
+//! connections that exist are not touched.
+//!
+//! **Not here**: reading the files ([`corral_net::tls`]).
+
+#![expect(clippy::disallowed_methods, reason = "certificates depend on the date")]
+
+use crate::admin::report::CertificateReport;
+use crate::config::{Config, client};
+use crate::process::host::spawn;
+use corral_net::tls::{ClientAuth, Loaded, PeerOptions, ServerConfig, ServerOptions, Stores, TlsError, date};
+use crossbeam::channel::{RecvTimeoutError, Sender, bounded};
+use parking_lot::Mutex;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
+
+/// How often the files are looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// After this many looks, files that could not be used are tried again although they are the same.
+const TRY_AGAIN: u32 = 30;
+/// The seconds of a day.
+const DAY: i64 = 86_400;
+/// This many days before a certificate expires, a warning is logged every day.
+const WARN_BEFORE: i64 = 14;
+
+/// What the server shows, and whom it trusts: clients, or other servers.
+pub(crate) struct Certificates<S: Stores> {
+    options: S,
+    /// For whom they are, in messages. Empty for clients.
+    whom: &'static str,
+    /// The files of the start, as they were before they were read.
+    first: Stamp,
+    current: Mutex<Loaded<S::Config>>,
+    /// The files have changed, and were not taken.
+    has_rejected: AtomicBool,
+}
+
+/// What tells a file from the same file before a change: device, inode, size, and time of the change.
+type Stamp = Vec<Option<(u64, u64, u64, i64, i64)>>;
+
+fn stamp(options: &impl Stores) -> Stamp {
+    let stamp = |file: Metadata| (file.dev(), file.ino(), file.size(), file.mtime(), file.mtime_nsec());
+    options.files().into_iter().map(|path| path.metadata().ok().map(stamp)).collect()
+}
+
+/// Seconds since 1970.
+fn now() -> i64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64)
+}
+
+/// Reads the certificates that a server would use, and describes its own: for clients, and for other servers.
+///
+/// # Errors
+/// They cannot be used.
+pub fn describe(config: &Config) -> Result<[Option<String>; 2], TlsError> {
+    let (clients, peers) = (for_clients(config)?, for_peers(config)?);
+    Ok([clients.map(|certificates| certificates.describe()), peers.map(|certificates| certificates.describe())])
+}
+
+/// Reads the files for clients. `None` without TLS for them.
+///
+/// # Errors
+/// They cannot be used.
+pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Certificates<ServerOptions>>>, TlsError> {
+    let load = |options: &ServerOptions| Certificates::load_at(options.clone(), "", now());
+    config.tls.as_ref().map(|tls| load(&tls.options).map(Arc::new)).transpose()
+}
+
+/// Reads the files for other servers and for operators. `None` without TLS for them.
+///
+/// # Errors
+/// They cannot be used.
+pub(crate) fn for_peers(config: &Config) -> Result<Option<Arc<Certificates<PeerOptions>>>, TlsError> {
+    let load = |options: &PeerOptions| Certificates::load_at(options.clone(), " for other servers", now());
+    config.peer_tls.as_ref().map(|tls| load(&tls.options).map(Arc::new)).transpose()
+}
+
+/// Reads the settings file of a client for a program between clients and servers. It shows its certificate to both sides, and takes only clients
+/// whose certificates it trusts, because the servers know them by its own.
+///
+/// # Errors
+/// One line: a setting is wrong, a file cannot be used, or there is no certificate to show.
+pub fn of_proxy(path: &Path) -> Result<Arc<ServerConfig>, String> {
+    let settings = client::load(Some(path), "").map_err(|error| error.to_string())?;
+    let Some((key_store, options)) = settings.tls.and_then(|options| Some((options.key_store.clone()?, options)))
+    else {
+        return Err(format!(
+            "{}: clients with TLS cannot be served without a certificate: set zookeeper.client.secure=true and \
+             zookeeper.ssl.keyStore.location",
+            path.display()
+        ));
+    };
+    let (trust_store, client_auth) = (Some(options.trust_store), ClientAuth::Need);
+    let options = ServerOptions { key_store, trust_store, revoked: None, client_auth, offer: options.offer };
+    options.load(now()).map(|tls| tls.config).map_err(|error| error.to_string())
+}
+
+impl<S: Stores> Certificates<S> {
+    fn load_at(options: S, whom: &'static str, now: i64) -> Result<Certificates<S>, TlsError> {
+        let first = stamp(&options);
+        let current = Mutex::new(options.load(now)?);
+        Ok(Certificates { options, whom, first, current, has_rejected: AtomicBool::new(false) })
+    }
+
+    /// The server's certificate, as operators read it.
+    pub(crate) fn describe(&self) -> String {
+        let (subject, not_after) = self.own();
+        format!("{subject}, valid until {}", date(not_after))
+    }
+
+    /// What the operator should know about the files in use.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.current.lock().warnings.clone()
+    }
+
+    /// What the next handshake needs.
+    pub(crate) fn config(&self) -> S::Config
+    where
+        S::Config: Clone,
+    {
+        self.current.lock().config.clone()
+    }
+
+    /// The subject of the server's certificate, and the last second in which it is valid.
+    pub(crate) fn own(&self) -> (String, i64) {
+        let current = self.current.lock();
+        (current.subject.clone(), current.not_after)
+    }
+
+    /// The same for the reports of the server.
+    pub(crate) fn report(&self) -> CertificateReport {
+        let (subject, not_after) = self.own();
+        CertificateReport { subject, not_after, is_reload_rejected: self.has_rejected.load(Ordering::Relaxed) }
+    }
+
+    /// Starts to look for changes, until the result is dropped. The thread is not waited for: it may hang with its disk.
+    pub(crate) fn watch(self: &Arc<Self>) -> Result<Sender<()>, String>
+    where
+        S: Send + Sync + 'static,
+        S::Config: Clone + Send,
+    {
+        let (owner, stop) = bounded(0);
+        let certificates = self.clone();
+        let body = move || {
+            let mut watch = Watch::new(&certificates);
+            while stop.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout) {
+                watch.look(&certificates, now());
+            }
+        };
+        spawn("certificates", body).map(|_| owner)
+    }
+}
+
+/// What the thread remembers.
+struct Watch {
+    /// The files that are in use.
+    taken: Stamp,
+    /// Files that could not be used, and how many looks ago.
+    failed: Option<(Stamp, u32)>,
+    /// The day of the last warning.
+    warned: i64,
+}
+
+impl Watch {
+    fn new<S: Stores>(certificates: &Certificates<S>) -> Watch {
+        Watch { taken: certificates.first.clone(), failed: None, warned: 0 }
+    }
+
+    fn look<S: Stores<Config: Clone>>(&mut self, certificates: &Certificates<S>, now: i64) {
+        let options = &certificates.options;
+        let found = stamp(options);
+        let is_old = match &mut self.failed {
+            Some((failed, looks)) if *failed == found => {
+                *looks += 1;
+                *looks % TRY_AGAIN != 0
+            }
+            _ => found == self.taken,
+        };
+        if !is_old {
+            let loaded = options.load(now).and_then(|new| {
+                let checked = new.may_replace(&certificates.current.lock());
+                checked.map(|()| new)
+            });
+            // Files that change while they are read may not fit together.
+            if stamp(options) == found {
+                self.take(certificates, found, loaded, now);
+            }
+        } else if found == self.taken {
+            // The old files are back.
+            self.failed = None;
+        }
+        certificates.has_rejected.store(self.failed.is_some(), Ordering::Relaxed);
+        let (subject, not_after) = certificates.own();
+        let days = (not_after - now).div_euclid(DAY);
+        if days < WARN_BEFORE && self.warned != now / DAY {
+            self.warned = now / DAY;
+            tracing::warn!("the certificate of {subject} expires on {}, in {days} days", date(not_after));
+        }
+    }
+
+    fn take<S: Stores<Config: Clone>>(
+        &mut self,
+        certificates: &Certificates<S>,
+        found: Stamp,
+        loaded: Result<Loaded<S::Config>, TlsError>,
+        now: i64,
+    ) {
+        let whom = certificates.whom;
+        match loaded {
+            Ok(loaded) => {
+                let (subject, day) = (&loaded.subject, date(loaded.not_after));
+                tracing::info!("the certificates{whom} have changed: {subject}, valid until {day}");
+                loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+                *certificates.current.lock() = loaded;
+                (self.taken, self.failed) = (found, None);
+            }
+            Err(error) => {
+                // The lists are read without the lock, which handshakes need.
+                let old = certificates.current.lock().clone();
+                let except = certificates.options.load_revocations(&old, now).map_or("", |with_new_lists| {
+                    *certificates.current.lock() = with_new_lists;
+                    // The files in use are no longer those of any one moment.
+                    self.taken.clear();
+                    ", with the new revocation lists"
+                });
+                if self.failed.as_ref().is_none_or(|(failed, _)| *failed != found) {
+                    tracing::warn!(
+                        "the certificates{whom} have changed, but the old ones stay in use{except}: {error}"
+                    );
+                    self.failed = Some((found, 0));
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_net::tls::{ClientAuth, Offer, Password, StoreFile};
+    use std::os::unix::fs::symlink;
+    use std::path::Path;
+
+    /// A time at which the certificates are valid.
+    const NOW: i64 = 1_798_000_000;
+
+    fn copy(name: &str, to: &Path) {
+        let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../net/tests/keystores");
+        std::fs::copy(stores.join(name), to).unwrap();
+    }
+
+    fn load(dir: &Path) -> Certificates<ServerOptions> {
+        let store = |setting: &str, name: &str| StoreFile {
+            setting: setting.into(),
+            path: dir.join(name),
+            password: Password::None,
+        };
+        let options = ServerOptions {
+            key_store: store("ssl.keyStore.location", "own.pem"),
+            trust_store: Some(store("ssl.trustStore.location", "trust.pem")),
+            revoked: None,
+            client_auth: ClientAuth::Need,
+            offer: Offer::default(),
+        };
+        Certificates::load_at(options, "", NOW).unwrap()
+    }
+
+    #[test]
+    fn changed_files_are_taken_together_or_not_at_all() {
+        let dir = tempfile::tempdir().unwrap();
+        let (own, trust) = (dir.path().join("own.pem"), dir.path().join("trust.pem"));
+        copy("bob.pem", &own);
+        copy("ca.pem", &trust);
+        let certificates = load(dir.path());
+        let (mut watch, first) = (Watch::new(&certificates), certificates.config());
+        watch.look(&certificates, NOW);
+        assert!(Arc::ptr_eq(&first, &certificates.config()), "nothing has changed");
+        // Half of a file, and then a file that does not fit.
+        for name in ["lab-ca.pem", "java-names.txt"] {
+            copy(name, &own);
+            watch.look(&certificates, NOW);
+            watch.look(&certificates, NOW);
+            assert!(Arc::ptr_eq(&first, &certificates.config()));
+        }
+        // Regression: a certificate of a CA that nobody trusts was taken.
+        copy("ann.pem", &own);
+        watch.look(&certificates, NOW);
+        assert!(certificates.report().is_reload_rejected && Arc::ptr_eq(&first, &certificates.config()));
+        copy("lab-ca.pem", &trust);
+        watch.look(&certificates, NOW);
+        assert!(!certificates.report().is_reload_rejected && certificates.own().0 == "CN=ann,O=Lab");
+        copy("ca.pem", &trust);
+        let second = certificates.config();
+        watch.look(&certificates, NOW);
+        assert!(!Arc::ptr_eq(&second, &certificates.config()), "the trust store counts, too");
+    }
+
+    /// How Kubernetes changes a secret: the files are links into a directory, which is a link itself.
+    #[test]
+    fn a_link_to_another_directory_is_a_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        for (version, own, ca) in [("..1", "bob.pem", "ca.pem"), ("..2", "ann.pem", "lab-ca.pem")] {
+            std::fs::create_dir(at(version)).unwrap();
+            copy(own, &at(version).join("own.pem"));
+            copy(ca, &at(version).join("trust.pem"));
+        }
+        symlink("..1", at("..data")).unwrap();
+        for name in ["own.pem", "trust.pem"] {
+            symlink(format!("..data/{name}"), at(name)).unwrap();
+        }
+        let certificates = load(dir.path());
+        let mut watch = Watch::new(&certificates);
+        symlink("..2", at("..new")).unwrap();
+        std::fs::rename(at("..new"), at("..data")).unwrap();
+        watch.look(&certificates, NOW);
+        assert_eq!(certificates.own().0, "CN=ann,O=Lab");
+    }
+}

@@ -1,0 +1,495 @@
+//! The client connections of one core. This module passes their frames to the worker, sends replies, closes connections,
+//! and answers four-letter words.
+//!
+//! **Invariants**: a socket has the same slot number here and in the worker; a socket that the worker does
+//! not want to read for now is put on a list and read again without an event.
+//!
+//! **Not here**: where they come from ([`crate::process::shared::arrivals`]), a single socket ([`super::sockets`]), what frames mean
+//! ([`crate::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
+
+use super::sockets::{Got, SCRATCH, Socket, State};
+use crate::admin::report::ConnReport;
+use crate::admin::words;
+use crate::clients::worker::Worker;
+use crate::machine::Machine;
+use crate::machine::Member;
+use crate::process::host::DRAIN;
+use crate::process::peers::socket::PeerSocket;
+use crate::process::shared::Shared;
+use crate::process::shared::arrivals::Arrival;
+use crate::process::shared::shedding::{Candidate, Part};
+use crate::process::shared::word_replies::WordReply;
+use crate::replica::Now;
+use crate::stages::side_work::SideWork;
+use crate::stages::slowest::SlowestWrites;
+use crate::stages::{Stage, Stages, TimedWrite};
+use corral_engine::disk::device::Device;
+use corral_engine::disk::ring::{Ring, RingId, SocketEvent, WatchId};
+use mio::{Interest, Registry, Token};
+use std::io;
+use std::ops::Range;
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// A core's machine with a real device and sockets.
+pub(crate) type CoreMachine = Machine<Device, PeerSocket>;
+
+/// How long a client may take to read the remaining bytes of a closing connection.
+const LAST_WORDS: Duration = Duration::from_secs(5);
+/// Making this many bytes for a client can take a millisecond.
+const LONG_REPLY: usize = 256 << 10;
+
+/// The client connections of one core.
+pub(crate) struct Conns {
+    core: usize,
+    shared: Arc<Shared>,
+    registry: Registry,
+    sockets: Vec<Option<Socket>>,
+    /// Sockets to read again without an event. They were still readable when the worker wanted no more.
+    again: Vec<u32>,
+    /// The ring in which the core slept last.
+    ring: Option<RingId>,
+    /// Closed sockets that the ring still watches.
+    unwatched: Vec<WatchId>,
+    /// The slots of connections that wait for the reply to a four-letter word.
+    replies: Vec<(u32, WordReply)>,
+    scratch: Vec<u8>,
+    /// Connections to flush without an event. Between turns, those that have sent a piece of their output.
+    dirty: Vec<u32>,
+    /// The time that writes spent in the `reply` stage.
+    stages: Stages,
+    slowest: SlowestWrites,
+    /// Connections to close, so that their clients go to other members.
+    shedding: Option<Part>,
+    /// The number of connections that were closed for that.
+    shed: u64,
+    /// Connections refused because their address had too many.
+    refused: u64,
+    /// Connections that their clients have closed.
+    dropped: u64,
+    /// Bytes sent to clients.
+    sent_bytes: u64,
+    /// When [`Conns::close_late`] looked at the connections last.
+    looked_at: Duration,
+}
+
+/// The ring in which the core sleeps, if it does.
+pub(crate) fn ring_of(machine: &mut CoreMachine) -> Option<&mut Ring> {
+    match machine.member.as_mut().map(Member::disk) {
+        Some(Device::Ring(ring)) => Some(ring),
+        _ => None,
+    }
+}
+
+/// Has a socket watched by the ring in which the core sleeps, or by its poll if the ring watches enough already.
+fn watch(socket: &mut Socket, slot: u32, ring: Option<&mut Ring>, registry: &Registry) -> io::Result<()> {
+    let stream = socket.stream.socket_mut();
+    socket.watch = ring.and_then(|ring| ring.watch(stream.as_raw_fd(), slot));
+    match socket.watch {
+        Some(_) => Ok(()),
+        None => registry.register(stream, Token(slot as usize), Interest::READABLE | Interest::WRITABLE),
+    }
+}
+
+impl Conns {
+    pub(crate) fn new(core: usize, shared: Arc<Shared>, registry: Registry) -> Conns {
+        Conns {
+            core,
+            shared,
+            registry,
+            sockets: Vec::new(),
+            again: Vec::new(),
+            ring: None,
+            unwatched: Vec::new(),
+            replies: Vec::new(),
+            scratch: vec![0; SCRATCH],
+            dirty: Vec::new(),
+            stages: Stages::default(),
+            slowest: SlowestWrites::default(),
+            shedding: None,
+            shed: 0,
+            refused: 0,
+            dropped: 0,
+            sent_bytes: 0,
+            looked_at: Duration::ZERO,
+        }
+    }
+
+    /// Takes over a new connection, unless its address already has too many.
+    pub(crate) fn adopt(&mut self, machine: &mut CoreMachine, arrival: Arrival, now: Now) {
+        let Arrival { stream, remote, who, is_counted } = arrival;
+        if !is_counted && !self.shared.count(remote.ip()) {
+            self.refused += 1;
+            return;
+        }
+        let config = &self.shared.config;
+        let _ = stream.socket().set_nodelay(true);
+        if config.client_keep_alive {
+            let _ = socket2::SockRef::from(stream.socket()).set_keepalive(true);
+        }
+        let slot = machine.clients.worker.open_as(who).slot;
+        let frame_max = config.frame_bytes_max as usize;
+        let index = slot as usize;
+        if self.sockets.len() <= index {
+            self.sockets.resize_with(index + 1, || None);
+        }
+        let socket = self.sockets[index].insert(Socket::new(stream, remote, frame_max, now.uptime, now.wall_ms));
+        self.shared.cores[self.core].conns.fetch_add(1, Ordering::Relaxed);
+        match watch(socket, slot, ring_of(machine), &self.registry) {
+            Ok(()) => self.read(machine, slot, now),
+            Err(error) => self.close_unwatched(&mut machine.clients.worker, slot, &error),
+        }
+    }
+
+    /// Sees to it that all sockets are watched while the core sleeps. A member that takes over another history opens its log
+    /// anew, with another ring.
+    pub(crate) fn keep_watching(&mut self, machine: &mut CoreMachine) {
+        let ended = std::mem::take(&mut self.unwatched);
+        let id = ring_of(machine).map(|ring| {
+            ended.into_iter().for_each(|watch| ring.unwatch(watch));
+            ring.id()
+        });
+        if std::mem::replace(&mut self.ring, id) == id {
+            return;
+        }
+        for slot in 0..self.sockets.len() {
+            let Some(socket) = &mut self.sockets[slot] else { continue };
+            let Some(old) = socket.watch.take() else { continue };
+            let mut ring = ring_of(machine);
+            if let Some(ring) = &mut ring {
+                ring.unwatch(old);
+            }
+            if let Err(error) = watch(socket, slot as u32, ring, &self.registry) {
+                self.close_unwatched(&mut machine.clients.worker, slot as u32, &error);
+            }
+        }
+    }
+
+    fn close_unwatched(&mut self, worker: &mut Worker, slot: u32, error: &io::Error) {
+        if let Some(socket) = &self.sockets[slot as usize] {
+            tracing::warn!("cannot poll the connection from {}: {error}", socket.remote);
+        }
+        self.close(worker, slot);
+    }
+
+    /// The number of connections that their clients have closed.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
+    /// The number of connections that were closed so that their clients go to other members.
+    pub(crate) fn shed(&self) -> u64 {
+        self.shed
+    }
+
+    /// The number of bytes sent to clients.
+    pub(crate) fn sent_bytes(&self) -> u64 {
+        self.sent_bytes
+    }
+
+    /// The number of connections refused because of `maxClientCnxns`.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused
+    }
+
+    fn close(&mut self, worker: &mut Worker, slot: u32) {
+        let Some(mut socket) = self.sockets[slot as usize].take() else { return };
+        socket.stream.say_goodbye();
+        match socket.watch {
+            Some(watch) => self.unwatched.push(watch),
+            None => _ = self.registry.deregister(socket.stream.socket_mut()),
+        }
+        self.replies.retain(|(asking, _)| *asking != slot);
+        worker.close(slot);
+        self.shared.cores[self.core].conns.fetch_sub(1, Ordering::Relaxed);
+        self.shared.dismiss(socket.remote.ip());
+    }
+
+    /// Handles an event of a connection.
+    pub(crate) fn event(&mut self, machine: &mut CoreMachine, event: SocketEvent, now: Now) {
+        let slot = event.number;
+        if let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) {
+            socket.half_closed |= event.is_closed;
+            socket.readable |= event.is_readable || socket.half_closed;
+            self.read(machine, slot, now);
+            if event.is_writable {
+                self.flush(&mut machine.clients.worker, slot, now);
+            }
+        }
+    }
+
+    /// Reads the sockets that need no event.
+    pub(crate) fn read_again(&mut self, machine: &mut CoreMachine, now: Now) {
+        for slot in std::mem::take(&mut self.again) {
+            if let Some(socket) = self.sockets[slot as usize].as_mut() {
+                socket.listed = false;
+                self.read(machine, slot, now);
+            }
+        }
+    }
+
+    /// Returns true if there is work that no event announces.
+    pub(crate) fn has_work(&self) -> bool {
+        // The last report may have come while this core was not asleep yet, so no wake-up was sent.
+        !self.again.is_empty()
+            || self.has_long_replies()
+            || !self.shared.cores[self.core].shedding.is_empty()
+            || self.replies.iter().any(|(_, reply)| reply.is_ready(&self.shared))
+    }
+
+    /// Returns true if a socket has taken only a piece of its output, and may take more.
+    pub(crate) fn has_long_replies(&self) -> bool {
+        !self.dirty.is_empty()
+    }
+
+    /// Reads a socket once and passes its frames to the worker. Frames that the worker did not want before
+    /// come first.
+    fn read(&mut self, machine: &mut CoreMachine, slot: u32, now: Now) {
+        let index = slot as usize;
+        let Some(socket) = self.sockets[index].as_mut() else { return };
+        if let State::Draining(_) = socket.state {
+            if socket.drain(&mut self.scratch) {
+                self.close(&mut machine.clients.worker, slot);
+            }
+            return;
+        }
+        if socket.asked || !machine.clients.worker.wants_more(slot) {
+            return;
+        }
+        let mut chunk = 0..0;
+        let mut ended = false;
+        if socket.frames.kept().len() < 4 + self.shared.config.frame_bytes_max as usize && socket.readable {
+            match socket.read(&mut self.scratch) {
+                Got::Bytes(start, len) => chunk = start..start + len,
+                Got::Nothing => {}
+                Got::End => ended = true,
+                Got::Word(word) => {
+                    socket.asked = true;
+                    return self.word(&mut machine.clients.worker, slot, word);
+                }
+            }
+        }
+        let fed = machine.with_tree(now, |worker, tree, port| {
+            let read = port.mark();
+            socket.frames.feed(&self.scratch[chunk], |frame| {
+                port.next_frame();
+                worker.frame(tree, port, read, slot, frame)
+            })
+        });
+        let worker = &mut machine.clients.worker;
+        if let Err(error) = &fed {
+            // The client only sees that its connection is closed. Without a session it may be anything, such as a scanner.
+            if worker.has_session(slot) {
+                tracing::warn!("the client {} is disconnected: {error}", socket.remote);
+            }
+            return worker.hang_up(slot);
+        }
+        self.dropped += u64::from(ended);
+        socket.ended |= ended;
+        socket.readable &= !ended;
+        socket.fed = fed.is_ok_and(|flow| flow.is_continue());
+        if socket.fed
+            && let Some(len) = socket.frames.incoming()
+        {
+            worker.receives(slot, len);
+        }
+        if socket.readable || !socket.fed {
+            self.remember(worker, slot);
+        }
+        self.close_if_ended(worker, slot);
+    }
+
+    /// Puts a socket on the list of sockets to read again without an event, if the worker wants more.
+    fn remember(&mut self, worker: &Worker, slot: u32) {
+        let socket = self.sockets[slot as usize].as_mut().expect("only open sockets are read");
+        if !socket.listed && worker.wants_more(slot) {
+            socket.listed = true;
+            self.again.push(slot);
+        }
+    }
+
+    /// Sends pending output to all connections that have any.
+    pub(crate) fn flush_all(&mut self, worker: &mut Worker, now: Now) {
+        let mut dirty = std::mem::take(&mut self.dirty);
+        worker.take_dirty(&mut dirty);
+        for slot in dirty.drain(..) {
+            self.flush(worker, slot, now);
+        }
+        dirty.append(&mut self.dirty);
+        dirty.sort_unstable();
+        dirty.dedup();
+        self.dirty = dirty;
+    }
+
+    fn flush(&mut self, worker: &mut Worker, slot: u32, now: Now) {
+        let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) else { return };
+        let Some((out, closing)) = worker.output(slot) else { return };
+        if socket.state != State::Open {
+            return;
+        }
+        let written = match out.rest() {
+            rest if rest.len() < LONG_REPLY => socket.write(rest),
+            rest => self.shared.side_activity.note(SideWork::LongReply, || socket.write(rest)),
+        };
+        match written {
+            Ok((n, takes_more)) => {
+                out.advance(n);
+                self.sent_bytes += n as u64;
+                if takes_more {
+                    self.dirty.push(slot);
+                }
+            }
+            Err(_) => return self.close(worker, slot),
+        }
+        let unsent = !out.rest().is_empty();
+        if closing && unsent {
+            // A client that does not read its last bytes must not keep the connection open.
+            socket.close_by.get_or_insert(now.uptime + LAST_WORDS);
+        }
+        if !unsent && let Some(replies) = worker.take_unsent(slot) {
+            let sent = self.shared.uptime();
+            self.stages.record(Stage::Reply, sent.saturating_sub(replies.applied), replies.count);
+            if let Some(mut write) = replies.slowest {
+                write.end(Stage::Reply, sent);
+                write.beside = self.shared.side_activity.since(write.received);
+                self.slowest.add(&write);
+            }
+        }
+        worker.sent(slot);
+        if closing && !unsent {
+            socket.shut(now.uptime + DRAIN);
+            if socket.drain(&mut self.scratch) {
+                self.close(worker, slot);
+            }
+        } else if !socket.listed && (socket.readable || !socket.frames.kept().is_empty()) {
+            self.remember(worker, slot);
+        }
+        self.close_if_ended(worker, slot);
+    }
+
+    /// Closes a connection whose client has shut its side, once all its requests are answered.
+    fn close_if_ended(&mut self, worker: &mut Worker, slot: u32) {
+        let Some(socket) = self.sockets[slot as usize].as_ref() else { return };
+        if socket.ended && socket.fed && worker.is_idle(slot) {
+            self.close(worker, slot);
+        }
+    }
+
+    fn word(&mut self, worker: &mut Worker, slot: u32, word: &'static str) {
+        if !self.shared.config.words.allows(word) {
+            return say(worker, slot, &words::not_allowed(word));
+        }
+        self.replies.push((slot, WordReply::begin(&self.shared, self.core, word)));
+    }
+
+    /// Sends the replies to four-letter words that are ready.
+    pub(crate) fn answer_words(&mut self, worker: &mut Worker, now: Now) {
+        if self.replies.is_empty() {
+            return;
+        }
+        self.replies
+            .retain(|(slot, reply)| reply.take(&self.shared).inspect(|text| say(worker, *slot, text)).is_none());
+        self.flush_all(worker, now);
+    }
+
+    /// The number of connections, and the times of the `reply` stage.
+    pub(crate) fn report(&self) -> (usize, Stages) {
+        (self.sockets.iter().flatten().filter(|socket| socket.state == State::Open).count(), self.stages.clone())
+    }
+
+    /// The number of slots for connections, which may be free.
+    pub(crate) fn slots(&self) -> usize {
+        self.sockets.len()
+    }
+
+    /// The connections in these slots.
+    pub(crate) fn list(&self, worker: &Worker, slots: Range<usize>) -> impl Iterator<Item = ConnReport> {
+        slots.filter_map(|slot| {
+            let socket = self.sockets.get(slot)?.as_ref().filter(|socket| socket.state == State::Open)?;
+            let (session, counters, outstanding) = worker.describe(slot as u32);
+            let (remote, since_ms, is_secure) = (socket.remote, socket.since_ms, socket.stream.is_secure());
+            Some(ConnReport { remote, is_secure, session, since_ms, counters, outstanding })
+        })
+    }
+
+    /// The slowest writes of this core's clients ([`SlowestWrites::read`]).
+    pub(crate) fn slowest_writes(&mut self) -> Vec<TimedWrite> {
+        self.slowest.read(self.shared.uptime()).to_vec()
+    }
+
+    /// Closes connections that have timed out ([`Worker::timeout_at`]), did not read their last bytes in time, or have been
+    /// drained long enough.
+    pub(crate) fn close_late(&mut self, worker: &mut Worker, now: Now) {
+        // After a pause of the whole server, what clients sent meanwhile is still to be read.
+        let before = std::mem::replace(&mut self.looked_at, now.uptime);
+        let handshake_timeout = Duration::from_millis(self.shared.config.sessionless_cnxn_timeout_ms.into());
+        for slot in 0..self.sockets.len() as u32 {
+            let Some(socket) = self.sockets[slot as usize].as_ref() else { continue };
+            let late = match socket.state {
+                State::Draining(until) => now.uptime >= until,
+                State::Open => {
+                    let timeout_at =
+                        worker.timeout_at(slot, socket.since, socket.half_closed || socket.ended, handshake_timeout);
+                    let read_until = if worker.has_session(slot) { before } else { now.uptime };
+                    timeout_at.is_some_and(|at| read_until >= at) || socket.close_by.is_some_and(|by| now.uptime >= by)
+                }
+            };
+            if late {
+                self.close(worker, slot);
+            }
+        }
+    }
+
+    /// Closes the next connection whose client shall go to another member, if it is time for that.
+    pub(crate) fn shed_next(&mut self, worker: &mut Worker, now: Now) {
+        if let Some(order) = self.shared.cores[self.core].shedding.pop() {
+            let slots = (0..self.sockets.len()).filter(|slot| self.sockets[*slot].is_some());
+            self.shedding = Some(Part::new(order, self.core, slots.map(|slot| slot as u32).collect(), now.uptime));
+        }
+        let Some(mut part) = self.shedding.take() else { return };
+        let began = part.began();
+        if let Some(slot) = part.next(now.uptime, |slot| self.candidate(worker, slot, began)) {
+            // The client gets its last replies, and then the end of the stream.
+            worker.hang_up(slot);
+            self.flush(worker, slot, now);
+            self.shed += 1;
+        }
+        if !part.is_done(now.uptime) {
+            self.shedding = Some(part);
+            return;
+        }
+        drop(part);
+        self.shared.http.iter().for_each(|http| http.wake());
+    }
+
+    fn candidate(&self, worker: &Worker, slot: u32, began: Duration) -> Candidate {
+        let socket = self.sockets[slot as usize].as_ref();
+        let is_meant = |socket: &&Socket| socket.state == State::Open && !socket.asked && socket.since <= began;
+        let Some(socket) = socket.filter(is_meant) else { return Candidate::Gone };
+        match worker.describe(slot) {
+            (None, ..) => Candidate::Gone,
+            (Some(_), counters, 0) if socket.frames.kept().is_empty() => Candidate::Idle(counters.active_at),
+            _ => Candidate::Busy,
+        }
+    }
+
+    /// When [`Conns::shed_next`] has something to do, even without an event.
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        self.shedding.as_ref().map(Part::deadline)
+    }
+
+    /// Closes all connections.
+    pub(crate) fn close_all(&mut self, worker: &mut Worker) {
+        (0..self.sockets.len() as u32).for_each(|slot| self.close(worker, slot));
+    }
+}
+
+fn say(worker: &mut Worker, slot: u32, text: &str) {
+    // A shutdown may have closed the connection while its reply was being made.
+    if let Some((out, false)) = worker.output(slot) {
+        out.extend(text.as_bytes());
+        worker.hang_up(slot);
+    }
+}

@@ -1,0 +1,6 @@
+//! Client connections: the listening sockets, TLS handshakes, and the reads and writes of a core.
+
+pub(super) mod conns;
+pub(super) mod listening;
+mod sockets;
+pub(super) mod tls_acceptor;

@@ -1,0 +1,352 @@
+//! The threads that accept clients with TLS and carry out their handshakes.
+//!
+//! A handshake takes about a millisecond of a processor. On a core's thread it would delay the requests of all its clients,
+//! so it happens here. After it the connection goes to a core, which serves it like any other. On a port for both kinds of
+//! clients the first bytes tell them apart.
+//!
+//! **Invariants**: nothing that a client does or leaves out here costs another client more than a place for a moment. The
+//! handshakes in progress are bounded; when all places are taken, the oldest one makes room, and new clients wait. Each one
+//! has a deadline. A client's certificate is judged before its first request.
+//!
+//! **Not here**: whose certificates are accepted ([`corral_net::tls`]), limits on connections ([`crate::process::shared::arrivals`]).
+
+use crate::process::auth::certificates::Certificates;
+use crate::process::host::DRAIN;
+use crate::process::host::spawn;
+use crate::process::shared::arrivals::Arrival;
+use crate::process::shared::tls_state::TlsState;
+use crate::process::shared::{Shared, WAKE_UP};
+use crate::requests::identity::Identities;
+use corral_net::WakeUp;
+use corral_net::listener::Listener;
+use corral_net::tls::{Certificate, ServerOptions, Stream, begins_tls};
+use mio::net::TcpStream;
+use mio::{Events, Interest, Poll, Token};
+use slab::Slab;
+use std::io::{self, ErrorKind, Read};
+use std::net::{Shutdown, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// The listening sockets have this token, guests have lower ones.
+const LISTENER: Token = Token(usize::MAX - 1);
+/// How often late guests are looked for.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// When a core has no room for a new connection, it is asked again after this time.
+const ASK_AGAIN: Duration = Duration::from_millis(5);
+/// If all places are taken, a guest keeps its place for at least this long.
+const MAKES_ROOM: Duration = Duration::from_secs(1);
+/// Upper bound for the reads with which the rest of a refused client's bytes is discarded at once.
+const DISCARDED_READS: usize = 16;
+
+/// One of the threads.
+pub(crate) struct TlsAcceptor {
+    poll: Poll,
+    wake_up: Arc<WakeUp>,
+    /// The flag says that clients without TLS may come, too.
+    listeners: Vec<(Listener, bool)>,
+    /// There may be clients at a listener.
+    has_waiting: bool,
+    /// A client for which there is no place yet.
+    next: Option<(TcpStream, SocketAddr, State)>,
+    guests: Slab<Guest>,
+    /// Upper bound for the guests.
+    places: usize,
+    /// Clients whose core has no room for them yet.
+    leaving: Vec<Arrival>,
+    /// When late guests were looked for.
+    looked_at: Duration,
+}
+
+/// A client whose handshake is not over.
+struct Guest {
+    /// `None` only while it changes.
+    stream: Option<Stream<TcpStream>>,
+    remote: SocketAddr,
+    since: Duration,
+    state: State,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    /// It has said nothing yet. On a port for both kinds of clients, its first bytes will tell what it is.
+    Silent { may_be_plain: bool },
+    /// The handshake is in progress. The flag says that its first bytes were those of TLS.
+    Greeting(bool),
+    /// It is refused. It may read why until this time.
+    Refused(Duration),
+}
+
+impl Guest {
+    /// Carries the handshake on. After success the client can be served.
+    ///
+    /// # Errors
+    /// [`ErrorKind::WouldBlock`] if the client has to go on first, and [`ErrorKind::UnexpectedEof`] if it has left without a word.
+    fn proceed(&mut self, certificates: &Certificates<ServerOptions>) -> io::Result<()> {
+        if let (State::Silent { may_be_plain }, Some(Stream::Plain(socket))) = (self.state, &self.stream) {
+            let mut start = [0; 5];
+            let len = socket.peek(&mut start)?;
+            if len == 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+            match if may_be_plain { begins_tls(&start[..len]) } else { Some(true) } {
+                None => return Err(ErrorKind::WouldBlock.into()),
+                Some(false) => return Ok(()),
+                Some(true) => {
+                    self.state = State::Greeting(begins_tls(&start[..len]) != Some(false));
+                    if let Some(Stream::Plain(socket)) = self.stream.take() {
+                        self.stream = Some(Stream::server(socket, certificates.config())?);
+                    }
+                }
+            }
+        }
+        self.stream.as_mut().expect("it was put back").handshake()
+    }
+
+    /// What the connection says about the client.
+    fn identities(&self, shared: &Shared) -> Result<Identities, &'static str> {
+        let who = Identities::from_address(self.remote.ip());
+        let Some(shown) = self.stream.as_ref().and_then(Stream::certificate) else { return Ok(who) };
+        let subject = Certificate::parse(shown).ok_or("its certificate cannot be read")?.subject;
+        shared.config.access.certify(&who, &subject).ok_or("the subject of its certificate is too long")
+    }
+}
+
+impl TlsAcceptor {
+    /// Prepares a thread that accepts clients at these `listeners`.
+    ///
+    /// # Errors
+    /// One line for the operator.
+    pub(crate) fn new(mut listeners: Vec<(Listener, bool)>, places: usize) -> Result<TlsAcceptor, String> {
+        let failed = |error: io::Error| format!("cannot poll the client listener for TLS: {error}");
+        let poll = Poll::new().map_err(failed)?;
+        for (listener, _) in &mut listeners {
+            poll.registry().register(listener, LISTENER, Interest::READABLE).map_err(failed)?;
+        }
+        let wake_up = Arc::new(WakeUp::new(poll.registry(), WAKE_UP).map_err(failed)?);
+        Ok(TlsAcceptor {
+            poll,
+            wake_up,
+            listeners,
+            has_waiting: false,
+            next: None,
+            guests: Slab::new(),
+            places,
+            leaving: Vec::new(),
+            looked_at: Duration::ZERO,
+        })
+    }
+
+    pub(crate) fn wake_up(&self) -> Arc<WakeUp> {
+        self.wake_up.clone()
+    }
+
+    /// Starts the thread. It ends when the server stops.
+    pub(crate) fn start(mut self, index: usize, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
+        spawn(&format!("tls-{index}"), move || {
+            let tls = shared.tls.as_ref().expect("there are such threads only with TLS");
+            if let Err(error) = self.run(&shared, tls) {
+                shared.fail(format!("cannot wait for clients with TLS: {error}"));
+            }
+        })
+    }
+
+    fn run(&mut self, shared: &Shared, tls: &TlsState) -> io::Result<()> {
+        let mut events = Events::with_capacity(1024);
+        while !shared.stopping() {
+            self.wake_up.about_to_sleep();
+            let timeout = if shared.stopping() {
+                Some(Duration::ZERO)
+            } else if !self.leaving.is_empty() {
+                Some(ASK_AGAIN)
+            } else {
+                (self.has_waiting || !self.guests.is_empty()).then_some(LOOK_EVERY)
+            };
+            let polled = self.poll.poll(&mut events, timeout);
+            self.wake_up.awake();
+            polled.or_else(|error| if error.kind() == ErrorKind::Interrupted { Ok(()) } else { Err(error) })?;
+            let now = shared.uptime();
+            for event in &events {
+                match event.token() {
+                    WAKE_UP => {}
+                    LISTENER => self.has_waiting = true,
+                    Token(slot) => self.proceed(slot, shared, tls, now),
+                }
+            }
+            if now >= self.looked_at + LOOK_EVERY {
+                self.looked_at = now;
+                self.close_late(shared, tls, now);
+            }
+            self.accept(shared, tls, now);
+            self.leave(shared);
+        }
+        Ok(())
+    }
+
+    fn accept(&mut self, shared: &Shared, tls: &TlsState, now: Duration) {
+        while let Some(next) = self.next.take().or_else(|| self.next_client(shared, tls)) {
+            if self.guests.len() + self.leaving.len() >= self.places && !self.make_room(shared, tls, now) {
+                self.next = Some(next);
+                return;
+            }
+            let remote = next.1;
+            if let Err(error) = self.welcome(next, tls, now) {
+                tracing::warn!("cannot begin a TLS handshake with {remote}: {error}");
+                shared.dismiss(remote.ip());
+            }
+        }
+    }
+
+    /// The next client at the listeners. `None` if none waits there.
+    fn next_client(&mut self, shared: &Shared, tls: &TlsState) -> Option<(TcpStream, SocketAddr, State)> {
+        if !self.has_waiting {
+            return None;
+        }
+        let mut listeners = self.listeners.iter();
+        let mut next = listeners.next();
+        while let Some((listener, may_be_plain)) = next {
+            match listener.accept() {
+                Ok((_, remote)) if shared.is_full(remote) || !shared.count(remote.ip()) => {
+                    tls.figures.refused.fetch_add(1, Ordering::Relaxed);
+                }
+                Ok((stream, remote)) => return Some((stream, remote, State::Silent { may_be_plain: *may_be_plain })),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => next = listeners.next(),
+                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
+                Err(error) => {
+                    // Usually there are no free descriptors. The next look tries again.
+                    tracing::warn!("cannot accept a connection: {error}");
+                    return None;
+                }
+            }
+        }
+        self.has_waiting = false;
+        None
+    }
+
+    fn welcome(
+        &mut self,
+        (mut stream, remote, state): (TcpStream, SocketAddr, State),
+        tls: &TlsState,
+        now: Duration,
+    ) -> io::Result<()> {
+        let _ = stream.set_nodelay(true);
+        let entry = self.guests.vacant_entry();
+        let both = Interest::READABLE | Interest::WRITABLE;
+        self.poll.registry().register(&mut stream, Token(entry.key()), both)?;
+        entry.insert(Guest { stream: Some(Stream::Plain(stream)), remote, since: now, state });
+        tls.figures.in_progress.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Breaks the oldest handshake off, unless it is new. Returns whether there is a place now.
+    fn make_room(&mut self, shared: &Shared, tls: &TlsState, now: Duration) -> bool {
+        let oldest = self.guests.iter().min_by_key(|(_, guest)| guest.since);
+        let Some((slot, _)) = oldest.filter(|(_, guest)| now >= guest.since + MAKES_ROOM) else { return false };
+        tls.figures.broken_off.fetch_add(1, Ordering::Relaxed);
+        self.turn_out(slot, shared, tls, "there are too many others");
+        true
+    }
+
+    /// Carries a handshake on. If it is over, the client leaves for a core.
+    fn proceed(&mut self, slot: usize, shared: &Shared, tls: &TlsState, now: Duration) {
+        let Some(guest) = self.guests.get_mut(slot) else { return };
+        if let State::Refused(_) = guest.state {
+            if has_left(guest) {
+                self.remove(slot, shared, tls);
+            }
+            return;
+        }
+        let welcomed = guest.proceed(&tls.certificates).map(|()| guest.identities(shared));
+        let why = match welcomed {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+            // Somebody has only looked whether the port is open.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return self.remove(slot, shared, tls),
+            Ok(Ok(who)) => {
+                let Guest { stream, remote, .. } = self.take(slot, tls);
+                let stream = stream.expect("the handshake is over");
+                return self.leaving.push(Arrival { stream, remote, who, is_counted: true });
+            }
+            Ok(Err(why)) => why.to_owned(),
+            Err(error) => error.to_string(),
+        };
+        let remote = guest.remote;
+        match guest.state {
+            // Port scanners and health checks would use up the log's rate limit.
+            State::Greeting(true) => tracing::warn!("the TLS handshake with {remote} has failed: {why}"),
+            _ => tracing::debug!("the TLS handshake with {remote} has failed: {why}"),
+        }
+        tls.figures.failed.fetch_add(1, Ordering::Relaxed);
+        let Some(stream) = &mut guest.stream else { return self.remove(slot, shared, tls) };
+        // With unread bytes, the kernel would send a reset, and the client could not read why it is refused.
+        stream.say_goodbye();
+        let _ = stream.socket().shutdown(Shutdown::Write);
+        guest.state = State::Refused(now + DRAIN);
+        if has_left(guest) {
+            self.remove(slot, shared, tls);
+        }
+    }
+
+    /// Closes the connections of clients that have taken too long.
+    fn close_late(&mut self, shared: &Shared, tls: &TlsState, now: Duration) {
+        let patience = Duration::from_millis(shared.config.sessionless_cnxn_timeout_ms.into());
+        for slot in 0..self.guests.capacity() {
+            match self.guests.get(slot) {
+                Some(Guest { state: State::Refused(until), .. }) if now >= *until => self.remove(slot, shared, tls),
+                Some(Guest { since, state: State::Silent { .. } | State::Greeting(_), .. })
+                    if now >= *since + patience =>
+                {
+                    tls.figures.failed.fetch_add(1, Ordering::Relaxed);
+                    self.turn_out(slot, shared, tls, "it took too long");
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn turn_out(&mut self, slot: usize, shared: &Shared, tls: &TlsState, why: &str) {
+        tracing::debug!("the TLS handshake with {} is broken off: {why}", self.guests[slot].remote);
+        self.remove(slot, shared, tls);
+    }
+
+    fn remove(&mut self, slot: usize, shared: &Shared, tls: &TlsState) {
+        let guest = self.take(slot, tls);
+        shared.dismiss(guest.remote.ip());
+    }
+
+    fn take(&mut self, slot: usize, tls: &TlsState) -> Guest {
+        let mut guest = self.guests.remove(slot);
+        if let Some(stream) = &mut guest.stream {
+            let _ = self.poll.registry().deregister(stream.socket_mut());
+        }
+        tls.figures.in_progress.fetch_sub(1, Ordering::Relaxed);
+        guest
+    }
+
+    /// Passes clients on to the cores.
+    fn leave(&mut self, shared: &Shared) {
+        while let Some(arrival) = self.leaving.pop() {
+            let home = shared.home(None);
+            let handed_over = shared.cores[home].handed_over.push(arrival);
+            shared.cores[home].wake_up.wake();
+            if let Err(arrival) = handed_over {
+                return self.leaving.push(arrival);
+            }
+        }
+    }
+}
+
+/// Discards what a refused client sends, up to a bound. Returns true if it has closed the connection.
+fn has_left(guest: &Guest) -> bool {
+    let Some(stream) = &guest.stream else { return true };
+    let mut socket = stream.socket();
+    for _ in 0..DISCARDED_READS {
+        match socket.read(&mut [0; 4096]) {
+            Ok(0) => return true,
+            Ok(_) => {}
+            Err(error) => return error.kind() != ErrorKind::WouldBlock,
+        }
+    }
+    false
+}

@@ -1,0 +1,449 @@
+//! The I/O that a core's machine needs, with sockets, a device and threads. Every core has an [`ThreadEnvironment`];
+//! only `core-0` has an [`Own`].
+//!
+//! **Not here**: when this I/O happens ([`crate::machine`]).
+
+use super::stolen_time::StolenTime;
+use crate::budget::Bounds;
+use crate::clients::worker::Worker;
+use crate::config::{Config, Members};
+use crate::consensus::Ensemble;
+use crate::consensus::committed_log::CommittedLog;
+use crate::consensus::election::Newcomer;
+use crate::consensus::leadership::LinkId;
+use crate::consensus::message::MemberEpochs;
+use crate::machine::{
+    CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, ScrubOptions, Sent, StreamPiece,
+};
+use crate::process::clients::conns::Conns;
+use crate::process::host::spawn;
+use crate::process::peers::election::Election;
+use crate::process::peers::handshake::PeerHandshake;
+use crate::process::peers::ports::Ports;
+use crate::process::peers::socket::PeerSocket;
+use crate::process::peers::transfers;
+use crate::process::shared::side_activity::SideActivity;
+use crate::process::shared::{LINKS, Shared};
+use crate::process::storage::directory_monitor::DirectoryMonitor;
+use crate::process::storage::jobs::HistoryThreads;
+use crate::process::storage::last_end;
+use crate::process::storage::newcomer::newcomer;
+use crate::process::storage::store::Store;
+use crate::replica::{Now, Replica, ReplicaOptions};
+use crate::requests::session;
+use crate::stages::side_work::SideWork;
+use corral_engine::disk::LogSync;
+use corral_engine::disk::device::Device;
+use corral_engine::history::History;
+use corral_engine::history::epochs::Epochs;
+use corral_engine::snapshot::writer::SnapshotOptions;
+use corral_engine::txnlog::{Log, LogOptions, Recovered};
+use corral_engine::{Damage, StorageError};
+use corral_net::listener::Listener;
+use corral_proto::peer::Notification;
+use corral_proto::{ServerId, SessionId, Zxid};
+use crossbeam::channel::Sender;
+use mio::{Interest, Registry, Token};
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Extra bytes that a packet may have beyond a request. The transaction that closes a session lists all its
+/// ephemeral nodes.
+const DATA_EXTRA: usize = 32 << 20;
+
+/// How often `core-0` says that it is alive while another thread works on the history.
+const REPORT_EVERY: Duration = Duration::from_millis(100);
+
+/// Everything that `core-0` needs to start.
+pub(crate) struct Begin {
+    pub(crate) store: Store,
+    pub(crate) recovered: Recovered,
+    /// Damage that the restore could do without.
+    pub(crate) damage: Vec<Damage>,
+    /// `None` for a standalone server.
+    pub(crate) membership: Option<Membership>,
+}
+
+/// Everything that a member of an ensemble needs to start.
+pub(crate) struct Membership {
+    pub(crate) members: Members,
+    pub(crate) epochs: Epochs,
+    /// The newest transactions of its log, with their records.
+    pub(crate) newest: Vec<(Zxid, Vec<u8>)>,
+    pub(crate) ports: Ports,
+    pub(crate) greetings: PeerHandshake,
+}
+
+/// The outside of one core's machine.
+pub(crate) struct ThreadEnvironment {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) conns: Conns,
+    pub(crate) own: Option<Own>,
+}
+
+/// The part of the outside that only `core-0` has.
+pub(crate) struct Own {
+    jobs: HistoryThreads,
+    places: DirectoryMonitor,
+    /// `None` if the configuration says how long writes wait for each other, or if they are not synced and cost the host little.
+    stolen_time: Option<StolenTime>,
+    peer_sockets: Option<PeerSockets>,
+    /// Held as long as the server runs.
+    _locks: Vec<File>,
+}
+
+/// The sockets to and from other members.
+struct PeerSockets {
+    registry: Registry,
+    election: Election,
+    quorum: Vec<SocketAddr>,
+    listener: Option<Listener>,
+}
+
+impl Own {
+    /// Opens the log, makes the ensemble member, and starts the threads for snapshots, checks and elections.
+    pub(crate) fn begin(
+        shared: &Arc<Shared>,
+        registry: Registry,
+        begin: Begin,
+        seed: u64,
+    ) -> Result<(Member<Device, PeerSocket>, Own), String> {
+        let Begin { store, recovered, damage, membership } = begin;
+        let config = &shared.config;
+        let options = member_options(config, &store, &shared.side_activity, seed);
+        let Store { history, locks, .. } = store;
+        let jobs = HistoryThreads::start(shared, options.snapshots.clone())?;
+        let places = DirectoryMonitor::start(shared, &history)?;
+        let heeds_stolen_time = config.log.heeds_stolen_time && options.log.mode.sync != LogSync::None;
+        let stolen_time = heeds_stolen_time.then(|| StolenTime::start(shared)).transpose()?;
+        let log = open_log(shared, &options.log, &recovered)?;
+        let now = shared.now();
+        let mut newest_txns = CommittedLog::keeping(config.commit_log_count, Bounds::PRODUCTION.recent_txns);
+        let mut member_epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
+        let (mut is_lost, mut operator_says) = (false, Newcomer::default());
+        if let Some(Membership { epochs, newest, .. }) = &membership {
+            newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
+            (member_epochs.accepted, member_epochs.current) = (epochs.accepted(), epochs.current());
+            (is_lost, operator_says) = (epochs.is_lost(), newcomer(config, epochs));
+        }
+        let replica = replica_options(config, is_lost, now, seed, shared.cores.len());
+        let replica = ReplicaOptions { newcomer: operator_says, ..replica };
+        let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
+        let (epochs, peer_sockets) = match membership {
+            Some(Membership { members, epochs, ports: Ports { election, quorum }, greetings, .. }) => {
+                let election = Election::start(shared, &members, election, greetings)?;
+                let sockets = PeerSockets { registry, election, quorum, listener: None };
+                (Some(epochs), Some(sockets))
+            }
+            None => (None, None),
+        };
+        let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
+        member.found_damage(damage);
+        Ok((member, Own { jobs, places, stolen_time, peer_sockets, _locks: locks }))
+    }
+
+    /// Begins to look at the directories, on a thread of its own.
+    pub(crate) fn look_at_places(&mut self, member: &Member<Device, PeerSocket>, now: Now) {
+        self.places.look(member.history(), member.log().segment_numbers(), now.uptime);
+    }
+
+    /// Returns true if a look at the directories has ended.
+    pub(crate) fn has_seen_places(&self) -> bool {
+        self.places.has_news()
+    }
+
+    /// Takes what a look at the directories has found, and begins to replace deleted files.
+    ///
+    /// # Errors
+    /// The directory of the log was replaced, and the next start would not find what is written from now on.
+    pub(crate) fn seen_places(
+        &mut self,
+        member: &mut Member<Device, PeerSocket>,
+        now: Now,
+    ) -> Result<(), StorageError> {
+        let Some(seen) = self.places.seen() else { return Ok(()) };
+        member.found_snapshots(seen.snapshots);
+        let has_snapshots = seen.has_snapshots?;
+        // This reads the directories, too. They have answered just now, and without a change it is not necessary.
+        if seen.has_changed {
+            member.replace_deleted_files(now, has_snapshots);
+        }
+        Ok(())
+    }
+
+    /// Tells the log how much processor time the host takes away, if it should know.
+    pub(crate) fn look_for_stolen_time(&mut self, member: &mut Member<Device, PeerSocket>, now: Now) {
+        self.stolen_time.iter_mut().for_each(|stolen_time| stolen_time.step(member, now.uptime));
+    }
+
+    /// Notes the end of the log when the server stops, and that it was stopped unless it `has_failed`.
+    pub(crate) fn note_last(&mut self, member: &Member<Device, PeerSocket>, has_failed: bool) {
+        if let Some(dir) = self.places.hanging() {
+            tracing::warn!("{} does not answer, so the server stops without noting the end of the log", dir.display());
+            return;
+        }
+        self.jobs.interrupt();
+        member.note_last().unwrap_or_else(|error| tracing::warn!("{error}"));
+        if !has_failed {
+            last_end::end(&member.history().places().data_dir);
+        }
+    }
+
+    /// Returns true if a learner has connected and was greeted.
+    pub(crate) fn has_learners(&self) -> bool {
+        self.peer_sockets.as_ref().is_some_and(|sockets| sockets.election.has_learners())
+    }
+
+    fn peer_sockets(&mut self) -> &mut PeerSockets {
+        self.peer_sockets.as_mut().expect("a standalone server has no other members")
+    }
+}
+
+fn member_options(config: &Config, store: &Store, activity: &Arc<SideActivity>, seed: u64) -> MemberOptions {
+    let (places, log) = (store.history.places(), config.log);
+    let snapshots = config.snapshots;
+    MemberOptions {
+        tick: Duration::from_millis(config.tick_ms.into()),
+        log: LogOptions {
+            files: activity.files(SideWork::Segment),
+            dir: places.log_dir(),
+            mode: store.mode.clone(),
+            segment_bytes: store.segment_bytes,
+            pipeline_depth: log.pipeline_depth as usize,
+            group_commit_delay: Duration::from_micros(log.group_commit_delay_us.into()),
+        },
+        snapshots: SnapshotOptions {
+            files: activity.files(SideWork::Snapshot),
+            dir: places.snapshot_dir(),
+            compression: snapshots.compression,
+            rate_limit: snapshots.rate_limit,
+        },
+        snapshot_after: (snapshots.count, store.snapshot_after_bytes),
+        scrub: ScrubOptions { every: config.scrub.every, deletes: snapshots.retain.is_some() },
+        snapshot_size_factor: config.snapshot_size_factor,
+        slow_sync: Duration::from_millis(log.slow_sync_ms),
+        piece_max: 2 * config.frame_bytes_max as usize + DATA_EXTRA,
+        bounds: Bounds::PRODUCTION,
+        seed,
+    }
+}
+
+/// The settings of the replica of a server with this configuration.
+pub fn replica_options(config: &Config, is_lost: bool, now: Now, seed: u64, cores: usize) -> ReplicaOptions {
+    let me = config.server_id;
+    let ensemble = config.members.as_ref().map(|members| members.ensemble.clone());
+    ReplicaOptions {
+        me,
+        ensemble: ensemble.unwrap_or_else(|| Arc::new(Ensemble::of_equals([me]))),
+        tick: Duration::from_millis(config.tick_ms.into()),
+        init_limit: config.init_limit,
+        connect_limit: config.connect_limit,
+        sync_limit: config.sync_limit,
+        patience: config.election,
+        epoch_wait: config.epoch_wait,
+        sync_limits: config.sync_limits,
+        leader_serves: config.leader_serves,
+        read_only_after: config.read_only_after_ms.map(|ms| Duration::from_millis(ms.into())),
+        is_lost,
+        newcomer: Newcomer::default(),
+        epoch_max: u32::MAX,
+        first_session: first_session(config, now.wall_ms),
+        seed,
+        members: config.members.as_ref().map(|members| members.config_text.as_str().into()),
+        access: config.access.clone(),
+        rules: config.rules,
+        reaping: config.reaping,
+        throttle: config.throttle,
+        cores,
+    }
+}
+
+/// The first session id to assign. Two members never have the same.
+fn first_session(config: &Config, wall_ms: i64) -> SessionId {
+    match &config.members {
+        Some(members) => session::first_id_among(members.me, members.all.keys().copied(), wall_ms),
+        // As with Apache, a server without a number counts as server 1 if it is alone.
+        None => session::first_id_among(config.server_id.max(ServerId(1)), [], wall_ms),
+    }
+}
+
+fn open_log(shared: &Arc<Shared>, options: &LogOptions, recovered: &Recovered) -> Result<Log<Device>, String> {
+    let device = Device::open(&options.mode).map_err(|error| format!("cannot open the log's device: {error}"))?;
+    let waker = shared.clone();
+    let wake = Arc::new(move || waker.cores[0].wake_up.wake());
+    Log::open(options, device, recovered, wake).map_err(|error| error.to_string())
+}
+
+impl ThreadEnvironment {
+    fn own(&mut self) -> &mut Own {
+        self.own.as_mut().expect("only core-0 has a member")
+    }
+
+    fn start_thread(&self, name: &str, body: impl FnOnce() + Send + 'static) -> Result<(), String> {
+        self.shared.pinning.starting_threads(|| spawn(name, body)).map(drop)
+    }
+}
+
+impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
+    fn now(&self) -> Now {
+        self.shared.now()
+    }
+
+    fn flush(&mut self, worker: &mut Worker, now: Now) {
+        self.conns.flush_all(worker, now);
+    }
+
+    fn next_peer_event(&mut self) -> Option<PeerEvent<PeerSocket>> {
+        self.own().peer_sockets().election.next()
+    }
+
+    fn has_peer_events(&self) -> bool {
+        let sockets = self.own.as_ref().and_then(|own| own.peer_sockets.as_ref());
+        sockets.is_some_and(|sockets| sockets.election.has_heard())
+    }
+
+    fn notify(&mut self, to: ServerId, said: Notification<'static>) {
+        self.own().peer_sockets().election.notify(to, said);
+    }
+
+    fn dial(&mut self, leader: ServerId) -> bool {
+        self.own().peer_sockets().election.dial(leader)
+    }
+
+    fn listen(&mut self, open: bool) -> Result<(), String> {
+        let sockets = self.own().peer_sockets();
+        sockets.listener = None;
+        if open {
+            let listening = Listener::new(&sockets.quorum, false, -1).and_then(|mut listener| {
+                sockets.registry.register(&mut listener, Token(LINKS), Interest::READABLE).map(|()| listener)
+            });
+            let refused = |error| format!("{}: cannot listen for learners: {error}", sockets.quorum[0]);
+            sockets.listener = Some(listening.map_err(refused)?);
+        }
+        Ok(())
+    }
+
+    fn accept(&mut self) -> Option<(PeerSocket, SocketAddr)> {
+        let PeerSockets { election, listener, .. } = self.own().peer_sockets();
+        let Some(listener) = listener else {
+            // They have come too late.
+            while election.next_learner().is_some() {}
+            return None;
+        };
+        loop {
+            if let Some(learner) = election.next_learner() {
+                return Some(learner);
+            }
+            match listener.accept() {
+                Ok((socket, remote)) => {
+                    let _ = socket.set_nodelay(true);
+                    if let Some(learner) = election.receive(socket, remote) {
+                        return Some(learner);
+                    }
+                }
+                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return None,
+                Err(error) => {
+                    tracing::warn!("cannot accept a learner: {error}");
+                    return None;
+                }
+            }
+        }
+    }
+
+    fn watch(&mut self, stream: &mut PeerSocket, link: LinkId) -> io::Result<()> {
+        let token = Token(LINKS + link.0 as usize);
+        self.own().peer_sockets().registry.register(stream.socket_mut(), token, Interest::READABLE | Interest::WRITABLE)
+    }
+
+    fn send(&mut self, what: Sent, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
+        let shared = self.shared.clone();
+        self.start_thread("transfer", move || match what {
+            Sent::Tree(_, zxid) => transfers::send_tree(&shared, zxid, &pieces, &wanted),
+            Sent::Log(log_range) => transfers::send_log(&shared, &shared.facts.segment_dir, log_range, &pieces),
+        })
+    }
+
+    fn open_log(&mut self, options: &LogOptions, recovered: &Recovered) -> Result<Log<Device>, String> {
+        self.shared.pinning.starting_threads(|| open_log(&self.shared, options, recovered))
+    }
+}
+
+impl Jobs for ThreadEnvironment {
+    fn begin(&mut self, job: Job) -> bool {
+        self.own().jobs.begin(job)
+    }
+
+    fn next_job_event(&mut self) -> Option<JobEvent> {
+        self.own().jobs.next_event()
+    }
+
+    fn retained_snapshots(&self) -> Option<usize> {
+        self.shared.config.snapshots.retain
+    }
+
+    fn cancel_jobs(&mut self, history: &mut History) {
+        let own = self.own();
+        own.jobs.interrupt();
+        if let Some(seen) = own.places.finish() {
+            history.found_snapshots(seen.snapshots);
+        }
+    }
+
+    fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
+        let (waits, shared) = (std::thread::current(), &self.shared);
+        std::thread::scope(|scope| {
+            let work = || {
+                work();
+                waits.unpark();
+            };
+            let start = || std::thread::Builder::new().name("history".to_owned()).spawn_scoped(scope, work);
+            let worker = shared.pinning.starting_threads(start);
+            let worker = worker.map_err(|error| format!("cannot start the thread that writes a history: {error}"))?;
+            while !worker.is_finished() {
+                shared.repeat_report();
+                std::thread::park_timeout(REPORT_EVERY);
+            }
+            Ok(())
+        })
+    }
+
+    fn wait_for_room(&mut self, error: &StorageError, pause: Duration) -> bool {
+        tracing::error!(
+            "this server waits, and takes no part in the ensemble: {error} (tried again in {} s, nothing is lost)",
+            pause.as_secs()
+        );
+        let until = self.shared.uptime() + pause;
+        while self.shared.uptime() < until && !self.shared.stopping() {
+            self.shared.repeat_report();
+            std::thread::sleep(REPORT_EVERY);
+        }
+        !self.shared.stopping()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Defaults, load};
+
+    /// Regression: servers 0 and 1 gave the same session ids if they started in the same millisecond.
+    #[test]
+    fn no_two_members_assign_the_same_session_ids() {
+        let dir = tempfile::tempdir().unwrap();
+        let first = |id: i64| {
+            std::fs::write(dir.path().join("myid"), id.to_string()).unwrap();
+            let members = ["dataDir", "clientPort", "server.0", "server.1", "server.256"];
+            let values = [dir.path().to_str().unwrap(), "2181", "a:1:2", "b:1:2", "c:1:2"];
+            let settings: Vec<String> =
+                members.iter().zip(values).map(|(key, value)| format!("{key}={value}")).collect();
+            first_session(&load(None, &settings, &Defaults { cores: 1 }).unwrap().0, 5000)
+        };
+        assert!(first(0) != first(1) && first(0) != first(256));
+        let alone = load(None, &[], &Defaults { cores: 1 }).unwrap().0;
+        assert_eq!(first_session(&alone, 5000), first(1));
+    }
+}

@@ -1,0 +1,401 @@
+//! The loop of one core: wait for events, pass them to the machine, run a turn.
+//!
+//! `core-0` sleeps in the io_uring ring, where both the disk and the sockets wake it. Without a ring, and on
+//! all other cores, the thread sleeps in its poll.
+//!
+//! **Invariant**: before it sleeps, a core announces that and then checks every queue once more
+//! ([`corral_net::WakeUp`]).
+//!
+//! **Not here**: the logic of a turn ([`crate::machine`]), the I/O that a turn needs ([`super::environment`]).
+
+use super::busy_poll::BusyPoll;
+use super::environment::{Begin, Own, ThreadEnvironment};
+use super::lists::ListMaker;
+use crate::admin::report::{CoreLists, CoreReport, Extra, largest};
+use crate::budget::Bounds;
+use crate::clients::worker::WorkerOptions;
+use crate::consensus::leadership::LinkId;
+use crate::machine::{Machine, Member, half_tick};
+use crate::process::clients::conns::CoreMachine;
+use crate::process::clients::conns::{Conns, ring_of};
+use crate::process::shared::arrivals::Arrival;
+use crate::process::shared::{LINKS, LISTENER, Shared, WAKE_UP};
+use crate::replica::Now;
+use corral_engine::disk::ring::SocketEvent;
+use corral_net::listener::Listener;
+use mio::{Events, Interest, Poll, Token};
+use rustix::event::{PollFd, PollFlags, Timespec};
+use std::io::ErrorKind;
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// [`Poll`] rounds the time that it sleeps up to a multiple of this.
+const POLL_STEP: Duration = Duration::from_millis(1);
+/// While the server stops, a core checks at this interval whether it has finished.
+const STOP_STEP: Duration = Duration::from_millis(5);
+
+pub(crate) struct Core {
+    index: usize,
+    shared: Arc<Shared>,
+    poll: Poll,
+    listener: Option<Listener>,
+    machine: CoreMachine,
+    environment: ThreadEnvironment,
+    /// The number of the last request for a report that was answered. `None` before the first report, which is made without
+    /// a request, so that there is always one to repeat.
+    reported: Option<u64>,
+    lists: ListMaker,
+    housekeeping: Duration,
+    next_housekeeping: Duration,
+    /// This core is counted in [`Shared::finished`].
+    is_finished: bool,
+    busy_poll: BusyPoll,
+    /// See [`Core::give_way`].
+    gives_way_from: Duration,
+    /// Connections refused because the server had too many.
+    refused: u64,
+}
+
+/// Returns true if `poll` has events, or gets one within this time. They stay there.
+fn has_events(poll: &Poll, timeout: Duration) -> bool {
+    let timeout = Timespec::try_from(timeout).unwrap_or_default();
+    let mut epoll = [PollFd::new(poll.registry(), PollFlags::IN)];
+    rustix::event::poll(&mut epoll, Some(&timeout)).is_ok_and(|ready| ready > 0)
+}
+
+impl Core {
+    pub(crate) fn new(
+        index: usize,
+        shared: Arc<Shared>,
+        poll: Poll,
+        mut listener: Option<Listener>,
+        begin: Option<Begin>,
+        seed: u64,
+    ) -> Result<Core, String> {
+        if let Some(listener) = &mut listener {
+            poll.registry()
+                .register(listener, LISTENER, Interest::READABLE)
+                .map_err(|error| format!("cannot poll the client listener: {error}"))?;
+        }
+        let config = &shared.config;
+        let options = WorkerOptions {
+            core: index as u16,
+            seed,
+            timeouts_ms: (config.min_session_timeout_ms as i32, config.max_session_timeout_ms as i32),
+            outstanding_max: config.outstanding_max as usize,
+            throttled_after: config.throttled_after_ms.map(|ms| Duration::from_millis(ms.into())),
+            bounds: Bounds::PRODUCTION,
+            large_requests: shared.large_requests.clone(),
+            access: config.access.clone(),
+            login: shared.logins.options.clone(),
+        };
+        let registry = || poll.registry().try_clone().map_err(|error| format!("cannot share a poll: {error}"));
+        let conns = Conns::new(index, shared.clone(), registry()?);
+        let (member, own) = match begin {
+            Some(begin) => {
+                let (member, own) = Own::begin(&shared, registry()?, begin, seed)?;
+                (Some(member), Some(own))
+            }
+            None => (None, None),
+        };
+        let tick = Duration::from_millis(config.tick_ms.into());
+        Ok(Core {
+            index,
+            machine: Machine::new(shared.exchange.clone(), options, member, tick),
+            environment: ThreadEnvironment { shared: shared.clone(), conns, own },
+            housekeeping: half_tick(tick),
+            busy_poll: BusyPoll::new(shared.config.host.busy_poll),
+            shared,
+            poll,
+            listener,
+            reported: None,
+            lists: ListMaker::default(),
+            next_housekeeping: Duration::ZERO,
+            is_finished: false,
+            gives_way_from: Duration::ZERO,
+            refused: 0,
+        })
+    }
+
+    /// Runs until the server stops.
+    ///
+    /// # Errors
+    /// One line for the operator. Nothing is acknowledged after an error.
+    pub(crate) fn run(&mut self) -> Result<(), String> {
+        self.shared.pinning.enter_core(self.index);
+        let (mut events, mut ring_events) = (Events::with_capacity(1024), Vec::new());
+        loop {
+            self.wait(&mut events)?;
+            let now = self.shared.now();
+            let is_stopping = self.shared.stopping();
+            if is_stopping {
+                self.listener = None;
+                self.machine.begin_shutdown(now);
+            }
+            if let Some(ring) = ring_of(&mut self.machine) {
+                ring.take_events(&mut ring_events);
+            }
+            for event in ring_events.drain(..) {
+                self.environment.conns.event(&mut self.machine, event, now);
+            }
+            for event in &events {
+                match event.token() {
+                    WAKE_UP => {}
+                    LISTENER => self.accept(now),
+                    Token(LINKS) => self.machine.learner_waiting(),
+                    Token(token) if token > LINKS => {
+                        let closed = event.is_read_closed() || event.is_error();
+                        self.machine.link_event(LinkId((token - LINKS) as u64), event.is_readable(), closed);
+                    }
+                    Token(slot) => {
+                        let event = SocketEvent {
+                            number: slot as u32,
+                            is_readable: event.is_readable(),
+                            is_writable: event.is_writable(),
+                            is_closed: event.is_read_closed() || event.is_error(),
+                        };
+                        self.environment.conns.event(&mut self.machine, event, now);
+                    }
+                }
+            }
+            if self.environment.own.as_ref().is_some_and(Own::has_learners) {
+                self.machine.learner_waiting();
+            }
+            while let Some(arrival) = self.shared.cores[self.index].handed_over.pop() {
+                self.environment.conns.adopt(&mut self.machine, arrival, now);
+            }
+            self.environment.conns.read_again(&mut self.machine, now);
+            self.go_on_with_logins(now);
+            self.machine.turn(now, &mut self.environment)?;
+            let reported = self.report();
+            self.lists.go_on(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
+            self.environment.conns.answer_words(&mut self.machine.clients.worker, now);
+            self.environment.conns.shed_next(&mut self.machine.clients.worker, now);
+            if let Some((member, own)) = self.machine.member.as_mut().zip(self.environment.own.as_mut()) {
+                own.seen_places(member, now).map_err(|error| error.to_string())?;
+                own.look_for_stolen_time(member, now);
+            }
+            if now.uptime >= self.next_housekeeping {
+                self.housekeeping_step(now);
+            }
+            if is_stopping {
+                if let Some(failure) = self.shared.failure.lock().take() {
+                    return Err(failure);
+                }
+                if self.stop_step(now) {
+                    if let Some((member, own)) = self.machine.member.as_ref().zip(self.environment.own.as_mut()) {
+                        own.note_last(member, self.shared.has_failed.load(Ordering::SeqCst));
+                    }
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    /// Looks for events without sleeping, for as long as the configuration allows. They stay where they are.
+    fn poll_busily(&mut self, deadline: Duration) {
+        if self.shared.config.host.busy_poll.is_zero() || !self.busy_poll.begin(self.shared.uptime(), deadline) {
+            return;
+        }
+        let mut ring = ring_of(&mut self.machine);
+        if let Some(ring) = &mut ring {
+            ring.begin_polling(self.poll.as_raw_fd());
+        }
+        loop {
+            let has_events = match &mut ring {
+                Some(ring) => ring.has_events(),
+                None => has_events(&self.poll, Duration::ZERO),
+            };
+            if has_events {
+                return;
+            }
+            let yielded = self.shared.uptime();
+            std::thread::yield_now();
+            if !self.busy_poll.goes_on(yielded, self.shared.uptime()) {
+                return;
+            }
+        }
+    }
+
+    /// A core with long work does not sleep. So the kernel's thread that completes a disk write would wait for this processor,
+    /// for some milliseconds. After another thread has had it, the core keeps it for as long.
+    fn give_way(&mut self) {
+        let before = self.shared.uptime();
+        if before >= self.gives_way_from {
+            std::thread::yield_now();
+            let after = self.shared.uptime();
+            self.gives_way_from = after + (after - before);
+        }
+    }
+
+    fn wait(&mut self, events: &mut Events) -> Result<(), String> {
+        if self.machine.clients.worker.has_long_work()
+            || self.lists.is_begun()
+            || self.environment.conns.has_long_replies()
+        {
+            self.give_way();
+        }
+        self.environment.conns.keep_watching(&mut self.machine);
+        self.shared.cores[self.index].wake_up.about_to_sleep();
+        let until = self.machine.deadline().min(self.next_housekeeping);
+        let until = self.environment.conns.deadline().map_or(until, |at| at.min(until));
+        let has_work = self.has_work();
+        if !has_work {
+            self.poll_busily(until);
+        }
+        let mut timeout = until.saturating_sub(self.shared.uptime());
+        if has_work {
+            timeout = Duration::ZERO;
+        } else if self.shared.stopping() {
+            timeout = timeout.min(STOP_STEP);
+        }
+        let wake_up = &self.shared.cores[self.index].wake_up;
+        let failed = |error: std::io::Error| format!("cannot wait for events: {error}");
+        if let Some(ring) = ring_of(&mut self.machine) {
+            let readable = ring.wait(self.poll.as_raw_fd(), timeout);
+            if !readable.inspect_err(|_| wake_up.awake()).map_err(failed)? {
+                wake_up.awake();
+                events.clear();
+                return Ok(());
+            }
+            timeout = Duration::ZERO;
+        } else if !timeout.is_zero() && timeout < POLL_STEP {
+            // A log write may be due.
+            has_events(&self.poll, timeout);
+            timeout = Duration::ZERO;
+        }
+        let polled = self.poll.poll(events, Some(timeout));
+        // Only after the poll: a wake-up must reach this thread while it sleeps there.
+        wake_up.awake();
+        match polled {
+            Err(error) if error.kind() != ErrorKind::Interrupted => Err(failed(error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Passes on the steps of logins that read files, and takes the results.
+    fn go_on_with_logins(&mut self, now: Now) {
+        let worker = &mut self.machine.clients.worker;
+        worker.take_login_steps().into_iter().for_each(|step| self.shared.logins.begin(step));
+        while let Some(done) = self.shared.cores[self.index].logins.pop() {
+            worker.login_step_done(now.uptime, done);
+        }
+    }
+
+    /// Returns true if there is work that no event announces.
+    fn has_work(&self) -> bool {
+        self.machine.has_work(&self.environment)
+            || self.environment.conns.has_work()
+            || self.environment.own.as_ref().is_some_and(|own| own.has_seen_places() || own.has_learners())
+            || !self.shared.cores[self.index].handed_over.is_empty()
+            || self.machine.clients.worker.has_login_steps()
+            || !self.shared.cores[self.index].logins.is_empty()
+            || self.reported.is_none_or(|last| last != self.shared.reports.wanted() || self.lists.has_work(last))
+    }
+
+    fn accept(&mut self, now: Now) {
+        loop {
+            let Some(listener) = &self.listener else { return };
+            match listener.accept() {
+                Ok((_, remote)) if self.shared.is_full(remote) => self.refused += 1,
+                Ok((stream, remote)) => {
+                    let (arrival, home) = (Arrival::plain(stream, remote), self.shared.home(Some(self.index)));
+                    let passed_on = match home == self.index {
+                        true => Err(arrival),
+                        false => self.shared.cores[home].handed_over.push(arrival),
+                    };
+                    match passed_on {
+                        Ok(()) => self.shared.cores[home].wake_up.wake(),
+                        Err(arrival) => self.environment.conns.adopt(&mut self.machine, arrival, now),
+                    }
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
+                Err(error) => {
+                    // Usually there are no free descriptors. There is no new event, and the next housekeeping
+                    // tries again.
+                    tracing::warn!("cannot accept a connection: {error}");
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Publishes this core's report if a new one was requested. Returns the number of the last request that has one.
+    fn report(&mut self) -> u64 {
+        let wanted = self.shared.reports.wanted();
+        if Some(wanted) == self.reported {
+            return wanted;
+        }
+        let before = self.reported.replace(wanted).unwrap_or_default();
+        let worker = &mut self.machine.clients.worker;
+        if self.shared.reports.is_wanted(Extra::ResetConnections, before) {
+            worker.reset_connections();
+        }
+        if self.shared.reports.is_wanted(Extra::ResetCounters, before) {
+            worker.reset_counters();
+            self.machine.member.iter_mut().for_each(Member::reset_counters);
+        }
+        if self.shared.reports.is_wanted(Extra::Snapshot, before) {
+            self.machine.member.iter_mut().for_each(Member::want_snapshot);
+        }
+        let slowest_writes = self.environment.conns.slowest_writes();
+        let (clients, member) = (&self.machine.clients, self.machine.member.as_ref());
+        let (conn_count, mut stages) = self.environment.conns.report();
+        stages.add(&clients.stages);
+        member.into_iter().for_each(|member| stages.add(member.timeline().stages()));
+        let report = CoreReport {
+            stages,
+            slowest_writes,
+            workers: clients.worker.counters(),
+            figures: clients.worker.figures().clone(),
+            outstanding: clients.worker.outstanding(),
+            watches: clients.worker.watches().len(),
+            lists: CoreLists::default(),
+            conn_count,
+            held: largest(self.machine.held()).collect(),
+            refused: self.refused + self.environment.conns.refused(),
+            dropped: self.environment.conns.dropped(),
+            shed: self.environment.conns.shed(),
+            sent_bytes: self.environment.conns.sent_bytes(),
+            replica: member.map(Member::report),
+        };
+        self.shared.reports.publish(self.index, wanted, report);
+        self.shared.wake_all();
+        wanted
+    }
+
+    /// Periodic work: lets a thread look after the data directories, closes late connections, frees memory, and tries again to
+    /// accept clients and learners for whom there was no free descriptor.
+    fn housekeeping_step(&mut self, now: Now) {
+        self.next_housekeeping = now.uptime + self.housekeeping;
+        if let Some((member, own)) = self.machine.member.as_ref().zip(self.environment.own.as_mut()) {
+            own.look_at_places(member, now);
+        }
+        self.environment.conns.close_late(&mut self.machine.clients.worker, now);
+        self.machine.clients.worker.free_spare_buffers();
+        self.machine.learner_waiting();
+        if self.listener.is_some() {
+            self.accept(now);
+        }
+    }
+
+    /// One step of the shutdown. Returns true when this core may exit.
+    fn stop_step(&mut self, now: Now) -> bool {
+        // The other cores count as finished when they are drained, and `core-0` when it exits.
+        let others_finished = self.shared.finished.load(Ordering::SeqCst) - usize::from(self.is_finished);
+        let may_exit = self.machine.may_exit(now, others_finished >= self.shared.cores.len() - 1);
+        let is_finished = may_exit || self.machine.member.is_none() && self.machine.is_drained();
+        if is_finished && !std::mem::replace(&mut self.is_finished, true) {
+            self.shared.finished.fetch_add(1, Ordering::SeqCst);
+            self.shared.wake_all();
+        }
+        if may_exit {
+            self.environment.conns.close_all(&mut self.machine.clients.worker);
+        }
+        may_exit
+    }
+}

@@ -1,0 +1,119 @@
+//! Makes the lists that operators want of a core: its connections, their watches, the sessions and their nodes.
+//!
+//! A list is made in steps, one after each turn, so that no write waits for a million lines.
+//!
+//! **Invariant**: what exists from the first step to the last is listed once. What comes or goes meanwhile may be listed.
+//!
+//! **Not here**: who gets the lists ([`crate::process::shared::reports`]), their text ([`crate::admin`]), lists for clients
+//! ([`crate::clients::worker`]).
+
+use crate::admin::report::{CoreLists, Extra};
+use crate::process::clients::conns::Conns;
+use crate::process::clients::conns::CoreMachine;
+use crate::process::shared::Shared;
+use crate::stages::side_work::SideWork;
+use corral_engine::tree::NodeId;
+use corral_proto::SessionId;
+use foldhash::fast::FixedState;
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+/// The entries of one step. That takes about 0.1 ms.
+const STEP: usize = 1024;
+
+/// A part of the lists that is still to be made, and where it goes on.
+enum Part {
+    Sessions,
+    Ephemerals { after: Option<(SessionId, NodeId)> },
+    Connections { from: usize },
+    Watches { from: usize },
+    WatchSummary { from: usize, slots: BTreeSet<u32> },
+}
+
+/// The lists of one core.
+#[derive(Default)]
+pub(crate) struct ListMaker {
+    /// The lists are for the requests after the first number, up to the second.
+    requests: (u64, u64),
+    parts: Vec<Part>,
+    lists: CoreLists,
+}
+
+impl ListMaker {
+    /// Returns true if [`ListMaker::go_on`] has work. `reported` is the number of the last request that has a report.
+    pub(crate) fn has_work(&self, reported: u64) -> bool {
+        self.is_begun() || reported > self.requests.1
+    }
+
+    /// Returns true between the first step and the last.
+    pub(crate) fn is_begun(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    /// Takes one step, and publishes the lists after the last one.
+    pub(crate) fn go_on(&mut self, shared: &Shared, core: usize, reported: u64, machine: &CoreMachine, conns: &Conns) {
+        if !self.is_begun() && reported > self.requests.1 {
+            self.requests = (self.requests.1, reported);
+            let parts = [
+                (Extra::Sessions, Part::Sessions),
+                (Extra::Connections, Part::Connections { from: 0 }),
+                (Extra::Watches, Part::Watches { from: 0 }),
+                (Extra::WatchSummary, Part::WatchSummary { from: 0, slots: BTreeSet::new() }),
+            ];
+            let wanted = parts.into_iter().filter(|(extra, _)| shared.reports.is_wanted(*extra, self.requests.0));
+            self.parts.extend(wanted.map(|(_, part)| part));
+        }
+        let Some(part) = self.parts.pop() else { return };
+        let rest = shared.side_activity.note(SideWork::LongReply, || self.step(part, shared, machine, conns));
+        self.parts.extend(rest);
+        if !self.is_begun() {
+            shared.reports.publish_lists(core, self.requests, &std::mem::take(&mut self.lists));
+            shared.wake_all();
+        }
+    }
+
+    /// Returns what is left of `part`.
+    fn step(&mut self, part: Part, shared: &Shared, machine: &CoreMachine, conns: &Conns) -> Option<Part> {
+        let worker = &machine.clients.worker;
+        let watches = worker.watches();
+        let next = |from: usize, end: usize| Some(from + STEP).filter(|next| *next < end);
+        match part {
+            Part::Sessions => {
+                self.lists.sessions = Arc::new(machine.member.as_ref()?.sessions());
+                Some(Part::Ephemerals { after: None })
+            }
+            Part::Ephemerals { after } => {
+                let (tree, all) =
+                    (shared.exchange.tree.read(), &mut Arc::make_mut(&mut self.lists.sessions).ephemerals);
+                let mut last = None;
+                for (session, id) in tree.ephemerals_after(after).take(STEP) {
+                    match all.last_mut().filter(|(owner, _)| *owner == session) {
+                        Some((_, paths)) => paths.push(tree.path(id)),
+                        None => all.push((session, vec![tree.path(id)])),
+                    }
+                    last = Some((session, id));
+                }
+                last.map(|last| Part::Ephemerals { after: Some(last) })
+            }
+            Part::Connections { from } => {
+                Arc::make_mut(&mut self.lists.conns).extend(conns.list(worker, from..from + STEP));
+                next(from, conns.slots()).map(|from| Part::Connections { from })
+            }
+            Part::Watches { from } => {
+                let some = watches.of_data(from..from + STEP);
+                let some = some.filter_map(|watch| Some((worker.describe(watch.slot).0?.0, watch.path.into())));
+                Arc::make_mut(&mut self.lists.watched).extend(some);
+                next(from, watches.places()).map(|from| Part::Watches { from })
+            }
+            Part::WatchSummary { from, mut slots } => {
+                let summary = Arc::make_mut(&mut self.lists.watch_summary);
+                for watch in watches.of_data(from..from + STEP) {
+                    summary.conns += usize::from(slots.insert(watch.slot));
+                    summary.paths.push(FixedState::with_seed(0).hash_one(watch.path));
+                }
+                next(from, watches.places()).map(|from| Part::WatchSummary { from, slots })
+            }
+        }
+    }
+}

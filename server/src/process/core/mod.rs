@@ -1,0 +1,7 @@
+//! The thread of one core: its event loop, and the I/O that its state machine ([`crate::machine`]) asks for.
+
+mod busy_poll;
+pub(super) mod environment;
+pub(super) mod event_loop;
+mod lists;
+mod stolen_time;

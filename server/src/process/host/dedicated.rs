@@ -1,0 +1,104 @@
+//! What a dedicated host gives to the server alone: processors (`cpu.pin`), time to poll (`cpu.busyPollUs`) and locked
+//! memory (`memory.lock`).
+//!
+//! **Invariant**: what the host refuses is one warning, and the server runs without it.
+
+use super::pinning::{running_on, set_of};
+use crate::config::HostConfig;
+use crate::config::processors::{self, listed};
+use corral_engine::disk::block::BlockDevice;
+use rustix::mm::{MlockAllFlags, mlockall};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::thread::{CpuSet, sched_getaffinity};
+use std::path::Path;
+use std::thread::available_parallelism;
+use std::time::Duration;
+
+/// Asks the host for what is configured, and returns what it grants. The first core writes to the disk of `log_dir`.
+pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
+    let (mut granted, threads) = (wanted.clone(), wanted.core_threads);
+    // Isolated processors (`isolcpus`) are not in the affinity of a process, but it may use them.
+    let mut allowed = sched_getaffinity(None).unwrap_or_default();
+    let is_refused = |processor: &usize| running_on(&set_of([*processor]), || ()).is_err();
+    let refused = listed(wanted.processors.iter().copied().filter(is_refused));
+    if !refused.is_empty() {
+        tracing::warn!(
+            "cpu.pin has no effect: this process cannot use the processors {refused}; they do not exist, or are not in its \
+             cpuset (AllowedCPUs, --cpuset-cpus)"
+        );
+        granted.processors.clear();
+    }
+    granted.processors.iter().for_each(|processor| allowed.set(*processor));
+    // This also takes the CPU quota of the control group into account.
+    let at_a_time = running_on(&allowed, available_parallelism).unwrap_or_else(|_| available_parallelism());
+    let at_a_time = at_a_time.map_or(1, usize::from);
+    if at_a_time < granted.processors.len() {
+        tracing::warn!(
+            "cpu.pin: the CPU quota (CPUQuota, --cpus) is {at_a_time} processors, and {threads} threads can use it up; then \
+             they all stop until the next period"
+        );
+    }
+    if !wanted.busy_poll.is_zero() && at_a_time < threads.max(2) {
+        tracing::warn!(
+            "cpu.busyPollUs has no effect: it needs a processor for each of the {threads} core threads and at least 2, and \
+             this process may use {at_a_time}"
+        );
+        granted.busy_poll = Duration::ZERO;
+    }
+    if wanted.locks_memory
+        && let Err(error) = lock_memory()
+    {
+        tracing::warn!(
+            "memory.lock has no effect: {error}; allow it with LimitMEMLOCK=infinity (systemd) or --ulimit memlock=-1 \
+             (containers)"
+        );
+        granted.locks_memory = false;
+    }
+    if let Some((disk, node)) = BlockDevice::of(log_dir).as_ref().and_then(BlockDevice::attached_disk) {
+        let near = std::fs::read_to_string(format!("/sys/devices/system/node/node{node}/cpulist")).unwrap_or_default();
+        let writer = granted.processors.first().map_or(allowed, |first| set_of([*first]));
+        numa_advice(disk, node, near.trim(), &writer).into_iter().for_each(|advice| tracing::info!("{advice}"));
+    }
+    granted
+}
+
+/// Keeps all memory from being swapped out, also what is allocated later. Memory that is never used takes no room.
+///
+/// With a limit, an allocation above it would fail and end the server. So the limit must be infinite, or must not apply
+/// because the process has `CAP_IPC_LOCK`. In the second case the kernel locks memory even under a limit of 0.
+fn lock_memory() -> rustix::io::Result<()> {
+    let before = getrlimit(Resource::Memlock);
+    let is_unlimited = before.maximum.is_none();
+    setrlimit(Resource::Memlock, Rlimit { current: if is_unlimited { None } else { Some(0) }, ..before })?;
+    let locked = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT);
+    if !is_unlimited {
+        setrlimit(Resource::Memlock, before)?;
+    }
+    locked
+}
+
+/// The advice if the thread that writes the log may run on processors of another NUMA node than the log's disk. `near`
+/// are the processors of the disk's node.
+fn numa_advice(disk: &str, node: u64, near: &str, writer: &CpuSet) -> Option<String> {
+    let mut elsewhere = *writer;
+    processors::parse(near)?.into_iter().for_each(|processor| elsewhere.unset(processor));
+    (elsewhere.count() > 0).then(|| {
+        format!(
+            "the log's disk {disk} belongs to NUMA node {node}, and core-0 may run on another one: choose its processor in \
+             cpu.pin from {near}"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_names_the_processors_near_the_disk() {
+        let said = numa_advice("nvme0n1", 1, "4-7", &set_of([0, 1, 4])).unwrap();
+        assert!(said.contains("nvme0n1 belongs to NUMA node 1") && said.ends_with("from 4-7"), "{said}");
+        let near = set_of([5]);
+        assert_eq!((numa_advice("nvme0n1", 1, "4-7", &near), numa_advice("nvme0n1", 1, "", &near)), (None, None));
+    }
+}

@@ -1,0 +1,144 @@
+//! Writes log lines to stderr without making anybody wait. Whoever reads a pipe may stop reading: a log shipper, systemd's
+//! journal during a slow flush, a terminal after Ctrl-S. Then a thread waits for them, with a bounded queue in front of it.
+//! Lines that do not fit are counted and left out.
+//!
+//! The lines of the audit log have a queue of their own, so that other messages never take their room.
+//!
+//! Into a file the caller writes by itself. That does not wait for a reader, and a line is in the file when the call returns.
+//!
+//! **Not here**: what a line looks like ([`super::logging`]).
+
+#![expect(clippy::disallowed_methods, reason = "this is where the thread is made")]
+
+use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Upper bound for the lines that wait, in bytes: ordinary ones, and those of the audit log.
+const BYTES_MAX: [usize; 2] = [1 << 20, 16 << 20];
+
+/// Where log lines go.
+#[derive(Clone)]
+pub(crate) struct LogWriter {
+    /// `None` if callers write by themselves.
+    queue: Option<Arc<Queue>>,
+}
+
+#[derive(Default)]
+struct Queue {
+    state: Mutex<State>,
+    has_lines: Condvar,
+    is_empty: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// The lines, each with its kind (`is_audit`).
+    lines: VecDeque<(bool, String)>,
+    bytes: [usize; 2],
+    left_out: [u64; 2],
+    is_writing: bool,
+}
+
+impl LogWriter {
+    /// A writer for stderr.
+    pub(crate) fn new() -> LogWriter {
+        let is_file = rustix::fs::fstat(std::io::stderr())
+            .is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file());
+        if is_file {
+            return LogWriter { queue: None };
+        }
+        LogWriter::to(std::io::stderr())
+    }
+
+    /// A writer with a queue and a thread.
+    fn to(mut out: impl Write + Send + 'static) -> LogWriter {
+        let queue = Arc::new(Queue::default());
+        let own = queue.clone();
+        let thread = std::thread::Builder::new().name("log-lines".to_owned()).spawn(move || {
+            loop {
+                let line = own.next();
+                let _ = out.write_all(line.as_bytes());
+            }
+        });
+        LogWriter { queue: thread.ok().map(|_| queue) }
+    }
+
+    /// Writes a line, now or soon.
+    pub(crate) fn write(&self, is_audit: bool, line: String) {
+        match &self.queue {
+            Some(queue) => queue.push(is_audit, line),
+            None => _ = std::io::stderr().write_all(line.as_bytes()),
+        }
+    }
+
+    /// The number of lines of this kind that were left out since the last call, if there is room again.
+    pub(crate) fn take_left_out(&self, is_audit: bool) -> Option<u64> {
+        let mut state = self.queue.as_ref()?.state.lock();
+        let kind = usize::from(is_audit);
+        let has_room = state.bytes[kind] < BYTES_MAX[kind] / 2;
+        (has_room && state.left_out[kind] > 0).then(|| std::mem::take(&mut state.left_out[kind]))
+    }
+
+    /// Waits until all lines are written, but no longer than this.
+    pub(crate) fn flush(&self, patience: Duration) {
+        let Some(queue) = &self.queue else { return };
+        let mut state = queue.state.lock();
+        let is_busy = |state: &mut State| state.is_writing || !state.lines.is_empty();
+        queue.is_empty.wait_while_for(&mut state, is_busy, patience);
+    }
+}
+
+impl Queue {
+    fn push(&self, is_audit: bool, line: String) {
+        let mut state = self.state.lock();
+        let kind = usize::from(is_audit);
+        if state.bytes[kind] + line.len() > BYTES_MAX[kind] {
+            state.left_out[kind] += 1;
+            return;
+        }
+        state.bytes[kind] += line.len();
+        state.lines.push_back((is_audit, line));
+        self.has_lines.notify_one();
+    }
+
+    /// The next line, as soon as there is one. The line before it is written.
+    fn next(&self) -> String {
+        let mut state = self.state.lock();
+        state.is_writing = false;
+        loop {
+            if let Some((is_audit, line)) = state.lines.pop_front() {
+                state.bytes[usize::from(is_audit)] -= line.len();
+                state.is_writing = true;
+                return line;
+            }
+            self.is_empty.notify_all();
+            self.has_lines.wait(&mut state);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader, pipe};
+
+    #[test]
+    fn nobody_waits_for_a_reader_and_what_is_left_out_is_counted() {
+        let (reader, out) = pipe().unwrap();
+        let writer = LogWriter::to(out);
+        let line = format!("{}\n", "x".repeat(999));
+        (0..3000).for_each(|_| writer.write(false, line.clone()));
+        writer.write(true, "audit\n".to_owned());
+        assert_eq!(writer.take_left_out(false), None, "there is no room for the message that says so");
+        let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
+        let before = lines.by_ref().take_while(|line| line != "audit").count();
+        writer.flush(Duration::from_secs(60));
+        let left_out = writer.take_left_out(false).expect("there is room again");
+        assert_eq!(before as u64 + left_out, 3000);
+        assert!(before >= 1000, "only {before} lines had room");
+        assert_eq!((writer.take_left_out(false), writer.take_left_out(true)), (None, None));
+    }
+}

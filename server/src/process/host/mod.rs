@@ -1,0 +1,55 @@
+//! What the server needs from the operating system apart from its disks and connections: threads, CPU affinity, file descriptors,
+//! name resolution, the environment, and stderr.
+
+pub(super) mod dedicated;
+mod log_writer;
+pub mod logging;
+pub(super) mod pinning;
+pub(super) mod resolver;
+pub mod usage;
+
+use crate::config::{Defaults, Environment};
+use rustix::process::{Resource, getrlimit};
+use std::path::Path;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// File descriptors reserved for segments, snapshots, epochs and links to other members. Without a descriptor
+/// for its next segment, the log makes every write wait. If the limit is low, half of it is reserved.
+pub(super) const KEPT_DESCRIPTORS: u64 = 128;
+/// How long a closed connection is drained. With unread bytes, the kernel would send a reset, and the client
+/// could lose the last reply.
+pub(super) const DRAIN: Duration = Duration::from_secs(1);
+
+/// Starts a thread.
+///
+/// # Errors
+/// One line for the operator.
+pub(super) fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
+    std::thread::Builder::new().name(name.to_owned()).spawn(body).map_err(|error| {
+        format!("cannot start the thread {name}: {error}; allow more threads (ulimit -u, pids.max, TasksMax)")
+    })
+}
+
+/// The defaults on this machine, with the cores that affinity and the cgroup allow.
+pub fn host_defaults() -> Defaults {
+    Defaults { cores: std::thread::available_parallelism().map_or(1, usize::from) }
+}
+
+/// The environment variables of this process. They may have flags of Java.
+pub fn variables() -> Environment {
+    std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into())).collect()
+}
+
+/// The number of open descriptors. Since Linux 6.2, it is the size of the directory that lists them.
+pub(super) fn open_descriptors() -> u64 {
+    let dir = Path::new("/proc/self/fd");
+    match dir.metadata().map_or(0, |list| list.len()) {
+        0 => dir.read_dir().map_or(0, |entries| entries.count() as u64),
+        open => open,
+    }
+}
+
+pub(super) fn descriptors_max() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(i64::MAX as u64)
+}

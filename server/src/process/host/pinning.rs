@@ -1,0 +1,83 @@
+//! Which processors the threads run on (`cpu.pin`).
+//!
+//! Each core has a processor of its own. All other threads stay off these processors, if any are left for them. A
+//! thread inherits the processors of the one that starts it. So whoever starts threads leaves the cores' processors for
+//! that time, and a core enters its processor when its own threads run.
+
+use crate::config::processors::listed;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+/// The processors of the threads.
+#[derive(Clone)]
+pub(crate) struct Pinning {
+    /// One for each core. Empty: all threads may run anywhere.
+    cores: Vec<usize>,
+    /// Those of all other threads.
+    others: CpuSet,
+}
+
+impl Pinning {
+    /// `allowed` are the processors that this process may use.
+    pub(crate) fn new(cores: &[usize], allowed: CpuSet) -> Pinning {
+        let mut others = allowed;
+        cores.iter().for_each(|core| others.unset(*core));
+        Pinning { cores: cores.to_vec(), others: if others.count() == 0 { allowed } else { others } }
+    }
+
+    /// Moves the calling thread to the processor of its core.
+    pub(crate) fn enter_core(&self, core: usize) {
+        if let Some(processor) = self.cores.get(core) {
+            pin(&set_of([*processor]));
+        }
+    }
+
+    /// Runs `start`. The threads that it starts stay off the cores' processors.
+    pub(crate) fn starting_threads<R>(&self, start: impl FnOnce() -> R) -> R {
+        if self.cores.is_empty() {
+            return start();
+        }
+        let before = sched_getaffinity(None);
+        pin(&self.others);
+        let started = start();
+        if let Ok(before) = before {
+            pin(&before);
+        }
+        started
+    }
+}
+
+/// Runs `body` on these processors.
+///
+/// # Errors
+/// The process may use none of them. `body` did not run.
+pub(crate) fn running_on<R>(processors: &CpuSet, body: impl FnOnce() -> R) -> rustix::io::Result<R> {
+    let before = sched_getaffinity(None)?;
+    sched_setaffinity(None, processors)?;
+    let result = body();
+    sched_setaffinity(None, &before)?;
+    Ok(result)
+}
+
+pub(crate) fn set_of(processors: impl IntoIterator<Item = usize>) -> CpuSet {
+    let mut set = CpuSet::new();
+    processors.into_iter().for_each(|processor| set.set(processor));
+    set
+}
+
+fn pin(processors: &CpuSet) {
+    if let Err(error) = sched_setaffinity(None, processors) {
+        let wanted = listed((0..CpuSet::MAX_CPU).filter(|processor| processors.is_set(*processor)));
+        tracing::warn!("cpu.pin: a thread cannot move to the processors {wanted}: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_threads_have_the_processors_that_are_left() {
+        assert_eq!(Pinning::new(&[2, 3], set_of(0..4)).others, set_of([0, 1]));
+        assert_eq!(Pinning::new(&[0, 1], set_of([0, 1])).others, set_of([0, 1]), "none is left");
+    }
+}

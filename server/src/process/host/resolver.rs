@@ -1,0 +1,104 @@
+//! Looks up host names without blocking the caller. Each lookup has its own thread, and the result comes back
+//! through a queue.
+//!
+//! A resolver that does not answer needs 5 s or more to time out. An election must not wait for that.
+//!
+//! **Invariant**: each key has at most one lookup in progress.
+
+#![expect(clippy::disallowed_methods, reason = "this is where the threads are made")]
+
+use crossbeam::channel::{Receiver, Sender, unbounded};
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+/// The result of a lookup, or the reason why there is none in one line.
+pub(crate) type Found<T> = Result<T, String>;
+
+/// The function that looks up a name and port, for this key.
+type Lookup<K, T> = Arc<dyn Fn(K, &str, u16) -> io::Result<Option<T>> + Send + Sync>;
+
+/// Lookups in progress. Each caller has its own key.
+pub(crate) struct Resolver<K, T> {
+    lookup: Lookup<K, T>,
+    wake: Arc<dyn Fn() + Send + Sync>,
+    under_way: BTreeSet<K>,
+    outbox: Sender<(K, Found<T>)>,
+    found: Receiver<(K, Found<T>)>,
+}
+
+impl<K: Copy + Ord + Send + 'static, T: Send + 'static> Resolver<K, T> {
+    /// `lookup` does the lookups. `wake` is called after each result.
+    pub(crate) fn new(lookup: Lookup<K, T>, wake: Arc<dyn Fn() + Send + Sync>) -> Resolver<K, T> {
+        // The number of keys bounds this queue, because each key has at most one lookup.
+        let (outbox, found) = unbounded();
+        Resolver { lookup, wake, under_way: BTreeSet::new(), outbox, found }
+    }
+
+    /// Starts a lookup, unless this key already has one.
+    pub(crate) fn ask(&mut self, key: K, host: &str, port: u16) {
+        if !self.under_way.insert(key) {
+            return;
+        }
+        let (host, outbox) = (host.to_owned(), self.outbox.clone());
+        let (lookup, wake) = (self.lookup.clone(), self.wake.clone());
+        let body = move || {
+            let found = match lookup(key, &host, port) {
+                Ok(Some(found)) => Ok(found),
+                Ok(None) => Err(format!("{host}: the name has no address")),
+                Err(error) => Err(format!("{host}: {error}")),
+            };
+            if outbox.send((key, found)).is_ok() {
+                wake();
+            }
+        };
+        if let Err(error) = std::thread::Builder::new().name("resolve".to_owned()).spawn(body) {
+            let _ = self.outbox.send((key, Err(format!("cannot start a thread: {error}"))));
+        }
+    }
+
+    /// Returns true if a result is waiting.
+    pub(crate) fn has_found(&self) -> bool {
+        !self.found.is_empty()
+    }
+
+    /// The next result.
+    pub(crate) fn next(&mut self) -> Option<(K, Found<T>)> {
+        let (key, found) = self.found.try_recv().ok()?;
+        self.under_way.remove(&key);
+        Some((key, found))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crossbeam::channel::bounded;
+    use std::net::SocketAddr;
+
+    /// Regression: the lookup of one member's name hung, and votes to all others waited.
+    #[test]
+    fn a_hanging_lookup_does_not_delay_others() {
+        let (go, gate) = bounded::<()>(0);
+        let (woken, wakes) = unbounded();
+        let lookup: Lookup<i32, SocketAddr> = Arc::new(move |_, host, port| {
+            if host == "hangs" {
+                let _ = gate.recv();
+            }
+            Ok(Some(SocketAddr::from(([127, 0, 0, 1], port))))
+        });
+        let mut resolver = Resolver::new(lookup, Arc::new(move || woken.send(()).unwrap_or(())));
+        resolver.ask(1, "hangs", 1);
+        resolver.ask(1, "hangs", 1);
+        resolver.ask(2, "answers", 2);
+        wakes.recv().unwrap();
+        assert_eq!(resolver.next().map(|(key, found)| (key, found.unwrap().port())), Some((2, 2)));
+        assert!(resolver.next().is_none());
+        drop(go);
+        wakes.recv().unwrap();
+        assert_eq!(resolver.next().map(|(key, _)| key), Some(1));
+        resolver.ask(1, "nobody", 3);
+        wakes.recv().unwrap();
+        assert_eq!(resolver.next().map(|(key, found)| (key, found.unwrap().port())), Some((1, 3)));
+    }
+}

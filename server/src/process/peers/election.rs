@@ -1,0 +1,447 @@
+//! The thread for votes: the sockets, names and clock of [`crate::machine::VoteConns`]. Host names are looked up in other
+//! threads ([`crate::process::host::resolver`]), so a hanging name delays no vote. Greetings ([`super::handshake`]) happen there, too, if a
+//! connection needs one.
+//!
+//! **Not here**: which connections there are, and what they carry ([`crate::machine::VoteConns`]).
+
+use super::handshake::PeerHandshake;
+use super::pending_handshakes::PendingHandshakes;
+use super::socket::PeerSocket;
+use crate::config::{Config, Members};
+use crate::machine::{Attempt, PeerEvent, PeerPort, VoteConns, VoteEnvironment, VoteOptions};
+use crate::process::host::resolver::Resolver;
+use crate::process::host::spawn;
+use crate::process::shared::Shared;
+use corral_net::WakeUp;
+use corral_net::listener::Listener;
+use corral_proto::ServerId;
+use corral_proto::peer::Notification;
+use crossbeam::channel::{Receiver, Sender, TryRecvError, bounded};
+use mio::net::TcpStream;
+use mio::{Events, Interest, Poll, Registry, Token};
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// Upper bound for messages that wait in each direction between `core-0` and this thread.
+const QUEUE: usize = 1024;
+/// [`VoteOptions::retry`]. Also the first pause between two attempts to open a connection that must be greeted.
+const RETRY: Duration = Duration::from_millis(500);
+
+const WAKE_UP: Token = Token(usize::MAX);
+const LISTENER: Token = Token(usize::MAX - 1);
+
+enum ElectionCommand {
+    Notify(ServerId, Notification<'static>),
+    Dial(ServerId),
+    /// Greet this learner.
+    Greet(TcpStream, SocketAddr),
+}
+
+/// A member that has connected.
+type Caller = (PeerSocket, SocketAddr);
+
+/// The way to the election thread.
+pub(crate) struct Election {
+    commands: Option<Sender<ElectionCommand>>,
+    wake_up: Arc<WakeUp>,
+    heard: Receiver<PeerEvent<PeerSocket>>,
+    /// Learners that were greeted.
+    learners: Receiver<Caller>,
+    /// Learners must be greeted.
+    is_greeted: bool,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Election {
+    /// Starts the thread. It accepts other members on `listener`.
+    pub(crate) fn start(
+        shared: &Arc<Shared>,
+        members: &Members,
+        listener: Listener,
+        greetings: PeerHandshake,
+    ) -> Result<Election, String> {
+        let failed = |error: std::io::Error| format!("cannot start the election thread: {error}");
+        let poll = Poll::new().map_err(failed)?;
+        let wake_up = Arc::new(WakeUp::new(poll.registry(), WAKE_UP).map_err(failed)?);
+        let (commands, inbox) = bounded(QUEUE);
+        let (outbox, heard) = bounded(QUEUE);
+        let (welcomed, learners) = bounded(QUEUE);
+        let (called, callers) = bounded(QUEUE);
+        let waker = wake_up.clone();
+        let patience = shared.config.peer_connect_timeout;
+        let greetings = Arc::new(greetings);
+        let (is_greeted, greets) = (greetings.is_greeted(), greetings.greets());
+        let reception = is_greeted.then(|| PendingHandshakes::new(greetings.clone(), members));
+        let lookup = move |(_, port), host: &str, number: u16| {
+            let all = (host, number).to_socket_addrs()?.collect::<Vec<_>>();
+            let greet = |socket, address| greetings.dialed(socket, address, host, port);
+            Ok(reach(&all, patience, greets.then_some(&greet)))
+        };
+        let resolver = Resolver::new(Arc::new(lookup), Arc::new(move || waker.wake()));
+        let own = &members.all[&members.me];
+        let options = VoteOptions {
+            me: members.me,
+            address: own.election_address(),
+            config_text: members.config_text.clone(),
+            retry: RETRY,
+            patience,
+        };
+        let registry = poll.registry().try_clone().map_err(failed)?;
+        let sockets = Sockets {
+            shared: shared.clone(),
+            members: members.clone(),
+            registry,
+            resolver,
+            greets,
+            unresolved: BTreeSet::new(),
+        };
+        let desk = ElectionThread {
+            shared: shared.clone(),
+            poll,
+            wake_up: wake_up.clone(),
+            listener,
+            inbox,
+            outbox,
+            reception,
+            welcomed,
+            called,
+            callers,
+            conns: VoteConns::new(options),
+            sockets,
+        };
+        let thread = spawn("election", move || desk.run())?;
+        Ok(Election { commands: Some(commands), wake_up, heard, learners, is_greeted, thread: Some(thread) })
+    }
+
+    /// Sends a vote to a member. The vote is lost if the queue is full.
+    pub(crate) fn notify(&self, to: ServerId, said: Notification<'static>) {
+        self.send(ElectionCommand::Notify(to, said));
+    }
+
+    /// Starts to connect to a member's quorum port. False if the queue is full.
+    pub(crate) fn dial(&self, to: ServerId) -> bool {
+        self.send(ElectionCommand::Dial(to))
+    }
+
+    fn send(&self, command: ElectionCommand) -> bool {
+        let taken = self.commands.as_ref().expect("present until dropped").try_send(command).is_ok();
+        self.wake_up.wake();
+        taken
+    }
+
+    /// The next vote or dialled connection.
+    pub(crate) fn next(&self) -> Option<PeerEvent<PeerSocket>> {
+        self.heard.try_recv().ok()
+    }
+
+    /// Takes a learner that has connected to the quorum port. Returns it if it need not be greeted. Otherwise
+    /// [`Election::next_learner`] follows, or the connection is closed.
+    pub(crate) fn receive(&self, socket: TcpStream, remote: SocketAddr) -> Option<Caller> {
+        if self.is_greeted {
+            self.send(ElectionCommand::Greet(socket, remote));
+            return None;
+        }
+        Some((PeerSocket::plain(socket), remote))
+    }
+
+    /// The next learner that was greeted.
+    pub(crate) fn next_learner(&self) -> Option<Caller> {
+        self.learners.try_recv().ok()
+    }
+
+    /// Returns true if a learner was greeted.
+    pub(crate) fn has_learners(&self) -> bool {
+        !self.learners.is_empty()
+    }
+
+    /// Returns true if a vote or a dialled connection is waiting.
+    pub(crate) fn has_heard(&self) -> bool {
+        !self.heard.is_empty()
+    }
+}
+
+impl Drop for Election {
+    fn drop(&mut self) {
+        self.commands = None;
+        self.wake_up.wake();
+        while self.heard.recv().is_ok() {}
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+struct ElectionThread {
+    shared: Arc<Shared>,
+    poll: Poll,
+    wake_up: Arc<WakeUp>,
+    listener: Listener,
+    inbox: Receiver<ElectionCommand>,
+    outbox: Sender<PeerEvent<PeerSocket>>,
+    /// Greets those who connect. `None` if nothing must be said before a connection is used.
+    reception: Option<PendingHandshakes>,
+    /// For learners that were greeted.
+    welcomed: Sender<Caller>,
+    /// For members that were greeted on the election port.
+    called: Sender<Caller>,
+    callers: Receiver<Caller>,
+    conns: VoteConns<PeerSocket>,
+    sockets: Sockets,
+}
+
+/// Opens the streams to other members.
+struct Sockets {
+    shared: Arc<Shared>,
+    members: Members,
+    registry: Registry,
+    resolver: Resolver<(ServerId, PeerPort), Way>,
+    /// Connections must be greeted before they are used. The threads of the resolver do that.
+    greets: bool,
+    /// The members whose names were last looked up without a result.
+    unresolved: BTreeSet<ServerId>,
+}
+
+impl ElectionThread {
+    fn run(mut self) {
+        if let Err(error) = self.poll.registry().register(&mut self.listener, LISTENER, Interest::READABLE) {
+            return self.shared.fail(format!("cannot wait for the other members: {error}"));
+        }
+        let mut events = Events::with_capacity(64);
+        loop {
+            self.wake_up.about_to_sleep();
+            let due = self.conns.deadline().saturating_sub(self.shared.now().uptime);
+            let has_work = !self.inbox.is_empty() || !self.callers.is_empty() || self.sockets.resolver.has_found();
+            let timeout = if has_work { Duration::ZERO } else { due };
+            let polled = self.poll.poll(&mut events, Some(timeout));
+            self.wake_up.awake();
+            if let Err(error) = polled
+                && error.kind() != ErrorKind::Interrupted
+            {
+                return self.shared.fail(format!("cannot wait for the other members: {error}"));
+            }
+            let now = self.shared.now().uptime;
+            for event in &events {
+                match event.token() {
+                    WAKE_UP => {}
+                    LISTENER => self.accept(now),
+                    Token(conn) => self.conns.event(now, conn, &mut self.sockets),
+                }
+            }
+            loop {
+                match self.inbox.try_recv() {
+                    Ok(ElectionCommand::Notify(to, said)) => self.conns.say(now, to, &said, &mut self.sockets),
+                    Ok(ElectionCommand::Dial(to)) => self.conns.dial(now, to, PeerPort::Quorum, &mut self.sockets),
+                    Ok(ElectionCommand::Greet(socket, remote)) => self.greet(now, socket, remote, PeerPort::Quorum),
+                    Err(TryRecvError::Empty) => break,
+                    Err(TryRecvError::Disconnected) => return,
+                }
+            }
+            while let Ok((stream, remote)) = self.callers.try_recv() {
+                self.conns.accepted(now, stream, remote, &mut self.sockets);
+            }
+            while let Some((to, port, attempt)) = self.sockets.looked_up() {
+                self.conns.looked_up(now, to, port, attempt, &mut self.sockets);
+            }
+            if self.conns.tick(now, &mut self.sockets) {
+                self.accept(now);
+            }
+            self.conns.take_heard().into_iter().for_each(|heard| self.tell(heard));
+        }
+    }
+
+    fn tell(&self, heard: PeerEvent<PeerSocket>) {
+        // A vote may be lost, because it is sent again. The result of dialling must not be lost.
+        let _ = match heard {
+            PeerEvent::Vote(..) | PeerEvent::Gone(_) => self.outbox.try_send(heard).map_err(drop),
+            PeerEvent::Dialed(leader, link) => {
+                let link = link.map(|(stream, remote)| (hand_over(self.poll.registry(), stream), remote));
+                self.outbox.send(PeerEvent::Dialed(leader, link)).map_err(drop)
+            }
+        };
+        self.shared.cores[0].wake_up.wake();
+    }
+
+    fn accept(&mut self, now: Duration) {
+        loop {
+            match self.listener.accept() {
+                Ok((socket, remote)) if self.reception.is_some() => {
+                    self.greet(now, socket, remote, PeerPort::Election);
+                }
+                Ok((socket, remote)) => {
+                    self.conns.accepted(now, PeerSocket::plain(socket), remote, &mut self.sockets);
+                }
+                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+                Err(error) => {
+                    // Usually there are no free descriptors. There is no new event, and the next interval tries again.
+                    return tracing::warn!("cannot accept another member on the election port: {error}");
+                }
+            }
+        }
+    }
+
+    /// Greets a member that has connected to one of the ports of this one.
+    fn greet(&mut self, now: Duration, socket: TcpStream, remote: SocketAddr, port: PeerPort) {
+        let Some(reception) = &mut self.reception else { return };
+        let (waiting, wake_up) = match port {
+            PeerPort::Election => (self.called.clone(), self.wake_up.clone()),
+            PeerPort::Quorum => (self.welcomed.clone(), self.shared.cores[0].wake_up.clone()),
+        };
+        reception.greet(now, socket, remote, port, move |member| {
+            // If nobody takes it for so long, it has to connect again.
+            let _ = waiting.try_send((member, remote));
+            wake_up.wake();
+        });
+    }
+}
+
+impl Sockets {
+    /// The next member whose name was looked up, and the stream to it.
+    fn looked_up(&mut self) -> Option<(ServerId, PeerPort, Attempt<PeerSocket>)> {
+        let ((to, port), found) = self.resolver.next()?;
+        let attempt = match found {
+            Ok(way) => {
+                self.unresolved.remove(&to);
+                match way {
+                    Way::Address(address) => connect(address),
+                    Way::Open(stream, address) => Attempt::Opening(stream, address),
+                    Way::Closed(error) => Attempt::Failed(error),
+                }
+            }
+            Err(why) => {
+                if self.unresolved.insert(to) {
+                    tracing::warn!("cannot look up the name of server {to}: {why}; trying again with each vote");
+                }
+                Attempt::Failed(io::Error::other(why))
+            }
+        };
+        Some((to, port, attempt))
+    }
+}
+
+/// The way to a member whose name was looked up.
+enum Way {
+    Address(SocketAddr),
+    /// The connection is open, and can be used.
+    Open(PeerSocket, SocketAddr),
+    Closed(io::Error),
+}
+
+/// Chooses one of the addresses that a name has. If there are several, they are tried one after the other: the member may
+/// listen on one of them only, as Apache's do. If there is something to `greet` with, that happens here, too.
+fn reach(
+    all: &[SocketAddr],
+    patience: Duration,
+    greet: Option<&dyn Fn(TcpStream, SocketAddr) -> io::Result<PeerSocket>>,
+) -> Option<Way> {
+    if let ([] | [_], None) = (all, greet) {
+        return all.first().copied().map(Way::Address);
+    }
+    let mut failed = None;
+    for address in all {
+        match open(address, patience) {
+            Ok(socket) => {
+                let greeted = match greet {
+                    Some(greet) => greet(socket, *address),
+                    None => Ok(PeerSocket::plain(socket)),
+                };
+                return Some(greeted.map_or_else(Way::Closed, |stream| Way::Open(stream, *address)));
+            }
+            Err(error) => failed = Some(error),
+        }
+    }
+    failed.map(Way::Closed)
+}
+
+/// Opens a connection. TCP itself tries less and less often, so that a network which is back would be noticed late.
+fn open(address: &SocketAddr, patience: Duration) -> io::Result<TcpStream> {
+    let (mut left, mut pause) = (patience, RETRY);
+    loop {
+        match std::net::TcpStream::connect_timeout(address, pause.min(left)) {
+            Err(error) if error.kind() == ErrorKind::TimedOut && pause < left => {
+                (left, pause) = (left - pause, pause * 2)
+            }
+            opened => {
+                let socket = opened?;
+                socket.set_nonblocking(true)?;
+                return Ok(TcpStream::from_std(socket));
+            }
+        }
+    }
+}
+
+fn connect(address: SocketAddr) -> Attempt<PeerSocket> {
+    let opening = TcpStream::connect(address);
+    opening.map_or_else(Attempt::Failed, |socket| Attempt::Opening(PeerSocket::plain(socket), address))
+}
+
+/// Begins to watch a connection to or from another member.
+fn watch(registry: &Registry, stream: &mut PeerSocket, conn: usize, config: &Config) -> io::Result<()> {
+    registry.register(stream.socket_mut(), Token(conn), Interest::READABLE | Interest::WRITABLE)?;
+    let _ = stream.socket().set_nodelay(true);
+    let socket = socket2::SockRef::from(stream.socket());
+    // A peer that acknowledges nothing for so long is gone. A new connection is better than waiting for
+    // this one.
+    let _ = socket.set_tcp_user_timeout(Some(config.peer_connect_timeout));
+    if config.peer_keep_alive {
+        let _ = socket.set_keepalive(true);
+    }
+    Ok(())
+}
+
+/// Gives away a connection that is now the link to the leader.
+fn hand_over(registry: &Registry, mut stream: PeerSocket) -> PeerSocket {
+    let _ = registry.deregister(stream.socket_mut());
+    // From now on, `syncLimit` says how long the leader may be silent.
+    let _ = socket2::SockRef::from(stream.socket()).set_tcp_user_timeout(None);
+    stream
+}
+
+impl VoteEnvironment<PeerSocket> for Sockets {
+    fn dial(&mut self, to: ServerId, port: PeerPort) -> Attempt<PeerSocket> {
+        let Some(member) = self.members.all.get(&to) else {
+            return Attempt::Failed(io::Error::other("it is not in the configuration"));
+        };
+        let number = match port {
+            PeerPort::Election => member.election_port,
+            PeerPort::Quorum => member.quorum_port,
+        };
+        match member.host.parse::<IpAddr>() {
+            Ok(ip) if !self.greets => connect(SocketAddr::new(ip, number)),
+            _ => {
+                // Look up the name each time, because the address may have changed.
+                self.resolver.ask((to, port), &member.host, number);
+                Attempt::LookingUp
+            }
+        }
+    }
+
+    fn watch(&mut self, stream: &mut PeerSocket, conn: usize) -> io::Result<()> {
+        watch(&self.registry, stream, conn, &self.shared.config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Defaults, load};
+
+    /// Regression: `cnxTimeout` broke links to leaders that were silent for a shorter time than `syncLimit`.
+    #[test]
+    fn only_connections_for_votes_break_after_cnx_timeout() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        stream.set_nonblocking(true).unwrap();
+        let mut stream = PeerSocket::plain(TcpStream::from_std(stream));
+        let (config, _) = load(None, &["cnxTimeout=7000".to_owned()], &Defaults { cores: 1 }).unwrap();
+        let patience = |stream: &PeerSocket| socket2::SockRef::from(stream.socket()).tcp_user_timeout().unwrap();
+        let poll = Poll::new().unwrap();
+        watch(poll.registry(), &mut stream, 1, &config).unwrap();
+        assert_eq!(patience(&stream), Some(Duration::from_secs(7)));
+        assert_eq!(patience(&hand_over(poll.registry(), stream)), None);
+    }
+}

@@ -1,0 +1,234 @@
+//! A new connection between members while it is prepared: it waits for the other side, within limits.
+//!
+//! **Invariants**: nothing here takes longer than its limit, however slowly the other side talks, or much longer than anybody
+//! wants the result; what the other side can make this one hold is bounded by what the caller asks for.
+//!
+//! **Not here**: what is said ([`super::handshake`], [`super::sasl`]).
+
+use crate::process::host::DRAIN;
+use corral_net::tls::{Stream, begins_tls};
+use mio::net::TcpStream;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::Shutdown;
+use std::time::{Duration, Instant};
+
+/// How often a waiting connection checks whether it is still wanted.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
+/// The pause before another look, if the first bytes are too few to tell TLS from the rest.
+const LOOK_AGAIN: Duration = Duration::from_millis(5);
+
+const STREAM: &str = "it is missing only after an error";
+
+/// An error that the operator should hear of.
+pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, why.into())
+}
+
+/// A connection that is prepared.
+pub(crate) struct HandshakeStream<'a> {
+    /// `None` if it could not be encrypted.
+    stream: Option<Stream<TcpStream>>,
+    /// Bytes that were read and not taken yet.
+    received: Vec<u8>,
+    until: Instant,
+    is_wanted: &'a dyn Fn() -> bool,
+}
+
+impl<'a> HandshakeStream<'a> {
+    /// `patience` limits everything until [`HandshakeStream::go_on`]. `is_wanted` says whether anybody still waits for the result.
+    pub(crate) fn new(socket: TcpStream, patience: Duration, is_wanted: &'a dyn Fn() -> bool) -> HandshakeStream<'a> {
+        let (stream, received) = (Some(Stream::Plain(socket)), Vec::new());
+        HandshakeStream { stream, received, until: Instant::now() + patience, is_wanted }
+    }
+
+    /// Sets another limit.
+    pub(crate) fn go_on(&mut self, patience: Duration) {
+        self.until = Instant::now() + patience;
+    }
+
+    /// The stream, and the bytes that came too early.
+    pub(crate) fn end(self) -> (Stream<TcpStream>, Vec<u8>) {
+        (self.stream.expect(STREAM), self.received)
+    }
+
+    /// Fails if nobody waits for the result any more.
+    fn check_wanted(&self) -> io::Result<()> {
+        match (self.is_wanted)() {
+            true => Ok(()),
+            false => Err(io::Error::new(ErrorKind::TimedOut, "there are too many others")),
+        }
+    }
+
+    /// Waits until the socket is ready for reading or writing.
+    fn wait(&self, needs: PollFlags) -> io::Result<()> {
+        let socket = self.stream.as_ref().expect(STREAM).socket();
+        loop {
+            let left = self.until.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Err(io::Error::new(ErrorKind::TimedOut, "it took too long"));
+            }
+            self.check_wanted()?;
+            let timeout = Timespec::try_from(left.min(CHECK_EVERY)).unwrap_or_default();
+            match poll(&mut [PollFd::new(socket, needs)], Some(&timeout)) {
+                Ok(0) | Err(rustix::io::Errno::INTR) => {}
+                Ok(_) => return Ok(()),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Repeats a step until the socket is ready for it.
+    fn carry_out<T>(
+        &mut self,
+        needs: PollFlags,
+        mut step: impl FnMut(&mut Stream<TcpStream>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        loop {
+            let stream = self.stream.as_mut().expect(STREAM);
+            match step(stream) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    let needs = if stream.wants_write() { PollFlags::OUT } else { needs };
+                    self.wait(needs)?;
+                }
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns true if the other side begins with TLS. A member that says nothing until the limit does not.
+    pub(crate) fn begins_tls(&mut self) -> io::Result<bool> {
+        loop {
+            let mut start = [0; 5];
+            let size = match self.carry_out(PollFlags::IN, |stream| stream.socket().peek(&mut start)) {
+                Err(error) if error.kind() == ErrorKind::TimedOut && (self.is_wanted)() => return Ok(false),
+                size => size?,
+            };
+            if size == 0 {
+                return Err(io::Error::new(ErrorKind::UnexpectedEof, "it has left without a word"));
+            }
+            if let Some(is_tls) = begins_tls(&start[..size]) {
+                return Ok(is_tls);
+            }
+            if Instant::now() >= self.until {
+                return Ok(false);
+            }
+            // The bytes that are there stay unread, so the socket is always ready, and nothing above waits.
+            self.check_wanted()?;
+            std::thread::sleep(LOOK_AGAIN);
+        }
+    }
+
+    /// Goes on with TLS.
+    pub(crate) fn secure(&mut self, begin: impl FnOnce(TcpStream) -> io::Result<Stream<TcpStream>>) -> io::Result<()> {
+        let Some(Stream::Plain(socket)) = self.stream.take() else { unreachable!("TLS comes first") };
+        self.stream = Some(begin(socket)?);
+        self.carry_out(PollFlags::IN, Stream::handshake).map_err(|error| match error.kind() {
+            ErrorKind::TimedOut => invalid(format!("it does not complete the handshake of TLS: {error}")),
+            _ => error,
+        })
+    }
+
+    /// Sends bytes. In one piece, if they are few.
+    pub(crate) fn say(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let size = self.carry_out(PollFlags::OUT, |stream| stream.write(bytes))?;
+            bytes = &bytes[size..];
+        }
+        Ok(())
+    }
+
+    /// Waits for more bytes.
+    ///
+    /// # Errors
+    /// [`ErrorKind::UnexpectedEof`] if none will come.
+    pub(crate) fn hear(&mut self) -> io::Result<()> {
+        let mut chunk = [0; 4096];
+        let size = self.carry_out(PollFlags::IN, |stream| stream.read(&mut chunk))?;
+        if size == 0 {
+            return Err(io::Error::new(ErrorKind::UnexpectedEof, "it has closed the connection"));
+        }
+        self.received.extend_from_slice(&chunk[..size]);
+        Ok(())
+    }
+
+    /// The bytes that were received and not taken.
+    pub(crate) fn received(&self) -> &[u8] {
+        &self.received
+    }
+
+    /// Takes the first bytes that were received.
+    pub(crate) fn take(&mut self, size: usize) -> Vec<u8> {
+        self.received.drain(..size).collect()
+    }
+
+    /// Lets the other side read why it is refused. With unread bytes, the kernel would send a reset instead.
+    pub(crate) fn part(mut self) {
+        let Some(stream) = &mut self.stream else { return };
+        stream.say_goodbye();
+        let _ = stream.socket().shutdown(Shutdown::Write);
+        self.go_on(DRAIN);
+        // What comes now has no meaning, so it is not decrypted.
+        let discard = |stream: &mut Stream<TcpStream>| stream.socket_mut().read(&mut [0; 4096]);
+        while self.carry_out(PollFlags::IN, discard).is_ok_and(|size| size > 0) && Instant::now() < self.until {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SOON: Duration = Duration::from_millis(300);
+    const LONG: Duration = Duration::from_secs(20);
+
+    /// Lets the other side act, and returns what this side thinks of it.
+    fn begins_tls(patience: Duration, act: impl FnOnce(std::net::TcpStream) + Send) -> io::Result<bool> {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let theirs = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let ours = listener.accept().unwrap().0;
+        ours.set_nonblocking(true).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| act(theirs));
+            HandshakeStream::new(TcpStream::from_std(ours), patience, &|| true).begins_tls()
+        })
+    }
+
+    #[test]
+    fn the_first_bytes_may_come_one_by_one() {
+        let hello = b"\x16\x03\x01\x02\0";
+        let slowly = |mut stream: std::net::TcpStream| {
+            for byte in hello {
+                stream.write_all(&[*byte]).unwrap();
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        };
+        assert!(begins_tls(LONG, slowly).unwrap());
+        assert!(!begins_tls(LONG, |mut stream| stream.write_all(b"\xff\xff").unwrap()).unwrap());
+    }
+
+    #[test]
+    fn whoever_says_too_little_does_not_use_tls() {
+        for said in [&b""[..], b"\x16\x03"] {
+            let waits = |mut stream: std::net::TcpStream| {
+                stream.write_all(said).unwrap();
+                std::thread::sleep(2 * SOON);
+            };
+            assert!(!begins_tls(SOON, waits).unwrap());
+        }
+        assert_eq!(begins_tls(LONG, drop).unwrap_err().kind(), ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn nobody_waits_for_what_nobody_wants() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let mut theirs = listener.accept().unwrap().0;
+        let mut talk = HandshakeStream::new(socket, LONG, &|| false);
+        assert_eq!(talk.hear().unwrap_err().to_string(), "there are too many others");
+        // Regression: whoever began like TLS and then said nothing kept its place.
+        theirs.write_all(b"\x16").unwrap();
+        while talk.stream.as_ref().unwrap().socket().peek(&mut [0]).is_err() {}
+        assert_eq!(talk.begins_tls().unwrap_err().to_string(), "there are too many others");
+    }
+}

@@ -1,0 +1,11 @@
+//! Connections to the other members of an ensemble: their ports, the handshake, the election thread, and transfers to learners.
+
+pub(super) mod election;
+pub(super) mod handshake;
+mod handshake_stream;
+mod pending_handshakes;
+pub(super) mod ports;
+pub mod sasl;
+pub(super) mod socket;
+pub(super) mod transfers;
+mod warnings;

@@ -1,0 +1,175 @@
+//! Members that have connected, and whose greeting is in progress. Each has a thread.
+//!
+//! **Invariants**: the threads are bounded for each address, and for all addresses that belong to no member. So strangers never take
+//! a member's place. At a bound, the oldest handshake under that bound is cancelled, so silent connections keep nobody out for long.
+//!
+//! **Not here**: what is said ([`super::handshake`]), what becomes of the connection ([`super::election`]).
+
+use super::handshake::PeerHandshake;
+use super::socket::PeerSocket;
+use crate::config::Members;
+use crate::machine::PeerPort;
+use crate::process::host::resolver::Resolver;
+use crate::process::host::spawn;
+use corral_proto::ServerId;
+use mio::net::TcpStream;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Upper bound for the pending handshakes from one address. An ensemble needs a handful.
+const PER_ADDRESS: usize = 16;
+/// The same for all addresses that belong to no member. A member behind a NAT has such an address.
+const OF_STRANGERS: usize = 64;
+/// A handshake is not cancelled before it is this old.
+const GRACE: Duration = Duration::from_millis(250);
+/// The members' names are looked up again at most this often, when a stranger connects.
+const LOOK_UP_EVERY: Duration = Duration::from_secs(1);
+
+/// The greetings in progress.
+pub(crate) struct PendingHandshakes {
+    greetings: Arc<PeerHandshake>,
+    pending: Pending,
+    hosts: BTreeMap<ServerId, String>,
+    /// The addresses of the members, as far as they are known.
+    addresses: BTreeMap<ServerId, Vec<IpAddr>>,
+    resolver: Resolver<ServerId, Vec<IpAddr>>,
+    next_lookup: Duration,
+}
+
+/// The pending handshakes, the oldest first.
+#[derive(Default)]
+struct Pending(Vec<Handshake>);
+
+struct Handshake {
+    since: Duration,
+    address: IpAddr,
+    is_of_member: bool,
+    /// It is gone with the handshake's thread.
+    is_cancelled: Weak<AtomicBool>,
+}
+
+impl Pending {
+    /// Admits a handshake, and returns the flag that cancels it. `None` if it is refused.
+    fn admit(&mut self, now: Duration, address: IpAddr, is_of_member: bool) -> Option<Arc<AtomicBool>> {
+        self.0.retain(|it| it.is_cancelled.strong_count() > 0);
+        let has_room = self.make_room(now, PER_ADDRESS, |it| it.address == address)
+            && (is_of_member || self.make_room(now, OF_STRANGERS, |it| !it.is_of_member));
+        let flag = has_room.then(Arc::<AtomicBool>::default)?;
+        self.0.push(Handshake { since: now, address, is_of_member, is_cancelled: Arc::downgrade(&flag) });
+        Some(flag)
+    }
+
+    /// Returns true if fewer than `max` of the `rivals` go on, after the oldest one was cancelled if necessary.
+    fn make_room(&self, now: Duration, max: usize, is_rival: impl Fn(&Handshake) -> bool) -> bool {
+        let rivals = || self.0.iter().filter(|it| is_rival(it));
+        let flags = rivals().filter_map(|it| Some((it.since, it.is_cancelled.upgrade()?)));
+        let running: Vec<_> = flags.filter(|(_, flag)| !flag.load(Ordering::Relaxed)).collect();
+        // The threads of cancelled handshakes need a moment to end.
+        if rivals().count() >= 2 * max || running.len() >= max && now < running[0].0 + GRACE {
+            return false;
+        }
+        if running.len() >= max {
+            running[0].1.store(true, Ordering::Relaxed);
+        }
+        true
+    }
+}
+
+impl PendingHandshakes {
+    pub(crate) fn new(greetings: Arc<PeerHandshake>, members: &Members) -> PendingHandshakes {
+        let lookup =
+            |_, host: &str, port| Ok(Some((host, port).to_socket_addrs()?.map(|it| it.ip().to_canonical()).collect()));
+        let mut reception = PendingHandshakes {
+            greetings,
+            pending: Pending::default(),
+            hosts: members.all.iter().map(|(id, member)| (*id, member.host.clone())).collect(),
+            addresses: BTreeMap::new(),
+            resolver: Resolver::new(Arc::new(lookup), Arc::new(|| ())),
+            next_lookup: Duration::ZERO,
+        };
+        reception.look_up(Duration::ZERO);
+        reception
+    }
+
+    fn look_up(&mut self, now: Duration) {
+        if now >= self.next_lookup {
+            self.next_lookup = now + LOOK_UP_EVERY;
+            self.hosts.iter().for_each(|(id, host)| self.resolver.ask(*id, host, 0));
+        }
+    }
+
+    /// Returns true if the address is known to be a member's. If not, a member may have moved.
+    fn is_of_member(&mut self, now: Duration, address: IpAddr) -> bool {
+        while let Some((id, found)) = self.resolver.next() {
+            self.addresses.extend(found.map(|addresses| (id, addresses)));
+        }
+        let is_known = self.addresses.values().any(|addresses| addresses.contains(&address));
+        if !is_known {
+            self.look_up(now);
+        }
+        is_known
+    }
+
+    /// Begins to greet a member that has connected to this `port`. `welcome` is called in another thread, if the connection can
+    /// be used.
+    pub(crate) fn greet(
+        &mut self,
+        now: Duration,
+        socket: TcpStream,
+        remote: SocketAddr,
+        port: PeerPort,
+        welcome: impl FnOnce(PeerSocket) + Send + 'static,
+    ) {
+        let address = remote.ip().to_canonical();
+        let is_of_member = self.is_of_member(now, address);
+        let Some(shall_end) = self.pending.admit(now, address, is_of_member) else {
+            return tracing::warn!("{remote} is refused on a port for members: too many handshakes are pending");
+        };
+        let greetings = self.greetings.clone();
+        let body = move || {
+            let is_wanted = || !shall_end.load(Ordering::Relaxed);
+            if let Ok(member) = greetings.accepted(socket, remote, port, &is_wanted) {
+                welcome(member);
+            }
+        };
+        if let Err(error) = spawn("handshake", body) {
+            tracing::warn!("{remote} is refused: {error}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn host(number: u8) -> IpAddr {
+        IpAddr::from([10, 0, 0, number])
+    }
+
+    #[test]
+    fn one_address_displaces_only_its_own_handshakes() {
+        let mut pending = Pending::default();
+        let other = pending.admit(Duration::ZERO, host(1), false).unwrap();
+        let mut flood = |now| Vec::from_iter((0..100).filter_map(|_| pending.admit(now, host(2), false)));
+        let (first, second, third) = (flood(Duration::ZERO), flood(GRACE), flood(2 * GRACE));
+        assert_eq!([first.len(), second.len(), third.len()], [PER_ADDRESS, PER_ADDRESS, 0]);
+        assert!(first.iter().all(|flag| flag.load(Ordering::Relaxed)) && !other.load(Ordering::Relaxed));
+        // The cancelled threads end.
+        drop(first);
+        assert_eq!(flood(2 * GRACE).len(), PER_ADDRESS);
+    }
+
+    /// Regression: a few hundred silent connections a second kept the members out.
+    #[test]
+    fn strangers_neither_keep_a_member_out_nor_cancel_its_handshake() {
+        let mut pending = Pending::default();
+        let early = pending.admit(Duration::ZERO, host(1), true).unwrap();
+        let mut flood = |now| Vec::from_iter((10..250).filter_map(|number| pending.admit(now, host(number), false)));
+        let strangers = [flood(Duration::ZERO), flood(GRACE), flood(2 * GRACE)];
+        assert_eq!(strangers.each_ref().map(Vec::len), [OF_STRANGERS, OF_STRANGERS, 0]);
+        assert!(pending.admit(2 * GRACE, host(2), true).is_some() && !early.load(Ordering::Relaxed));
+    }
+}

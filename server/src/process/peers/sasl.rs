@@ -1,0 +1,299 @@
+//! How members prove with SASL who they are: the one that has connected logs in at the other.
+//!
+//! The first packet of a proof cannot be taken for anything else, so a member that demands none accepts both kinds of others.
+//! In a running ensemble, that lets all members change one after the other.
+//!
+//! **Invariants**: with Kerberos, only hosts of the ensemble are accepted; a member that is refused hears that, but not why; the
+//! log has no token and no password.
+//!
+//! **Not here**: the mechanisms ([`corral_net::sasl`]), when a proof is due ([`super::handshake`]).
+
+use super::handshake_stream::{HandshakeStream, invalid};
+use crate::config::{Config, PeerSaslConfig};
+use crate::process::auth::logins::replay_cache;
+use corral_net::names::canonical_name;
+use corral_net::sasl::{Acceptors, Initiators, Names, Refused, SaslError, Step, fresh_nonce};
+use corral_net::tls::Hosts;
+use corral_proto::Jute;
+use corral_proto::peer::{AuthPacket, AuthStatus, Parsed};
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+/// Upper bound for the packets of one side. Kerberos needs three.
+const ROUNDS_MAX: usize = 6;
+
+/// Both sides of the proofs of this member.
+pub(crate) struct PeerSasl {
+    /// `None` if this member does not prove who it is.
+    initiators: Option<Initiators>,
+    acceptors: Acceptors,
+    /// Others are not accepted without a proof.
+    is_required: bool,
+    service_principal: String,
+    canonicalizes_hosts: bool,
+    hosts: Arc<Hosts>,
+}
+
+/// Reads what members need for their logins, and describes whom this one accepts. `None` without SASL between members.
+///
+/// # Errors
+/// One line for the operator: a file cannot be used.
+pub fn describe(config: &Config) -> Result<Option<String>, String> {
+    Ok(PeerSasl::load(config)?.map(|sasl| sasl.acceptors.to_string()))
+}
+
+impl PeerSasl {
+    /// Reads the JAAS file, and the key tab with Kerberos. `None` without SASL between members.
+    ///
+    /// # Errors
+    /// One line for the operator: a file cannot be used.
+    pub(crate) fn load(config: &Config) -> Result<Option<PeerSasl>, String> {
+        let Some((file, sasl)) = config.jaas.as_ref().zip(config.peer_sasl.as_ref()) else { return Ok(None) };
+        let PeerSaslConfig {
+            dials,
+            is_required,
+            sections: [dialing, accepting],
+            service_principal,
+            canonicalizes_hosts,
+        } = sasl;
+        let jaas = file.read()?;
+        let failed = |error: SaslError| error.to_string();
+        // As with Apache, both sections must be there from the first step of a change on.
+        let dialing = jaas.needs(dialing).and_then(|login| Initiators::new(login, Names::MEMBERS)).map_err(failed)?;
+        let cache = replay_cache(config);
+        let acceptors =
+            jaas.needs(accepting).and_then(|login| Acceptors::with_replay_cache(login, Names::MEMBERS, Some(&cache)));
+        let acceptors = acceptors.map_err(failed)?;
+        Ok(Some(PeerSasl {
+            initiators: Some(dialing).filter(|_| *dials),
+            acceptors,
+            is_required: *is_required,
+            service_principal: service_principal.clone(),
+            canonicalizes_hosts: *canonicalizes_hosts,
+            hosts: config.hosts.clone(),
+        }))
+    }
+
+    /// Returns true if others log in with Kerberos.
+    pub(crate) fn uses_kerberos(&self) -> bool {
+        self.acceptors.uses_files()
+    }
+
+    /// Returns true if this member proves who it is when it connects.
+    pub(crate) fn dials(&self) -> bool {
+        self.initiators.is_some()
+    }
+
+    /// Logs in at a member of this host.
+    ///
+    /// # Errors
+    /// It does not accept this member, or has not proved who it is itself.
+    pub(crate) fn prove(&self, talk: &mut HandshakeStream<'_>, host: &str) -> io::Result<()> {
+        let Some(initiators) = &self.initiators else { return Ok(()) };
+        let refused = |why: Refused| invalid(format!("this member cannot log in: {why}"));
+        let host =
+            if self.canonicalizes_hosts && self.uses_kerberos() { canonical_name(host) } else { host.to_owned() };
+        let server = self.service_principal.replace("_HOST", &host.to_lowercase());
+        let mut initiator = initiators.begin(&server, fresh_nonce());
+        let mut token = initiator.first().map_err(refused)?;
+        for _ in 0..ROUNDS_MAX {
+            say(talk, AuthStatus::InProgress, Some(&token))?;
+            let (status, reply) = hear(talk)?;
+            match status {
+                AuthStatus::InProgress => {
+                    let next = initiator.step(&reply.unwrap_or_default()).map_err(refused)?;
+                    token = next.unwrap_or_default();
+                }
+                AuthStatus::Success => {
+                    if let Some(last) = reply.filter(|_| !initiator.is_done()) {
+                        initiator.step(&last).map_err(refused)?;
+                    }
+                    return match initiator.is_done() {
+                        true => Ok(()),
+                        false => Err(invalid("it accepts this member, but has not proved who it is")),
+                    };
+                }
+                AuthStatus::Failed => {
+                    return Err(invalid("it does not accept the login of this member; its log may say why"));
+                }
+            }
+        }
+        Err(invalid("the login takes too many steps"))
+    }
+
+    /// Takes the proof of a member that has connected. Without one, what it has sent remains for others to read.
+    ///
+    /// # Errors
+    /// It has not proved who it is, although it wanted to, or has to.
+    pub(crate) fn check(&self, talk: &mut HandshakeStream<'_>) -> io::Result<()> {
+        while talk.received().len() < AuthPacket::MAGIC.len() && AuthPacket::MAGIC.starts_with(talk.received()) {
+            match talk.hear() {
+                // It says nothing more, or has hung up. Others notice that, too.
+                Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::TimedOut) => break,
+                heard => heard?,
+            }
+        }
+        if talk.received().starts_with(&AuthPacket::MAGIC) {
+            return self.take(talk);
+        }
+        match self.is_required {
+            true => Err(invalid("it does not log in; set quorum.auth.learnerRequireSasl=true there")),
+            false => Ok(()),
+        }
+    }
+
+    fn take(&self, talk: &mut HandshakeStream<'_>) -> io::Result<()> {
+        let mut acceptor = self.acceptors.begin(fresh_nonce());
+        let mut refused = "its login takes too many steps".to_owned();
+        for _ in 0..ROUNDS_MAX {
+            let (_, token) = hear(talk)?;
+            match acceptor.step(&token.unwrap_or_default()) {
+                Ok(Step::Continue(reply)) => {
+                    say(talk, AuthStatus::InProgress, Some(&reply))?;
+                    continue;
+                }
+                Ok(Step::Done { reply, name }) if self.is_member(&name) => {
+                    tracing::debug!("a member has logged in as {name}");
+                    return say(talk, AuthStatus::Success, reply.as_deref());
+                }
+                Ok(Step::Done { name, .. }) => {
+                    refused = format!("its login is refused: {name} does not name a host of a server line");
+                }
+                Err(why) => refused = format!("its login is refused: {why}"),
+            }
+            break;
+        }
+        say(talk, AuthStatus::Failed, Some(b""))?;
+        Err(invalid(refused))
+    }
+
+    /// Returns true if somebody with this name may be a member. Users with a password are listed in the JAAS file, but everybody
+    /// in a realm may have a Kerberos ticket.
+    fn is_member(&self, name: &str) -> bool {
+        // The names are looked up at each login, because a member's host may not have existed at the start.
+        let canonical = || Hosts::new(self.hosts.all().iter().map(|host| canonical_name(host)));
+        !self.uses_kerberos()
+            || names_member(name, &self.hosts)
+            || self.canonicalizes_hosts && names_member(name, &canonical())
+    }
+}
+
+/// Returns true if a Kerberos principal has the form `service/host@REALM`, with one of these hosts.
+fn names_member(principal: &str, hosts: &Hosts) -> bool {
+    let host = || principal.rsplit_once('@')?.0.split_once('/').map(|(_, host)| host);
+    host().is_some_and(|host| hosts.contains(host))
+}
+
+fn say(talk: &mut HandshakeStream<'_>, status: AuthStatus, token: Option<&[u8]>) -> io::Result<()> {
+    talk.say(&AuthPacket { status, token }.to_vec())
+}
+
+/// The next packet of the other side.
+fn hear(talk: &mut HandshakeStream<'_>) -> io::Result<(AuthStatus, Option<Vec<u8>>)> {
+    loop {
+        match AuthPacket::parse(talk.received()) {
+            Ok(Parsed::Complete(AuthPacket { status, token }, used)) => {
+                let packet = (status, token.map(<[u8]>::to_vec));
+                talk.take(used);
+                return Ok(packet);
+            }
+            Ok(Parsed::Incomplete) => talk.hear()?,
+            Err(error) => return Err(invalid(format!("it does not answer the login of SASL: {error}"))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Defaults, load};
+    use mio::net::TcpStream;
+    use std::time::Duration;
+
+    /// A member that logs in with `own`, and lets others in who know `others`.
+    fn member(own: &str, others: &str, dials: bool, is_required: bool) -> PeerSasl {
+        let dir = tempfile::tempdir().unwrap();
+        let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+        let text = format!(
+            "QuorumLearner {{ {module} username=\"a\" password=\"{own}\"; }};\nQuorumServer {{ {module} user_a=\"{others}\"; }};"
+        );
+        let at = |name: &str| dir.path().join(name).display().to_string();
+        std::fs::write(at("jaas"), text).unwrap();
+        std::fs::write(at("myid"), "1").unwrap();
+        let settings = [
+            format!("dataDir={}", dir.path().display()),
+            format!("sasl.jaasFile={}", at("jaas")),
+            "server.1=a:1:2".into(),
+            "server.2=b:1:2".into(),
+            "quorum.auth.enableSasl=true".into(),
+            format!("quorum.auth.learnerRequireSasl={}", dials || is_required),
+            format!("quorum.auth.serverRequireSasl={is_required}"),
+        ];
+        let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+        PeerSasl::load(&config).unwrap().unwrap()
+    }
+
+    /// Connects two members. Returns how each side has ended, and what the accepting one has read too early.
+    fn meet(dialing: &PeerSasl, accepting: &PeerSasl) -> [Result<Vec<u8>, String>; 2] {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let far = listener.accept().unwrap().0;
+        far.set_nonblocking(true).unwrap();
+        let end = |talk: HandshakeStream<'_>, result: io::Result<()>| {
+            result.map(|()| talk.received().to_vec()).map_err(|error| error.to_string())
+        };
+        std::thread::scope(|scope| {
+            let dialing = scope.spawn(|| {
+                let mut talk = HandshakeStream::new(near, Duration::from_secs(20), &|| true);
+                let proved = dialing.prove(&mut talk, "b").and_then(|()| talk.say(b"then the rest"));
+                end(talk, proved)
+            });
+            let mut talk = HandshakeStream::new(TcpStream::from_std(far), Duration::from_secs(20), &|| true);
+            let checked = accepting.check(&mut talk);
+            while checked.is_ok() && talk.received().len() < 13 {
+                talk.hear().unwrap();
+            }
+            let accepted = end(talk, checked);
+            [dialing.join().unwrap(), accepted]
+        })
+    }
+
+    #[test]
+    fn members_with_the_same_password_accept_each_other() {
+        let member = |dials, is_required| member("secret", "secret", dials, is_required);
+        for (dialing, accepting) in [
+            (member(true, true), member(true, true)),
+            (member(true, false), member(false, false)),
+            // The first two steps of a change: nobody has to log in yet.
+            (member(false, false), member(false, false)),
+        ] {
+            assert_eq!(meet(&dialing, &accepting), [Ok(vec![]), Ok(b"then the rest".to_vec())]);
+        }
+    }
+
+    #[test]
+    fn others_are_refused() {
+        let (member, stranger) = (member("secret", "secret", true, true), member("guessed", "guessed", true, true));
+        let [dialing, accepting] = meet(&stranger, &member);
+        assert_eq!(dialing, Err("it does not accept the login of this member; its log may say why".into()));
+        assert!(accepting.unwrap_err().starts_with("its login is refused: "));
+        let silent = PeerSasl { initiators: None, ..stranger };
+        let [_, accepting] = meet(&silent, &member);
+        assert_eq!(accepting, Err("it does not log in; set quorum.auth.learnerRequireSasl=true there".into()));
+    }
+
+    #[test]
+    fn a_kerberos_principal_names_a_host_of_the_ensemble() {
+        let hosts = Hosts::new(["zk1.example.com".to_owned()]);
+        for (name, expected) in [
+            ("zkquorum/zk1.example.com@LAB", true),
+            ("zkquorum/ZK1.example.com@LAB", true),
+            ("zkquorum/other.example.com@LAB", false),
+            ("zk1.example.com@LAB", false),
+            ("zkquorum/zk1.example.com", false),
+            ("a/b/zk1.example.com@LAB", false),
+        ] {
+            assert_eq!(names_member(name, &hosts), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Sends a history to a learner: a snapshot of the tree, or the range of the on-disk log that the learner
+//! lacks. Each transfer has its own thread, so `core-0` goes on.
+//!
+//! The history goes to the link in pieces. Segments of the log may be deleted during the read, or the log may
+//! not contain the learner's last transaction. The learner then gets a snapshot instead. It comes over the
+//! same link if nothing was sent yet.
+//!
+//! **Invariants**: memory is bounded by one log batch and a few pieces; the leader's in-memory transactions
+//! follow only a complete range.
+//!
+//! **Not here**: reading and encoding ([`crate::consensus::transfer`]), the send queue of the link
+//! ([`crate::machine`]).
+
+#![expect(clippy::disallowed_methods, reason = "this is where the threads wait")]
+
+use crate::consensus::log_range::LogRange;
+use crate::consensus::sync::Sync;
+use crate::consensus::transfer::{SnapshotEncoder, TransferError, read_log_range};
+use crate::machine::StreamPiece;
+use crate::process::shared::Shared;
+use corral_proto::peer::Packet;
+use corral_proto::{Jute, Zxid};
+use crossbeam::channel::Sender;
+use std::path::Path;
+use std::sync::Weak;
+use std::time::Duration;
+
+/// Target size of a piece in bytes.
+const PIECE: usize = 256 << 10;
+/// Nodes that are read while the tree's lock is held once.
+const NODES: usize = 64;
+/// Interval at which the thread checks whether the tree has reached the requested zxid.
+const WAIT: Duration = Duration::from_millis(2);
+
+/// Sends the tree as it is at `zxid` or a little later. Stops early if the link is gone or the server stops.
+pub(crate) fn send_tree(shared: &Shared, zxid: Zxid, pieces: &Sender<StreamPiece>, wanted: &Weak<()>) {
+    let tree = &shared.exchange.tree;
+    while tree.read().last_applied() < zxid {
+        if shared.stopping() || wanted.strong_count() == 0 {
+            return;
+        }
+        std::thread::sleep(WAIT);
+    }
+    let mut piece = Vec::with_capacity(2 * PIECE);
+    let mut departure = SnapshotEncoder::new(&tree.read(), zxid, &mut piece);
+    let mut more = true;
+    while more {
+        while more && piece.len() < PIECE {
+            more = departure.step(&tree.read(), NODES, PIECE, &mut piece);
+        }
+        if shared.stopping() || pieces.send(StreamPiece::Bytes(std::mem::take(&mut piece).into())).is_err() {
+            return;
+        }
+        shared.cores[0].wake_up.wake();
+    }
+    let _ = pieces.send(StreamPiece::End);
+    shared.cores[0].wake_up.wake();
+}
+
+/// Sends a range of the log in `dir`. Stops early if the link is gone.
+pub(crate) fn send_log(shared: &Shared, dir: &Path, log_range: LogRange, pieces: &Sender<StreamPiece>) {
+    let mut out = Out { piece: Vec::with_capacity(2 * PIECE), shared, pieces };
+    let LogRange { sid, have, upto, .. } = log_range;
+    let read = read_log_range(dir, log_range, |packet| out.packet(packet));
+    let last = match read.and_then(|walk| out.flush().map(|()| walk).map_err(TransferError::Unsent)) {
+        Ok(walk) => {
+            let (told, sent) = (walk.told(), walk.sent());
+            let how = match told {
+                Some(Sync::Trunc { to }) => format!("TRUNC to {to}"),
+                _ => "DIFF".to_owned(),
+            };
+            match log_range.continues {
+                true => tracing::debug!("server {sid} was sent {sent} transactions of the log, up to {upto}"),
+                false => tracing::info!(
+                    "server {sid}, which has {have}, is sent the log: {how}, {sent} transactions up to {upto}"
+                ),
+            }
+            StreamPiece::End
+        }
+        Err(TransferError::Unsent(Unwanted)) => return,
+        Err(TransferError::Lacking(why)) => {
+            tracing::warn!("server {sid}, which has {have}, cannot be sent what it lacks from the log: {why}");
+            StreamPiece::Broken(format!("the log does not have what the learner lacks: {why}"))
+        }
+    };
+    let _ = pieces.send(last);
+    shared.cores[0].wake_up.wake();
+}
+
+/// The link is gone, so nobody needs the rest.
+struct Unwanted;
+
+struct Out<'a> {
+    piece: Vec<u8>,
+    shared: &'a Shared,
+    pieces: &'a Sender<StreamPiece>,
+}
+
+impl Out<'_> {
+    fn packet(&mut self, packet: Packet<'_>) -> Result<(), Unwanted> {
+        packet.encode(&mut self.piece);
+        if self.piece.len() < PIECE { Ok(()) } else { self.flush() }
+    }
+
+    fn flush(&mut self) -> Result<(), Unwanted> {
+        if self.piece.is_empty() {
+            return Ok(());
+        }
+        let piece = std::mem::take(&mut self.piece);
+        self.pieces.send(StreamPiece::Bytes(piece.into())).map_err(|_| Unwanted)?;
+        self.shared.cores[0].wake_up.wake();
+        Ok(())
+    }
+}

@@ -1,0 +1,320 @@
+//! A running server: starts its threads, and stops them.
+//!
+//! **Invariant**: when a [`Server`] is stopped or dropped, the threads that it has started have ended.
+//!
+//! **Not here**: recovery, and everything else that happens before the threads start ([`super::start`]).
+
+use super::admin::http::Http;
+use super::auth::certificates::Certificates;
+use super::clients::listening::Listeners;
+use super::clients::tls_acceptor::TlsAcceptor;
+use super::core::environment::{Begin, Membership};
+use super::core::event_loop::Core;
+use super::host::pinning::Pinning;
+use super::host::spawn;
+use super::peers::handshake::PeerHandshake;
+use super::peers::ports::Ports;
+use super::shared::arrivals::conns_max;
+use super::shared::login_threads::Logins;
+use super::shared::reports::{Reports, Wanted};
+use super::shared::side_activity::SideActivity;
+use super::shared::tls_state::TlsState;
+use super::shared::word_replies::Lane;
+use super::shared::{CoreHandle, Shared, WAKE_UP};
+use super::storage::store::Store;
+use crate::admin::report::ServerFacts;
+use crate::admin::storage::{DirectoryFigures, StorageFigures, newest_snapshot};
+use crate::budget::LargeRequests;
+use crate::clients::worker::LoginOptions;
+use crate::config::Config;
+use crate::machine::{CoreExchange, Host};
+use crate::requests::audit::log_server;
+use corral_engine::history::epochs::Epochs;
+use corral_engine::history::restore::Restored;
+use corral_net::WakeUp;
+use corral_net::tls::{PeerOptions, ServerOptions};
+use crossbeam::channel::{Receiver, Sender, bounded};
+use crossbeam::queue::{ArrayQueue, SegQueue};
+use mio::Poll;
+use parking_lot::Mutex;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// Accepted connections that may wait for another core to take them.
+const HANDED_OVER: usize = 256;
+
+/// Gives the machines the clock and the wake-ups.
+struct WakeUps {
+    started: Instant,
+    wake_ups: Vec<Arc<WakeUp>>,
+}
+
+impl Host for WakeUps {
+    fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    fn wake(&self, core: usize) {
+        self.wake_ups[core].wake();
+    }
+}
+
+/// A running server.
+pub struct Server {
+    pub(super) shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+    ended: Receiver<Result<(), String>>,
+    /// Where clients without TLS are served, and those with TLS. There is at least one.
+    addresses: (Option<SocketAddr>, Option<SocketAddr>),
+    admin_address: Option<SocketAddr>,
+    /// End the watch over the certificates when they are dropped.
+    _watches: [Option<Sender<()>>; 2],
+    /// The last request for reports by [`Server::is_alive`].
+    asked: Option<Wanted>,
+}
+
+/// What a server has opened and read before its threads start.
+pub(super) struct Opened {
+    pub(super) store: Store,
+    pub(super) restored: Restored,
+    /// Only a member of an ensemble has epochs and ports, and greets others.
+    pub(super) own: Option<(Epochs, Ports, PeerHandshake)>,
+    /// Only with TLS for clients.
+    pub(super) certificates: Option<Arc<Certificates<ServerOptions>>>,
+    /// Only with TLS for other servers or for operators.
+    pub(super) peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
+    /// Only if clients can log in.
+    pub(super) logins: Option<LoginOptions>,
+}
+
+impl Server {
+    /// Starts the threads of a server.
+    ///
+    /// # Errors
+    /// One line for the operator: the address cannot be bound, or the system refuses a thread, a poll or a
+    /// ring.
+    pub(super) fn start(
+        config: Config,
+        pinning: Pinning,
+        opened: Opened,
+        mut facts: ServerFacts,
+        seed: u64,
+    ) -> Result<Server, String> {
+        let Opened { store, restored, own, certificates, peer_certificates, logins } = opened;
+        let damage = restored.damage();
+        let Restored { tree, recovered, newest, .. } = restored;
+        let membership = config.members.clone().zip(own);
+        let membership = membership.map(|(members, (epochs, ports, greetings))| Membership {
+            members,
+            epochs,
+            newest,
+            ports,
+            greetings,
+        });
+        let cores = config.host.core_threads;
+        let listening = usize::from(config.host.replica_own_core);
+        let Listeners { plain_address, secure_address, cores: sockets, for_tls } =
+            Listeners::open(&config, cores - listening)?;
+        facts.client_address = plain_address.or(secure_address);
+        let places = config.tls.as_ref().map_or(0, |tls| tls.handshakes_max.div_ceil(for_tls.len()));
+        let acceptors: Vec<TlsAcceptor> =
+            for_tls.into_iter().map(|own| TlsAcceptor::new(own, places)).collect::<Result<_, _>>()?;
+        let watches = [
+            certificates.as_ref().map(Certificates::watch).transpose()?,
+            peer_certificates.as_ref().map(Certificates::watch).transpose()?,
+        ];
+        let http = Http::open(&config.http).map_err(|error| format!("cannot start the admin server: {error}"))?;
+        let mut polls = Vec::new();
+        let mut handles = Vec::new();
+        for _ in 0..cores {
+            let poll = Poll::new().map_err(|error| format!("cannot make a poll: {error}"))?;
+            let wake_up =
+                WakeUp::new(poll.registry(), WAKE_UP).map_err(|error| format!("cannot make a waker: {error}"))?;
+            handles.push(CoreHandle {
+                wake_up: Arc::new(wake_up),
+                handed_over: ArrayQueue::new(HANDED_OVER),
+                conns: AtomicUsize::new(0),
+                logins: SegQueue::new(),
+                shedding: ArrayQueue::new(1),
+            });
+            polls.push(poll);
+        }
+        let wake_ups =
+            WakeUps { started: Instant::now(), wake_ups: handles.iter().map(|core| core.wake_up.clone()).collect() };
+        let large_requests = config.large_request_threshold.map_or_else(LargeRequests::none, |threshold| {
+            LargeRequests::new(threshold as usize, config.large_request_bytes_max as usize)
+        });
+        let storage = StorageFigures {
+            data: DirectoryFigures::read(&facts.data_dir, None),
+            log: DirectoryFigures::read(&facts.log_dir, None),
+            newest_snapshot: newest_snapshot(&facts.snapshot_dir),
+            reading: None,
+        };
+        let shared = Arc::new(Shared {
+            conns_max: conns_max(&config),
+            config,
+            pinning,
+            started: wake_ups.started,
+            side_activity: SideActivity::new(wake_ups.started),
+            exchange: Arc::new(CoreExchange::new(Box::new(wake_ups), tree, cores)),
+            cores: handles,
+            clients: Mutex::default(),
+            stopping: AtomicBool::new(false),
+            failure: Mutex::default(),
+            has_failed: AtomicBool::new(false),
+            finished: AtomicUsize::new(0),
+            reports: Reports::new(cores),
+            storage: Mutex::new(storage),
+            shedding: Mutex::default(),
+            downloads_failed: Default::default(),
+            large_requests,
+            http: http.as_ref().map(Http::wake_up),
+            tls: certificates.map(|certificates| TlsState {
+                certificates,
+                figures: Default::default(),
+                wake_ups: acceptors.iter().map(TlsAcceptor::wake_up).collect(),
+            }),
+            peer_certificates,
+            logins: Logins::new(logins),
+            word_queues: Default::default(),
+            facts,
+        });
+        Logins::start_threads(&shared)?;
+        let (result, ended) = bounded(cores);
+        let admin_address = http.as_ref().and_then(Http::admin_address);
+        let mut server = Server {
+            shared,
+            threads: Vec::new(),
+            ended,
+            addresses: (plain_address, secure_address),
+            admin_address,
+            _watches: watches,
+            asked: None,
+        };
+        let mut begin = Some(Begin { store, recovered, damage, membership });
+        let mut sockets = sockets.into_iter();
+        let (ready, started) = bounded(cores);
+        for (index, poll) in polls.into_iter().enumerate() {
+            let listener = if index < listening { None } else { sockets.next() };
+            let (shared, result, ready) = (server.shared.clone(), result.clone(), ready.clone());
+            let begin = begin.take();
+            let body = move || {
+                let made = Core::new(index, shared.clone(), poll, listener, begin, seed);
+                let outcome = match made {
+                    Ok(mut core) => {
+                        let _ = ready.send(Ok(()));
+                        drop(ready);
+                        core.run()
+                    }
+                    Err(error) => {
+                        let _ = ready.send(Err(error.clone()));
+                        Err(error)
+                    }
+                };
+                if outcome.is_err() {
+                    shared.has_failed.store(true, Ordering::SeqCst);
+                    // `core-0` waits for the others, but not for one that failed or was never started.
+                    shared.finished.fetch_add(1, Ordering::SeqCst);
+                    shared.stop();
+                }
+                let _ = result.send(outcome);
+            };
+            let thread = spawn(&format!("core-{index}"), body).inspect_err(|_| {
+                server.shared.finished.fetch_add(cores - index, Ordering::SeqCst);
+            });
+            server.threads.push(thread?);
+        }
+        for _ in 0..cores {
+            if let Err(error) = started.recv().expect("every core reports its start") {
+                let _ = server.stop();
+                return Err(error);
+            }
+        }
+        for lane in Lane::ALL {
+            server.threads.push(lane.start_thread(server.shared.clone())?);
+        }
+        if let Some(http) = http {
+            server.threads.push(http.start(server.shared.clone())?);
+        }
+        for (index, acceptor) in acceptors.into_iter().enumerate() {
+            server.threads.push(acceptor.start(index, server.shared.clone())?);
+        }
+        Ok(server)
+    }
+
+    /// The address on which clients are served: those without TLS, unless all need it.
+    pub fn address(&self) -> SocketAddr {
+        self.addresses.0.or(self.addresses.1).expect("the configuration has a port for clients")
+    }
+
+    /// The address on which clients with TLS are served. `None` if there is none.
+    pub fn secure_address(&self) -> Option<SocketAddr> {
+        self.addresses.1
+    }
+
+    /// The server's certificate and how long it is valid, as text. `None` without TLS.
+    pub fn certificate(&self) -> Option<String> {
+        self.shared.tls.as_ref().map(|tls| tls.certificates.describe())
+    }
+
+    /// The same for the certificate that other servers and operators see.
+    pub fn peer_certificate(&self) -> Option<String> {
+        self.shared.peer_certificates.as_ref().map(|certificates| certificates.describe())
+    }
+
+    /// How clients log in with SASL, as text. `None` if they cannot.
+    pub fn logins(&self) -> Option<String> {
+        self.shared.logins.options.as_ref().map(|options| options.acceptors.to_string())
+    }
+
+    /// The address of the admin server. `None` if there is none.
+    pub fn admin_address(&self) -> Option<SocketAddr> {
+        self.admin_address
+    }
+
+    /// Returns true if all cores have gone on since the last call. The first call returns false.
+    pub fn is_alive(&mut self) -> bool {
+        let is_alive = self.asked.as_ref().is_some_and(|asked| self.shared.reported(asked));
+        if is_alive || self.asked.is_none() {
+            self.asked = Some(self.shared.want_reports(&[]));
+        }
+        is_alive
+    }
+
+    fn audit(&self, operation: &str, result: &str) {
+        if let Some(user) = &self.shared.config.access.audited_by {
+            log_server(user, operation, result);
+        }
+    }
+
+    /// Receives the result of each thread that ends. While the server runs, only a failed thread ends.
+    pub fn ended(&self) -> &Receiver<Result<(), String>> {
+        &self.ended
+    }
+
+    /// Stops the server: refuses new connections, finishes requests in flight, closes all connections, and
+    /// waits for the threads.
+    ///
+    /// # Errors
+    /// The first failure since the start.
+    pub fn stop(mut self) -> Result<(), String> {
+        self.audit("serverStop", "invoked");
+        self.shared.stop();
+        for thread in self.threads.drain(..) {
+            if thread.join().is_err() {
+                return Err("a thread panicked; see above".to_owned());
+            }
+        }
+        self.ended.try_iter().collect()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.shared.stop();
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}

@@ -1,0 +1,86 @@
+//! New client connections: whether there is room for one, and which core takes it.
+//!
+//! **Invariant**: each connection that was counted is dismissed once, after it has ended.
+//!
+//! **Not here**: accepting ([`crate::process::core::event_loop`], [`crate::process::clients::tls_acceptor`]).
+
+use super::{CoreHandle, Shared, placement};
+use crate::config::Config;
+use crate::process::host::{KEPT_DESCRIPTORS, descriptors_max};
+use crate::requests::identity::Identities;
+use corral_net::tls::Stream;
+use mio::net::TcpStream;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::Ordering;
+
+/// A client on the way to its core.
+pub(crate) struct Arrival {
+    /// The connection. A handshake of TLS is over.
+    pub(crate) stream: Stream<TcpStream>,
+    pub(crate) remote: SocketAddr,
+    /// What the connection says about the client: its address, and its certificate.
+    pub(crate) who: Identities,
+    /// It was counted for its address. A core does that itself, after it has seen the ends of earlier connections.
+    pub(crate) is_counted: bool,
+}
+
+impl Arrival {
+    /// A client without TLS.
+    pub(crate) fn plain(stream: TcpStream, remote: SocketAddr) -> Arrival {
+        let (stream, who) = (Stream::Plain(stream), Identities::from_address(remote.ip()));
+        Arrival { stream, remote, who, is_counted: false }
+    }
+}
+
+impl Shared {
+    /// Returns true if the server must refuse a new connection, because it has too many.
+    pub(crate) fn is_full(&self, remote: SocketAddr) -> bool {
+        let taken = |core: &CoreHandle| core.conns.load(Ordering::Relaxed) + core.handed_over.len();
+        let greeted = self.tls.as_ref().map_or(0, |tls| tls.figures.in_progress.load(Ordering::Relaxed));
+        let is_full = (self.cores.iter().map(taken).sum::<usize>() + greeted) as u64 >= self.conns_max.0;
+        if is_full {
+            let (max, by) = self.conns_max;
+            tracing::warn!("Too many connections - max is {max} ({by}); {remote} is refused");
+        }
+        is_full
+    }
+
+    /// Counts a new connection from this address. Returns false if it has too many.
+    pub(crate) fn count(&self, remote: IpAddr) -> bool {
+        let mut clients = self.clients.lock();
+        let mine = clients.entry(remote).or_default();
+        if self.config.max_client_cnxns.is_some_and(|max| *mine >= max as usize) {
+            tracing::warn!("Too many connections from {remote} - max is {mine}");
+            return false;
+        }
+        *mine += 1;
+        true
+    }
+
+    /// Counts the end of a connection that was counted.
+    pub(crate) fn dismiss(&self, remote: IpAddr) {
+        let mut clients = self.clients.lock();
+        if let Some(count) = clients.get_mut(&remote) {
+            *count -= 1;
+            if *count == 0 {
+                clients.remove(&remote);
+            }
+        }
+    }
+
+    /// Chooses the core for a connection that `accepting` has accepted. `None`: a thread without clients.
+    pub(crate) fn home(&self, accepting: Option<usize>) -> usize {
+        let count = |core: usize| self.cores[core].conns.load(Ordering::Relaxed);
+        let own_core = self.config.host.replica_own_core;
+        let least_busy = || (usize::from(own_core)..self.cores.len()).min_by_key(|core| count(*core)).unwrap_or(0);
+        placement::home(accepting.unwrap_or_else(least_busy), own_core, count)
+    }
+}
+
+/// Computes [`Shared::conns_max`].
+pub(crate) fn conns_max(config: &Config) -> (u64, &'static str) {
+    let descriptors = descriptors_max();
+    let by_descriptors = (descriptors - KEPT_DESCRIPTORS.min(descriptors / 2), "the limit of open files");
+    let configured = config.max_cnxns.map(|max| (max.into(), "maxCnxns"));
+    configured.into_iter().fold(by_descriptors, Ord::min)
+}

@@ -1,0 +1,136 @@
+//! A thread to which `core-0` gives jobs that take long, one at a time. `core-0` does not wait for it: results come back
+//! through a queue.
+//!
+//! **Invariant**: at most one job runs at a time, and none after [`Background::interrupt`] until the next one begins.
+//!
+//! **Not here**: the jobs ([`crate::process::storage::jobs`], [`crate::process::storage::directory_monitor`]), and when they are due
+//! ([`crate::machine`]).
+
+use super::Shared;
+use crate::process::host::spawn;
+use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// A thread hangs if a job that was cancelled has no result for this long.
+const HANGS: Duration = Duration::from_secs(3);
+/// Results that may wait for `core-0`.
+const RESULTS: usize = 64;
+
+/// The way to the thread. Dropping it cancels the job in progress, and waits for its end unless the thread hangs.
+pub(crate) struct Background<Job, Outcome> {
+    asked: Option<Sender<Job>>,
+    /// Each result, and whether its job has ended with it.
+    results: Receiver<(Outcome, bool)>,
+    thread: Option<JoinHandle<()>>,
+    cancel: Arc<AtomicBool>,
+    is_busy: bool,
+}
+
+/// What a job has besides its order.
+pub(crate) struct Run<'a, Outcome> {
+    /// Set when the job must end early.
+    pub(crate) cancel: &'a Arc<AtomicBool>,
+    tell: &'a dyn Fn(Outcome, bool),
+}
+
+impl<Outcome> Run<'_, Outcome> {
+    /// Reports a result before the last one.
+    pub(crate) fn tell(&self, outcome: Outcome) {
+        (self.tell)(outcome, false);
+    }
+}
+
+impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
+    /// Starts the thread. `work` carries out a job and returns its last result.
+    pub(crate) fn start(
+        shared: &Arc<Shared>,
+        name: &str,
+        mut work: impl FnMut(Job, &Run<'_, Outcome>) -> Outcome + Send + 'static,
+    ) -> Result<Background<Job, Outcome>, String> {
+        let (asked, inbox) = bounded::<Job>(1);
+        let (outbox, results) = bounded(RESULTS);
+        let cancel = Arc::new(AtomicBool::new(false));
+        let (shared, cancelled) = (shared.clone(), cancel.clone());
+        let thread = spawn(name, move || {
+            let tell = |outcome, is_last| {
+                // The other end takes all results, even while it is dropped.
+                let _ = outbox.send((outcome, is_last));
+                shared.cores[0].wake_up.wake();
+            };
+            for job in inbox {
+                tell(work(job, &Run { cancel: &cancelled, tell: &tell }), true);
+            }
+        })?;
+        Ok(Background { asked: Some(asked), results, thread: Some(thread), cancel, is_busy: false })
+    }
+
+    /// Starts a job. Returns false if one is in progress.
+    pub(crate) fn begin(&mut self, job: Job) -> bool {
+        let asked = self.asked.as_ref().expect("present until dropped");
+        let has_begun = !self.is_busy && asked.try_send(job).is_ok();
+        self.is_busy |= has_begun;
+        has_begun
+    }
+
+    /// The next result. Each result is returned once.
+    pub(crate) fn result(&mut self) -> Option<Outcome> {
+        let (outcome, is_last) = self.results.try_recv().ok()?;
+        self.is_busy &= !is_last;
+        Some(outcome)
+    }
+
+    /// Returns true if [`Background::result`] has something.
+    pub(crate) fn has_results(&self) -> bool {
+        !self.results.is_empty()
+    }
+
+    /// Cancels the job in progress, and waits until the thread no longer uses any files.
+    pub(crate) fn interrupt(&mut self) {
+        self.cancel.store(true, Ordering::Relaxed);
+        self.finish();
+        self.cancel.store(false, Ordering::Relaxed);
+    }
+
+    /// Waits for the end of the job in progress. Returns its last result.
+    pub(crate) fn finish(&mut self) -> Option<Outcome> {
+        let mut last = None;
+        while self.is_busy {
+            let received = self.results.recv().ok();
+            self.is_busy = received.as_ref().is_some_and(|(_, is_last)| !is_last);
+            last = received.map(|(outcome, _)| outcome);
+        }
+        last
+    }
+
+    /// Waits for the end of the job in progress. Returns false if the thread hangs.
+    pub(crate) fn ends(&mut self) -> bool {
+        while self.is_busy {
+            match self.results.recv_timeout(HANGS) {
+                Ok((_, is_last)) => self.is_busy = !is_last,
+                Err(RecvTimeoutError::Timeout) => return false,
+                Err(RecvTimeoutError::Disconnected) => self.is_busy = false,
+            }
+        }
+        true
+    }
+}
+
+impl<Job, Outcome> Drop for Background<Job, Outcome> {
+    fn drop(&mut self) {
+        self.cancel.store(true, Ordering::Relaxed);
+        self.asked = None;
+        // A thread that waits for a disk that hangs must not keep the server from stopping.
+        let ended = loop {
+            match self.results.recv_timeout(HANGS) {
+                Ok(_) => {}
+                Err(error) => break error == RecvTimeoutError::Disconnected,
+            }
+        };
+        if ended && let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The state that all threads of a server share. Each submodule is one kind of work that threads hand to each other through it.
+//!
+//! **Invariant**: the first failure of any thread stops the server, and is the one that is reported.
+
+pub(super) mod arrivals;
+pub(super) mod background;
+pub(super) mod login_threads;
+mod placement;
+pub(super) mod reports;
+pub(super) mod shedding;
+pub(super) mod side_activity;
+pub(super) mod tls_state;
+pub(super) mod word_replies;
+
+use crate::admin::report::ServerFacts;
+use crate::admin::storage::StorageFigures;
+use crate::budget::LargeRequests;
+use crate::clients::worker::LoginStepDone;
+use crate::config::Config;
+use crate::machine::CoreExchange;
+use crate::process::auth::certificates::Certificates;
+use crate::process::host::pinning::Pinning;
+use crate::replica::Now;
+use arrivals::Arrival;
+use corral_net::WakeUp;
+use corral_net::tls::PeerOptions;
+use crossbeam::queue::{ArrayQueue, SegQueue};
+use login_threads::Logins;
+use mio::Token;
+use parking_lot::Mutex;
+use reports::Reports;
+use shedding::Order;
+use side_activity::SideActivity;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant, SystemTime};
+use tls_state::TlsState;
+use word_replies::{Lane, WordQueue};
+
+pub(super) const WAKE_UP: Token = Token(usize::MAX);
+pub(super) const LISTENER: Token = Token(usize::MAX - 1);
+/// Poll tokens below this value belong to clients. This value is the listener for learners, and higher ones
+/// are links to other members.
+pub(super) const LINKS: usize = 1 << 40;
+
+/// State shared by all threads of a server.
+pub(super) struct Shared {
+    pub(super) config: Config,
+    pub(super) pinning: Pinning,
+    pub(super) started: Instant,
+    pub(super) side_activity: Arc<SideActivity>,
+    pub(super) exchange: Arc<CoreExchange>,
+    /// One entry per core.
+    pub(super) cores: Vec<CoreHandle>,
+    /// The connections from each address.
+    pub(super) clients: Mutex<BTreeMap<IpAddr, usize>>,
+    /// Upper bound for client connections, and the name of the setting or limit that it comes from.
+    pub(super) conns_max: (u64, &'static str),
+    pub(super) stopping: AtomicBool,
+    /// Why a thread other than a core's had to stop the server.
+    pub(super) failure: Mutex<Option<String>>,
+    /// A core has failed.
+    pub(super) has_failed: AtomicBool,
+    /// The number of cores that a shutdown no longer waits for.
+    pub(super) finished: AtomicUsize,
+    pub(super) reports: Reports,
+    /// What the directories hold, as it was found last.
+    pub(super) storage: Mutex<StorageFigures>,
+    /// The last order to close connections.
+    pub(super) shedding: Mutex<Weak<Order>>,
+    /// Requests for a snapshot over HTTP that failed, and those that came too early.
+    pub(super) downloads_failed: [AtomicU64; 2],
+    /// Counts the large requests of all cores.
+    pub(super) large_requests: LargeRequests,
+    /// Wakes the `admin` thread, if there is one.
+    pub(super) http: Option<Arc<WakeUp>>,
+    /// `None` without TLS for clients.
+    pub(super) tls: Option<TlsState>,
+    /// For other servers and for operators. `None` without TLS for them.
+    pub(super) peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
+    pub(super) logins: Logins,
+    pub(super) word_queues: [WordQueue; Lane::ALL.len()],
+    pub(super) facts: ServerFacts,
+}
+
+/// The way to one core.
+pub(super) struct CoreHandle {
+    pub(super) wake_up: Arc<WakeUp>,
+    pub(super) handed_over: ArrayQueue<Arrival>,
+    /// Client connections on this core.
+    pub(super) conns: AtomicUsize,
+    /// Steps of its clients' logins that a thread has done.
+    pub(super) logins: SegQueue<LoginStepDone>,
+    /// An order to close connections that the core has not taken yet.
+    pub(super) shedding: ArrayQueue<Arc<Order>>,
+}
+
+impl Shared {
+    pub(super) fn now(&self) -> Now {
+        let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        Now { uptime: self.uptime(), wall_ms: wall.as_millis() as i64 }
+    }
+
+    /// Time since the server's start, for measurements.
+    pub(super) fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    pub(super) fn stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn stop(&self) {
+        self.stopping.store(true, Ordering::SeqCst);
+        self.wake_all();
+        self.tls.iter().flat_map(|tls| &tls.wake_ups).for_each(|acceptor| acceptor.wake());
+        self.logins.stop();
+        self.word_queues.iter().for_each(WordQueue::wake);
+    }
+
+    /// Stops the server because a thread other than a core's cannot go on.
+    pub(super) fn fail(&self, why: String) {
+        self.failure.lock().get_or_insert(why);
+        self.stop();
+    }
+
+    pub(super) fn wake_all(&self) {
+        self.exchange.wake_all();
+        self.reports.wake();
+        self.http.iter().for_each(|http| http.wake());
+    }
+}

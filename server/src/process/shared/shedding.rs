@@ -1,0 +1,257 @@
+//! Closes a share of the client connections, so that the clients go to other members (`shed_connections`). Their sessions live
+//! on.
+//!
+//! The `admin` thread gives an [`Order`], and each core carries out its part of it: one connection after the other, each between
+//! two requests, and not faster than [`PER_SECOND`] over all cores.
+//!
+//! **Invariants**: there is at most one order at a time. A connection that began after the order is not closed, so no client is
+//! sent away twice.
+//!
+//! **Not here**: who may order this ([`crate::admin::protected`]), how a connection is closed ([`crate::process::clients::conns`]).
+
+use super::Shared;
+use super::reports::Wanted;
+use crate::admin::protected::Refused;
+use corral_proto::peer::PeerState;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// Upper bound for the connections that all cores together close in a second. Each client opens a new one, and some may do more
+/// then, such as reading all their nodes again.
+const PER_SECOND: u32 = 500;
+/// A client that got a reply within this time may be about to send the next request.
+const PAUSE: Duration = Duration::from_millis(5);
+/// After this time, a client that never pauses is sent away between two requests all the same.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// After this time without a connection to close, a core ends its part. The others have requests that take long.
+const NO_END: Duration = Duration::from_secs(5);
+/// Connections that a core examines in one step.
+const EXAMINED: usize = 64;
+
+/// What the `admin` thread wants, and what the cores have done.
+pub(crate) struct Order {
+    /// How many connections each core has to close.
+    parts: Vec<usize>,
+    /// The number of cores that have not finished.
+    busy: AtomicUsize,
+    closed: AtomicUsize,
+    is_cancelled: AtomicBool,
+}
+
+impl Order {
+    /// Closes `percentage` percent of the connections, of each core the same share.
+    fn start(shared: &Shared, percentage: u8) -> Arc<Order> {
+        let (mut conns, mut before) = (0, 0);
+        let parts = shared.cores.iter().map(|core| {
+            conns += core.conns.load(Ordering::Relaxed);
+            let upto = (conns * usize::from(percentage) + 50) / 100;
+            upto - std::mem::replace(&mut before, upto)
+        });
+        let parts: Vec<usize> = parts.collect();
+        let busy = AtomicUsize::new(parts.len());
+        let order = Arc::new(Order { parts, busy, closed: AtomicUsize::new(0), is_cancelled: AtomicBool::new(false) });
+        for core in &shared.cores {
+            core.shedding.force_push(order.clone());
+        }
+        shared.wake_all();
+        order
+    }
+
+    /// Returns true if all cores have finished.
+    fn is_done(&self) -> bool {
+        self.busy.load(Ordering::Acquire) == 0
+    }
+}
+
+/// The request of an operator. Dropping it ends the order early. What is closed stays closed.
+pub(crate) struct Shedding {
+    percentage: u8,
+    /// The request for reports that say whether there are other members.
+    wanted: Wanted,
+    order: Option<Arc<Order>>,
+}
+
+impl Shedding {
+    pub(crate) fn new(shared: &Shared, percentage: u8) -> Shedding {
+        Shedding { percentage, wanted: shared.want_reports(&[]), order: None }
+    }
+
+    /// The share that was requested.
+    pub(crate) fn percentage(&self) -> u8 {
+        self.percentage
+    }
+
+    /// Returns true if [`Shedding::proceed`] can go on.
+    pub(crate) fn is_ready(&self, shared: &Shared) -> bool {
+        self.order.as_ref().map_or_else(|| shared.reported(&self.wanted), |order| order.is_done())
+    }
+
+    /// Goes on as far as possible. Returns the number of closed connections at the end, or why none is closed.
+    pub(crate) fn proceed(&mut self, shared: &Shared) -> Option<Result<usize, Refused>> {
+        if !self.is_ready(shared) {
+            return None;
+        }
+        if let Some(order) = &self.order {
+            let closed = order.closed.load(Ordering::Relaxed);
+            tracing::info!(
+                "closed {closed} client connections for an operator (shed_connections {}%)",
+                self.percentage
+            );
+            return Some(Ok(closed));
+        }
+        let report = shared.report(&self.wanted);
+        let replica = report.replica();
+        let has_others = !replica.is_standalone && replica.state != Some((PeerState::Leading, (0, 0)));
+        if replica.mode().is_none() {
+            return Some(Err(Refused::NotServing));
+        }
+        if self.percentage > 0 && (!has_others || replica.is_read_only) {
+            return Some(Err(Refused::Alone));
+        }
+        let mut current = shared.shedding.lock();
+        if current.upgrade().is_some_and(|order| !order.is_done()) {
+            return Some(Err(Refused::Busy));
+        }
+        let order = Order::start(shared, self.percentage);
+        *current = Arc::downgrade(&order);
+        self.order = Some(order);
+        None
+    }
+}
+
+impl Drop for Shedding {
+    fn drop(&mut self) {
+        self.order.iter().for_each(|order| order.is_cancelled.store(true, Ordering::Relaxed));
+    }
+}
+
+/// A connection, as the search for one to close sees it.
+pub(crate) enum Candidate {
+    /// It was closed, or began after the order.
+    Gone,
+    /// It has a request in progress.
+    Busy,
+    /// It has none. The last reply was sent at this time.
+    Idle(Duration),
+}
+
+/// The part of an order that one core carries out.
+pub(crate) struct Part {
+    order: Arc<Order>,
+    left: usize,
+    /// The connections that may be closed.
+    slots: VecDeque<u32>,
+    began: Duration,
+    next: Duration,
+    /// When a connection was last closed.
+    moved: Duration,
+}
+
+impl Part {
+    /// `slots` are all connections of this core.
+    pub(crate) fn new(order: Arc<Order>, core: usize, mut slots: Vec<u32>, now: Duration) -> Part {
+        // Slots are used again, so their order is that of age. The clients that go must be a sample of all.
+        slots.shuffle(&mut SmallRng::from_os_rng());
+        let left = order.parts[core];
+        Part { order, left, slots: slots.into(), began: now, next: now, moved: now }
+    }
+
+    /// When the order began.
+    pub(crate) fn began(&self) -> Duration {
+        self.began
+    }
+
+    /// When the next step is due.
+    pub(crate) fn deadline(&self) -> Duration {
+        self.next
+    }
+
+    /// Finds the next connection to close, if it is time for one.
+    pub(crate) fn next(&mut self, now: Duration, look: impl Fn(u32) -> Candidate) -> Option<u32> {
+        if self.left == 0 || now < self.next {
+            return None;
+        }
+        self.next = now + Duration::from_secs(1) * self.order.parts.len() as u32 / PER_SECOND;
+        for _ in 0..self.slots.len().min(EXAMINED) {
+            let slot = self.slots.pop_front()?;
+            match look(slot) {
+                Candidate::Gone => {}
+                Candidate::Idle(since) if now >= since + PAUSE || now >= self.began + PATIENCE => {
+                    (self.left, self.moved) = (self.left - 1, now);
+                    self.order.closed.fetch_add(1, Ordering::Relaxed);
+                    return Some(slot);
+                }
+                Candidate::Idle(_) | Candidate::Busy => self.slots.push_back(slot),
+            }
+        }
+        None
+    }
+
+    /// Returns true if there is nothing left to do at `now`.
+    pub(crate) fn is_done(&self, now: Duration) -> bool {
+        let is_cancelled = self.order.is_cancelled.load(Ordering::Relaxed);
+        self.left == 0 || self.slots.is_empty() || is_cancelled || now >= self.moved + NO_END
+    }
+}
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        self.order.busy.fetch_sub(1, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    fn part(left: usize, conns: u32) -> Part {
+        let (busy, closed) = (AtomicUsize::new(1), AtomicUsize::new(0));
+        let order = Order { parts: vec![left], busy, closed, is_cancelled: AtomicBool::new(false) };
+        Part::new(Arc::new(order), 0, (0..conns).collect(), Duration::ZERO)
+    }
+
+    /// The connections that are closed until the part is done, and how long that takes.
+    fn run(mut part: Part, look: impl Fn(u32, Duration) -> Candidate) -> (Vec<u32>, Duration) {
+        let (mut closed, mut now) = (Vec::new(), Duration::ZERO);
+        while !part.is_done(now) {
+            closed.extend(part.next(now, |slot| look(slot, now)));
+            now += MS;
+        }
+        closed.sort_unstable();
+        (closed, now)
+    }
+
+    #[test]
+    fn as_many_are_closed_as_were_ordered_and_not_all_at_once() {
+        let (closed, took) = run(part(1000, 3000), |_, _| Candidate::Idle(Duration::ZERO));
+        assert_eq!(closed.len(), 1000);
+        assert!(closed.windows(2).all(|two| two[0] != two[1]));
+        assert!((1900 * MS..2100 * MS).contains(&took), "{took:?}");
+    }
+
+    #[test]
+    fn clients_that_pause_go_first_and_busy_ones_stay() {
+        // The even ones always wait for a reply, and the others have just got one.
+        let look = |slot: u32, now| if slot.is_multiple_of(2) { Candidate::Busy } else { Candidate::Idle(now) };
+        let (closed, took) = run(part(8, 10), look);
+        assert_eq!(closed, [1, 3, 5, 7, 9]);
+        assert!(took > PATIENCE + NO_END, "{took:?}");
+        let (closed, took) = run(part(1, 2), |slot, now| Candidate::Idle(if slot == 0 { Duration::ZERO } else { now }));
+        assert!(closed == [0] && took < PATIENCE, "{closed:?} {took:?}");
+    }
+
+    #[test]
+    fn nothing_is_closed_after_the_end() {
+        let cancelled = part(5, 5);
+        cancelled.order.is_cancelled.store(true, Ordering::Relaxed);
+        assert!(run(cancelled, |_, _| Candidate::Idle(Duration::ZERO)).0.is_empty());
+        assert!(run(part(5, 5), |_, _| Candidate::Gone).0.is_empty());
+    }
+}

@@ -1,0 +1,40 @@
+//! What the threads that accept TLS clients share with the other threads: the certificates and the handshake counters.
+
+use crate::admin::report::TlsReport;
+use crate::process::auth::certificates::Certificates;
+use corral_net::WakeUp;
+use corral_net::tls::ServerOptions;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+/// What the other threads know of the handshakes.
+pub(crate) struct TlsState {
+    pub(crate) certificates: Arc<Certificates<ServerOptions>>,
+    pub(crate) figures: HandshakeCounters,
+    /// Wake the threads.
+    pub(crate) wake_ups: Vec<Arc<WakeUp>>,
+}
+
+#[derive(Default)]
+pub(crate) struct HandshakeCounters {
+    /// Handshakes in progress.
+    pub(crate) in_progress: AtomicUsize,
+    pub(crate) failed: AtomicU64,
+    /// Those that were broken off to make room.
+    pub(crate) broken_off: AtomicU64,
+    /// Connections that were refused because there were too many.
+    pub(crate) refused: AtomicU64,
+}
+
+impl TlsState {
+    pub(crate) fn report(&self) -> TlsReport {
+        let HandshakeCounters { in_progress, failed, broken_off, refused } = &self.figures;
+        TlsReport {
+            certificate: self.certificates.report(),
+            in_progress: in_progress.load(Ordering::Relaxed),
+            failed: failed.load(Ordering::Relaxed),
+            broken_off: broken_off.load(Ordering::Relaxed),
+            refused: refused.load(Ordering::Relaxed),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The threads that write the replies to four-letter words. A line for each of 100,000 connections, or a sum over a million
+//! watches, takes too long for a thread that serves.
+//!
+//! **Invariants**: a connection has at most one word here, and the word of a closed one is skipped. A word asks the cores only
+//! when it is its turn, so there is one list at a time. Health checks and metrics do not wait behind lists.
+//!
+//! **Not here**: the text ([`crate::admin::words`]), and the way to the figures of the cores ([`super::reports`]).
+
+use super::Shared;
+use super::reports::Wanted;
+use crate::admin::report::Extra;
+use crate::admin::words;
+use crate::process::host::spawn;
+use crate::stages::side_work::SideWork;
+use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
+
+/// Words whose reply is a few lines, whatever the server holds. The core answers them itself.
+const SHORT: [&str; 5] = ["ruok", "isro", "srvr", "crst", "srst"];
+
+/// A reply that may not be written yet. Dropping it takes the word back.
+pub(crate) enum WordReply {
+    Short(&'static str, Wanted),
+    Queued(Arc<Question>),
+}
+
+pub(crate) struct Question {
+    word: &'static str,
+    core: usize,
+    text: Mutex<Option<String>>,
+}
+
+impl WordReply {
+    /// Begins the reply. `core` is woken when it is ready.
+    pub(crate) fn begin(shared: &Shared, core: usize, word: &'static str) -> WordReply {
+        if SHORT.contains(&word) {
+            return WordReply::Short(word, shared.want_reports(Extra::of(word)));
+        }
+        let question = Arc::new(Question { word, core, text: Mutex::default() });
+        let lane = if Extra::of(word).iter().any(|extra| extra.is_list()) { Lane::Lists } else { Lane::Figures };
+        shared.word_queues[lane as usize].push(&question);
+        WordReply::Queued(question)
+    }
+
+    pub(crate) fn is_ready(&self, shared: &Shared) -> bool {
+        match self {
+            WordReply::Short(_, wanted) => shared.reported(wanted),
+            WordReply::Queued(question) => question.text.lock().is_some(),
+        }
+    }
+
+    /// The text, once it is ready.
+    pub(crate) fn take(&self, shared: &Shared) -> Option<String> {
+        match self {
+            WordReply::Short(word, wanted) => {
+                shared.reported(wanted).then(|| words::answer(word, &shared.facts, &shared.report(wanted)))
+            }
+            WordReply::Queued(question) => question.text.lock().take(),
+        }
+    }
+}
+
+/// Each has a queue and a thread.
+#[derive(Clone, Copy)]
+pub(crate) enum Lane {
+    Figures,
+    Lists,
+}
+
+impl Lane {
+    pub(crate) const ALL: [Lane; 2] = [Lane::Figures, Lane::Lists];
+
+    pub(crate) fn start_thread(self, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
+        let name = match self {
+            Lane::Figures => "words",
+            Lane::Lists => "lists",
+        };
+        spawn(name, move || {
+            while let Some(question) = shared.word_queues[self as usize].next(&shared) {
+                let Some(report) = shared.wait_for_report(Extra::of(question.word)) else { return };
+                let answer = || words::answer(question.word, &shared.facts, &report);
+                let text = match self {
+                    Lane::Figures => answer(),
+                    // With few processors, it may still be in the way of a write.
+                    Lane::Lists => shared.side_activity.note(SideWork::LongReply, answer),
+                };
+                *question.text.lock() = Some(text);
+                shared.cores[question.core].wake_up.wake();
+            }
+        })
+    }
+}
+
+/// The words that wait for one thread.
+#[derive(Default)]
+pub(crate) struct WordQueue {
+    waiting: Mutex<VecDeque<Weak<Question>>>,
+    changed: Condvar,
+}
+
+impl WordQueue {
+    fn push(&self, question: &Arc<Question>) {
+        let mut waiting = self.waiting.lock();
+        waiting.retain(|earlier| earlier.strong_count() > 0);
+        waiting.push_back(Arc::downgrade(question));
+        self.changed.notify_one();
+    }
+
+    /// Waits for the next word. `None` if the server stops.
+    fn next(&self, shared: &Shared) -> Option<Arc<Question>> {
+        let mut waiting = self.waiting.lock();
+        loop {
+            self.changed.wait_while(&mut waiting, |waiting| waiting.is_empty() && !shared.stopping());
+            if let Some(question) = waiting.pop_front()?.upgrade() {
+                return Some(question);
+            }
+        }
+    }
+
+    /// Lets the thread see that the server stops.
+    pub(crate) fn wake(&self) {
+        let _waiting = self.waiting.lock();
+        self.changed.notify_one();
+    }
+}

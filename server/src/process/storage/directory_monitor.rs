@@ -1,0 +1,218 @@
+//! The thread that looks after the directories of a running server once a second: whether they are still the ones that were
+//! opened, whether files were deleted, and how much room is left. A disk or a network file system that hangs holds up only this
+//! thread. The server then names the directory that does not answer.
+//!
+//! **Invariant**: a core waits for this thread only before it replaces the history, which needs the same directories.
+//!
+//! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start ([`super::store`]).
+
+use super::store::lock;
+use crate::admin::storage::{DirectoryFigures, newest_snapshot};
+use crate::process::shared::Shared;
+use crate::process::shared::background::Background;
+use corral_engine::StorageError;
+use corral_engine::disk::files::RealFiles;
+use corral_engine::disk::place::OpenedDir;
+use corral_engine::history::epochs::Epochs;
+use corral_engine::history::{History, SnapshotDir, log_place};
+use corral_engine::txnlog::segment;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+/// A directory that has not answered for this long is reported.
+const LATE: Duration = Duration::from_secs(3);
+/// Interval at which the report is repeated.
+const AGAIN: Duration = Duration::from_secs(60);
+
+/// The sizes of the directories are read again after so many times as long as that has taken.
+const SIZES_PAUSE: u32 = 100;
+
+/// What the thread looks at.
+struct Look {
+    log: OpenedDir,
+    snapshots: SnapshotDir,
+    /// The segments that a restart needs. A log may have very many.
+    segments: Vec<u32>,
+}
+
+/// What the thread has found.
+pub(crate) struct Seen {
+    /// Whether snapshots can be taken. An error: the directory of the log was replaced, and the next start would not find
+    /// what is written from now on.
+    pub(crate) has_snapshots: Result<bool, StorageError>,
+    /// The directory of the snapshots, which may have been made again.
+    pub(crate) snapshots: SnapshotDir,
+    /// Files may have been deleted since the last look.
+    pub(crate) has_changed: bool,
+}
+
+/// The way to the thread.
+pub(crate) struct DirectoryMonitor {
+    shared: Arc<Shared>,
+    thread: Background<Look, Seen>,
+    /// The directory that was reported as late, and when that was last repeated.
+    reported: Option<(PathBuf, Duration)>,
+}
+
+impl DirectoryMonitor {
+    /// Starts the thread.
+    pub(crate) fn start(shared: &Arc<Shared>, history: &History) -> Result<DirectoryMonitor, String> {
+        let mut keeper = Keeper {
+            shared: shared.clone(),
+            history: history.clone(),
+            locks: Vec::new(),
+            changed: Default::default(),
+            has_changed: false,
+            lacks_segments: false,
+            next_sizes: Duration::ZERO,
+        };
+        let thread = Background::start(shared, "dir-monitor", move |look, _| keeper.look(look))?;
+        Ok(DirectoryMonitor { shared: shared.clone(), thread, reported: None })
+    }
+
+    /// Begins to look at the directories of `history`, or reports the one for which the last look still waits.
+    pub(crate) fn look(&mut self, history: &History, segments: Vec<u32>, now: Duration) {
+        let (log, snapshots) = (history.log_dir().clone(), history.snapshots().clone());
+        if !self.thread.begin(Look { log, snapshots, segments }) {
+            self.report(now);
+        }
+    }
+
+    fn report(&mut self, now: Duration) {
+        let Some((dir, since)) = self.shared.storage.lock().reading.clone() else { return };
+        let waits = now.saturating_sub(since);
+        if waits < LATE || self.reported.as_ref().is_some_and(|(_, last)| now < *last + AGAIN) {
+            return;
+        }
+        tracing::error!(
+            "{} has not answered for {} s; does its disk or network file system hang? Writes go on as long as the log's disk \
+             takes them, but no snapshots are taken, so the log grows",
+            dir.display(),
+            waits.as_secs()
+        );
+        self.reported = Some((dir, now));
+    }
+
+    /// What the thread has found since the last call.
+    pub(crate) fn seen(&mut self) -> Option<Seen> {
+        let seen = self.thread.result()?;
+        if let Some((dir, _)) = self.reported.take() {
+            tracing::warn!("{} answers again", dir.display());
+        }
+        Some(seen)
+    }
+
+    /// Returns true if [`DirectoryMonitor::seen`] has something.
+    pub(crate) fn has_news(&self) -> bool {
+        self.thread.has_results()
+    }
+
+    /// Waits until the thread no longer uses any files. Returns what it has found.
+    pub(crate) fn finish(&mut self) -> Option<Seen> {
+        self.thread.finish()
+    }
+
+    /// The directory that does not answer, if there is one.
+    pub(crate) fn hanging(&mut self) -> Option<PathBuf> {
+        let reading = || self.shared.storage.lock().reading.as_ref().map(|(dir, _)| dir.clone());
+        if self.thread.ends() { None } else { reading() }
+    }
+}
+
+/// The part that runs on the thread.
+struct Keeper {
+    shared: Arc<Shared>,
+    history: History,
+    /// Lock files that were made again. They are held as long as the server runs.
+    locks: Vec<File>,
+    /// When the directories of segments and snapshots were last changed.
+    changed: [Option<SystemTime>; 2],
+    /// Whether one of them had changed at the last look.
+    has_changed: bool,
+    /// Whether segments were missing at the last look.
+    lacks_segments: bool,
+    /// When the sizes of the directories are read again.
+    next_sizes: Duration,
+}
+
+/// Returns true if one of `segments` is not in `dir`. False if that cannot be read.
+fn lacks_any(dir: &Path, segments: &[u32]) -> bool {
+    let Ok(there) = segment::list(dir) else { return false };
+    let there: BTreeSet<u32> = there.into_iter().map(|(number, _)| number).collect();
+    segments.iter().any(|number| !there.contains(number))
+}
+
+impl Keeper {
+    fn look(&mut self, look: Look) -> Seen {
+        let Look { log, mut snapshots, segments } = look;
+        let shared = self.shared.clone();
+        let facts = &shared.facts;
+        self.reads(&facts.log_dir);
+        let log = log.check();
+        let mut has_changed = self.is_changed(0, &facts.segment_dir);
+        // Without a change, there is what was there before.
+        if has_changed || self.has_changed || self.lacks_segments {
+            self.lacks_segments = lacks_any(&facts.segment_dir, &segments);
+        }
+        let mut lacks = self.lacks_segments;
+        let known = shared.storage.lock().clone();
+        let begin = shared.uptime();
+        let is_due = begin >= self.next_sizes;
+        let known_size = |figures: DirectoryFigures| (!is_due).then_some(figures.size);
+        let figures = DirectoryFigures::read(&facts.log_dir, known_size(known.log));
+        shared.storage.lock().log = figures;
+        let mut took = shared.uptime() - begin;
+
+        self.reads(&facts.data_dir);
+        let has_snapshots = snapshots.look(&RealFiles);
+        // Nothing is written to a disk that covers the log.
+        if has_snapshots && log.is_ok() {
+            self.keep_marks();
+            lacks |= shared.config.members.is_some() && matches!(Epochs::are_in(&facts.data_dir), Ok(false));
+        }
+        has_changed |= self.is_changed(1, &facts.snapshot_dir);
+        let begin = shared.uptime();
+        let figures = DirectoryFigures::read(&facts.data_dir, known_size(known.data));
+        took += shared.uptime() - begin;
+        if is_due {
+            self.next_sizes = begin + took * SIZES_PAUSE;
+        }
+        let newest = newest_snapshot(&facts.snapshot_dir);
+        let mut storage = shared.storage.lock();
+        (storage.data, storage.newest_snapshot, storage.reading) = (figures, newest, None);
+        drop(storage);
+
+        // A change within the same tick of the file system's clock as the last look does not show. So the look after a change
+        // counts as one, too.
+        let had_changed = std::mem::replace(&mut self.has_changed, has_changed);
+        Seen { has_snapshots: log.map(|()| has_snapshots), snapshots, has_changed: has_changed || had_changed || lacks }
+    }
+
+    /// Notes which directory is read from now on.
+    fn reads(&self, dir: &Path) {
+        self.shared.storage.lock().reading = Some((dir.to_owned(), self.shared.uptime()));
+    }
+
+    fn is_changed(&mut self, which: usize, dir: &Path) -> bool {
+        let changed = dir.metadata().and_then(|data| data.modified()).ok();
+        std::mem::replace(&mut self.changed[which], changed) != changed
+    }
+
+    /// Writes the files again that say to whom the directories belong, if another program has deleted them. Jobs
+    /// that delete old files find these first, because they never change.
+    fn keep_marks(&mut self) {
+        self.history.keep_identity();
+        let [data_dir, log_home] = self.history.places().homes();
+        for dir in [data_dir, log_home] {
+            // An error here, such as a full disk, is tried again with the next look.
+            if matches!(dir.join(log_place::FILE).try_exists(), Ok(false))
+                && let Ok(lock) = lock(dir, log_home)
+            {
+                self.locks.push(lock);
+            }
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The threads that do slow work on the history: one takes snapshots, deletes old ones, and notes how far the log has reached.
+//! The other reads log and snapshots back and checks them, with the lowest priority.
+//!
+//! **Not here**: when a job is due ([`crate::machine`]); how it is done ([`corral_engine::history`]).
+
+use crate::machine::{Job, JobEvent, ScrubEvent};
+use crate::process::shared::Shared;
+use crate::process::shared::background::{Background, Run};
+use crate::stages::side_work::SideWork;
+use corral_engine::disk::cold_read::Series;
+use corral_engine::disk::files::RealFiles;
+use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
+use corral_engine::history::scrub::{ScrubOrder, check};
+use corral_engine::snapshot::writer::SnapshotOptions;
+use rustix::process::setpriority_process;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The lowest priority for the processor. Schedulers of the disk follow it.
+const NICE: i32 = 19;
+
+/// The way to the threads.
+pub(crate) struct HistoryThreads {
+    snapshots: Background<Job, Option<JobEvent>>,
+    scrubber: Background<ScrubOrder, ScrubEvent>,
+}
+
+impl HistoryThreads {
+    /// Starts the threads.
+    pub(crate) fn start(shared: &Arc<Shared>, options: SnapshotOptions) -> Result<HistoryThreads, String> {
+        let (rate_limit, dir) = (shared.config.scrub.rate_limit, options.dir.clone());
+        let (taker, activity) = (shared.clone(), shared.side_activity.clone());
+        Ok(HistoryThreads {
+            snapshots: Background::start(shared, "snapshot", move |job, run| snapshot(&taker, &options, job, run))?,
+            scrubber: Background::start(shared, "scrub", move |order, run| {
+                // On Linux this concerns only the calling thread.
+                let _ = setpriority_process(None, NICE);
+                let series = Series::new(rate_limit, run.cancel.clone());
+                activity.note(SideWork::Scrub, || check_all(order, &dir, series, run));
+                ScrubEvent::Ended
+            })?,
+        })
+    }
+
+    /// Begins a job. False if another one of its kind still runs.
+    pub(crate) fn begin(&mut self, job: Job) -> bool {
+        match job {
+            Job::Scrub(order) => self.scrubber.begin(order),
+            job => self.snapshots.begin(job),
+        }
+    }
+
+    /// What a job has found or done next.
+    pub(crate) fn next_event(&mut self) -> Option<JobEvent> {
+        while let Some(ended) = self.snapshots.result() {
+            if ended.is_some() {
+                return ended;
+            }
+        }
+        self.scrubber.result().map(JobEvent::Scrub)
+    }
+
+    /// Cancels all jobs, and waits until their threads use no files any more.
+    pub(crate) fn interrupt(&mut self) {
+        self.snapshots.interrupt();
+        self.scrubber.interrupt();
+    }
+}
+
+/// Writes to the snapshots' disk, if the directory is still the one that was opened.
+fn snapshot(shared: &Shared, options: &SnapshotOptions, job: Job, run: &Run<'_, Option<JobEvent>>) -> Option<JobEvent> {
+    let (exchange, keep) = (&shared.exchange, shared.config.snapshots.retain);
+    match job {
+        Job::Snapshot { dir, wall_ms, damaged } => {
+            let is_durable = |upto| exchange.is_durable(upto);
+            let taken = match dir.check() {
+                Ok(()) => take_snapshot(options, &exchange.tree, is_durable, &damaged, keep, wall_ms, run.cancel),
+                Err(error) => SnapshotOutcome::Failed(error),
+            };
+            Some(JobEvent::Snapshot(taken))
+        }
+        Job::NoteEnd(dir, note) => {
+            if let Err(error) = dir.write_note(&RealFiles, note) {
+                tracing::warn!("an older copy of the log may not be noticed at the next start: {error}");
+            }
+            None
+        }
+        Job::Scrub(_) => unreachable!("another thread checks files"),
+    }
+}
+
+/// Checks all files of an order, and tells each result.
+fn check_all(order: ScrubOrder, snapshots: &Path, mut series: Series, run: &Run<'_, ScrubEvent>) {
+    let files = order.files(snapshots).unwrap_or_else(|error| {
+        tracing::warn!("cannot check the snapshots: {error}");
+        Vec::new()
+    });
+    for file in files {
+        let before = series.bytes();
+        let found = check(&RealFiles, &file, &mut series);
+        if series.is_cancelled() {
+            return;
+        }
+        match found {
+            Ok(damage) => damage.into_iter().for_each(|damage| run.tell(ScrubEvent::Damaged(damage))),
+            Err(error) => tracing::warn!("a file could not be checked: {error}"),
+        }
+        run.tell(ScrubEvent::Read(series.bytes() - before));
+    }
+}

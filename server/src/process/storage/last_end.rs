@@ -1,0 +1,72 @@
+//! Counts how often the server has ended without being stopped: by a failure, a crash, a kill or a power loss. Only the next
+//! start can report it, because monitoring does not see the last moments of a process.
+//!
+//! A file in the data directory has the number, and while a server runs also the word `running`. If a start finds that word,
+//! the server before it did not get to its end.
+//!
+//! The file is only for monitoring: it is not synced, and if it cannot be written, the server goes on without it.
+//!
+//! **Not here**: whether the history is complete ([`corral_engine::history`]).
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+const FILE: &str = "corral-ends";
+const RUNNING: &str = " running";
+
+/// A server begins in this data directory. Returns how often those before it have ended without being stopped.
+pub(crate) fn begin(dir: &Path) -> u64 {
+    let before = match fs::read_to_string(dir.join(FILE)) {
+        Ok(text) => match text.trim_end().strip_suffix(RUNNING) {
+            Some(before) => before.parse().unwrap_or(0) + 1,
+            // A power loss can leave it empty.
+            None if text.is_empty() => 1,
+            None => text.trim_end().parse().unwrap_or(0),
+        },
+        Err(_) => 0,
+    };
+    let noted = note(dir, &format!("{before}{RUNNING}\n"));
+    noted.unwrap_or_else(|error| tracing::warn!("{}: {error}", dir.join(FILE).display()));
+    before
+}
+
+/// The server in this data directory has ended as it should. Does nothing if its file is gone: another disk may be mounted
+/// there now.
+pub(crate) fn end(dir: &Path) {
+    let text = fs::read_to_string(dir.join(FILE)).unwrap_or_default();
+    if let Some(before) = text.trim_end().strip_suffix(RUNNING) {
+        let _ = note(dir, &format!("{before}\n"));
+    }
+}
+
+/// Overwrites the file in place, which also works on a full disk.
+fn note(dir: &Path, text: &str) -> io::Result<()> {
+    let file = File::options().write(true).create(true).truncate(false).open(dir.join(FILE))?;
+    file.write_all_at(text.as_bytes(), 0)?;
+    file.set_len(text.len() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ends_that_nobody_asked_for_are_counted() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        assert_eq!(begin(dir.path()), 0);
+        assert_eq!([begin(dir.path()), begin(dir.path())], [1, 2]);
+        end(dir.path());
+        end(dir.path());
+        assert_eq!(fs::read_to_string(dir.path().join(FILE)).unwrap(), "2\n");
+        assert_eq!([begin(dir.path()), begin(dir.path())], [2, 3]);
+        for (left, counted) in [("", 1), ("x", 0), ("-1 running", 1)] {
+            fs::write(dir.path().join(FILE), left).unwrap();
+            assert_eq!(begin(dir.path()), counted, "{left:?}");
+        }
+        fs::remove_file(dir.path().join(FILE)).unwrap();
+        end(dir.path());
+        assert!(!dir.path().join(FILE).exists(), "this may be another disk");
+    }
+}

@@ -1,0 +1,31 @@
+//! Finds out what the operator says about a member that never had a leader's history.
+//!
+//! **Not here**: what follows for its vote ([`crate::consensus::election`]).
+
+use crate::config::Config;
+use crate::consensus::election::Newcomer;
+use corral_engine::history::epochs::Epochs;
+use std::fs;
+
+/// Reads the settings, and the file `initialize`. As with Apache, the file is deleted when there is a history.
+pub(crate) fn newcomer(config: &Config, epochs: &Epochs) -> Newcomer {
+    // Apache's servers look for the file in `dataLogDir`.
+    let files = [&config.data_dir, &config.log_dir].map(|dir| dir.join("initialize"));
+    if epochs.current() > 0 {
+        files.iter().for_each(|file| _ = fs::remove_file(file));
+        return Newcomer::Unknown;
+    }
+    match config.db_autocreate {
+        _ if files.iter().any(|file| file.exists()) => Newcomer::IsNew,
+        Some(true) => Newcomer::IsNew,
+        None => Newcomer::Unknown,
+        Some(false) => {
+            tracing::warn!(
+                "this server has no data, and db.autocreate is false: it does not vote until it has a leader's history. If the \
+                 whole ensemble is new, create {} and start the server again",
+                files[0].display()
+            );
+            Newcomer::MayHaveLostData
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! The directories of one server: checks that they can be used, locks them, and opens the history in them.
+//!
+//! A lock file in each directory keeps a second server out. If a directory holds data of Apache ZooKeeper, the server does
+//! not touch it and refuses to start. Otherwise it would serve an empty tree beside that data.
+//!
+//! **Not here**: whether the history is whole ([`corral_engine::history`]); whether the directories stay in place
+//! ([`super::directory_monitor`]).
+
+use crate::config::{Choice, Config, Members};
+use crate::process::host::spawn;
+use corral_engine::StorageError;
+use corral_engine::disk::files::{self, RealFiles};
+use corral_engine::disk::filesystem::volume_bytes;
+use corral_engine::disk::removal;
+use corral_engine::disk::replace_file::sync_dir;
+use corral_engine::disk::trial::{MODES, Trial};
+use corral_engine::disk::{LogIo, WriteMode};
+use corral_engine::history::identity::Identity;
+use corral_engine::history::places::LOG_DIR;
+use corral_engine::history::{History, Places, check_usable, log_place};
+use rand::{Rng, SeedableRng};
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+
+/// The opened and locked directories of a server.
+#[derive(Debug)]
+pub struct Store {
+    /// What is in the directories.
+    pub history: History,
+    /// How the log is written.
+    pub mode: WriteMode,
+    /// Size of a log segment in bytes.
+    pub segment_bytes: u64,
+    /// Upper bound in bytes for the log between two snapshots. 0 means no bound.
+    pub snapshot_after_bytes: u64,
+    /// The locks of the directories. They must be held as long as the server runs.
+    pub(crate) locks: Vec<File>,
+}
+
+impl Store {
+    /// Creates missing directories if that is allowed, locks them, and chooses how the log is written.
+    pub fn open(config: &Config) -> Result<Store, StorageError> {
+        let places = places(config);
+        let [data_dir, log_home] = places.homes();
+        let dirs = &[data_dir, log_home][..if data_dir == log_home { 1 } else { 2 }];
+        let (mut locks, mut made) = (Vec::new(), Vec::new());
+        dirs.iter().try_for_each(|dir| refuse_apache_data(dir))?;
+        for dir in dirs {
+            if make(dir, config.datadir_autocreate)? {
+                made.push(dir.to_path_buf());
+            }
+            locks.push(lock(dir, log_home)?);
+        }
+        let new = Identity(rand::rngs::SmallRng::from_os_rng().random());
+        let opened = History::open(files::real(), places, new);
+        // If the log has to move out of the data directory, its new place is needed.
+        if matches!(opened, Err(StorageError::Refused { .. })) && !config.data_dir.join(LOG_DIR).exists() {
+            // Otherwise `mv` would put a directory that comes back into the empty one.
+            made.iter().for_each(|dir| unmake(dir));
+        }
+        let mut history = opened?;
+        delete(history.take_unfinished());
+        let (log_home, log_dir) = (&history.places().log_home, history.places().log_dir());
+        let chosen = ChosenMode::new(config, log_home, &log_dir);
+        let chosen = chosen.map_err(|why| StorageError::Refused { path: log_dir.clone(), why })?;
+        chosen.report(config, log_home);
+        let mode = chosen.mode;
+        let volume = volume_bytes(&log_dir);
+        Ok(Store {
+            history,
+            mode,
+            segment_bytes: config.log.segment_bytes.of(volume),
+            snapshot_after_bytes: config.snapshots.log_bytes.of(volume),
+            locks,
+        })
+    }
+}
+
+/// Where a server with this configuration has its history.
+fn places(config: &Config) -> Places {
+    // A member that is a quorum by itself may have acknowledged writes that the others lack. Its data must not be replaced by
+    // theirs.
+    let has_others = |members: &Members| !members.ensemble.is_quorum(|id| id == members.me);
+    // One directory may have two names. It is locked only once.
+    let is_one = real_path(&config.data_dir) == real_path(&config.log_dir);
+    Places {
+        data_dir: config.data_dir.clone(),
+        log_home: if is_one { &config.data_dir } else { &config.log_dir }.clone(),
+        member: config.members.as_ref().map(|members| members.me),
+        has_others: config.members.as_ref().is_some_and(has_others),
+        accept_loss: config.accept_loss.map(Identity),
+    }
+}
+
+/// The path without symbolic links, as far as it exists.
+fn real_path(dir: &Path) -> PathBuf {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let real = |above: &Path| Some(above.canonicalize().ok()?.join(dir.strip_prefix(above).ok()?));
+    dir.ancestors().find_map(real).unwrap_or_else(|| dir.clone())
+}
+
+/// Deletes files in a thread, because other servers may use the disk.
+fn delete(files: Vec<PathBuf>) {
+    if !files.is_empty() {
+        let delete = |path: &PathBuf| removal::remove_gently(&RealFiles, path, &AtomicBool::new(false));
+        // What is left after an error is found at the next start.
+        let _ = spawn("clean-up", move || files.iter().for_each(|path| _ = delete(path)));
+    }
+}
+
+/// How a log is written, and how that was chosen.
+#[derive(Clone, Debug)]
+pub struct ChosenMode {
+    /// How it is written.
+    pub mode: WriteMode,
+    /// What decided between several modes that work.
+    pub trial: Option<Trial>,
+    /// The trial was made just now.
+    is_new: bool,
+    /// Why no trial could be made.
+    failed: Option<String>,
+}
+
+impl ChosenMode {
+    /// Chooses how a log below `log_home` is written. If a trial is needed and none is kept there, its files are in `dir`, on the
+    /// same disk.
+    ///
+    /// # Errors
+    /// When a configured setting does not work there ([`WriteMode::choose`]).
+    pub fn new(config: &Config, log_home: &Path, dir: &Path) -> Result<ChosenMode, String> {
+        let log = &config.log;
+        let (mut used, mut is_new, mut failed) = (None, false, None);
+        let trial = || {
+            used = Trial::kept(log_home, dir).filter(|_| log.measure);
+            if used.is_none() && log.measure {
+                match Trial::run(dir) {
+                    Ok(trial) => (used, is_new) = (Some(trial), true),
+                    Err(error) => failed = Some(error.to_string()),
+                }
+            }
+            used.clone()
+        };
+        let mode = WriteMode::choose_fastest(dir, log.io.only(), log.sync.only(), log.block, trial)?;
+        Ok(ChosenMode { mode, trial: used, is_new, failed })
+    }
+
+    /// Tells the operator what is new about it, and keeps the times of a new trial for the next start.
+    fn report(&self, config: &Config, log_home: &Path) {
+        let mode = &self.mode;
+        if let Some(why) = &self.failed {
+            tracing::info!("the log's disk could not be measured ({why}); this is tried again at the next start");
+        } else if self.trial.is_none() && config.log.io == Choice::Auto && mode.io == LogIo::Pwrite {
+            tracing::warn!("the log is written with pwrite, not with io_uring: {}", mode.why);
+        }
+        let Some(trial) = self.trial.as_ref().filter(|_| self.is_new) else { return };
+        let chosen = (mode.io, mode.sync);
+        let others =
+            if chosen == MODES[0] { "; no other mode is clearly faster" } else { ", so the log is written like that" };
+        tracing::info!("measured the log's disk: {}{others}", trial.figures(chosen));
+        if let Err(error) = trial.keep(&RealFiles, log_home) {
+            tracing::warn!("{error}; the log's disk is measured again at the next start");
+        }
+    }
+}
+
+/// Creates a directory if it is missing, and checks that it can be used. Returns true if it was missing.
+fn make(dir: &Path, create: bool) -> Result<bool, StorageError> {
+    let refused = |why: String| StorageError::Refused { path: dir.to_owned(), why };
+    let is_missing = !dir.is_dir();
+    if is_missing {
+        if !create {
+            return Err(refused("the directory does not exist, and datadir.autocreate=false".to_owned()));
+        }
+        fs::create_dir_all(dir).map_err(|error| refused(format!("cannot create the directory: {error}")))?;
+        if let Some(parent) = dir.canonicalize().ok().as_deref().and_then(Path::parent) {
+            sync_dir(&RealFiles, parent)?;
+        }
+    }
+    check_usable(&RealFiles, dir).map(|()| is_missing)
+}
+
+/// Removes a directory that has nothing but a lock.
+fn unmake(dir: &Path) {
+    let _ = fs::remove_file(dir.join(log_place::FILE)).and_then(|()| fs::remove_dir(dir));
+}
+
+/// Locks a directory as long as the file is open. The file says that the log is in `log_home`.
+pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<File, StorageError> {
+    let path = dir.join(log_place::FILE);
+    let io = StorageError::io("lock", &path);
+    let file = File::options().write(true).create(true).truncate(false).open(&path).map_err(io)?;
+    match file.try_lock() {
+        Ok(()) => {
+            if let Err(error) = log_place::note(&file, dir, log_home) {
+                tracing::warn!("cannot write to {}: {error}; backups need --log-dir", path.display());
+            }
+            Ok(file)
+        }
+        Err(TryLockError::WouldBlock) => Err(StorageError::Refused {
+            path: dir.to_owned(),
+            why: "another server is using this directory (it holds corral.lock); stop it or choose another dataDir"
+                .to_owned(),
+        }),
+        Err(TryLockError::Error(error)) => Err(io(error)),
+    }
+}
+
+fn refuse_apache_data(dir: &Path) -> Result<(), StorageError> {
+    let theirs = dir.join("version-2");
+    let is_data = |name: &str| name.starts_with("log.") || name.starts_with("snapshot.");
+    let found = fs::read_dir(&theirs).is_ok_and(|mut entries| {
+        entries.any(|entry| entry.is_ok_and(|entry| entry.file_name().to_str().is_some_and(is_data)))
+    });
+    if found {
+        let why = format!(
+            "this is data of Apache ZooKeeper; `corral-tool import {} NEW_DIR` copies it into a new dataDir for this server",
+            dir.display()
+        );
+        return Err(StorageError::Refused { path: theirs, why });
+    }
+    Ok(())
+}
