@@ -1,4 +1,4 @@
-//! The library behind `corral-tool` and `corral-cli`, and the rules of the source tree.
+//! The library behind `corral-tool` and `corral-cli`.
 //!
 //! - [`shell`] is `corral-cli`.
 //! - [`log`] prints, checks and repairs transaction logs.
@@ -7,13 +7,11 @@
 //! - [`migrate`] says what must change before Corral replaces the servers of a running ensemble.
 //! - [`backup`] copies the history of a running server, and makes new servers from the copy.
 //! - [`ensemble`] runs several servers on this machine, and restarts the members of any ensemble one after the other.
-//! - [`sim`] simulates whole ensembles.
+//! - [`sim`] runs the simulator, [`corral_sim`].
 //! - [`notices`] prints the licences of all linked libraries, for packages.
-//! - [`tidy`] checks rules of the source tree that neither the compiler nor clippy can check.
 //!
-//! Each subcommand of `corral-tool` is a module here, with its options and a `run` function. (`lab` is a crate of its
-//! own, `corral_lab`.) They share their
-//! errors and exit codes ([`failure`]) and their output formats ([`notation`], [`time`]).
+//! Each subcommand of `corral-tool` is a module here, with its options and a `run` function. (`lab` is a crate of its own,
+//! [`corral_lab`].) They share their errors and exit codes ([`failure`]) and their output formats ([`notation`], [`time`]).
 
 pub mod failure;
 pub mod notation;
@@ -33,4 +31,3 @@ pub mod sim;
 pub mod snapshot;
 
 pub mod notices;
-pub mod tidy;

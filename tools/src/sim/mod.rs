@@ -1,40 +1,11 @@
-//! `corral-tool sim`: simulates whole ensembles in one thread. A seed reproduces a run.
+//! `corral-tool sim`: the command line of the simulator ([`corral_sim`]).
 //!
-//! Every core of every member runs the production state machine (`corral_server::machine`), with the engine's
-//! log, snapshots and recovery, the codecs of packets, records and frames, and the workers that serve
-//! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to
-//! R6 (listed in `client` and `history`) and the properties of ZAB. It also checks that no reply waits for
-//! nothing but a timer, that no core spins, that no member serves stale data, and that load alone closes no link.
-//!
-//! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
-//! - [`aim`]: crashes that wait for a state change. [`enumeration`]: every crash during one synchronization.
-//! - [`coverage`]: the probes that the runs have reached.
-//! - `world`: the timeline, and what each event does. `network`, `member` and `start` are its parts.
-//! - `history`: what all members together must agree on. `client`: what each client is guaranteed.
-//! - [`journal`]: one line per event. `minimize`: fewer faults with the same failure.
-//!
-//! A failure is a panic: a failed check here, or an assertion in the production code. The program reports it
-//! and exits with 1.
-//!
-//! **Not here**: threads, sockets and real disks (`server/tests` covers them).
+//! A violated property is a panic. This module reports it with the end of the journal and the command that reproduces it, and
+//! exits with 1. `minimize` searches for fewer faults that give the same failure.
 
-pub mod aim;
-pub mod coverage;
-pub mod enumeration;
-pub mod journal;
-pub mod plan;
-pub mod settings;
-
-mod client;
-mod history;
-mod member;
 mod minimize;
-mod network;
-mod start;
-mod votes;
-mod world;
 
-pub use world::Counts;
+pub use corral_sim::*;
 
 use crate::failure::Failure;
 use clap::Args;
@@ -43,16 +14,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use plan::{Plan, Size};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
-use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock};
-use std::time::Duration;
-use world::World;
-
-/// The number of steps with faults if `--steps` is not given.
-pub const DEFAULT_STEPS: u64 = 8000;
 
 /// Options of `corral-tool sim`.
 #[derive(Clone, Debug, Args)]
@@ -204,42 +168,6 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Calls `run` with each of the `numbers`, on several threads. Returns the sums of all runs.
-pub fn in_parallel(numbers: Range<u64>, threads: usize, run: impl Fn(u64) -> Counts + Sync) -> (Counts, Coverage) {
-    let numbers = parking_lot::Mutex::new(numbers);
-    let sum = parking_lot::Mutex::new((Counts::default(), Coverage::default()));
-    std::thread::scope(|scope| {
-        for _ in 0..threads.max(1) {
-            scope.spawn(|| {
-                for number in std::iter::from_fn(|| numbers.lock().next()) {
-                    let counts = run(number);
-                    sum.lock().0.add(&counts);
-                }
-                sum.lock().1.add(&Coverage::take());
-            });
-        }
-    });
-    sum.into_inner()
-}
-
-/// Simulates one run, with its disks in a new directory below `scratch`. `writes` turns the journal on. A
-/// violated guarantee is a panic.
-pub fn simulate(plan: Plan, scratch: &Path, writes: bool) -> Counts {
-    journal::begin(writes);
-    journal::tell(0, Duration::ZERO, None, || format!("{:?}, {:?}", plan.size, plan.settings));
-    with_world(plan, scratch, World::run)
-}
-
-/// Calls `work` with a new world, whose disks are in a new directory below `scratch`.
-fn with_world<R>(plan: Plan, scratch: &Path, work: impl FnOnce(&mut World) -> R) -> R {
-    static NUMBER: AtomicU64 = AtomicU64::new(0);
-    let dir = scratch.join(NUMBER.fetch_add(1, Ordering::Relaxed).to_string());
-    fs::create_dir_all(&dir).expect("the directory for the disks is writable");
-    let result = work(&mut World::new(plan, &dir));
-    fs::remove_dir_all(&dir).expect("the directory for the disks is writable");
-    result
-}
-
 fn told(counts: &Counts) -> String {
     let Counts {
         steps,
@@ -266,32 +194,6 @@ fn told(counts: &Counts) -> String {
          {truncations} truncations, {snapshots} snapshots and {stretches} logs sent; after the last fault a leader within {leader:.2} s, all members \
          within {back:.2} s; nothing violated"
     )
-}
-
-impl Counts {
-    fn add(&mut self, other: &Counts) {
-        self.time += other.time;
-        self.longest_commit_gap = self.longest_commit_gap.max(other.longest_commit_gap);
-        self.longest_election = self.longest_election.max(other.longest_election);
-        self.longest_return = self.longest_return.max(other.longest_return);
-        for (sum, one) in [
-            (&mut self.steps, other.steps),
-            (&mut self.commits, other.commits),
-            (&mut self.epochs, other.epochs),
-            (&mut self.answers, other.answers),
-            (&mut self.deaths, other.deaths),
-            (&mut self.aimed_crashes, other.aimed_crashes),
-            (&mut self.truncations, other.truncations),
-            (&mut self.snapshots, other.snapshots),
-            (&mut self.log_ranges, other.log_ranges),
-            (&mut self.lost_histories, other.lost_histories),
-            (&mut self.rotten_files, other.rotten_files),
-            (&mut self.repairs, other.repairs),
-            (&mut self.faults, other.faults),
-        ] {
-            *sum += one;
-        }
-    }
 }
 
 thread_local! {

@@ -1,8 +1,8 @@
 //! Every configuration key that a message of any program names exists. The messages are the string literals of the sources.
 
+use crate::tidy::rules::rust_files;
 use corral_net::tls::with_quorum_keys;
 use corral_server::config::keys::{self, KEYS};
-use corral_tools::tidy;
 use std::fs;
 use std::path::Path;
 
@@ -37,7 +37,7 @@ fn named_keys(message: &str) -> Vec<&str> {
 fn every_key_that_a_message_names_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let (mut count, mut unknown) = (0, Vec::new());
-    for path in tidy::rust_files(root).unwrap() {
+    for path in rust_files(root).unwrap() {
         let name = path.strip_prefix(root).unwrap().display().to_string();
         if name.contains("tests") || name.ends_with("config/keys.rs") {
             continue;

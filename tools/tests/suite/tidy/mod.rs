@@ -1,6 +1,7 @@
-//! Checks that the source tree follows its rules, which are in `corral_tools::tidy`.
+//! Checks that the source tree follows its rules, which are in [`rules`].
 
-use corral_tools::tidy;
+pub(crate) mod rules;
+
 use std::fs;
 use std::path::Path;
 
@@ -8,26 +9,26 @@ use std::path::Path;
 fn the_source_tree_follows_its_rules() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut complaints = Vec::new();
-    let files = tidy::rust_files(root).unwrap();
+    let files = rules::rust_files(root).unwrap();
     assert!(files.len() > 50, "found only {} files below the root", files.len());
     let files = files.into_iter().map(|path| {
         let name = path.strip_prefix(root).unwrap().to_string_lossy().replace('\\', "/");
         (name, fs::read_to_string(&path).unwrap())
     });
     let files: Vec<(String, String)> = files.collect();
-    complaints.extend(files.iter().flat_map(|(name, text)| tidy::violations(name, text)));
-    complaints.extend(tidy::unknown_names(&files));
-    for (krate, _) in tidy::ALLOWED_DEPENDENCIES {
+    complaints.extend(files.iter().flat_map(|(name, text)| rules::violations(name, text)));
+    complaints.extend(rules::unknown_names(&files));
+    for (krate, _) in rules::ALLOWED_DEPENDENCIES {
         let manifest = fs::read_to_string(root.join(krate).join("Cargo.toml")).unwrap();
-        complaints.extend(tidy::forbidden_imports(krate, &manifest));
+        complaints.extend(rules::forbidden_imports(krate, &manifest));
         let source = root.join(krate).join("src");
-        let files = tidy::rust_files(&source).unwrap().into_iter().map(|path| {
+        let files = rules::rust_files(&source).unwrap().into_iter().map(|path| {
             let name = path.strip_prefix(&source).unwrap().to_string_lossy().replace('\\', "/");
             (name, fs::read_to_string(&path).unwrap())
         });
         let files: Vec<(String, String)> = files.collect();
-        complaints.extend(files.iter().flat_map(|(name, text)| tidy::uses_above(krate, name, text)));
-        let circles = tidy::import_cycles(&files);
+        complaints.extend(files.iter().flat_map(|(name, text)| rules::uses_above(krate, name, text)));
+        let circles = rules::import_cycles(&files);
         complaints.extend(circles.iter().map(|circle| format!("{krate}: import cycle: {circle}")));
     }
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));

@@ -1,4 +1,4 @@
-//! Rules of the source tree, checked by a test (`tools/tests/suite/tidy.rs`):
+//! Rules of the source tree, which the parent module checks:
 //!
 //! - Every file starts with a `//!` head that says what it is.
 //! - Crates and the top-level modules of the server and of the bench import only from lower layers. Files of a crate do
@@ -15,18 +15,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The crates, lowest layer first, each with the workspace crates that it may use.
-pub const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 7] = [
+pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 8] = [
     ("net/proto", &[]),
     ("engine", &["corral-proto"]),
     ("net", &["corral-proto"]),
     ("server", &["corral-proto", "corral-engine", "corral-net"]),
     ("bench", &["corral-proto", "corral-engine", "corral-net", "corral-server"]),
     ("tools/lab", &["corral-proto", "corral-engine", "corral-server"]),
-    ("tools", &["corral-proto", "corral-engine", "corral-net", "corral-server", "corral-lab"]),
+    ("tools/sim", &["corral-proto", "corral-engine", "corral-net", "corral-server"]),
+    ("tools", &["corral-proto", "corral-engine", "corral-net", "corral-server", "corral-lab", "corral-sim"]),
 ];
 
 /// The modules directly below a large crate or module, lowest layer first. Each may use only those before it.
-pub const LAYERS: [(&str, &str, &[&str]); 3] = [
+pub(crate) const LAYERS: [(&str, &str, &[&str]); 3] = [
     (
         "server",
         "process/",
@@ -76,7 +77,7 @@ pub const LAYERS: [(&str, &str, &[&str]); 3] = [
 ];
 
 /// The most lines that a file may have. A longer file covers a second subject, which belongs in its own file.
-pub const LINES_MAX: usize = 700;
+pub(crate) const LINES_MAX: usize = 700;
 
 /// Where unsafe code is allowed: io_uring and aligned memory, a call of glibc, the Kerberos library, and tests that need what
 /// the standard library lacks.
@@ -90,7 +91,7 @@ const UNSAFE: [&str; 6] = [
 ];
 
 /// Names of Apache ZooKeeper, of the kernel and of others that comments mention.
-pub const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationHelper BinaryInputArchive BlueThrottle C6 CAP_IPC_LOCK ContainerManager DEFER_TASKRUN \
+pub(crate) const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationHelper BinaryInputArchive BlueThrottle C6 CAP_IPC_LOCK ContainerManager DEFER_TASKRUN \
     DataTree Date DigestCalculator EncryptedPrivateKeyInfo ExpiryQueue FOLLOWERINFO FS_IOC_SHUTDOWN FastLeaderElection INFORMANDACTIVATE KerberosName \
     LEADERINFO LearnerHandler OBSERVERINFO PrepRequestProcessor ProxyCommand QuorumCnxManager QuorumHierarchical \
     QuorumMaj QuorumPacket QuorumPeerConfig SO_REUSEPORT SQPOLL SessionTrackerImpl StatsTrack SubjectPublicKeyInfo TxnDigest \
@@ -103,7 +104,7 @@ pub const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationHelper B
 ///
 /// # Errors
 /// When a directory cannot be read.
-pub fn rust_files(root: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn rust_files(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -123,7 +124,7 @@ pub fn rust_files(root: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Checks one file and returns a message for each broken rule. `name` is its path from the repository's root,
 /// with forward slashes.
-pub fn violations(name: &str, text: &str) -> Vec<String> {
+pub(crate) fn violations(name: &str, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut complain = |what: String| found.push(format!("{name}: {what}"));
     if !text.starts_with("//!") {
@@ -146,7 +147,7 @@ pub fn violations(name: &str, text: &str) -> Vec<String> {
 
 /// Finds names in backticks in comments that no code has, so that a renamed item takes its comments along. `files` has the
 /// paths and texts of all Rust files.
-pub fn unknown_names(files: &[(String, String)]) -> Vec<String> {
+pub(crate) fn unknown_names(files: &[(String, String)]) -> Vec<String> {
     let mut known: BTreeSet<&str> = words(FOREIGN).collect();
     // For each of our types, the words of the files that define or implement it.
     let mut of_type: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -197,7 +198,7 @@ fn parts(line: &str) -> (&str, &str) {
 }
 
 /// Checks the dependencies of a crate. `krate` is its directory, `text` its `Cargo.toml`.
-pub fn forbidden_imports(krate: &str, text: &str) -> Vec<String> {
+pub(crate) fn forbidden_imports(krate: &str, text: &str) -> Vec<String> {
     let allowed =
         ALLOWED_DEPENDENCIES.iter().find(|(folder, _)| *folder == krate).map_or(&[][..], |(_, allowed)| allowed);
     let used =
@@ -211,7 +212,7 @@ pub fn forbidden_imports(krate: &str, text: &str) -> Vec<String> {
 
 /// Finds uses of modules in higher layers, and files without a layer. `name` is the path of a file from the `src` directory of
 /// `krate`. Crates without [`LAYERS`] may do as they like.
-pub fn uses_above(krate: &str, name: &str, text: &str) -> Vec<String> {
+pub(crate) fn uses_above(krate: &str, name: &str, text: &str) -> Vec<String> {
     let within = |(layered, parent, layers): &(&str, &'static str, &'static [&'static str])| {
         Some((*parent, *layers, name.strip_prefix(parent).filter(|_| *layered == krate)?))
     };
@@ -242,7 +243,7 @@ pub fn uses_above(krate: &str, name: &str, text: &str) -> Vec<String> {
 /// Finds import cycles between the files of one crate, each as the names of its modules. `files` has the path
 /// of each file from the crate's `src` directory, and its text. Imports from a module that contains the file
 /// do not count, and neither do tests.
-pub fn import_cycles(files: &[(String, String)]) -> Vec<String> {
+pub(crate) fn import_cycles(files: &[(String, String)]) -> Vec<String> {
     let is_test = |name: &str| {
         name.split('/')
             .any(|part| part == "tests" || part == "exhaustive" || part.trim_end_matches(".rs").ends_with("tests"))

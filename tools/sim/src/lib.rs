@@ -1,0 +1,110 @@
+//! A deterministic simulator: it runs whole ensembles in one thread.
+//! A seed reproduces a run. `corral-tool sim` is its command line.
+//!
+//! Every core of every member runs the production state machine (`corral_server::machine`), with the engine's
+//! log, snapshots and recovery, the codecs of packets, records and frames, and the workers that serve
+//! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to
+//! R6 (listed in `client` and `history`) and the properties of ZAB. It also checks that no reply waits for
+//! nothing but a timer, that no core spins, that no member serves stale data, and that load alone closes no link.
+//!
+//! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
+//! - [`aim`]: crashes that wait for a state change. [`enumeration`]: every crash during one synchronization.
+//! - [`coverage`]: the probes that the runs have reached.
+//! - `world`: the timeline, and what each event does. `network`, `member` and `start` are its parts.
+//! - `history`: what all members together must agree on. `client`: what each client is guaranteed.
+//! - [`journal`]: one line per event.
+//!
+//! A failure is a panic: a failed check here, or an assertion in the production code.
+//!
+//! **Not here**: threads, sockets and real disks (`server/tests` covers them).
+
+pub mod aim;
+pub mod coverage;
+pub mod enumeration;
+pub mod journal;
+pub mod plan;
+pub mod settings;
+
+mod client;
+mod history;
+mod member;
+mod network;
+mod start;
+mod votes;
+mod world;
+
+pub use world::Counts;
+
+use coverage::Coverage;
+use plan::Plan;
+use std::fs;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use world::World;
+
+/// The number of steps with faults in a run of the usual length.
+pub const DEFAULT_STEPS: u64 = 8000;
+
+/// Calls `run` with each of the `numbers`, on several threads. Returns the sums of all runs.
+pub fn in_parallel(numbers: Range<u64>, threads: usize, run: impl Fn(u64) -> Counts + Sync) -> (Counts, Coverage) {
+    let numbers = parking_lot::Mutex::new(numbers);
+    let sum = parking_lot::Mutex::new((Counts::default(), Coverage::default()));
+    std::thread::scope(|scope| {
+        for _ in 0..threads.max(1) {
+            scope.spawn(|| {
+                for number in std::iter::from_fn(|| numbers.lock().next()) {
+                    let counts = run(number);
+                    sum.lock().0.add(&counts);
+                }
+                sum.lock().1.add(&Coverage::take());
+            });
+        }
+    });
+    sum.into_inner()
+}
+
+/// Simulates one run, with its disks in a new directory below `scratch`. `writes` turns the journal on. A
+/// violated guarantee is a panic.
+pub fn simulate(plan: Plan, scratch: &Path, writes: bool) -> Counts {
+    journal::begin(writes);
+    journal::tell(0, Duration::ZERO, None, || format!("{:?}, {:?}", plan.size, plan.settings));
+    with_world(plan, scratch, World::run)
+}
+
+/// Calls `work` with a new world, whose disks are in a new directory below `scratch`.
+fn with_world<R>(plan: Plan, scratch: &Path, work: impl FnOnce(&mut World) -> R) -> R {
+    static NUMBER: AtomicU64 = AtomicU64::new(0);
+    let dir = scratch.join(NUMBER.fetch_add(1, Ordering::Relaxed).to_string());
+    fs::create_dir_all(&dir).expect("the directory for the disks is writable");
+    let result = work(&mut World::new(plan, &dir));
+    fs::remove_dir_all(&dir).expect("the directory for the disks is writable");
+    result
+}
+
+impl Counts {
+    fn add(&mut self, other: &Counts) {
+        self.time += other.time;
+        self.longest_commit_gap = self.longest_commit_gap.max(other.longest_commit_gap);
+        self.longest_election = self.longest_election.max(other.longest_election);
+        self.longest_return = self.longest_return.max(other.longest_return);
+        for (sum, one) in [
+            (&mut self.steps, other.steps),
+            (&mut self.commits, other.commits),
+            (&mut self.epochs, other.epochs),
+            (&mut self.answers, other.answers),
+            (&mut self.deaths, other.deaths),
+            (&mut self.aimed_crashes, other.aimed_crashes),
+            (&mut self.truncations, other.truncations),
+            (&mut self.snapshots, other.snapshots),
+            (&mut self.log_ranges, other.log_ranges),
+            (&mut self.lost_histories, other.lost_histories),
+            (&mut self.rotten_files, other.rotten_files),
+            (&mut self.repairs, other.repairs),
+            (&mut self.faults, other.faults),
+        ] {
+            *sum += one;
+        }
+    }
+}
