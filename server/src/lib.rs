@@ -1,36 +1,50 @@
-//! The server: consensus, request processing, the threads that run them, and the interface to operators.
+//! A coordination server that is wire-compatible with Apache ZooKeeper.
 //!
-//! The modules from the bottom up. Each uses only modules listed above it:
-//! - [`consensus`]: elections, commits (ZAB), and the transfer of whole histories to learners;
-//! - [`requests`]: processing of one request: checks, access control, sessions, txns, replies;
-//! - [`clients`]: client connections, the order of their requests, and their watches;
-//! - [`replica`]: one member of the ensemble: it votes, orders, logs, applies and replies;
-//! - [`config`], [`admin`]: the configuration, and the four-letter words;
-//! - [`machine`]: the order in which a core does all of this;
+//! The API of this crate is [`process::embedded`], which runs a server inside another program, and [`config`], which reads
+//! `zoo.cfg`. The other modules are public only for the simulator, the tools and the tests. They are hidden from this
+//! documentation, and may change in any release.
+//!
+//! Each module imports only from those listed above it:
+//! - `consensus`: leader election, atomic broadcast (ZAB), and the synchronization of learners;
+//! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
+//! - `clients`: client connections, the order of their requests, and their watches;
+//! - `replica`: one member of the ensemble: it votes, orders, logs, applies and replies;
+//! - [`config`], `admin`: the configuration; metrics, four-letter words and the admin server's pages;
+//! - `machine`: the order in which a core does all of this in one event-loop iteration;
 //! - [`process`]: threads, sockets, directories, startup.
 //!
 //! All modules except `process` are free of clocks, sockets and threads, and access files only through the
 //! engine. The clippy configuration enforces this.
 
+#[doc(hidden)]
 pub mod budget;
+#[doc(hidden)]
 pub mod coverage;
+#[doc(hidden)]
 pub mod mutation;
 mod sync;
 
+#[doc(hidden)]
 pub mod consensus;
 
+#[doc(hidden)]
 pub mod requests;
 
+#[doc(hidden)]
 pub mod clients;
 
+#[doc(hidden)]
 pub mod replica;
 
+#[doc(hidden)]
 pub mod stages;
 
 pub mod config;
 
+#[doc(hidden)]
 pub mod admin;
 
+#[doc(hidden)]
 pub mod machine;
 
 pub mod process;

@@ -1,4 +1,28 @@
-//! A whole server in the process of another program: the benchmark that is given no hosts, and tests.
+//! Runs a complete server inside another program, for example as an in-process ZooKeeper for its tests.
+//!
+//! The server listens on a free loopback port, so any ZooKeeper client can connect to it and tests can run in parallel.
+//!
+//! ```
+//! use corral_net::client::{BlockingClient, Session};
+//! use corral_proto::request::{PathWatch, SetDataRequest};
+//! use corral_proto::{Request, response::Response};
+//! use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+//! use std::time::Duration;
+//!
+//! let dir = tempfile::tempdir()?;
+//! // Any key of zoo.cfg can be set. Small log segments (in KiB) make the start quick.
+//! let settings = vec!["preAllocSize=1024".to_owned()];
+//! let server = Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings })?;
+//!
+//! let timeout = Duration::from_secs(20);
+//! let mut client = BlockingClient::connect(server.address(), Session::new(timeout), timeout)?;
+//! client.request(&Request::SetData(SetDataRequest { path: "/", data: Some(b"hello"), version: -1 }))?;
+//! let reply = client.request(&Request::GetData(PathWatch { path: "/", watch: false }))?;
+//! assert!(matches!(reply, Response::Data(Some(b"hello"), _)));
+//!
+//! server.stop()?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 use super::host::host_defaults;
 use super::server::Server;

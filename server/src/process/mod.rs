@@ -72,13 +72,12 @@ pub mod start;
 
 pub mod embedded;
 
-pub use host::{host_defaults, variables};
 pub use server::Server;
 #[doc(hidden)]
 pub use {
     auth::{certificates, client_options, client_security, logins},
     core::environment::replica_options,
-    host::{logging, usage},
+    host::{host_defaults, logging, usage, variables},
     peers::sasl as peer_sasl,
     storage::store,
 };
