@@ -15,6 +15,7 @@ pub mod error;
 pub mod histogram;
 pub mod mutation;
 
+mod deprecated;
 pub mod disk;
 pub mod txnlog;
 

@@ -14,7 +14,7 @@ use corral_engine::disk::files::{Files, RealFiles, real};
 use corral_engine::disk::replace_file::{make_dir, replace_file, sync_dir};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
-use corral_engine::history::places::{LOG_DIR, SNAPSHOT_DIR};
+use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::Applied;

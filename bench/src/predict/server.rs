@@ -15,7 +15,7 @@ use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::identity::Identity;
 use corral_engine::history::retention::SnapshotOutcome;
-use corral_engine::history::{History, Places};
+use corral_engine::history::{DataLayout, History};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::allocator::{SegmentAllocator, SegmentMaker};
@@ -119,7 +119,7 @@ impl Server {
         let (config, _) = config::load(None, &[], &Defaults { cores: 1 }).map_err(|error| error.to_string())?;
         let disk = SimulatedDisk::new(&dir, seed);
         let files: Arc<dyn Files> = Arc::new(disk.clone());
-        let places = Places {
+        let places = DataLayout {
             data_dir: dir.clone(),
             log_home: dir.clone(),
             member: (!ensemble.is_alone(me)).then_some(me),

@@ -11,6 +11,12 @@
 
 #![expect(unsafe_code, reason = "the ring and aligned memory need it; each block says why it is sound")]
 
+/// The former name of [`opened_dir`].
+#[deprecated(note = "renamed to `opened_dir`")]
+pub mod place {
+    pub use super::opened_dir::*;
+}
+
 use block::BlockDevice;
 use block_size::IoPath;
 use bytes::Bytes;
@@ -39,8 +45,8 @@ pub mod in_place;
 #[cfg(feature = "simulated-disk")]
 pub mod metered;
 pub(crate) mod note;
+pub mod opened_dir;
 pub mod pace;
-pub mod place;
 pub mod pwrite;
 pub mod removal;
 pub mod replace_file;

@@ -24,7 +24,7 @@
 
 use crate::disk::files::Files;
 use crate::disk::note::Note;
-use crate::disk::place::OpenedDir;
+use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::sync_dir;
 use crate::error::{Damage, StorageError};
 use corral_proto::{ServerId, Zxid};
@@ -180,7 +180,7 @@ impl Epochs {
     ///
     /// # Errors
     /// As for [`Epochs::open_with_copy`].
-    pub fn look(dir: &Path, copy_dir: &Path) -> Result<Option<Promised>, StorageError> {
+    pub fn peek(dir: &Path, copy_dir: &Path) -> Result<Option<Promised>, StorageError> {
         let both = Both::read(dir, (copy_dir != dir).then_some(copy_dir))?;
         let newest = both.own.and(both.newest());
         Ok(newest.map(|Record { accepted, current, is_lost, is_incomplete, .. }| Promised {
@@ -196,7 +196,7 @@ impl Epochs {
     /// # Errors
     /// As for [`Epochs::open_with_copy`].
     pub fn say_lost(dir: &Path, copy_dir: &Path) -> Result<bool, StorageError> {
-        Ok(Epochs::look(dir, copy_dir)?.is_some_and(|promised| promised.is_lost))
+        Ok(Epochs::peek(dir, copy_dir)?.is_some_and(|promised| promised.is_lost))
     }
 
     /// Records that member `me` makes these promises, unless it is known. A disk that takes no writes does not matter: the

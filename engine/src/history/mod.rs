@@ -6,17 +6,17 @@
 //! | `dataLogDir/corral-log` | the log ([`crate::txnlog`]) |
 //! | `dataDir/corral-snapshots` | the snapshots ([`crate::snapshot`]) |
 //! | `dataDir/epochs`, with a copy in `dataLogDir` | what this member has promised ([`epochs`]) |
-//! | `corral-identity` in all of them | which directories belong together ([`identity`], `belonging`) |
+//! | `corral-identity` in all of them | which directories belong together ([`identity`], `directory_check`) |
 //! | `dataDir/corral-log-end` | how far the log has reached ([`known_end`]) |
 //! | `dataDir/corral-restored` | that all this comes from a backup ([`from_backup`]) |
-//! | `corral.lock` | where the log is ([`log_place`]) |
+//! | `corral.lock` | where the log is ([`log_location`]) |
 //!
 //! **Invariants**: a start changes nothing as long as a part is missing; before a history becomes shorter, the note of its
 //! end is deleted.
 //!
 //! **Not here**: when a member does all this; locks and threads (the server).
 
-mod belonging;
+mod directory_check;
 mod snapshot_dir;
 mod stored;
 
@@ -25,26 +25,44 @@ pub mod epochs;
 pub mod from_backup;
 pub mod identity;
 pub mod known_end;
-pub mod log_place;
-pub mod places;
+pub mod layout;
+pub mod log_location;
 pub mod restore;
 pub mod retention;
 pub mod scrub;
 pub mod set_aside;
 pub mod truncation;
 
-pub use places::Places;
+pub use layout::DataLayout;
 pub use snapshot_dir::SnapshotDir;
 pub use stored::{Hold, StoredHistory, find_log};
 
+/// The former name of [`DataLayout`].
+#[deprecated(note = "renamed to `DataLayout`")]
+pub type Places = DataLayout;
+
+/// The former name of [`layout`].
+#[deprecated(note = "renamed to `layout`")]
+pub mod places {
+    #[expect(deprecated)]
+    pub use super::Places;
+    pub use super::layout::*;
+}
+
+/// The former name of [`log_location`].
+#[deprecated(note = "renamed to `log_location`")]
+pub mod log_place {
+    pub use super::log_location::*;
+}
+
 use crate::coverage::Probe;
 use crate::disk::files::Files;
-use crate::disk::place::OpenedDir;
+use crate::disk::opened_dir::OpenedDir;
 use crate::disk::removal;
 use crate::disk::replace_file::{make_dir, sync_dir};
 use crate::error::StorageError;
-use belonging::Missing;
 use corral_proto::Zxid;
+use directory_check::Missing;
 use epochs::Epochs;
 use identity::Identity;
 use known_end::KnownEnd;
@@ -59,7 +77,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct History {
     files: Arc<dyn Files>,
-    places: Places,
+    layout: DataLayout,
     identity: Identity,
     /// The number that it gets if a part of it is accepted as lost.
     next_identity: Identity,
@@ -72,28 +90,28 @@ pub struct History {
 
 impl History {
     /// Checks that everything is in its place, and makes what is missing because the server is new. The directories of
-    /// [`Places::homes`] must exist, and no other server may use them. A new history gets the number `new`, which must be
+    /// [`DataLayout::homes`] must exist, and no other server may use them. A new history gets the number `new`, which must be
     /// random.
     ///
     /// # Errors
     /// [`StorageError::Refused`]: a part is missing, or belongs to another server. Nothing was changed then.
-    pub fn open(files: Arc<dyn Files>, places: Places, new: Identity) -> Result<History, StorageError> {
-        let found = belonging::identities(&places.data_dir, &places.log_home, &places.log_dir())?;
-        if let Some(old) = belonging::left_behind(&places, found.0)? {
+    pub fn open(files: Arc<dyn Files>, layout: DataLayout, new: Identity) -> Result<History, StorageError> {
+        let found = directory_check::identities(&layout.data_dir, &layout.log_home, &layout.log_dir())?;
+        if let Some(old) = directory_check::left_behind(&layout, found.0)? {
             let why = format!(
                 "the log of this server is still in {}, where it was before dataLogDir was set. Nothing was changed. Move it and \
                  start again: mv {} {}",
-                places.data_dir.display(),
+                layout.data_dir.display(),
                 old.display(),
-                places.log_home.display()
+                layout.log_home.display()
             );
-            return Err(StorageError::Refused { path: places.log_home, why });
+            return Err(StorageError::Refused { path: layout.log_home, why });
         }
-        let (log_dir, snapshot_dir) = (places.log_dir(), places.snapshot_dir());
-        let own = match belonging::find_missing(&places, found)? {
-            Some(Missing { dir, why, lost }) if lost.is_some() && places.accept_loss == lost => {
+        let (log_dir, snapshot_dir) = (layout.log_dir(), layout.snapshot_dir());
+        let own = match directory_check::find_missing(&layout, found)? {
+            Some(Missing { dir, why, lost }) if lost.is_some() && layout.accept_loss == lost => {
                 tracing::error!("{}: {why} It is accepted as lost (log.acceptLoss)", dir.display());
-                places.renounce_vote(&files)?;
+                layout.renounce_vote(&files)?;
                 None
             }
             Some(Missing { dir, why, lost }) => {
@@ -107,24 +125,24 @@ impl History {
         };
         match own {
             Some(own) => {
-                places.check_owner()?;
+                layout.check_owner()?;
                 // The segments were deleted, or the disk of the log is missing.
-                if places.member.is_some() && belonging::is_without_log(&places)? && !places.are_set_aside()? {
+                if layout.member.is_some() && directory_check::is_without_log(&layout)? && !layout.are_set_aside()? {
                     tracing::error!(
                         "{}: {} This server does not vote until it has a leader's history",
                         log_dir.display(),
-                        belonging::without_log(&places, own)?
+                        directory_check::without_log(&layout, own)?
                     );
-                    places.renounce_vote(&files)?;
+                    layout.renounce_vote(&files)?;
                 }
-                mend_identity(&*files, &places, own);
-                disown_old_log(&*files, &places, own);
+                mend_identity(&*files, &layout, own);
+                disown_old_log(&*files, &layout, own);
             }
             None => {
                 // Create this directory first. Once the history has an identity, a missing log directory counts as lost
                 // data.
                 make_usable(&*files, &log_dir)?;
-                renew(&*files, &places, new)?;
+                renew(&*files, &layout, new)?;
             }
         }
         let mut unfinished = Vec::new();
@@ -136,11 +154,11 @@ impl History {
             identity: own.unwrap_or(new),
             next_identity: new,
             log: OpenedDir::new(&log_dir)?,
-            snapshots: SnapshotDir::new(&places.data_dir, &snapshot_dir)?,
+            snapshots: SnapshotDir::new(&layout.data_dir, &snapshot_dir)?,
             unfinished,
-            from_backup: from_backup::read(&places.data_dir),
+            from_backup: from_backup::read(&layout.data_dir),
             files,
-            places,
+            layout,
         })
     }
 
@@ -152,10 +170,10 @@ impl History {
     /// the loss.
     pub fn restore(&mut self, seed: u64, mut progress: impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
         match self.restore_here(seed, &mut progress) {
-            Err(damage @ StorageError::Corrupt { .. }) if self.places.has_others => {
+            Err(damage @ StorageError::Corrupt { .. }) if self.layout.has_others => {
                 Probe::CorruptHistorySetAside.hit();
                 let what = damage.to_string();
-                let aside = set_aside::damaged(&self.files, &self.places, damage)?;
+                let aside = set_aside::damaged(&self.files, &self.layout, damage)?;
                 tracing::error!(
                     "{what}. The log is set aside as {}; read it with `corral-tool log`. This server does not vote until \
                      it gets the history from a leader, which needs a quorum of the other members",
@@ -169,7 +187,7 @@ impl History {
     }
 
     fn restore_here(&mut self, seed: u64, progress: &mut impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
-        let (snapshots, log) = (self.places.snapshot_dir(), self.places.log_dir());
+        let (snapshots, log) = (self.layout.snapshot_dir(), self.layout.log_dir());
         if let Some(zxid) = adoption::finish(&*self.files, &snapshots, &log)? {
             Probe::SnapshotInstallResumed.hit();
             tracing::info!("finished replacing the history by the leader's snapshot of {zxid}");
@@ -185,29 +203,29 @@ impl History {
 
     /// Checks that the restored history reaches the last known end of the log.
     fn check_end(&mut self, restored: &Restored) -> Result<(), StorageError> {
-        let (places, recovered) = (&self.places, &restored.recovered);
-        let Some(known) = KnownEnd::read(&places.data_dir)? else { return Ok(()) };
+        let (layout, recovered) = (&self.layout, &restored.recovered);
+        let Some(known) = KnownEnd::read(&layout.data_dir)? else { return Ok(()) };
         if known.history != self.identity || !known.is_missing_from(recovered.last) {
             return Ok(());
         }
         Probe::LogEndMissing.hit();
-        if places.are_set_aside()? {
+        if layout.are_set_aside()? {
             // The member knows that it lacks something.
-            return KnownEnd::forget(&*self.files, &places.data_dir);
+            return KnownEnd::forget(&*self.files, &layout.data_dir);
         }
         let why = format!(
             "the log ends with transaction {}, but it had all up to {} before. Either this is an older copy, or its end was \
              lost, with the writes acknowledged after {}",
             recovered.last, known.logged, recovered.last
         );
-        let log_dir = places.log_dir();
-        if places.has_others {
+        let log_dir = layout.log_dir();
+        if layout.has_others {
             let end = recovered.used.last().map_or(log_dir, |(path, _)| path.clone());
             return Err(StorageError::Corrupt { file: end, offset: recovered.end.offset.into(), why });
         }
-        if places.accept_loss == Some(self.identity) {
+        if layout.accept_loss == Some(self.identity) {
             tracing::error!("{}: {why}. This is accepted (log.acceptLoss)", log_dir.display());
-            renew(&*self.files, places, self.next_identity)?;
+            renew(&*self.files, layout, self.next_identity)?;
             self.identity = self.next_identity;
             return Ok(());
         }
@@ -222,9 +240,9 @@ impl History {
     /// The epochs of this member, whose log ends with `last`.
     ///
     /// # Errors
-    /// See [`Places::epochs`].
+    /// See [`DataLayout::epochs`].
     pub fn epochs(&self, last: Zxid) -> Result<Epochs, StorageError> {
-        self.places.epochs(&self.files, last)
+        self.layout.epochs(&self.files, last)
     }
 
     /// Large files that a killed server had not finished. Deleting them takes time, so the caller does that.
@@ -236,13 +254,13 @@ impl History {
     /// any other.
     pub fn take_from_backup(&mut self) -> Option<Zxid> {
         let last = self.from_backup.take()?;
-        from_backup::forget(&*self.files, &self.places.data_dir);
+        from_backup::forget(&*self.files, &self.layout.data_dir);
         Some(last)
     }
 
     /// Where everything is.
-    pub fn places(&self) -> &Places {
-        &self.places
+    pub fn layout(&self) -> &DataLayout {
+        &self.layout
     }
 
     /// The directory of the log's segments, as it was when it was opened.
@@ -275,8 +293,8 @@ impl History {
 
     /// Writes the number of the history again where another program has deleted its file. The directories must be in place.
     pub fn keep_identity(&self) {
-        let log_dir = self.places.log_dir();
-        for dir in self.places.homes().into_iter().chain([log_dir.as_path()]) {
+        let log_dir = self.layout.log_dir();
+        for dir in self.layout.homes().into_iter().chain([log_dir.as_path()]) {
             let file = dir.join(identity::FILE);
             // An error here, such as a full disk, is tried again with the next check.
             if matches!(file.try_exists(), Ok(false)) && self.identity.write(&*self.files, dir).is_ok() {
@@ -292,7 +310,7 @@ impl History {
     pub fn release(&self) -> Result<(), StorageError> {
         self.log.check()?;
         self.snapshots.check()?;
-        KnownEnd::forget(&*self.files, &self.places.data_dir)
+        KnownEnd::forget(&*self.files, &self.layout.data_dir)
     }
 
     /// See [`set_aside::given_up`].
@@ -300,7 +318,7 @@ impl History {
     /// # Errors
     /// See [`set_aside::given_up`].
     pub fn give_up(&mut self, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
-        let aside = set_aside::given_up(&*self.files, &self.places, epochs)?;
+        let aside = set_aside::given_up(&*self.files, &self.layout, epochs)?;
         self.open_again()?;
         Ok(aside)
     }
@@ -310,31 +328,31 @@ impl History {
     /// # Errors
     /// See [`set_aside::copy`].
     pub fn keep_copy(&self) -> Result<PathBuf, StorageError> {
-        set_aside::copy(&*self.files, &self.places)
+        set_aside::copy(&*self.files, &self.layout)
     }
 
     /// Remembers the directories that have taken the place of the ones set aside. The new log belongs to this history too:
     /// without the number, nobody could move it to another disk.
     fn open_again(&mut self) -> Result<(), StorageError> {
-        let log_dir = self.places.log_dir();
+        let log_dir = self.layout.log_dir();
         if let Err(error) = self.identity.write(&*self.files, &log_dir) {
             tracing::warn!("{}: {error}; it is tried again", log_dir.display());
         }
         self.log = OpenedDir::new(&log_dir)?;
-        self.snapshots = SnapshotDir::new(&self.places.data_dir, &self.places.snapshot_dir())?;
+        self.snapshots = SnapshotDir::new(&self.layout.data_dir, &self.layout.snapshot_dir())?;
         Ok(())
     }
 }
 
 /// Gives the history another number. Until now it had none, or a part of it was accepted as lost. Then `log.acceptLoss`
 /// accepts nothing more.
-fn renew(files: &dyn Files, places: &Places, identity: Identity) -> Result<(), StorageError> {
-    identity.write_all(files, &places.data_dir, &[&places.log_dir(), &places.log_home])
+fn renew(files: &dyn Files, layout: &DataLayout, identity: Identity) -> Result<(), StorageError> {
+    identity.write_all(files, &layout.data_dir, &[&layout.log_dir(), &layout.log_home])
 }
 
 /// Writes the number again where its file is damaged, or missing because the log was moved or set aside.
-fn mend_identity(files: &dyn Files, places: &Places, own: Identity) {
-    for dir in [&places.data_dir, &places.log_home, &places.log_dir()] {
+fn mend_identity(files: &dyn Files, layout: &DataLayout, own: Identity) {
+    for dir in [&layout.data_dir, &layout.log_home, &layout.log_dir()] {
         let found = Identity::read(dir);
         let is_wrong = matches!(found, Ok(None) | Err(StorageError::Corrupt { .. }));
         // An error here, such as a full disk, is tried again at the next start.
@@ -351,8 +369,8 @@ fn mend_identity(files: &dyn Files, places: &Places, own: Identity) {
 
 /// Takes the number from a copy of the log that stayed in the data directory when the log was copied to another disk. From
 /// now on the copy is out of date. If that disk is not mounted one day, nobody must take the copy for the log.
-fn disown_old_log(files: &dyn Files, places: &Places, own: Identity) {
-    let (old, log_dir) = (places.data_dir.join(places::LOG_DIR), places.log_dir());
+fn disown_old_log(files: &dyn Files, layout: &DataLayout, own: Identity) {
+    let (old, log_dir) = (layout.data_dir.join(layout::LOG_DIR), layout.log_dir());
     let inode = |dir: &Path| fs::metadata(dir).map(|data| (data.dev(), data.ino()));
     // A directory that cannot be looked at may be the log itself, under another name.
     let is_other = matches!((inode(&old), inode(&log_dir)), (Ok(old), Ok(log)) if old != log);

@@ -8,7 +8,7 @@
 
 use super::epochs::Epochs;
 use super::known_end::KnownEnd;
-use super::places::Places;
+use super::layout::DataLayout;
 use crate::disk::files::Files;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
@@ -23,16 +23,16 @@ use std::sync::Arc;
 /// # Errors
 /// Any [`StorageError`]; the next start sets aside the rest. Returns `damage` if there are no epochs: then nobody knows
 /// what this member has promised, and it must not go on by itself.
-pub fn damaged(files: &Arc<dyn Files>, places: &Places, damage: StorageError) -> Result<PathBuf, StorageError> {
-    if !Epochs::are_in(&places.data_dir)? {
+pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, damage: StorageError) -> Result<PathBuf, StorageError> {
+    if !Epochs::are_in(&layout.data_dir)? {
         return Err(damage);
     }
     // This comes first. From here on the member does not vote, even if some of its history is still in place.
-    let epochs = Epochs::open_with_copy(files.clone(), &places.data_dir, &places.log_home, Zxid::ZERO);
+    let epochs = Epochs::open_with_copy(files.clone(), &layout.data_dir, &layout.log_home, Zxid::ZERO);
     epochs?.mark_history_lost()?;
-    move_aside(&**files, &places.snapshot_dir(), "damaged")?;
-    let aside = move_aside(&**files, &places.log_dir(), "damaged")?;
-    KnownEnd::forget(&**files, &places.data_dir)?;
+    move_aside(&**files, &layout.snapshot_dir(), "damaged")?;
+    let aside = move_aside(&**files, &layout.log_dir(), "damaged")?;
+    KnownEnd::forget(&**files, &layout.data_dir)?;
     Ok(aside)
 }
 
@@ -41,10 +41,10 @@ pub fn damaged(files: &Arc<dyn Files>, places: &Places, damage: StorageError) ->
 ///
 /// # Errors
 /// Any [`StorageError`]; after the next start the member does not vote.
-pub fn given_up(files: &dyn Files, places: &Places, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
+pub fn given_up(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
     epochs.mark_history_lost()?;
-    move_aside(files, &places.snapshot_dir(), "given-up")?;
-    move_aside(files, &places.log_dir(), "given-up")
+    move_aside(files, &layout.snapshot_dir(), "given-up")?;
+    move_aside(files, &layout.log_dir(), "given-up")
 }
 
 /// Keeps a copy of the whole history, because a committed part of it is about to be removed. Returns the place of the
@@ -52,9 +52,9 @@ pub fn given_up(files: &dyn Files, places: &Places, epochs: &mut Epochs) -> Resu
 ///
 /// # Errors
 /// Any [`StorageError`]; the history is unchanged.
-pub fn copy(files: &dyn Files, places: &Places) -> Result<PathBuf, StorageError> {
-    link_aside(files, &places.snapshot_dir())?;
-    link_aside(files, &places.log_dir())
+pub fn copy(files: &dyn Files, layout: &DataLayout) -> Result<PathBuf, StorageError> {
+    link_aside(files, &layout.snapshot_dir())?;
+    link_aside(files, &layout.log_dir())
 }
 
 /// Creates a directory beside `dir` with hard links to all its files.

@@ -7,7 +7,7 @@
 
 use super::known_end::KnownEnd;
 use crate::disk::files::Files;
-use crate::disk::place::OpenedDir;
+use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::make_dir;
 use crate::error::StorageError;
 use std::path::Path;
@@ -50,7 +50,7 @@ impl SnapshotDir {
 
     /// The periodic check. Makes a deleted snapshot directory again, and logs every other problem once. Returns
     /// true if the directories are in place.
-    pub fn look(&mut self, files: &dyn Files) -> bool {
+    pub fn monitor(&mut self, files: &dyn Files) -> bool {
         let path = self.snapshots.path().to_owned();
         // Only a missing directory is made again, and only in its own data directory: not in one that covers it.
         if self.data.check().is_ok() && matches!(path.try_exists(), Ok(false)) {
@@ -95,13 +95,13 @@ mod tests {
         fs::create_dir_all(&snapshots).unwrap();
         let mut dir = SnapshotDir::new(&data, &snapshots).unwrap();
         fs::remove_dir(&snapshots).unwrap();
-        assert!(dir.look(&RealFiles) && snapshots.exists());
+        assert!(dir.monitor(&RealFiles) && snapshots.exists());
         fs::rename(&data, &away).unwrap();
-        assert!(!dir.look(&RealFiles) && !data.exists());
+        assert!(!dir.monitor(&RealFiles) && !data.exists());
         fs::create_dir(&data).unwrap();
-        assert!(!dir.look(&RealFiles) && !snapshots.exists());
+        assert!(!dir.monitor(&RealFiles) && !snapshots.exists());
         fs::remove_dir(&data).unwrap();
         fs::rename(&away, &data).unwrap();
-        assert!(dir.look(&RealFiles));
+        assert!(dir.monitor(&RealFiles));
     }
 }

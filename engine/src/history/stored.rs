@@ -2,8 +2,8 @@
 //!
 //! An older copy of the log, or the log of another server, looks like the right one. What tells them apart:
 //!
-//! - the identity of the history, which is read as a start reads it (`belonging`);
-//! - the place that the server has noted ([`super::log_place`]);
+//! - the identity of the history, which is read as a start reads it (`directory_check`);
+//! - the place that the server has noted ([`super::log_location`]);
 //! - a transaction that the log had reached before ([`super::known_end`]), and the names of the snapshots.
 //!
 //! **Invariant**: the server's files are only read.
@@ -13,8 +13,8 @@
 use super::epochs::{Epochs, Promised};
 use super::identity::Identity;
 use super::known_end::KnownEnd;
-use super::places::{LOG_DIR, SNAPSHOT_DIR};
-use super::{History, adoption, belonging, log_place, restore};
+use super::layout::{LOG_DIR, SNAPSHOT_DIR};
+use super::{History, adoption, directory_check, log_location, restore};
 use crate::error::StorageError;
 use crate::snapshot;
 use crate::txnlog::segment;
@@ -52,7 +52,7 @@ impl History {
         if !snapshots.is_dir() {
             return refuse(data, "this is not the dataDir of a Corral server");
         }
-        let noted = log_place::read(data)?;
+        let noted = log_location::read(data)?;
         let home = named.or(noted.as_deref()).unwrap_or(data);
         let log = match log_in(home) {
             Err(StorageError::Refused { .. }) if named.is_none() => {
@@ -95,7 +95,7 @@ impl StoredHistory {
     /// # Errors
     /// When the lock file cannot be opened or locked.
     pub fn hold(&self) -> Result<Option<Hold>, StorageError> {
-        let path = self.data.join(log_place::FILE);
+        let path = self.data.join(log_location::FILE);
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Some(Hold(None))),
@@ -111,9 +111,9 @@ impl StoredHistory {
     /// What the server has promised, if it is a member of an ensemble.
     ///
     /// # Errors
-    /// As for [`Epochs::look`].
+    /// As for [`Epochs::peek`].
     pub fn promised(&self) -> Result<Option<Promised>, StorageError> {
-        Epochs::look(&self.data, self.log.parent().unwrap_or(&self.data))
+        Epochs::peek(&self.data, self.log.parent().unwrap_or(&self.data))
     }
 
     /// Returns true if this member has set its history aside and has none yet, or is replacing it by that of its leader. A
@@ -195,9 +195,9 @@ fn log_in(path: &Path) -> Result<PathBuf, StorageError> {
 }
 
 /// The histories that a data directory and a directory of segments belong to.
-fn identities(data: &Path, log: &Path) -> Result<belonging::Found, StorageError> {
+fn identities(data: &Path, log: &Path) -> Result<directory_check::Found, StorageError> {
     let log = std::path::absolute(log).map_err(StorageError::io("find", log))?;
-    belonging::identities(data, log.parent().unwrap_or(&log), &log)
+    directory_check::identities(data, log.parent().unwrap_or(&log), &log)
 }
 
 fn refuse<T>(path: &Path, why: &str) -> Result<T, StorageError> {

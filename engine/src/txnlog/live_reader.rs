@@ -146,8 +146,8 @@ impl LiveLogReader {
         self.last
     }
 
-    /// The place of the last batch that was returned.
-    pub fn place(&self) -> Option<Position> {
+    /// The position of the last batch that was returned.
+    pub fn batch_position(&self) -> Option<Position> {
         self.batch
     }
 
@@ -422,7 +422,7 @@ mod tests {
             rig.append(2 * batch + 1..2 * batch + 3);
             let mut reader = LiveLogReader::open(dir.path(), Zxid::ZERO).unwrap();
             while reader.next_batch(|_| ()).unwrap().is_continue() {}
-            places.push(reader.place().unwrap());
+            places.push(reader.batch_position().unwrap());
         }
         for (place, from) in places.iter().flat_map(|place| (0..11).map(move |from| (*place, Zxid(from)))) {
             let mut reader = LiveLogReader::open(dir.path(), from).unwrap();

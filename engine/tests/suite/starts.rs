@@ -7,9 +7,9 @@ use corral_engine::disk::files::{Files, real};
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{LogIo, LogSync};
 use corral_engine::history::identity::{self, Identity};
-use corral_engine::history::places::LOG_DIR;
+use corral_engine::history::layout::LOG_DIR;
 use corral_engine::history::restore::restore;
-use corral_engine::history::{History, Places, adoption};
+use corral_engine::history::{DataLayout, History, adoption};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::segment;
@@ -25,31 +25,31 @@ use std::sync::atomic::AtomicBool;
 use tempfile::TempDir;
 
 /// Where server 1 keeps its data, with the log on a disk of its own.
-fn places(home: &Path) -> Places {
+fn layout(home: &Path) -> DataLayout {
     let [data_dir, log_home] = ["data", "log"].map(|name| home.join(name));
-    Places { data_dir, log_home, member: Some(ServerId(1)), has_others: true, accept_loss: None }
+    DataLayout { data_dir, log_home, member: Some(ServerId(1)), has_others: true, accept_loss: None }
 }
 
 /// Starts a member. Returns its last transaction, and whether it has lost its history.
-fn start(files: Arc<dyn Files>, places: Places) -> Result<(Zxid, bool), StorageError> {
-    let mut history = History::open(files, places, Identity(7))?;
+fn start(files: Arc<dyn Files>, layout: DataLayout) -> Result<(Zxid, bool), StorageError> {
+    let mut history = History::open(files, layout, Identity(7))?;
     let last = history.restore(1, |_| ())?.recovered.last;
     Ok((last, history.epochs(last)?.is_lost()))
 }
 
-fn write(places: &Places, count: u32) {
-    let mut run = LogRun::on_device(&places.log_dir(), &mode(LogIo::Pwrite, LogSync::None), 32 << 10, 1);
+fn write(layout: &DataLayout, count: u32) {
+    let mut run = LogRun::on_device(&layout.log_dir(), &mode(LogIo::Pwrite, LogSync::None), 32 << 10, 1);
     (0..count).for_each(|_| run.commit_one(100));
 }
 
 /// A member with four transactions.
 fn member() -> TempDir {
     let home = memory_dir();
-    let places = places(home.path());
-    places.homes().into_iter().for_each(|dir| fs::create_dir(dir).unwrap());
-    start(real(), places.clone()).unwrap();
-    write(&places, 4);
-    assert_eq!(start(real(), places).unwrap(), (Zxid(4), false));
+    let layout = layout(home.path());
+    layout.homes().into_iter().for_each(|dir| fs::create_dir(dir).unwrap());
+    start(real(), layout.clone()).unwrap();
+    write(&layout, 4);
+    assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
     home
 }
 
@@ -63,12 +63,12 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// Damages the first batch, so that the start of the member sets its history aside.
-fn lose_history(places: &Places) {
-    let (_, path) = segment::list(&places.log_dir()).unwrap().remove(0);
+fn lose_history(layout: &DataLayout) {
+    let (_, path) = segment::list(&layout.log_dir()).unwrap().remove(0);
     let mut bytes = fs::read(&path).unwrap();
     bytes[4096 + 100] ^= 1;
     fs::write(path, bytes).unwrap();
-    assert_eq!(start(real(), places.clone()).unwrap(), (Zxid::ZERO, true));
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid::ZERO, true));
 }
 
 /// Regression: a member was killed between the rename of a snapshot and the sync of its directory. It restarted from that snapshot,
@@ -77,9 +77,9 @@ fn lose_history(places: &Places) {
 fn a_start_makes_the_snapshot_that_it_loads_durable() {
     let survives = |seed: u64, restarts: bool| {
         let home = member();
-        let places = places(home.path());
-        let dir = places.snapshot_dir();
-        let tree = RwLock::new(restore(&dir, &places.log_dir(), 1, |_| ()).unwrap().tree);
+        let layout = layout(home.path());
+        let dir = layout.snapshot_dir();
+        let tree = RwLock::new(restore(&dir, &layout.log_dir(), 1, |_| ()).unwrap().tree);
         let options =
             SnapshotOptions { files: real(), dir: dir.clone(), compression: Compression::None, rate_limit: 0 };
         let path = take(&options, &tree, 0, &AtomicBool::new(false)).unwrap().unwrap().path;
@@ -88,7 +88,7 @@ fn a_start_makes_the_snapshot_that_it_loads_durable() {
         let sim_disk = SimulatedDisk::new(home.path(), seed);
         sim_disk.rename(&unnamed, &path).unwrap();
         if restarts {
-            assert_eq!(start(Arc::new(sim_disk.clone()), places).unwrap(), (Zxid(4), false));
+            assert_eq!(start(Arc::new(sim_disk.clone()), layout).unwrap(), (Zxid(4), false));
         }
         sim_disk.lose_power();
         !snapshot::list(&dir).unwrap().is_empty()
@@ -107,11 +107,11 @@ fn a_start_that_fails_at_any_step_takes_nothing_from_the_history() {
                 None => sim_disk.cut_power_after(Some(step)),
                 Some(kind) => sim_disk.set_fault(Some((step, kind))),
             }
-            let outcome = start(Arc::new(sim_disk.clone()), places(home.path()));
+            let outcome = start(Arc::new(sim_disk.clone()), layout(home.path()));
             assert!(matches!(outcome, Ok((Zxid(4), false)) | Err(_)), "{kind:?} at step {step}: {outcome:?}");
             let was_met = if kind.is_none() { !sim_disk.has_power() } else { !sim_disk.has_fault() };
             sim_disk.lose_power();
-            assert_eq!(start(real(), places(home.path())).unwrap(), (Zxid(4), false), "{kind:?} at step {step}");
+            assert_eq!(start(real(), layout(home.path())).unwrap(), (Zxid(4), false), "{kind:?} at step {step}");
             if !was_met {
                 assert!(step > 3, "a start has more steps");
                 break;
@@ -126,7 +126,7 @@ fn the_data_of_another_member_is_refused_and_not_changed() {
     // The copy beside the log is older, as after a full disk.
     fs::remove_file(home.path().join("log/epochs")).unwrap();
     let before = contents(home.path());
-    let other = Places { member: Some(ServerId(2)), ..places(home.path()) };
+    let other = DataLayout { member: Some(ServerId(2)), ..layout(home.path()) };
     let refused = start(real(), other).unwrap_err().to_string();
     assert!(refused.contains("this is the data of server 1, but myid says that this is server 2"), "{refused}");
     assert!(before == contents(home.path()), "something was changed");
@@ -135,19 +135,19 @@ fn the_data_of_another_member_is_refused_and_not_changed() {
 #[test]
 fn the_log_after_a_lost_history_can_be_moved_to_another_disk_too() {
     let home = member();
-    let old = places(home.path());
+    let old = layout(home.path());
     lose_history(&old);
     // It takes over a leader's history.
     write(&old, 3);
     let mut epochs = old.epochs(&real(), Zxid(3)).unwrap();
     epochs.take_over(epochs.accepted()).unwrap();
-    let new = Places { log_home: old.data_dir.clone(), ..old.clone() };
+    let new = DataLayout { log_home: old.data_dir.clone(), ..old.clone() };
     let refused = start(real(), new.clone()).unwrap_err().to_string();
     assert!(refused.contains("or the directory corral-log in another place?"), "{refused}");
     fs::rename(old.log_dir(), new.log_dir()).unwrap();
     assert_eq!(start(real(), new.clone()).unwrap().0, Zxid(3));
     fs::create_dir(home.path().join("third")).unwrap();
-    let third = Places { log_home: home.path().join("third"), ..new.clone() };
+    let third = DataLayout { log_home: home.path().join("third"), ..new.clone() };
     let refused = start(real(), third.clone()).unwrap_err().to_string();
     let hint = format!("mv {} {}", new.data_dir.join(LOG_DIR).display(), third.log_home.display());
     assert!(refused.ends_with(&hint), "{refused}");
@@ -157,26 +157,26 @@ fn the_log_after_a_lost_history_can_be_moved_to_another_disk_too() {
 #[test]
 fn a_member_that_stops_right_after_it_took_over_a_history_keeps_its_vote() {
     let home = member();
-    let (places, theirs) = (places(home.path()), Zxid::new(7, 0));
-    lose_history(&places);
-    let mut epochs = places.epochs(&real(), Zxid::ZERO).unwrap();
+    let (layout, theirs) = (layout(home.path()), Zxid::new(7, 0));
+    lose_history(&layout);
+    let mut epochs = layout.epochs(&real(), Zxid::ZERO).unwrap();
     epochs.promise(7).unwrap();
     let mut tree = Tree::new(1);
     tree.begin_epoch(theirs);
-    adoption::adopt(&snapshots_in(&places.snapshot_dir()), &places.log_dir(), &RwLock::new(tree), 0).unwrap();
+    adoption::adopt(&snapshots_in(&layout.snapshot_dir()), &layout.log_dir(), &RwLock::new(tree), 0).unwrap();
     epochs.take_over(7).unwrap();
-    assert_eq!(start(real(), places).unwrap(), (theirs, false));
+    assert_eq!(start(real(), layout).unwrap(), (theirs, false));
 }
 
 /// A full disk does not even take the number of the history.
 #[test]
 fn a_member_without_a_history_needs_no_number_beside_its_log() {
     let home = member();
-    let places = places(home.path());
-    lose_history(&places);
-    for dir in [places.log_home.clone(), places.log_dir()] {
+    let layout = layout(home.path());
+    lose_history(&layout);
+    for dir in [layout.log_home.clone(), layout.log_dir()] {
         fs::remove_file(dir.join(identity::FILE)).unwrap();
     }
-    assert_eq!(start(real(), places.clone()).unwrap(), (Zxid::ZERO, true));
-    assert!(places.log_dir().join(identity::FILE).exists(), "it is written again");
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid::ZERO, true));
+    assert!(layout.log_dir().join(identity::FILE).exists(), "it is written again");
 }

@@ -88,7 +88,7 @@ impl Described {
         let mode = &store.mode;
         Described {
             data: place(&config.data_dir),
-            log: place(&store.history.places().log_dir()),
+            log: place(&store.history.layout().log_dir()),
             mode: format!("{} / {} ({})", mode.io, mode.sync, mode.why),
             segment_bytes: store.segment_bytes,
         }

@@ -79,7 +79,7 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     if logins.as_ref().is_some_and(|it| it.runs_aside) || greetings.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
         logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
     }
-    config.host = dedicated::claim(&config.host, &store.history.places().log_dir());
+    config.host = dedicated::claim(&config.host, &store.history.layout().log_dir());
     let seed = rand::rngs::SmallRng::from_os_rng().random();
     let before = Instant::now();
     let (mut snapshot_read, mut narrate) = (before, narrate());
@@ -198,8 +198,8 @@ fn facts(config: &Config, store: &Store) -> ServerFacts {
         conf,
         settings: config.settings.clone(),
         members: config.members.clone(),
-        snapshot_dir: store.history.places().snapshot_dir(),
-        segment_dir: store.history.places().log_dir(),
+        snapshot_dir: store.history.layout().snapshot_dir(),
+        segment_dir: store.history.layout().log_dir(),
         tick: Duration::from_millis(config.tick_ms.into()),
         command_path: config.http.command_path.clone(),
         data_dir: config.data_dir.clone(),

@@ -15,7 +15,7 @@ use corral_engine::disk::files::real;
 use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::identity::Identity;
-use corral_engine::history::{History, Places};
+use corral_engine::history::{DataLayout, History};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::allocator::SegmentAllocator;
@@ -215,7 +215,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
         cores: exchange.cores(),
     };
     let [data_dir, log_home] = [dir; 2].map(Path::to_owned);
-    let places = Places { data_dir, log_home, member: None, has_others: false, accept_loss: None };
+    let places = DataLayout { data_dir, log_home, member: None, has_others: false, accept_loss: None };
     let log = LogOptions {
         files: real(),
         dir: places.log_dir(),

@@ -12,10 +12,10 @@
 use super::plan::{Refusal, StartFault};
 use corral_engine::StorageError;
 use corral_engine::disk::simulated::SimulatedDisk;
-use corral_engine::history::Places;
+use corral_engine::history::DataLayout;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
-use corral_engine::history::places::LOG_DIR;
+use corral_engine::history::layout::LOG_DIR;
 use corral_engine::txnlog::segment;
 use std::collections::BTreeMap;
 use std::fs;
@@ -41,11 +41,11 @@ impl Trouble {
     pub(super) fn begin(
         kind: StartFault,
         sim_disk: &SimulatedDisk,
-        places: &mut Places,
-        other: &Places,
+        places: &mut DataLayout,
+        other: &DataLayout,
     ) -> Option<Trouble> {
         let mut trouble = Trouble { kind, hidden: Vec::new(), before: None };
-        let is_in_use = |places: &Places| {
+        let is_in_use = |places: &DataLayout| {
             matches!(Identity::read(&places.data_dir), Ok(Some(_)))
                 && matches!(Epochs::are_in(&places.data_dir), Ok(true))
                 && matches!(Epochs::say_lost(&places.data_dir, &places.log_home), Ok(false))
@@ -96,7 +96,7 @@ impl Trouble {
     pub(super) fn end(
         self,
         sim_disk: &SimulatedDisk,
-        places: &mut Places,
+        places: &mut DataLayout,
         outcome: Result<(), &StorageError>,
     ) -> Option<String> {
         let has_power = sim_disk.has_power();
@@ -133,7 +133,7 @@ impl Trouble {
 }
 
 /// True if a member has a log.
-fn has_segments(places: &Places) -> bool {
+fn has_segments(places: &DataLayout) -> bool {
     let log_dir = places.log_dir();
     log_dir.is_dir() && !segment::list(&log_dir).expect(FINE).is_empty()
 }
@@ -148,12 +148,12 @@ fn error_kind(refusal: Refusal) -> ErrorKind {
 }
 
 /// The directory of everything that a member has.
-fn root(places: &Places) -> &Path {
+fn root(places: &DataLayout) -> &Path {
     places.data_dir.parent().expect("each member has a directory of its own")
 }
 
 /// The other place that its log can have: on the disk of the data, or on one of its own.
-fn elsewhere(places: &Places) -> PathBuf {
+fn elsewhere(places: &DataLayout) -> PathBuf {
     if places.log_home == places.data_dir { root(places).join("log") } else { places.data_dir.clone() }
 }
 

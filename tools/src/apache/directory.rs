@@ -6,7 +6,7 @@
 use crate::failure::Failure;
 use corral_engine::StorageError;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
-use corral_engine::history::places::{LOG_DIR, SNAPSHOT_DIR};
+use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_proto::Zxid;
 use std::fs;
 use std::io::ErrorKind;

@@ -9,7 +9,7 @@
 
 use crate::failure::Failure;
 use corral_engine::StorageError;
-use corral_engine::history::places::{LOG_DIR, SNAPSHOT_DIR};
+use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_engine::snapshot::format::Footer;
 use corral_engine::snapshot::{self, reader::read};
 use corral_engine::txnlog::Position;

@@ -232,7 +232,7 @@ impl Source {
                 self.files.log.display()
             )));
         }
-        reader.place().into_iter().for_each(|place| base.note_place_in_log(place));
+        reader.batch_position().into_iter().for_each(|place| base.note_place_in_log(place));
         let missing = self.files.missing(from, reader.last())?;
         Ok(missing.map_or(End::Complete, |why| {
             End::Lacks(format!("{why}; if the server has another dataLogDir, name it with --log-dir"))

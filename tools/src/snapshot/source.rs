@@ -1,7 +1,7 @@
 //! Finds the snapshots that the user named: files, a directory of them, or the data directory of a server.
 
 use crate::failure::Failure;
-use corral_engine::history::places::SNAPSHOT_DIR;
+use corral_engine::history::layout::SNAPSHOT_DIR;
 use corral_engine::snapshot;
 use corral_engine::snapshot::reader::Summary;
 use std::fs::{self, File};

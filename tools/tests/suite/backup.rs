@@ -5,7 +5,7 @@ use corral_engine::disk::files::real;
 use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
-use corral_engine::history::{Places, from_backup, restore, set_aside};
+use corral_engine::history::{DataLayout, from_backup, restore, set_aside};
 use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::{LiveLogReader, Log, LogOptions, recover_after, segment};
 use corral_engine::{Damage, Tree, snapshot};
@@ -453,9 +453,9 @@ fn a_lost_history_is_not_copied() {
     backup(&data, &copies).expect_success();
     drop(Epochs::open(real(), &data, before.last_applied()).unwrap());
     let [data_dir, log_home] = [&data; 2].map(PathBuf::clone);
-    let places = Places { data_dir, log_home, member: None, has_others: true, accept_loss: None };
+    let layout = DataLayout { data_dir, log_home, member: None, has_others: true, accept_loss: None };
     let damage = Damage { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
-    set_aside::damaged(&real(), &places, damage.into()).unwrap();
+    set_aside::damaged(&real(), &layout, damage.into()).unwrap();
     for copies in [&copies, &dir.path().join("other")] {
         let run = backup(&data, copies);
         assert!(run.expect_exit(1).contains("has given up its history"), "{run:?}");

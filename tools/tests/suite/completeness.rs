@@ -6,7 +6,7 @@ use crate::common::*;
 use corral_engine::Tree;
 use corral_engine::disk::files::real;
 use corral_engine::history::identity::Identity;
-use corral_engine::history::{History, Places, adoption};
+use corral_engine::history::{DataLayout, History, adoption};
 use corral_engine::snapshot::{self, format::Compression, writer::SnapshotOptions, writer::take};
 use corral_engine::txnlog::segment;
 use corral_proto::{TxnEntry, Zxid};
@@ -36,7 +36,7 @@ impl Rig {
         let dir = tempdir();
         let [data, backup, new] = ["data", "backup", "new"].map(|name| dir.path().join(name));
         fs::create_dir(&data).unwrap();
-        let places = Places {
+        let layout = DataLayout {
             data_dir: data.clone(),
             log_home: data.clone(),
             member: None,
@@ -45,12 +45,12 @@ impl Rig {
         };
         let snapshots = SnapshotOptions {
             files: real(),
-            dir: places.snapshot_dir(),
+            dir: layout.snapshot_dir(),
             compression: Compression::None,
             rate_limit: 0,
         };
-        let log = places.log_dir();
-        History::open(real(), places, Identity(7)).unwrap();
+        let log = layout.log_dir();
+        History::open(real(), layout, Identity(7)).unwrap();
         Rig { data, log, snapshots, backup, new, _dir: dir }
     }
 

@@ -188,7 +188,7 @@ impl Own {
         self.jobs.interrupt();
         member.note_last().unwrap_or_else(|error| tracing::warn!("{error}"));
         if !has_failed {
-            last_end::end(&member.history().places().data_dir);
+            last_end::end(&member.history().layout().data_dir);
         }
     }
 
@@ -203,7 +203,7 @@ impl Own {
 }
 
 fn member_options(config: &Config, store: &Store, activity: &Arc<SideActivity>, seed: u64) -> MemberOptions {
-    let (places, log) = (store.history.places(), config.log);
+    let (places, log) = (store.history.layout(), config.log);
     let snapshots = config.snapshots;
     MemberOptions {
         tick: Duration::from_millis(config.tick_ms.into()),

@@ -12,9 +12,9 @@ use crate::process::shared::Shared;
 use crate::process::shared::background::Background;
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
-use corral_engine::disk::place::OpenedDir;
+use corral_engine::disk::opened_dir::OpenedDir;
 use corral_engine::history::epochs::Epochs;
-use corral_engine::history::{History, SnapshotDir, log_place};
+use corral_engine::history::{History, SnapshotDir, log_location};
 use corral_engine::txnlog::segment;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -167,7 +167,7 @@ impl Keeper {
         let mut took = shared.uptime() - begin;
 
         self.reads(&facts.data_dir);
-        let has_snapshots = snapshots.look(&RealFiles);
+        let has_snapshots = snapshots.monitor(&RealFiles);
         // Nothing is written to a disk that covers the log.
         if has_snapshots && log.is_ok() {
             self.keep_marks();
@@ -205,10 +205,10 @@ impl Keeper {
     /// that delete old files find these first, because they never change.
     fn keep_marks(&mut self) {
         self.history.keep_identity();
-        let [data_dir, log_home] = self.history.places().homes();
+        let [data_dir, log_home] = self.history.layout().homes();
         for dir in [data_dir, log_home] {
             // An error here, such as a full disk, is tried again with the next look.
-            if matches!(dir.join(log_place::FILE).try_exists(), Ok(false))
+            if matches!(dir.join(log_location::FILE).try_exists(), Ok(false))
                 && let Ok(lock) = lock(dir, log_home)
             {
                 self.locks.push(lock);

@@ -16,8 +16,8 @@ use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::disk::trial::{MODES, Trial};
 use corral_engine::disk::{LogIo, WriteMode};
 use corral_engine::history::identity::Identity;
-use corral_engine::history::places::LOG_DIR;
-use corral_engine::history::{History, Places, check_usable, log_place};
+use corral_engine::history::layout::LOG_DIR;
+use corral_engine::history::{DataLayout, History, check_usable, log_location};
 use rand::{Rng, SeedableRng};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -41,8 +41,8 @@ pub struct Store {
 impl Store {
     /// Creates missing directories if that is allowed, locks them, and chooses how the log is written.
     pub fn open(config: &Config) -> Result<Store, StorageError> {
-        let places = places(config);
-        let [data_dir, log_home] = places.homes();
+        let layout = layout(config);
+        let [data_dir, log_home] = layout.homes();
         let dirs = &[data_dir, log_home][..if data_dir == log_home { 1 } else { 2 }];
         let (mut locks, mut made) = (Vec::new(), Vec::new());
         dirs.iter().try_for_each(|dir| refuse_apache_data(dir))?;
@@ -53,7 +53,7 @@ impl Store {
             locks.push(lock(dir, log_home)?);
         }
         let new = Identity(rand::rngs::SmallRng::from_os_rng().random());
-        let opened = History::open(files::real(), places, new);
+        let opened = History::open(files::real(), layout, new);
         // If the log has to move out of the data directory, its new place is needed.
         if matches!(opened, Err(StorageError::Refused { .. })) && !config.data_dir.join(LOG_DIR).exists() {
             // Otherwise `mv` would put a directory that comes back into the empty one.
@@ -61,7 +61,7 @@ impl Store {
         }
         let mut history = opened?;
         delete(history.take_unfinished());
-        let (log_home, log_dir) = (&history.places().log_home, history.places().log_dir());
+        let (log_home, log_dir) = (&history.layout().log_home, history.layout().log_dir());
         let chosen = ChosenMode::new(config, log_home, &log_dir);
         let chosen = chosen.map_err(|why| StorageError::Refused { path: log_dir.clone(), why })?;
         chosen.report(config, log_home);
@@ -78,13 +78,13 @@ impl Store {
 }
 
 /// Where a server with this configuration has its history.
-fn places(config: &Config) -> Places {
+fn layout(config: &Config) -> DataLayout {
     // A member that is a quorum by itself may have acknowledged writes that the others lack. Its data must not be replaced by
     // theirs.
     let has_others = |members: &Members| !members.ensemble.is_quorum(|id| id == members.me);
     // One directory may have two names. It is locked only once.
     let is_one = real_path(&config.data_dir) == real_path(&config.log_dir);
-    Places {
+    DataLayout {
         data_dir: config.data_dir.clone(),
         log_home: if is_one { &config.data_dir } else { &config.log_dir }.clone(),
         member: config.members.as_ref().map(|members| members.me),
@@ -182,17 +182,17 @@ fn make(dir: &Path, create: bool) -> Result<bool, StorageError> {
 
 /// Removes a directory that has nothing but a lock.
 fn unmake(dir: &Path) {
-    let _ = fs::remove_file(dir.join(log_place::FILE)).and_then(|()| fs::remove_dir(dir));
+    let _ = fs::remove_file(dir.join(log_location::FILE)).and_then(|()| fs::remove_dir(dir));
 }
 
 /// Locks a directory as long as the file is open. The file says that the log is in `log_home`.
 pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<File, StorageError> {
-    let path = dir.join(log_place::FILE);
+    let path = dir.join(log_location::FILE);
     let io = StorageError::io("lock", &path);
     let file = File::options().write(true).create(true).truncate(false).open(&path).map_err(io)?;
     match file.try_lock() {
         Ok(()) => {
-            if let Err(error) = log_place::note(&file, dir, log_home) {
+            if let Err(error) = log_location::note(&file, dir, log_home) {
                 tracing::warn!("cannot write to {}: {error}; backups need --log-dir", path.display());
             }
             Ok(file)

@@ -30,7 +30,7 @@ use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::Restored;
-use corral_engine::history::{History, Places};
+use corral_engine::history::{DataLayout, History};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::allocator::{SegmentAllocator, SegmentMaker};
@@ -219,8 +219,8 @@ impl Member {
     }
 
     /// Where it has its history.
-    pub(super) fn places(&self, is_alone: bool) -> Places {
-        Places {
+    pub(super) fn places(&self, is_alone: bool) -> DataLayout {
+        DataLayout {
             data_dir: self.data_dir.clone(),
             log_home: self.log_home.clone(),
             member: (!is_alone).then_some(self.id),
@@ -233,7 +233,7 @@ impl Member {
     ///
     /// # Errors
     /// The server refuses to start because of its disks, as it should. The operator mends them, so the next start is fine.
-    pub(super) fn begin(&mut self, now: Duration, ensemble: Arc<Ensemble>, other: &Places) -> Result<(), String> {
+    pub(super) fn begin(&mut self, now: Duration, ensemble: Arc<Ensemble>, other: &DataLayout) -> Result<(), String> {
         assert!(self.life.is_none(), "the previous process still runs");
         self.lives += 1;
         self.repaired_before = None;
@@ -261,7 +261,7 @@ impl Member {
     }
 
     /// Restores the history, and prepares the log to be continued.
-    fn start(&mut self, places: Places) -> Result<Started, StorageError> {
+    fn start(&mut self, places: DataLayout) -> Result<Started, StorageError> {
         let files: Arc<dyn Files> = Arc::new(self.sim_disk.clone());
         let is_alone = places.member.is_none();
         let log_dir = places.log_dir();
@@ -297,7 +297,7 @@ impl Member {
             tree = damage::with_wrong_value(&tree, how);
         }
         let is_alone = ensemble.is_alone(self.id);
-        let snapshot_dir = history.places().snapshot_dir();
+        let snapshot_dir = history.layout().snapshot_dir();
         let (log, maker) = open(&log_options, &self.sim_disk, &recovered);
         let Settings { bounds, committed_log, snapshot_after, snapshot_size_factor, .. } = self.settings;
         let mut newest_txns = Newest::keeping(committed_log, bounds.recent_txns);

@@ -1,6 +1,6 @@
 //! Where a server keeps its history, and whom the history belongs to.
 //!
-//! **Not here**: whether everything is in its place ([`super::belonging`]).
+//! **Not here**: whether everything is in its place ([`super::directory_check`]).
 
 use super::epochs::Epochs;
 use super::identity::Identity;
@@ -18,7 +18,7 @@ pub const SNAPSHOT_DIR: &str = "corral-snapshots";
 
 /// The directories of one server, and what the operator says about them.
 #[derive(Clone, Debug)]
-pub struct Places {
+pub struct DataLayout {
     /// `dataDir`: holds the snapshots, the epochs and the notes.
     pub data_dir: PathBuf,
     /// `dataLogDir`: holds the log. It can be the same directory.
@@ -31,7 +31,7 @@ pub struct Places {
     pub accept_loss: Option<Identity>,
 }
 
-impl Places {
+impl DataLayout {
     /// The directory of the log's segments.
     pub fn log_dir(&self) -> PathBuf {
         self.log_home.join(LOG_DIR)

@@ -10,7 +10,7 @@
 
 use super::identity::Identity;
 use super::known_end::KnownEnd;
-use super::places::{LOG_DIR, Places};
+use super::layout::{DataLayout, LOG_DIR};
 use crate::error::StorageError;
 use crate::snapshot;
 use crate::txnlog::segment;
@@ -73,8 +73,8 @@ pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Re
 }
 
 /// Finds the log in the data directory if `dataLogDir` was set since the last start, and has none yet.
-pub(super) fn left_behind(places: &Places, own: Option<Identity>) -> Result<Option<PathBuf>, StorageError> {
-    let (old, log_dir) = (places.data_dir.join(LOG_DIR), places.log_dir());
+pub(super) fn left_behind(layout: &DataLayout, own: Option<Identity>) -> Result<Option<PathBuf>, StorageError> {
+    let (old, log_dir) = (layout.data_dir.join(LOG_DIR), layout.log_dir());
     let is_new = old != log_dir && own.is_some() && (!is_there(&log_dir)? || is_empty(&log_dir)?);
     Ok((is_new && has_segments(&old)? && Identity::read(&old)? == own).then_some(old))
 }
@@ -87,56 +87,56 @@ fn is_empty(dir: &Path) -> Result<bool, StorageError> {
 ///
 /// # Errors
 /// A directory cannot be read. That does not count as missing.
-pub(super) fn find_missing(places: &Places, found: Found) -> Result<Option<Missing>, StorageError> {
-    let (data, log) = (places.data_dir.display(), places.log_home.display());
+pub(super) fn find_missing(layout: &DataLayout, found: Found) -> Result<Option<Missing>, StorageError> {
+    let (data, log) = (layout.data_dir.display(), layout.log_home.display());
     let missing = |dir: &Path, why: String, lost| Ok(Some(Missing { dir: dir.to_owned(), why, lost }));
-    let is_alone = places.member.is_none();
+    let is_alone = layout.member.is_none();
     match found {
         // It has no log that could be missing, and no vote.
-        (Some(_), None) if !is_alone && places.are_set_aside()? => Ok(None),
-        (Some(own), None) => missing(&places.log_home, without_log(places, own)?, Some(own)),
+        (Some(_), None) if !is_alone && layout.are_set_aside()? => Ok(None),
+        (Some(own), None) => missing(&layout.log_home, without_log(layout, own)?, Some(own)),
         (Some(one), Some(other)) if one != other => {
             let why = format!("the log here does not belong to {data}; were disks swapped?");
-            missing(&places.log_home, why, None)
+            missing(&layout.log_home, why, None)
         }
-        (Some(own), Some(_)) if !is_there(&places.log_dir())? && !places.are_set_aside()? => {
-            missing(&places.log_home, without_log(places, own)?, Some(own))
+        (Some(own), Some(_)) if !is_there(&layout.log_dir())? && !layout.are_set_aside()? => {
+            missing(&layout.log_home, without_log(layout, own)?, Some(own))
         }
-        (Some(own), Some(_)) if is_alone && is_without_log(places)? => {
-            missing(&places.log_home, without_log(places, own)?, Some(own))
+        (Some(own), Some(_)) if is_alone && is_without_log(layout)? => {
+            missing(&layout.log_home, without_log(layout, own)?, Some(own))
         }
-        (None, Some(own)) if has_segments(&places.log_dir())? && !is_there(&places.snapshot_dir())? => {
+        (None, Some(own)) if has_segments(&layout.log_dir())? && !is_there(&layout.snapshot_dir())? => {
             let why = format!("the snapshots are missing here that belong to the log in {log}; is their disk mounted?");
             // The epochs are missing too, and with them a member's promises. So only a standalone server may
             // accept this loss.
-            missing(&places.data_dir, why, is_alone.then_some(own))
+            missing(&layout.data_dir, why, is_alone.then_some(own))
         }
         _ => Ok(None),
     }
 }
 
 /// The message for the missing log of history `own`: where it belongs and what a start without it would lose.
-pub(super) fn without_log(places: &Places, own: Identity) -> Result<String, StorageError> {
-    let since = newest_snapshot(places)?.map_or(String::new(), |start| format!(" after {start}"));
-    let known = KnownEnd::read(&places.data_dir)?.filter(|known| known.history == own);
+pub(super) fn without_log(layout: &DataLayout, own: Identity) -> Result<String, StorageError> {
+    let since = newest_snapshot(layout)?.map_or(String::new(), |start| format!(" after {start}"));
+    let known = KnownEnd::read(&layout.data_dir)?.filter(|known| known.history == own);
     let until = known.map_or(String::new(), |known| format!(", up to {} or later", known.logged));
     Ok(format!(
         "the log is missing here that belongs to {} and has all writes acknowledged{since}{until}; is its disk mounted, or \
          the directory {LOG_DIR} in another place?",
-        places.data_dir.display()
+        layout.data_dir.display()
     ))
 }
 
 /// Returns true if the log has no segments although it must have had some: there are snapshots, or this
 /// directory is not the one that was created with the history.
-pub(super) fn is_without_log(places: &Places) -> Result<bool, StorageError> {
-    let log_dir = places.log_dir();
+pub(super) fn is_without_log(layout: &DataLayout) -> Result<bool, StorageError> {
+    let log_dir = layout.log_dir();
     let is_empty = !has_segments(&log_dir)?;
-    Ok(is_empty && (newest_snapshot(places)?.is_some() || Identity::read(&log_dir)?.is_none()))
+    Ok(is_empty && (newest_snapshot(layout)?.is_some() || Identity::read(&log_dir)?.is_none()))
 }
 
-fn newest_snapshot(places: &Places) -> Result<Option<Zxid>, StorageError> {
-    let dir = places.snapshot_dir();
+fn newest_snapshot(layout: &DataLayout) -> Result<Option<Zxid>, StorageError> {
+    let dir = layout.snapshot_dir();
     let snapshots = if is_there(&dir)? { snapshot::list(&dir)? } else { Vec::new() };
     Ok(snapshots.first().map(|(start, _)| *start))
 }
