@@ -6,11 +6,11 @@ groups:
         expr: up{job="corral"} == 0
         for: 1m
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is not responding"
       - alert: CorralCrashed
         expr: increase(unrecoverable_error_count[15m]) > 0
         annotations:
-          summary: "{{ $labels.instance }} has ended without being stopped, and was started again"
+          summary: "{{ $labels.instance }} restarted after an unclean shutdown"
       - alert: CorralDoesNotServe
         expr: server_state{value="none"} == 1
         for: 1m
@@ -20,24 +20,24 @@ groups:
         expr: synced_followers < quorum_size - 1
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} leads, and not all voters follow it"
+          summary: "{{ $labels.instance }} is the leader, but not all voters are following it"
       - alert: CorralElections
         expr: increase(looking_count[15m]) > 2
         annotations:
-          summary: "{{ $labels.instance }} loses its leader again and again"
+          summary: "{{ $labels.instance }} has frequent leader elections"
       - alert: CorralLogDiskStuck
         expr: log_waits_ms > 1000
         annotations:
-          summary: "the log disk of {{ $labels.instance }} completes no writes"
+          summary: "the log disk of {{ $labels.instance }} is not completing writes"
       - alert: CorralDirectoryHangs
         expr: directory_waits_ms > 10000
         annotations:
-          summary: "the data directory of {{ $labels.instance }}, or that of its log, does not answer"
+          summary: "the data or log directory of {{ $labels.instance }} is unresponsive"
       - alert: CorralLogDiskSlow
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(log_write_seconds_bucket[5m]))) > 0.05
         for: 10m
         annotations:
-          summary: "one of 100 log writes of {{ $labels.instance }} takes more than 50 ms"
+          summary: "the p99 log write latency of {{ $labels.instance }} is above 50 ms"
       - alert: CorralLogDiskFull
         expr: log_disk_bytes_left < 2000000000 or increase(log_segment_failures[5m]) > 0
         annotations:
@@ -45,15 +45,15 @@ groups:
       - alert: CorralSnapshotsFail
         expr: increase(snapshot_failures[1h]) > 0
         annotations:
-          summary: "{{ $labels.instance }} cannot write snapshots, and its log grows"
+          summary: "{{ $labels.instance }} cannot write snapshots, so its log keeps growing"
       - alert: CorralDiskDamaged
         expr: increase(scrub_damaged_files[1d]) > 0
         annotations:
-          summary: "files of {{ $labels.instance }} were damaged or deleted, and are replaced"
+          summary: "{{ $labels.instance }} found corrupt or missing files and is replacing them"
       - alert: CorralTreesDiffer
         expr: increase(digest_mismatches_count[5m]) > 0
         annotations:
-          summary: "the data of {{ $labels.instance }} is not the leader's"
+          summary: "the data of {{ $labels.instance }} has diverged from the leader's"
       - alert: CorralCertificateExpires
         expr: tls_certificate_days_left < 14
         annotations:
@@ -61,16 +61,16 @@ groups:
       - alert: CorralMemberCertificateExpires
         expr: quorum_tls_certificate_days_left < 14
         annotations:
-          summary: "the certificate of {{ $labels.instance }} for other members expires in {{ $value }} days"
+          summary: "the peer certificate of {{ $labels.instance }} expires in {{ $value }} days"
       - alert: CorralCertificateRejected
         expr: tls_reload_rejected > 0
         for: 2m
         annotations:
-          summary: "{{ $labels.instance }} has rejected its changed certificate files, and may not start with them"
+          summary: "{{ $labels.instance }} has rejected its changed certificate files, and may fail to restart with them"
       - alert: CorralConnectionsRefused
         expr: increase(connection_rejected[5m]) > 0
         annotations:
-          summary: "{{ $labels.instance }} refuses clients"
+          summary: "{{ $labels.instance }} is refusing client connections"
       - alert: CorralFewDescriptorsLeft
         expr: open_file_descriptor_count > 0.8 * max_file_descriptor_count
         for: 5m

@@ -1,4 +1,4 @@
-//! The commands of the admin server: what the four-letter words say, as JSON with the names of Apache's server.
+//! The commands of the admin server: the content of the four-letter words, as JSON with ZooKeeper's field names.
 //!
 //! **Not here**: HTTP ([`super::http`]), the metrics of `monitor` ([`super::metrics`]).
 

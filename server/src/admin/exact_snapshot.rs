@@ -104,7 +104,7 @@ fn read_records(
 ) -> Result<(), String> {
     let (mut parser, mut bytes, mut at) = (Parser::new(usize::MAX), Vec::new(), 0);
     while !parser.has_all_nodes() {
-        match parser.next(&bytes[at..]).map_err(|error| format!("the image is damaged: {error}"))? {
+        match parser.next(&bytes[at..]).map_err(|error| format!("the image is corrupt: {error}"))? {
             Parsed::Complete(record, used) => {
                 each(record)?;
                 at += used;

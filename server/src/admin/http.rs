@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a request is at most [`REQUEST_MAX`] bytes long. A longer body is ignored.
 //!
-//! **Not here**: what a path leads to ([`super::pages`]), sockets and time-outs ([`crate::process`]).
+//! **Not here**: routing ([`super::pages`]), sockets and timeouts ([`crate::process`]).
 
 use std::fmt::Write;
 

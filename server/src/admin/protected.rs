@@ -1,4 +1,4 @@
-//! The commands that need an identity: `snapshot`, `restore` and `shed_connections`.
+//! The commands that require authentication: `snapshot`, `restore` and `shed_connections`.
 //!
 //! As with Apache, the header `Authorization` has a scheme and its data, like `digest user:password`, or `x509` for the
 //! certificate of an HTTPS connection. The identity needs all permissions on the root node.
@@ -141,8 +141,8 @@ impl Protected {
     pub fn shed(self, outcome: Result<usize, Refused>, percentage: u8) -> Response {
         match outcome {
             Err(Refused::NotServing) => self.not_serving(),
-            Err(Refused::Alone) => self.failed("409 Conflict", "no other member takes the clients"),
-            Err(Refused::Busy) => self.failed("429 Too Many Requests", "connections are being closed already"),
+            Err(Refused::Alone) => self.failed("409 Conflict", "there is no other member for the clients to move to"),
+            Err(Refused::Busy) => self.failed("429 Too Many Requests", "connections are already being shed"),
             Ok(closed) => {
                 let own = [("connections_shed", closed.into()), ("percentage_requested", percentage.into())];
                 Response::ok("application/json", commands::outcome(&own, self.name(), None))

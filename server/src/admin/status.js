@@ -1,4 +1,4 @@
-// Fetches this page again and exchanges its content.
+// Fetches this page again and replaces its content.
 setInterval(async () => {
   if (document.hidden) return;
   const status = document.querySelector('[role=status]');

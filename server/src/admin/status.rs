@@ -1,8 +1,8 @@
-//! The page at `/`: how the server does, at a glance.
+//! The status page at `/`.
 //!
-//! The server draws the whole page. A few lines of script fetch it again and exchange its content, so there is nothing
-//! to keep in step. Times are those of the last seconds: the difference between two readings of the histograms. Without writes,
-//! the page shows the last ones that there were.
+//! The server renders the whole page. A short script refetches it and replaces its content, so the browser has no state
+//! to synchronize. Latencies cover the last few seconds: the difference between two readings of the histograms. If there were no
+//! writes in that time, the page shows the most recent ones.
 //!
 //! **Invariants**: the page loads nothing but itself. All text goes through `maud`, which escapes it.
 //!
@@ -130,7 +130,7 @@ pub(super) fn page(facts: &ServerFacts, report: &ServerReport, readings: &mut Re
                 footer {
                     a href="/metrics" { "Metrics" }
                     @if !facts.command_path.is_empty() { ", " a href=(facts.command_path) { "commands" } }
-                    p role="status" hidden { "The server does not answer. This was its last state." }
+                    p role="status" hidden { "The server is not responding. This is its last known state." }
                 }
                 script { (PreEscaped(SCRIPT)) }
             }
@@ -161,16 +161,16 @@ fn warnings(facts: &ServerFacts, report: &ServerReport) -> Vec<String> {
     }
     let waits = report.storage.waits(Duration::from_millis(report.uptime_ms)).as_secs();
     if let Some((dir, _)) = report.storage.reading.as_ref().filter(|_| waits > 0) {
-        all.push(format!("{} has not answered for {}.", dir.display(), duration(waits)));
+        all.push(format!("{} has been unresponsive for {}.", dir.display(), duration(waits)));
     }
     if let Some(missing) = missing_voters(facts, replica).filter(|_| replica.mode() == Some("leader")) {
         all.push(missing);
     }
-    let of_clients = report.tls.as_ref().map(|tls| ("TLS", &tls.certificate));
+    let of_clients = report.tls.as_ref().map(|tls| ("clients", &tls.certificate));
     let of_peers = report.peer_certificate.as_ref().map(|certificate| ("other servers", certificate));
     for (what, certificate) in of_clients.into_iter().chain(of_peers) {
         if certificate.is_reload_rejected {
-            all.push(format!("The changed certificate files for {what} were rejected; the log says why."));
+            all.push(format!("The changed certificate files for {what} were rejected; see the log messages."));
         }
         all.push(match certificate.days_left(report.wall_ms) {
             WARN_DAYS.. => continue,
@@ -180,10 +180,10 @@ fn warnings(facts: &ServerFacts, report: &ServerReport) -> Vec<String> {
         });
     }
     if replica.snapshot_failures > 0 {
-        all.push(format!("{} snapshots could not be written since the start.", replica.snapshot_failures));
+        all.push(format!("{} snapshots have failed since startup.", replica.snapshot_failures));
     }
     if replica.digest_mismatches > 0 {
-        all.push("The data of this server has differed from its leader's.".to_owned());
+        all.push("This server's data has diverged from the leader's (digest mismatch).".to_owned());
     }
     all
 }
@@ -196,8 +196,8 @@ fn missing_voters(facts: &ServerFacts, replica: &ReplicaReport) -> Option<String
     let missing = voters.filter(|(id, _)| !follows(id)).map(|(id, _)| id.to_string()).collect::<Vec<_>>();
     match &missing[..] {
         [] => None,
-        [one] => Some(format!("Server {one} does not follow.")),
-        [others @ .., last] => Some(format!("Servers {} and {last} do not follow.", others.join(", "))),
+        [one] => Some(format!("Server {one} is not following.")),
+        [others @ .., last] => Some(format!("Servers {} and {last} are not following.", others.join(", "))),
     }
 }
 
@@ -215,7 +215,7 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
     }
     let when = match &earlier {
         Some(_) => format!("in the last {}", duration(window_ms.div_ceil(1000))),
-        None => "since the start".to_owned(),
+        None => "since startup".to_owned(),
     };
     let quiet_ms = now.at_ms - readings.course.quiet_since(now.at_ms - window_ms);
     let snapshot = report.storage.newest_snapshot;
@@ -227,23 +227,25 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
             @if !warnings.is_empty() { ul.warnings aria-label="Warnings" { @for text in &warnings { li { (text) } } } }
         }
         dl.figures {
-            (figure("writes a second", &a_second(grown(|reading| reading.writes))))
-            (figure("reads a second", &a_second(grown(|reading| reading.reads))))
-            (figure("a write takes", &if writes.count() == 0 { "–".to_owned() } else { time(writes.whole()) }))
+            (figure("writes per second", &a_second(grown(|reading| reading.writes))))
+            (figure("reads per second", &a_second(grown(|reading| reading.reads))))
+            (figure("mean write latency", &if writes.count() == 0 { "–".to_owned() } else { time(writes.whole()) }))
             (figure("connections", &short(report.conn_count() as f64)))
             (figure("nodes", &short(replica.nodes as f64)))
         }
         (chart::last_hour(&readings.course, report))
         section aria-labelledby="stages" {
-            h2 id="stages" { "Where the time of a write goes" }
+            h2 id="stages" { "Write latency by stage" }
             @match readings.last_writes {
-                None => p.about { "No write came from the clients of this server " (when) "." },
+                None => p.about { "No writes from this server's clients " (when) "." },
                 Some(last) => {
                     p.about {
-                        @if writes.count() == 0 { "No write came in the last " (duration(quiet_ms.div_ceil(1000))) ". Before that: means" }
+                        @if writes.count() == 0 {
+                            "No writes in the last " (duration(quiet_ms.div_ceil(1000))) ". Before that: means"
+                        }
                         @else { "Means" }
                         " of " (short(last.count() as f64)) " writes" @if writes.count() > 0 { " " (when) }
-                        ", and the slowest of 100 in each stage."
+                        ", and the p99 of each stage."
                     }
                     (stage_table(&last))
                 }
@@ -254,10 +256,14 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
             section aria-labelledby="slowest" {
                 h2 id="slowest" { "Slowest writes of the last hour" }
                 p.about {
-                    code { "corral-tool log dump" } " finds out by the zxid who wrote what. Segment, deletion and snapshot are what the server itself did to its disks meanwhile."
+                    code { "corral-tool log dump" } " shows who wrote what for a given zxid. "
+                    "Background I/O is the server's own disk work during the write: segment, deletion or snapshot."
                 }
                 table.slow {
-                    thead { tr { th { "at (UTC)" } th { "took" } th { "most of it in" } th { "zxid" } th.note { "request" } th.note { "meanwhile" } } }
+                    thead { tr {
+                        th { "at (UTC)" } th { "latency" } th { "slowest stage" } th { "zxid" }
+                        th.note { "request" } th.note { "background I/O" }
+                    } }
                     tbody { @for write in slowest.iter().take(SLOWEST) { (slow_write(write, report)) } }
                 }
             }
@@ -294,7 +300,7 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
                     dt { "certificate" }
                     dd { (tls.certificate.subject) ", valid until " (date(tls.certificate.not_after)) }
                     dt { "handshakes" }
-                    dd { (tls.in_progress) " in progress, " (short(tls.failed as f64)) " failed since the start" }
+                    dd { (tls.in_progress) " in progress, " (short(tls.failed as f64)) " failed since startup" }
                 }
             }
         }
@@ -312,13 +318,13 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
                 h2 id="members" { "Ensemble" }
                 p.about {
                     @let elections = &replica.elections;
-                    "Elections since the start: " (elections.count) ". The longest took "
+                    "Elections since startup: " (elections.count) ". The longest took "
                     (time(elections.times.summary().max as f64)) "."
                 }
                 @let learners = BTreeMap::from_iter(replica.learners.iter().map(|learner| (learner.sid, learner)));
                 @if !learners.is_empty() {
                     table {
-                        thead { tr { th { "server" } th { "role" } th { "behind by" } th { "unread" } } }
+                        thead { tr { th { "server" } th { "role" } th { "lag (proposals)" } th { "send queue" } } }
                         tbody {
                             @for learner in learners.values() {
                                 tr {
@@ -442,9 +448,9 @@ mod tests {
             warnings(&ServerFacts::default(), &report)
         };
         assert_eq!(warned(14), [""; 0]);
-        assert_eq!(warned(13), ["The certificate for TLS expires in 13 days."]);
-        assert_eq!(warned(0), ["The certificate for TLS expires within a day."]);
-        assert_eq!(warned(-1), ["The certificate for TLS has expired."]);
+        assert_eq!(warned(13), ["The certificate for clients expires in 13 days."]);
+        assert_eq!(warned(0), ["The certificate for clients expires within a day."]);
+        assert_eq!(warned(-1), ["The certificate for clients has expired."]);
         let certificate = CertificateReport { not_after: 86_401, ..CertificateReport::default() };
         let report = ServerReport { peer_certificate: Some(certificate), ..ServerReport::default() };
         let said = warnings(&ServerFacts::default(), &report);
@@ -472,20 +478,18 @@ mod tests {
             readings.sample(&report);
             page(&facts, &report, &mut readings)
         };
-        assert!(at(1000, &core).contains("No write came from the clients of this server since the start."));
+        assert!(at(1000, &core).contains("No writes from this server's clients since startup."));
         core.stages.record(Stage::Log, Duration::from_millis(3), 500);
         core.figures.writes.record_n(3000, 500);
         assert!(at(3000, &core).contains("Means of 500 writes in the last 2 s, and"));
         assert!(at(12_000, &core).contains("Means of 500 writes in the last 11 s, and"));
         for (uptime_ms, quiet) in [(22_000, "19 s"), (24_000, "21 s")] {
             let html = at(uptime_ms, &core);
-            assert!(
-                html.contains(&format!("No write came in the last {quiet}. Before that: means of 500 writes, and"))
-            );
+            assert!(html.contains(&format!("No writes in the last {quiet}. Before that: means of 500 writes, and")));
             assert!(html.contains("<th scope=\"row\">log</th>"), "{html}");
         }
-        assert!(at(303_000, &core).contains("Means of 500 writes since the start, and"));
-        assert!(at(305_000, &core).contains("No write came in the last 5 min. Before that"));
+        assert!(at(303_000, &core).contains("Means of 500 writes since startup, and"));
+        assert!(at(305_000, &core).contains("No writes in the last 5 min. Before that"));
     }
 
     #[test]
@@ -513,8 +517,8 @@ mod tests {
             missing_voters(&facts, &ReplicaReport { learners, ..ReplicaReport::default() })
         };
         assert_eq!(said(&[2, 3, 4]), None);
-        assert_eq!(said(&[2, 4]).as_deref(), Some("Server 3 does not follow."));
-        assert_eq!(said(&[]).as_deref(), Some("Servers 2, 3 and 4 do not follow."));
+        assert_eq!(said(&[2, 4]).as_deref(), Some("Server 3 is not following."));
+        assert_eq!(said(&[]).as_deref(), Some("Servers 2, 3 and 4 are not following."));
     }
 
     #[test]

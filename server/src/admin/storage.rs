@@ -1,5 +1,5 @@
-//! What the directories of the server hold. A network file system may not answer for hours, so the thread that looks after the
-//! directories reads this once a second. Everybody else gets what it has found last.
+//! Disk usage of the data directories. A network file system can hang for hours, so only the thread that monitors the
+//! directories reads it, once per second. All other threads get its latest result.
 //!
 //! **Not here**: that thread ([`crate::process`]), the log's own counters ([`super::report`]).
 

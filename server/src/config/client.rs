@@ -1,7 +1,7 @@
-//! The settings of a client, as `zkCli.sh` has them: those of the file behind `-client-configuration`, and flags of Java. Only
+//! Client settings, from the same sources as in `zkCli.sh`: the `-client-configuration` file and Java system properties. Only
 //! TLS and SASL are of interest.
 //!
-//! **Invariant**: a setting for TLS that cannot be followed is an error, wherever it is set. The file wins over the flags.
+//! **Invariant**: a TLS setting that cannot be honored is an error, wherever it is set. The file overrides the properties.
 //!
 //! **Not here**: reading the stores and the JAAS file ([`corral_net`]).
 
@@ -67,7 +67,7 @@ pub fn load_in(environment: &Environment, path: Option<&Path>) -> Result<(Client
         |script: &PathBuf| File::open(script).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
     let denied = SCRIPTS.map(|script| Path::new(DEFAULT_DIR).join(script)).into_iter().find(is_denied);
     let (settings, mut warnings) = from_sources(path, denied.is_none().then_some(Path::new(DEFAULT_DIR)), environment)?;
-    let advice = format!("so its flags for clients are left out; set {DIR} to a directory of your own");
+    let advice = format!("so its client flags are ignored; set {DIR} to a directory of your own");
     warnings.extend(denied.map(|script| format!("{}: this user may not read it, {advice}", script.display())));
     Ok((settings, warnings))
 }
@@ -154,10 +154,10 @@ fn tls(mut settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<
     let given = EffectiveSettings::new(settings);
     given.check(false)?;
     if let Some(setting) = given.get("ssl.crl").filter(|_| given.flag("ssl.crl")) {
-        return Err(bad(setting, "only servers look for revoked certificates".into(), "false"));
+        return Err(bad(setting, "only servers check certificate revocation".into(), "false"));
     }
     if let Some(Setting { origin, key, .. }) = given.get("ssl.crl.location") {
-        warnings.push(format!("{origin}: {key} has no effect: only servers look for revoked certificates"));
+        warnings.push(format!("{origin}: {key} has no effect: only servers check certificate revocation"));
     }
     let named = |location: &'static str| {
         let mut store = store(&given, location)?;
@@ -170,7 +170,7 @@ fn tls(mut settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<
             origin => origin.to_string().into(),
         },
         key: "zookeeper.ssl.trustStore.location",
-        allowed: "a file with the server's certificate, or with that of the CA which has signed it".into(),
+        allowed: "a file with the server's certificate, or with that of its CA".into(),
     })?;
     let verification = given.get("ssl.hostnameVerification").and_then(|setting| keys::parse_bool(&setting.value));
     Ok(Some(ClientOptions {
@@ -250,7 +250,7 @@ mod tests {
         for (text, expected) in [
             ("zookeeper.client.secure=true", "client.cfg: zookeeper.ssl.trustStore.location: is not set"),
             (&format!("{SECURE}zookeeper.ssl.trustStore.path=/t"), "client.cfg:3: ssl.trustStore.path: unknown key"),
-            (&format!("{SECURE}zookeeper.ssl.crl=true"), "client.cfg:3: ssl.crl: only servers look for"),
+            (&format!("{SECURE}zookeeper.ssl.crl=true"), "client.cfg:3: ssl.crl: only servers check"),
         ] {
             let error = read(text).unwrap_err();
             assert!(error.contains(expected), "{error}");

@@ -46,7 +46,7 @@ impl EffectiveSettings {
             }
             if has_comment(&setting.value) && is_place {
                 let (origin, value) = (&setting.origin, &setting.value);
-                warnings.push(format!("{origin}: {key}: {value:?} is all one value; {COMMENTS}"));
+                warnings.push(format!("{origin}: {key}: {value:?} is read as a single value; {COMMENTS}"));
             }
             match known.support {
                 // It asks for nothing that this server lacks.
@@ -135,7 +135,7 @@ const QUOTES: [char; 9] = ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '
 /// What people overlook whose value is wrong for this reason.
 fn hint(value: &str) -> Option<&'static str> {
     match value.starts_with(QUOTES) {
-        true => Some("quotes are a part of the value: leave them out"),
+        true => Some("quotes are part of the value: remove them"),
         false => has_comment(value).then_some(COMMENTS),
     }
 }

@@ -1,6 +1,6 @@
-//! The settings for what the server takes of its host: `coreThreads`, `replica.ownCore`, `cpu.*`, `memory.lock`.
+//! The settings for CPU and memory use: `coreThreads`, `replica.ownCore`, `cpu.*`, `memory.lock`.
 //!
-//! **Not here**: whether the host grants it ([`crate::process`]).
+//! **Not here**: applying them, which the host may refuse ([`crate::process`]).
 
 use super::effective::{EffectiveSettings, bad};
 use super::{ConfigError, Defaults, processors};
@@ -30,8 +30,8 @@ pub(super) fn host(given: &EffectiveSettings, defaults: &Defaults) -> Result<Hos
         (None, count) => count,
     };
     if let Some(setting) = given.get("cpu.pin").filter(|_| !processors.is_empty() && processors.len() != core_threads) {
-        let wrong = format!("{} processors for {core_threads} threads (coreThreads)", processors.len());
-        return Err(bad(setting, wrong, "one for each thread"));
+        let wrong = format!("{} CPUs for {core_threads} threads (coreThreads)", processors.len());
+        return Err(bad(setting, wrong, "one CPU per thread"));
     }
     let replica_own_core = given.flag("replica.ownCore");
     if let Some(setting) = given.get("replica.ownCore").filter(|_| replica_own_core && core_threads < 2) {
@@ -64,7 +64,7 @@ mod tests {
         let host = with(&["cpu.pin=off"]).unwrap();
         assert_eq!((host.core_threads, host.processors), (4, vec![]));
         assert_eq!(with(&["cpu.pin=1", "coreThreads=1"]).unwrap().processors, [1]);
-        let error = "-o: cpu.pin: 2 processors for 3 threads (coreThreads); allowed: one for each thread";
+        let error = "-o: cpu.pin: 2 CPUs for 3 threads (coreThreads); allowed: one CPU per thread";
         assert_eq!(with(&["cpu.pin=2-3", "coreThreads=3"]).unwrap_err(), error);
         assert!(with(&["cpu.pin=1", "replica.ownCore=true"]).is_err());
     }

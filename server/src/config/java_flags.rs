@@ -122,13 +122,13 @@ impl JavaFlags {
     }
 
     fn judge(&mut self, side: Side, doubt: &Doubt) -> Result<(), ConfigError> {
-        let advice = "the script is not executed, so write plain NAME=\"…\" lines, and whole paths";
+        let advice = "the script is not executed, so write plain NAME=\"…\" lines, and full paths";
         match doubt {
             Doubt::Command(place, text) => side.mentioned(text).map_or(Ok(()), |name| {
                 Err(error(place, format!("{name} is set in a line that is not understood; {advice}")))
             }),
             Doubt::Opaque(place) => {
-                self.warnings.push(format!("{place}: any flags that this line sets are left out; {advice}"));
+                self.warnings.push(format!("{place}: any flags that this line sets are ignored; {advice}"));
                 Ok(())
             }
         }
@@ -164,14 +164,16 @@ impl JavaFlags {
         let is_whole = matches!(flag[key.len()..].chars().next(), None | Some('='));
         match (doubt, side.mentioned(word)) {
             (Some(doubt), Some(name)) => {
-                let why = "depends on a condition, a command, or a variable that is not set; the script is not executed, so write it plainly";
+                let why = "depends on a condition, a command, or a variable that is not set; \
+                           the script is not executed, so write it literally";
                 return Err(error(&doubt, format!("{name} {why}")));
             }
             (None, Some(name)) if !is_whole => {
                 return Err(error(&place, format!("{name} is not followed by =; correct it")));
             }
             (Some(_), None) if flag.starts_with([UNKNOWN, OUTPUT]) => {
-                self.warnings.push(format!("{place}: a property whose name is not known is left out; write its name"));
+                self.warnings
+                    .push(format!("{place}: ignoring a property whose name cannot be determined; spell it out"));
             }
             (None, _) if is_whole => {
                 self.properties.push(Setting {

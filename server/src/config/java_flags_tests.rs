@@ -1,4 +1,4 @@
-//! Tests of [`super`]: the flags of Java as people write them, and what becomes of them in a server's configuration.
+//! Tests of [`super`]: Java flags as they are commonly written, and their effect on a server's configuration.
 
 use super::super::{Config, Defaults, editors, load_in};
 use super::*;
@@ -178,11 +178,11 @@ fn a_property_without_effect_is_named() {
         ("true && JVMFLAGS=\"$JVMFLAGS $(cat /flags)\"", "flags from a command or another file are not read"),
         ("read -r JVMFLAGS </flags", "flags from a command or another file are not read"),
         ("JAVA_TOOL_OPTIONS=-Dzookeeper.skipACL=yes", "JAVA_TOOL_OPTIONS is not exported"),
-        (". $NONE/more", "any flags that this line sets are left out"),
-        (". /conf/*.sh", "any flags that this line sets are left out"),
-        ("cd /conf; . ./more", "any flags that this line sets are left out"),
-        ("eval \"$(cat /more)\"", "any flags that this line sets are left out"),
-        ("export $(cat /more)", "any flags that this line sets are left out"),
+        (". $NONE/more", "any flags that this line sets are ignored"),
+        (". /conf/*.sh", "any flags that this line sets are ignored"),
+        ("cd /conf; . ./more", "any flags that this line sets are ignored"),
+        ("eval \"$(cat /more)\"", "any flags that this line sets are ignored"),
+        ("export $(cat /more)", "any flags that this line sets are ignored"),
     ] {
         let (_, warnings) = with_script(script).unwrap();
         assert!(

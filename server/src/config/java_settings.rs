@@ -48,7 +48,7 @@ pub(super) fn merge(
         named.zip(beside.filter(has_scripts)).filter(|(named, beside)| scripts(named) != scripts(beside))
     {
         flags.warnings.push(format!(
-            "{}: its scripts with Java's flags are not read, because {DIR} names others",
+            "{}: the Java flag scripts there are not read, because {DIR} points elsewhere",
             beside.display()
         ));
     }

@@ -199,10 +199,10 @@ mod tests {
         assert_eq!((config.client_port, config.members.as_ref().unwrap().all.len()), (Some(2181), 2));
         assert!(config.members.unwrap().config_text.ends_with("\nversion=1f0"));
         let twice = load("server.3=c:1:2").unwrap_err();
-        assert!(twice.contains(":3: server.3: the members are in a file of their own"), "{twice}");
+        assert!(twice.contains(":3: server.3: the members are defined in a separate file"), "{twice}");
         write(dir.path(), "zoo.cfg.dynamic.1f0", "server.1=a:1:2\ntickTime=2000\n");
         let other = load("clientPort=1").unwrap_err();
-        assert!(other.contains("zoo.cfg.dynamic.1f0:2: tickTime: this file lists only members"), "{other}");
+        assert!(other.contains("zoo.cfg.dynamic.1f0:2: tickTime: this file may only define members"), "{other}");
         std::fs::remove_file(&members).unwrap();
         assert!(load("clientPort=1").unwrap_err().contains("zoo.cfg.dynamic.1f0: cannot be read"));
     }

@@ -1,4 +1,4 @@
-//! Files as people bring them from Apache's server, from its container image and from other projects' guides: what they mean
+//! Tests with typical configuration files from ZooKeeper, its container image and other projects' guides: what they mean
 //! here, and what the operator is told.
 //!
 //! **Not here**: encodings and line ends (`text`), each key by itself (`keys`, `resolve`).
@@ -33,7 +33,7 @@ const TAKEN: &[Row] = &[
     (
         "server.1=a:2888:3888;2181;2281\nserver.2=b:2888:3888;2181;2281",
         |config| config.client_port == Some(2181),
-        &[EVEN, "clients with TLS are not served"],
+        &[EVEN, "TLS clients are not served"],
     ),
     (
         "clientPort=2181\nclientPortAddress=0.0.0.0\nserver.1=a:1:2;10.0.0.1:2181\nserver.2=b:1:2;10.0.0.2:2181",

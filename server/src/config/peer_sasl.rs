@@ -1,8 +1,8 @@
 //! The settings for SASL between members: `quorum.auth.*`.
 //!
-//! **Invariant**: whoever demands a proof of others gives one, too.
+//! **Invariant**: a member that requires its peers to authenticate also authenticates to them.
 //!
-//! **Not here**: the JAAS file, the Kerberos library and key tabs ([`corral_net::sasl`]).
+//! **Not here**: the JAAS file, the Kerberos library and keytabs ([`corral_net::sasl`]).
 
 use super::effective::{EffectiveSettings, bad};
 use super::{ConfigError, JaasFile, Members};
@@ -43,7 +43,7 @@ pub(super) fn peer_sasl(
         return Ok(None);
     }
     if jaas.is_none() {
-        let allowed = "true only with sasl.jaasFile, the file with the sections for it";
+        let allowed = "true only with sasl.jaasFile, the file with the quorum login sections";
         return Err(bad(enabled, "there is no JAAS file".into(), allowed));
     }
     let section = |key: &str| given.text(key).to_owned();

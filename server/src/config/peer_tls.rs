@@ -59,7 +59,7 @@ pub(super) fn peer_tls(
         let idle: Vec<&str> = given.family("ssl.quorum.").map(|setting| &*setting.key).collect();
         if !idle.is_empty() && of_members.or(of_operators).is_none() {
             let idle = idle.join(", ");
-            warnings.push(format!("without effect, because neither sslQuorum nor portUnification is true: {idle}"));
+            warnings.push(format!("ignored, because neither sslQuorum nor portUnification is true: {idle}"));
         }
         return Ok(None);
     };
@@ -73,10 +73,8 @@ pub(super) fn peer_tls(
         })
     };
     let key_store = file("ssl.quorum.keyStore.location", "the file with this server's key and certificate")?;
-    let trust_store = file(
-        "ssl.quorum.trustStore.location",
-        "the file with the certificates of the others, or with that of their CA",
-    )?;
+    let trust_store =
+        file("ssl.quorum.trustStore.location", "the file with the certificates of the other members or of their CA")?;
     let checks_name = given.flag("ssl.quorum.hostnameVerification");
     let checks_callers = checks_name && given.flag("ssl.quorum.clientHostnameVerification");
     let needs_operators = given.flag("admin.needClientAuth");
@@ -226,7 +224,7 @@ mod tests {
         assert!(error.starts_with("zoo.cfg:3: admin.forceHttps: ") && error.contains("ssl.quorum.trustStore.location"));
         let (config, warnings) = with(&format!("{MEMBERS}{STORES}")).unwrap();
         assert!(config.peer_tls.is_none());
-        let expected = "without effect, because neither sslQuorum nor portUnification is true: \
+        let expected = "ignored, because neither sslQuorum nor portUnification is true: \
             ssl.quorum.keyStore.location, ssl.quorum.trustStore.location";
         assert_eq!(warnings, [expected]);
         // A standalone server has no other members.

@@ -1,4 +1,4 @@
-//! Lists of processors in the kernel's format, such as `0,2-5`.
+//! CPU lists in the kernel's format, such as `0,2-5`.
 
 /// The number of processors that Linux's `cpu_set_t` has room for.
 const COUNT_MAX: usize = 1024;

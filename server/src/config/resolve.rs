@@ -106,7 +106,9 @@ pub(super) fn resolve(
     let mut sync = log_sync(&given)?;
     let is_observer = members.as_ref().is_some_and(|members| members.all[&members.me].is_observer);
     if sync == NO_SYNC {
-        warnings.push("log.sync is none: acknowledged writes can be lost when the machine or its power fails".into());
+        warnings.push(
+            "log.sync is none: acknowledged writes can be lost in an operating system crash or a power failure".into(),
+        );
     } else if is_observer && !(given.flag("syncEnabled") && given.flag("observer.syncEnabled")) {
         // No acknowledged write depends on an observer's disk.
         sync = NO_SYNC;
@@ -456,7 +458,8 @@ clientPort=2181
     fn missing_features_that_cannot_be_ignored_are_refused() {
         refused(
             "ssl.quorum.context.supplier.class=a.B",
-            "zoo.cfg:3: ssl.quorum.context.supplier.class: own classes are not supported; allowed: none, remove this key",
+            "zoo.cfg:3: ssl.quorum.context.supplier.class: custom classes are not supported; \
+             allowed: none, remove this key",
         );
         refused(
             "electionAlg=0",
@@ -608,13 +611,13 @@ clientPort=2181
             ),
         );
         let said = warnings("dataLogDir=/data # our data");
-        assert_eq!(said, [format!("zoo.cfg:3: dataLogDir: \"/data # our data\" is all one value; {hint}")]);
+        assert_eq!(said, [format!("zoo.cfg:3: dataLogDir: \"/data # our data\" is read as a single value; {hint}")]);
         assert_eq!(warnings("dataLogDir=/data#1"), [""; 0]);
     }
 
     #[test]
     fn quotes_around_a_value_are_pointed_out() {
-        let hint = "(quotes are a part of the value: leave them out)";
+        let hint = "(quotes are part of the value: remove them)";
         for (value, shown) in
             [("\"/data\"", "\"\\\"/data\\\"\""), ("\u{201c}/data\u{201d}", "\"\u{201c}/data\u{201d}\"")]
         {

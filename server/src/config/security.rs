@@ -1,6 +1,6 @@
 //! The security settings as a whole: which keys they are, and which of them have no effect in their combination.
 //!
-//! **Invariant**: a setting that reads like a guard and guards nothing is named in a warning, with what would make it work.
+//! **Invariant**: a security setting that provides no protection gets a warning that says how to make it effective.
 //!
 //! **Not here**: checks that need the stores or the JAAS file ([`crate::process`]).
 
@@ -49,14 +49,15 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
         ("enforce.auth.schemes", !is_on("enforce.auth.enabled") && !needs_login,
             "has no effect; set enforce.auth.enabled=true"),
         ("enforce.auth.schemes", needs_login && given.text("enforce.auth.schemes") != "sasl",
-            "has no effect, because sessionRequireClientSASLAuth=true wins; remove one of the two"),
-        ("enforce.auth.schemes", enforces(Scheme::Ip), "refuses nobody, because every client has an ip identity; remove ip"),
+            "has no effect, because sessionRequireClientSASLAuth=true overrides it; remove one of the two"),
+        ("enforce.auth.schemes", enforces(Scheme::Ip),
+            "rejects no client, because every client has an ip identity; remove ip"),
         ("enforce.auth.schemes", enforces(Scheme::X509) && !asks_clients,
             "lists x509, but no client is asked for a certificate; set secureClientPort and ssl.clientAuth=need"),
         ("enforce.auth.schemes", enforces(Scheme::Sasl) && jaas.is_none(), "lists sasl, but nobody can log in; set sasl.jaasFile"),
         ("requireClientAuthScheme", !needs_login && access.enforced != [Scheme::Sasl],
-            "has no effect, as in ZooKeeper; set sessionRequireClientSASLAuth=true to demand logins"),
-        ("allowSaslFailedClients", enforces(Scheme::Sasl), "has no effect while logins are demanded; remove it"),
+            "has no effect, as in ZooKeeper; set sessionRequireClientSASLAuth=true to require logins"),
+        ("allowSaslFailedClients", enforces(Scheme::Sasl), "has no effect while logins are required; remove it"),
         ("fips-mode", true, "has no effect: this server is not FIPS validated, and accepts DIGEST-MD5 logins; remove it"),
         ("audit.impl.class", has_own_logger,
             "has no effect: Java classes are not loaded; with audit.enable=true, the audit trail is in the server's log"),

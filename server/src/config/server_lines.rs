@@ -34,7 +34,7 @@ pub(super) fn with_own_file(
     let Some(named) = settings.iter().rfind(|setting| setting.key == "dynamicConfigFile") else { return Ok(settings) };
     let path = Path::new(&named.value);
     if let Some(twice) = settings.iter().find(|setting| is_member(setting) && setting.is_from_file()) {
-        let wrong = format!("the members are in a file of their own, {}", path.display());
+        let wrong = format!("the members are defined in a separate file, {}", path.display());
         return Err(bad(twice, wrong, "all members there, or here without dynamicConfigFile"));
     }
     let text = read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?;
@@ -42,7 +42,7 @@ pub(super) fn with_own_file(
     // Its name says the version.
     own.retain(|setting| setting.key != "version");
     if let Some(other) = own.iter().find(|setting| !is_member(setting)) {
-        return Err(bad(other, "this file lists only members".to_owned(), "server.N, group.N and weight.N"));
+        return Err(bad(other, "this file may only define members".to_owned(), "server.N, group.N and weight.N"));
     }
     let end_of_files = settings.iter().take_while(|setting| setting.is_from_file()).count();
     settings.splice(end_of_files..end_of_files, own);
@@ -212,7 +212,7 @@ pub(super) fn members(
     }
     if let Some(large) = listed.iter().find(|member| member.id.0 > 254 && given.flag("extendedTypesEnabled")) {
         let key = &large.setting.key;
-        warnings.push(format!("{key}: with extendedTypesEnabled, Apache's servers take numbers up to 254 only"));
+        warnings.push(format!("{key}: with extendedTypesEnabled, ZooKeeper accepts only server ids up to 254"));
     }
     let role = |observer: bool| if observer { "observer" } else { "participant" };
     let mine = listed.iter().find(|member| member.id == me).expect("the number was checked when myid was read");
@@ -476,7 +476,7 @@ mod tests {
         assert!(members.all[&ServerId(3)].is_observer && !members.all[&ServerId(1)].is_observer);
         assert!(members.config_text.contains("participant;0.0.0.0:2181\nserver.2=b:1:2:participant;[::1]:2181\n"));
         assert!(warnings.iter().all(|warning| !warning.contains("peerType")), "{warnings:?}");
-        let tls = "server.1: clients with TLS are not served, because ssl.keyStore.location is not set";
+        let tls = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
         assert!(!warnings.iter().any(|it| it == tls) && member("1", two).unwrap().1.iter().any(|it| it == tls));
         // Without effect, because there are two participants.
         assert!(member("1", &format!("{two}\nstandaloneEnabled=false")).is_ok());

@@ -1,4 +1,4 @@
-//! The text of files as people save them: with a byte order mark, as UTF-16, with the line ends of any system.
+//! Decodes text files: handles byte order marks, UTF-16, and the line endings of any operating system.
 //!
 //! **Not here**: what the text means.
 

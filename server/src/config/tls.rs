@@ -41,7 +41,7 @@ pub(super) fn tls(
         let idle: Vec<&str> = given.family("ssl.").filter(is_for_clients).map(|setting| &*setting.key).collect();
         if !idle.is_empty() {
             let idle = idle.join(", ");
-            warnings.push(format!("without effect, because secureClientPort is not set: {idle}"));
+            warnings.push(format!("ignored, because secureClientPort is not set: {idle}"));
         }
         return Ok(None);
     }
@@ -52,8 +52,7 @@ pub(super) fn tls(
             // Members write such lines for each other.
             (None, Some(mine)) => {
                 let key = &mine.setting.key;
-                warnings
-                    .push(format!("{key}: clients with TLS are not served, because ssl.keyStore.location is not set"));
+                warnings.push(format!("{key}: TLS clients are not served, because ssl.keyStore.location is not set"));
                 Ok(None)
             }
             (None, None) => Ok(None),
@@ -64,10 +63,10 @@ pub(super) fn tls(
     if trust_store.is_none() && client_auth != ClientAuth::None {
         if client_auth == ClientAuth::Need {
             let setting = given.get("ssl.keyStore.location").expect("it was read before");
-            let wrong = "clients have to show a certificate, but there is no trust store to check it".into();
+            let wrong = "client certificates are required, but there is no trust store to verify them".into();
             return Err(bad(setting, wrong, "with ssl.trustStore.location, or with ssl.clientAuth=none"));
         }
-        warnings.push("ssl.clientAuth=want is without effect, because ssl.trustStore.location is not set".into());
+        warnings.push("ssl.clientAuth=want has no effect, because ssl.trustStore.location is not set".into());
         client_auth = ClientAuth::None;
     }
     let revoked = revoked(given, "ssl.")?;
@@ -96,7 +95,7 @@ fn port(given: &EffectiveSettings, mine: Option<&Member<'_>>) -> Result<Option<(
         (Some(setting), Some((mine, (_, port))), _)
             if port != given.int::<u16>("secureClientPort") && !setting.origin.outranks(&mine.setting.origin) =>
         {
-            let wrong = format!("{:?} differs from the port for TLS in server.{}", setting.value, mine.id);
+            let wrong = format!("{:?} differs from the TLS port in server.{}", setting.value, mine.id);
             Err(bad(setting, wrong, "the same, or only one of the two"))
         }
         (Some(_), line, address) => {
@@ -131,7 +130,7 @@ pub(super) fn revoked(given: &EffectiveSettings, prefix: &'static str) -> Result
     });
     match given.get(&key) {
         Some(setting) if given.flag(&key) && file.is_none() => {
-            let wrong = "lists of revoked certificates are not downloaded".into();
+            let wrong = "certificate revocation lists are not downloaded".into();
             Err(bad(setting, wrong, &format!("true only with {location}, a file with such lists")))
         }
         _ => Ok(file),
@@ -157,10 +156,14 @@ pub(super) fn offer(given: &EffectiveSettings, prefix: &str, warnings: &mut Vec<
     let mut offer = Offer::default();
     let mut choose = |setting: &Setting, unknown: Vec<&str>, is_usable: bool, allowed: &str| {
         if !is_usable {
-            return Err(bad(setting, format!("{:?} leaves nothing that this server supports", setting.value), allowed));
+            return Err(bad(
+                setting,
+                format!("{:?} contains nothing that this server supports", setting.value),
+                allowed,
+            ));
         }
         if !unknown.is_empty() {
-            warnings.push(format!("{}: not supported, left out: {}", setting.key, unknown.join(", ")));
+            warnings.push(format!("{}: not supported, ignored: {}", setting.key, unknown.join(", ")));
         }
         Ok(())
     };
@@ -244,11 +247,11 @@ mod tests {
         assert_eq!(config.tls.unwrap().port, Some((Some("10.0.0.1".into()), 2281)));
         assert_eq!((config.client_port, warnings.len()), (None, 1));
         let (config, warnings) = with(&format!("{line}\nclientPort=2181")).unwrap();
-        let warning = "server.1: clients with TLS are not served, because ssl.keyStore.location is not set";
+        let warning = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
         assert!(config.tls.is_none() && warnings.iter().any(|it| it == warning), "{warnings:?}");
         refused(
             &format!("{line}\nsecureClientPort=2282"),
-            "zoo.cfg:3: secureClientPort: \"2282\" differs from the port for TLS in server.1; \
+            "zoo.cfg:3: secureClientPort: \"2282\" differs from the TLS port in server.1; \
              allowed: the same, or only one of the two",
         );
     }
@@ -262,7 +265,8 @@ mod tests {
         );
         refused(
             "secureClientPort=2281\nssl.keyStore.location=/k.pem",
-            "zoo.cfg:3: ssl.keyStore.location: clients have to show a certificate, but there is no trust store to check it; \
+            "zoo.cfg:3: ssl.keyStore.location: client certificates are required, \
+             but there is no trust store to verify them; \
              allowed: with ssl.trustStore.location, or with ssl.clientAuth=none",
         );
         refused(
@@ -271,12 +275,12 @@ mod tests {
         );
         refused(
             &format!("{STORES}\nsecureClientPort=1\nssl.crl=true"),
-            "zoo.cfg:5: ssl.crl: lists of revoked certificates are not downloaded; \
+            "zoo.cfg:5: ssl.crl: certificate revocation lists are not downloaded; \
              allowed: true only with ssl.crl.location, a file with such lists",
         );
         let (config, warnings) = with("clientPort=1\nssl.keyStore.location=/k.pem").unwrap();
         assert!(config.tls.is_none());
-        assert_eq!(warnings, ["without effect, because secureClientPort is not set: ssl.keyStore.location"]);
+        assert_eq!(warnings, ["ignored, because secureClientPort is not set: ssl.keyStore.location"]);
         let (config, warnings) = with("secureClientPort=1\nssl.keyStore.location=/k.pem\nssl.clientAuth=want").unwrap();
         assert_eq!((config.tls.unwrap().options.client_auth, warnings.len()), (ClientAuth::None, 1));
     }
@@ -285,12 +289,15 @@ mod tests {
     fn versions_and_suites_that_do_not_exist_here_are_left_out() {
         let said = |text: &str| with(&format!("secureClientPort=1\n{STORES}\n{text}")).map(|(_, warnings)| warnings);
         assert_eq!(said("ssl.protocol=TLS\nssl.enabledProtocols=TLSv1.2,TLSv1.3"), Ok(vec![]));
-        let left_out = "ssl.enabledProtocols: not supported, left out: TLSv1.1";
+        let left_out = "ssl.enabledProtocols: not supported, ignored: TLSv1.1";
         assert_eq!(said("ssl.enabledProtocols=TLSv1.1,TLSv1.2"), Ok(vec![left_out.into()]));
         let error = said("ssl.protocol=TLSv1.1").unwrap_err();
-        let expected = "\"TLSv1.1\" leaves nothing that this server supports; allowed: TLSv1.3, TLSv1.2";
+        let expected = "\"TLSv1.1\" contains nothing that this server supports; allowed: TLSv1.3, TLSv1.2";
         assert_eq!(error, format!("zoo.cfg:5: ssl.protocol: {expected}"));
         let error = said("ssl.protocol=TLSv1.2\nssl.ciphersuites=TLS_AES_128_GCM_SHA256").unwrap_err();
-        assert!(error.starts_with("zoo.cfg:6: ssl.ciphersuites: \"TLS_AES_128_GCM_SHA256\" leaves nothing"), "{error}");
+        assert!(
+            error.starts_with("zoo.cfg:6: ssl.ciphersuites: \"TLS_AES_128_GCM_SHA256\" contains nothing"),
+            "{error}"
+        );
     }
 }

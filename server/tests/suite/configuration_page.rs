@@ -15,8 +15,8 @@ const HEAD: &str = "\
 `corral-server --config zoo.cfg` reads ZooKeeper's configuration file. `-o KEY=VALUE` sets one key and overrides the file.
 Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./corral-data`.
 
-- Keys that Apache's server takes only as Java system properties (`-Dzookeeper.NAME`) are ordinary keys here, without the
-  prefix. The [flags of Java](security.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
+- Keys that ZooKeeper accepts only as Java system properties (`-Dzookeeper.NAME`) are ordinary keys here, without the
+  prefix. The [Java flags](security.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
 - An unknown key is an error that names the most similar known one. An invalid value is an error that names the allowed ones.
 - `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
   source. It starts nothing.
@@ -26,12 +26,12 @@ Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./c
 fn page() -> String {
     let mut page = HEAD.to_owned();
     let mut put = |text: &str| writeln!(page, "{text}").unwrap();
-    put("## Keys with an effect\n\n| key | values | default | meaning |\n|---|---|---|---|");
+    put("## Supported keys\n\n| key | values | default | meaning |\n|---|---|---|---|");
     for key in KEYS {
         if let KeySupport::Supported { default, doc } = key.support {
             // A text in parentheses explains the default; anything else is a value.
             let default = match default {
-                "" => "nothing".to_owned(),
+                "" => "empty".to_owned(),
                 text if text.starts_with('(') => text.trim_matches(['(', ')']).to_owned(),
                 text if text.contains('(') => text.to_owned(),
                 value => format!("`{value}`"),
@@ -39,21 +39,20 @@ fn page() -> String {
             put(&format!("| `{}` | {} | {default} | {doc} |", key.name, key.kind));
         }
     }
-    put("\n## Keys without an effect yet\n\nThe server starts, and one warning lists them.\n");
+    put("\n## Keys that are not implemented yet\n\nThe server starts, and one warning lists those that are set.\n");
     let names = |all: &[&str]| all.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
     let waiting: Vec<&str> =
         KEYS.iter().filter(|key| matches!(key.support, KeySupport::NotYet)).map(|key| key.name).collect();
     put(&names(&waiting));
-    put("\n## Keys that must not be ignored\n\nThe server does not start with them.\n\n| key | because |\n|---|---|");
+    put("\n## Rejected keys\n\nThe server does not start if one is set.\n\n| key | reason |\n|---|---|");
     for key in KEYS {
         if let KeySupport::Refused { reason, except } = key.support {
             let except = except.map_or(String::new(), |value| format!(" (`{value}` is accepted)"));
             put(&format!("| `{}` | {reason}{except} |", key.name));
         }
     }
-    put(
-        "\n## Keys that are not needed\n\nThey are accepted, have no effect, and nothing is lost.\n\n| because | keys |\n|---|---|",
-    );
+    put("\n## Ignored keys\n\nThey are accepted and have no effect, for the reason given.\n\n\
+         | reason | keys |\n|---|---|");
     let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for key in KEYS {
         if let KeySupport::Ignored(reason) = key.support {

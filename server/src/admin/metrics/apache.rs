@@ -17,54 +17,54 @@ pub(super) fn all(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaR
     vec![
         counter(
             "unrecoverable_error_count",
-            "How often this server has ended without being stopped, also before its last start: failures, crashes, kills.",
+            "Unclean shutdowns of this server (failures, crashes, kills). Persists across restarts.",
             facts.unclean_ends,
         ),
         gauge("ensemble_sessions", "Sessions of the whole ensemble.", replica.all_sessions),
-        gauge("local_sessions", "Sessions that only this server knows, without a quorum.", replica.local_sessions),
-        counter("connection_revalidate_count", "Clients that asked for a session that they had.", counters.resumed),
+        gauge("local_sessions", "Local sessions, which this server created without a quorum.", replica.local_sessions),
+        counter("connection_revalidate_count", "Requests to resume an existing session.", counters.resumed),
         counter(
             "cnxn_closed_without_zk_server_running",
-            "Clients sent away because this server did not serve.",
+            "Connections closed because this server was not serving.",
             counters.sent_away,
         ),
-        counter("request_throttle_wait_count", "How often too many requests were in progress.", figures.waits),
-        counter("stale_requests", "Requests in progress whose clients have left.", figures.abandoned),
-        counter("stale_requests_dropped", "Requests not begun because their clients had left.", figures.dropped),
-        counter("stale_replies", "Replies to clients that had left.", figures.late_replies),
+        counter("request_throttle_wait_count", "Times the request limit was reached.", figures.waits),
+        counter("stale_requests", "Requests in progress of disconnected clients.", figures.abandoned),
+        counter("stale_requests_dropped", "Queued requests dropped after a client disconnect.", figures.dropped),
+        counter("stale_replies", "Replies to disconnected clients.", figures.late_replies),
         percentiles("read_final_proc_time_ms", "The same as readlatency.", Moments::times(&figures.reads)),
-        summary("node_created_watch_count", "Clients told of a new node.", told(EventType::NodeCreated)),
-        summary("node_deleted_watch_count", "Clients told of a deleted node.", told(EventType::NodeDeleted)),
-        summary("node_changed_watch_count", "Clients told of a change of data.", told(EventType::NodeDataChanged)),
+        summary("node_created_watch_count", "Watches fired by a node creation.", told(EventType::NodeCreated)),
+        summary("node_deleted_watch_count", "Watches fired by a node deletion.", told(EventType::NodeDeleted)),
+        summary("node_changed_watch_count", "Watches fired by a data change.", told(EventType::NodeDataChanged)),
         summary(
             "node_children_watch_count",
-            "Clients told of a change of children.",
+            "Watches fired by a change of children.",
             told(EventType::NodeChildrenChanged),
         ),
         summary(
             "startup_snap_load_time",
-            "Time to read the snapshot at start, in ms.",
+            "Time to read the snapshot at startup, in ms.",
             Moments::one(facts.snapshot_read_ms as f64),
         ),
         summary(
             "startup_txns_load_time",
-            "Time to replay the log at start, in ms.",
+            "Time to replay the log at startup, in ms.",
             Moments::one(facts.restored_ms.saturating_sub(facts.snapshot_read_ms) as f64),
         ),
         percentiles(
             "propagation_latency",
-            "Time from the creation of a transaction until it is in this server's tree, in ms.",
+            "Time from the creation of a transaction until this server has applied it, in ms.",
             Moments::times(&counters.times.applied),
         ),
         counter("sync_processor_request_queued", "Transactions handed to the log.", counters.logged),
         summary(
             "sync_processor_queue_size",
-            "Transactions that waited when a log write began. All of them are in it.",
+            "Transactions queued when a log write began. The write includes all of them.",
             Moments::of(&replica.histograms.batch_records, 1.0),
         ),
         percentiles(
             "sync_processor_queue_time_ms",
-            "Time that the first write of this server's clients in a log write waited for it, in ms.",
+            "Time that the first local write of a batch waited for the log write to begin, in ms.",
             Moments::times(&replica.waited),
         ),
         percentiles("sync_processor_queue_flush_time_ms", "The same as fsynctime.", Moments::of(&replica.syncs, 1e6)),
@@ -84,16 +84,16 @@ pub(super) fn members(facts: &ServerFacts, replica: &ReplicaReport) -> Vec<Metri
     let mut all = vec![
         summary(
             "unavailable_time",
-            "How long this server did not serve, each time, in ms.",
+            "Duration of each period in which this server was not serving, in ms.",
             Moments::tally_of_times(&counters.unavailable),
         ),
         summary(
             "leader_unavailable_time",
-            "The same for the times that ended with its own leadership.",
+            "Duration of each period of unavailability that ended with this server as leader, in ms.",
             Moments::tally_of_times(&counters.unavailable_as_leader),
         ),
-        summary("follower_sync_time", "Time to get a leader's history as a follower, in ms.", synchronized(false)),
-        summary("observer_sync_time", "Time to get a leader's history as an observer, in ms.", synchronized(true)),
+        summary("follower_sync_time", "Time to synchronize as a follower, in ms.", synchronized(false)),
+        summary("observer_sync_time", "Time to synchronize as an observer, in ms.", synchronized(true)),
         percentiles(
             "proposal_latency",
             "Time from the creation of a transaction until this follower has its proposal, in ms.",
@@ -101,7 +101,7 @@ pub(super) fn members(facts: &ServerFacts, replica: &ReplicaReport) -> Vec<Metri
         ),
         percentiles(
             "proposal_ack_creation_latency",
-            "Time from the creation of a transaction until this voter has it on its disk, in ms.",
+            "Time from the creation of a transaction until it is durable on this voter, in ms.",
             Moments::times(&times.durable),
         ),
         percentiles(
@@ -116,15 +116,15 @@ pub(super) fn members(facts: &ServerFacts, replica: &ReplicaReport) -> Vec<Metri
         ),
         percentiles(
             "server_write_committed_time_ms",
-            "Time from the commit of other servers' writes until they are in the tree, in ms.",
+            "Time from the commit of other servers' writes until they are applied, in ms.",
             Moments::times(&times.others),
         ),
         counter("learner_proposal_received_count", "Proposals received as a follower.", times.proposals_received),
         counter("learner_commit_received_count", "Commits received as a learner.", times.commits_received),
-        counter("revalidate_count", "Learners' questions about sessions, as a leader.", counters.revalidated),
+        counter("revalidate_count", "Session revalidations handled as leader.", counters.revalidated),
         counter(
             "quit_leading_due_to_disloyal_voter",
-            "How often this server gave up leading because a voter looked for a leader again.",
+            "Times this server gave up leadership because a voter restarted the election.",
             counters.deserted,
         ),
     ];
@@ -157,18 +157,14 @@ fn acknowledgements(facts: &ServerFacts, replica: &ReplicaReport) -> Metric {
 pub(super) fn stages(stages: &Stages) -> Vec<Metric> {
     let of = |stage| Moments::of(stages.of(stage), 1e6);
     vec![
-        percentiles("prep_processor_queue_time_ms", "Time of writes in the stage queue, in ms.", of(Stage::Queue)),
-        summary("prep_process_time", "Time of writes in the stage sequence, in ms.", of(Stage::Sequence)),
-        percentiles(
-            "sync_processor_queue_and_flush_time_ms",
-            "Time of writes in the stage log, in ms.",
-            of(Stage::Log),
-        ),
-        percentiles("local_write_committed_time_ms", "Time of writes in the stage apply, in ms.", of(Stage::Apply)),
-        percentiles("write_final_proc_time_ms", "Time of writes in the stage reply, in ms.", of(Stage::Reply)),
+        percentiles("prep_processor_queue_time_ms", "Latency of the queue stage, in ms.", of(Stage::Queue)),
+        summary("prep_process_time", "Latency of the sequence stage, in ms.", of(Stage::Sequence)),
+        percentiles("sync_processor_queue_and_flush_time_ms", "Latency of the log stage, in ms.", of(Stage::Log)),
+        percentiles("local_write_committed_time_ms", "Latency of the apply stage, in ms.", of(Stage::Apply)),
+        percentiles("write_final_proc_time_ms", "Latency of the reply stage, in ms.", of(Stage::Reply)),
         counter(
             "prep_processor_request_queued",
-            "Writes of this server's clients that got their place in the order.",
+            "Writes of this server's clients that have been sequenced.",
             stages.of(Stage::Queue).count(),
         ),
     ]

@@ -148,13 +148,13 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
     let mode = replica.mode().unwrap_or("none");
     let mut all = vec![
         text("version", "The version of this server.", VERSION),
-        text("server_state", "The role of this server. none: it does not serve clients.", mode),
+        text("server_state", "The role of this server, or none if it is not serving clients.", mode),
     ];
     all.extend(clients(report, replica));
     all.extend([
-        gauge("pinned_threads", "Threads with a processor of their own (cpu.pin).", facts.host.processors.len()),
+        gauge("pinned_threads", "Threads pinned to a dedicated CPU (cpu.pin).", facts.host.processors.len()),
         gauge("busy_poll_us", "How long a core polls before it sleeps, in us.", facts.host.busy_poll.as_micros()),
-        gauge("memory_locked", "1 if the memory cannot be swapped out.", u8::from(facts.host.locks_memory)),
+        gauge("memory_locked", "1 if memory is locked (memory.lock).", u8::from(facts.host.locks_memory)),
     ]);
     if let Some(members) = &facts.members {
         let voters = members.all.values().filter(|member| !member.is_observer).count();
@@ -173,7 +173,7 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
     }
     all.extend(report.tls.iter().flat_map(|state| tls(state, report.wall_ms)));
     all.extend(report.peer_certificate.iter().map(|certificate| {
-        let help = "Days until the certificate for other servers and for operators expires.";
+        let help = "Days until the certificate for peer TLS and admin HTTPS expires.";
         gauge("quorum_tls_certificate_days_left", help, certificate.days_left(report.wall_ms))
     }));
     let certificates: Vec<_> = report.tls.iter().map(|tls| &tls.certificate).chain(&report.peer_certificate).collect();
@@ -188,7 +188,7 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
     all.extend(apache::stages(&stages));
     all.extend(Stage::ALL.map(|stage| Metric {
         name: "stage",
-        help: "Time of writes in each stage on their way through the server.",
+        help: "Write latency by stage of the request pipeline.",
         value: Value::Stage(stage, stages.of(stage).clone()),
     }));
     all
@@ -199,8 +199,8 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     let (latency, process, figures) = (all.latency(), process(), report.figures());
     vec![
         gauge("avg_latency", "Mean latency of all requests, in ms.", average_ms(latency.sum_us, latency.count)),
-        gauge("max_latency", "Longest latency of a request, in ms.", latency.max_us.div_ceil(1000)),
-        gauge("min_latency", "Shortest latency of a request, in ms.", latency.min_us / 1000),
+        gauge("max_latency", "Maximum request latency, in ms.", latency.max_us.div_ceil(1000)),
+        gauge("min_latency", "Minimum request latency, in ms.", latency.min_us / 1000),
         percentiles("readlatency", "Latency of reads, in ms.", Moments::times(&figures.reads)),
         percentiles("updatelatency", "Latency of writes, in ms.", Moments::times(&figures.writes)),
         counter("packets_received", "Requests received.", all.received),
@@ -208,30 +208,26 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
         counter("bytes_received_count", "Bytes of requests received.", all.received_bytes),
         counter("response_bytes", "Bytes of replies and events sent.", report.sent_bytes()),
         counter("watch_bytes", "Bytes of events sent.", all.event_bytes),
-        counter("connection_request_count", "Clients that asked for a session, a new or an old one.", all.handshakes),
-        counter("connection_drop_count", "Connections that their clients closed.", report.dropped()),
-        counter(
-            "connection_shed_count",
-            "Connections closed so that their clients go to other members.",
-            report.shed(),
-        ),
+        counter("connection_request_count", "Requests to create or resume a client session.", all.handshakes),
+        counter("connection_drop_count", "Connections closed by the client.", report.dropped()),
+        counter("connection_shed_count", "Connections closed to rebalance clients to other members.", report.shed()),
         gauge("num_alive_connections", "Client connections.", report.conn_count()),
         gauge("outstanding_requests", "Requests in progress.", report.outstanding()),
         gauge("znode_count", "Nodes in the tree.", replica.nodes),
         gauge("watch_count", "Watches of the clients of this server.", report.watches()),
         gauge("ephemerals_count", "Ephemeral nodes.", replica.ephemerals),
         gauge("approximate_data_size", "Bytes of all paths and data.", replica.bytes),
-        gauge("global_sessions", "Sessions: on a leader all, otherwise those of its own clients.", replica.sessions),
-        counter("connection_rejected", "Connections refused because there were too many.", report.refused()),
-        gauge("connection_token_deficit", "Tokens missing for new sessions.", replica.throttle.missing),
+        gauge("global_sessions", "All sessions on a leader; otherwise those of its own clients.", replica.sessions),
+        counter("connection_rejected", "Connections refused because of a connection limit.", report.refused()),
+        gauge("connection_token_deficit", "Token deficit of the connection throttle.", replica.throttle.missing),
         gauge(
             "connection_drop_probability",
-            "Share of new connections that is refused at random.",
+            "Probability that the connection throttle drops a new connection.",
             format_args!("{:.4}", replica.throttle.random_share),
         ),
         counter(
             "large_requests_rejected",
-            "Connections closed because there was no room for another large request.",
+            "Connections closed because a request would have exceeded largeRequestMaxBytes.",
             all.large_requests_rejected,
         ),
         counter("throttled_ops", "Requests refused after throttled_op_wait_time.", all.throttled),
@@ -244,16 +240,16 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
         ),
         Metric {
             name: "held_bytes",
-            help: "Memory held for others, by its limit: of the client, learner or core that holds most.",
+            help: "Bytes buffered under each memory limit, for the client, learner or core that uses the most.",
             value: Value::Each("limit", report.held().map(|held| (held.what.to_owned(), held.bytes as u64)).collect()),
         },
-        gauge("uptime", "Time since the start, in ms.", report.uptime_ms),
+        gauge("uptime", "Time since startup, in ms.", report.uptime_ms),
         gauge("open_file_descriptor_count", "Open files and connections.", report.descriptors.0),
         gauge("max_file_descriptor_count", "Limit of open files and connections.", report.descriptors.1),
-        gauge("process_resident_memory_bytes", "Memory that this process uses.", process.resident_bytes),
+        gauge("process_resident_memory_bytes", "Resident memory of this process.", process.resident_bytes),
         counter(
             "process_cpu_seconds_total",
-            "Processor time that this process has used, in s.",
+            "CPU time used by this process, in seconds.",
             format_args!("{:.3}", process.processor_time.as_secs_f64()),
         ),
     ]
@@ -265,7 +261,7 @@ fn tls(report: &TlsReport, wall_ms: i64) -> [Metric; 4] {
         gauge("tls_certificate_days_left", "Days until the server's certificate expires.", days_left),
         gauge("outstanding_tls_handshake", "TLS handshakes in progress.", report.in_progress),
         counter("unsuccessful_handshake", "TLS handshakes that failed.", report.failed),
-        counter("tls_handshake_exceeded", "TLS handshakes broken off because there were too many.", report.broken_off),
+        counter("tls_handshake_exceeded", "TLS handshakes aborted at the concurrency limit.", report.broken_off),
     ]
 }
 
@@ -273,8 +269,8 @@ fn ensemble(replica: &ReplicaReport, voters: usize, uptime_ms: u64) -> Vec<Metri
     let mut all = vec![
         gauge("quorum_size", "Members that vote.", voters),
         counter("proposal_count", "Proposals that this server has made as a leader.", replica.proposed),
-        counter("diff_count", "Learners that this server has sent transactions as a leader.", replica.synchronized.0),
-        counter("snap_count", "Learners that this server has sent a snapshot as a leader.", replica.synchronized.1),
+        counter("diff_count", "Learners that this server has synchronized from its log.", replica.synchronized.0),
+        counter("snap_count", "Learners that this server has synchronized by snapshot.", replica.synchronized.1),
         counter("looking_count", "Elections in which this server took part.", replica.elections.count),
         summary("election_time", "Time to elect a leader, in ms.", Moments::of(&replica.elections.times, 1e6)),
     ];
@@ -294,14 +290,14 @@ fn ensemble(replica: &ReplicaReport, voters: usize, uptime_ms: u64) -> Vec<Metri
             gauge("followers", "The same as synced_followers.", followers),
             gauge("synced_followers", "Synchronized learners that vote.", followers),
             gauge("synced_non_voting_followers", "Always 0: each learner is a voter or an observer.", 0),
-            gauge("pending_syncs", "Requests for a sync that wait.", replica.pending_syncs),
+            gauge("pending_syncs", "Pending sync requests.", replica.pending_syncs),
             gauge("synced_observers", "Synchronized learners that do not vote.", observers),
             gauge("last_proposal_size", "Bytes of the newest proposal, or -1.", last),
             gauge("min_proposal_size", "Bytes of the smallest proposal, or -1.", min),
             gauge("max_proposal_size", "Bytes of the largest proposal, or -1.", max),
             Metric {
                 name: "learner_queue_bytes",
-                help: "Bytes that a learner has not read yet.",
+                help: "Bytes in the send queue of a learner.",
                 value: each(|learner| Some(learner.queued_bytes)),
             },
             Metric {
@@ -318,14 +314,14 @@ fn storage(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) 
     let (log, times) = (replica.log, &replica.histograms);
     let snapshot = report.storage.newest_snapshot.unwrap_or_default();
     vec![
-        summary("dbinittime", "Time to restore the tree at start, in ms.", Moments::one(facts.restored_ms as f64)),
+        summary("dbinittime", "Time to restore the tree at startup, in ms.", Moments::one(facts.restored_ms as f64)),
         summary(
             "startup_txns_loaded",
-            "Transactions replayed from the log at start.",
+            "Transactions replayed from the log at startup.",
             Moments::one(facts.replayed as f64),
         ),
-        counter("stale_sessions_expired", "Sessions that ended because their clients were silent.", replica.expired),
-        counter("commit_count", "Transactions that became durable here.", log.records),
+        counter("stale_sessions_expired", "Sessions that expired after their timeout.", replica.expired),
+        counter("commit_count", "Transactions made durable on this server.", log.records),
         counter(
             "fsync_threshold_exceed_count",
             "Log writes that took longer than fsync.warningthresholdms.",
@@ -334,71 +330,67 @@ fn storage(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) 
         summary("fsynctime", "Time until a log write was durable, in ms.", Moments::of(&replica.syncs, 1e6)),
         summary("snapshottime", "Time to write a snapshot, in ms.", Moments::of(&replica.snapshots, 1e6)),
         summary("sync_processor_batch_size", "Transactions in one log write.", Moments::of(&times.batch_records, 1.0)),
-        counter("log_records", "Transactions that became durable here.", log.records),
+        counter("log_records", "Transactions made durable on this server.", log.records),
         counter("log_batches", "Log writes.", log.batches),
         counter("log_record_bytes", "Bytes of the logged transactions.", log.record_bytes),
         counter("log_written_bytes", "Bytes written to the log, including padding.", log.written_bytes),
-        counter("log_segments", "Log segments taken into use.", log.segments),
-        counter("log_segment_waits", "How often no log segment was ready.", log.segment_waits),
+        counter("log_segments", "Log segments put into use.", log.segments),
+        counter("log_segment_waits", "Times the log had to wait for a new segment.", log.segment_waits),
         counter("log_segment_failures", "Log segments that could not be created.", log.segment_failures),
         gauge(
             "log_distance_us",
-            "Shortest time between two log writes, in us. Above 0 while the host takes processor time away.",
+            "Write pacing: minimum interval between log writes, in us. Above 0 only under CPU steal.",
             replica.log_distance.as_micros() as u64,
         ),
         gauge("log_io_uring", "1 if the log is written with io_uring.", u8::from(replica.log_uses_io_uring)),
         gauge("log_bytes_left", "Bytes that fit into the log before it needs another segment.", replica.log_bytes_free),
-        gauge("log_backlog_bytes", "Bytes that wait to be written to the log.", replica.log_backlog),
+        gauge("log_backlog_bytes", "Bytes waiting to be written to the log.", replica.log_backlog),
         gauge(
             "write_window_bytes",
             "Bytes of the writes in flight. At 16 MiB further writes wait.",
             replica.write_window,
         ),
-        gauge("write_admission_bytes", "Bytes of the writes that wait for admission.", replica.waiting_writes),
+        gauge("write_admission_bytes", "Bytes of writes waiting for admission.", replica.waiting_writes),
         gauge("log_learner_bytes", "Bytes of the log that are kept only for learners.", replica.learner_log),
         gauge("log_waits_ms", "How long the oldest log write has been waiting, in ms.", replica.oldest_batch_wait_ms),
         gauge("log_disk_bytes_left", "Free space on the volume of the log.", report.storage.log.free),
         gauge("data_disk_bytes_left", "Free space on the volume of the snapshots.", report.storage.data.free),
         gauge(
             "directory_waits_ms",
-            "How long the directory of the log or that of the snapshots has not answered, in ms.",
+            "How long the log or snapshot directory has been unresponsive, in ms.",
             report.storage.waits(Duration::from_millis(report.uptime_ms)).as_millis(),
         ),
         counter("snapshot_failures", "Snapshots that could not be written.", replica.snapshot_failures),
-        counter("snapshot_error_count", "Requests for a snapshot over HTTP that failed.", report.downloads_failed[0]),
+        counter("snapshot_error_count", "Snapshot downloads over HTTP that failed.", report.downloads_failed[0]),
         counter(
             "snapshot_rate_limited_count",
-            "Requests for a snapshot over HTTP that came too early.",
+            "Snapshot downloads over HTTP that were rejected by the rate limit.",
             report.downloads_failed[1],
         ),
-        gauge("snapshot_bytes", "Size of the newest snapshot. 0: there is none.", snapshot.bytes),
+        gauge("snapshot_bytes", "Size of the newest snapshot, or 0 if there is none.", snapshot.bytes),
         gauge(
             "snapshot_age_seconds",
-            "Age of the newest snapshot. 0: there is none.",
+            "Age of the newest snapshot, or 0 if there is none.",
             match snapshot.taken_s {
                 0 => 0,
                 taken_s => (report.wall_ms / 1000 - taken_s).max(0),
             },
         ),
-        counter(
-            "scrub_read_bytes",
-            "Bytes of log and snapshots that were read to check them.",
-            replica.scrub.read_bytes,
-        ),
-        counter("scrub_passes", "Complete checks of log and snapshots.", replica.scrub.passes),
+        counter("scrub_read_bytes", "Bytes of log segments and snapshots read by scrubbing.", replica.scrub.read_bytes),
+        counter("scrub_passes", "Completed scrubs of the log and snapshots.", replica.scrub.passes),
         gauge(
             "scrub_age_seconds",
-            "Time since the last complete check of log and snapshots. 0: there was none since the start.",
+            "Time since the last completed scrub, or 0 if none has completed since startup.",
             replica.scrub.last_pass.map_or(0, |ended| (report.uptime_ms / 1000).saturating_sub(ended.as_secs()).max(1)),
         ),
         counter(
             "scrub_damaged_files",
-            "Files of log and snapshots that were damaged or missing.",
+            "Log segments and snapshots that were found corrupt or missing.",
             replica.scrub.damaged,
         ),
-        counter("scrub_repaired_files", "Those of them that a new snapshot has replaced.", replica.scrub.repaired),
-        histogram("log_write", "Time of a log write at the device.", Unit::Time, &times.write),
-        histogram("log_flush", "Time of a separate sync after a log write.", Unit::Time, &times.flush),
+        counter("scrub_repaired_files", "Corrupt or missing files replaced by a snapshot.", replica.scrub.repaired),
+        histogram("log_write", "Device latency of a log write.", Unit::Time, &times.write),
+        histogram("log_flush", "Latency of a separate sync after a log write.", Unit::Time, &times.flush),
         histogram("log_batch", "Transactions in one log write.", Unit::Records, &times.batch_records),
         histogram("log_batch", "Bytes of one log write, including padding.", Unit::Bytes, &times.batch_bytes),
         histogram("log_segment_wait", "Time that log writes waited for a segment.", Unit::Time, &times.segment_wait),

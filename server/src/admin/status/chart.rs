@@ -1,6 +1,6 @@
-//! Draws the last hour ([`super::course`]): two lines, and below them on the same axis what may explain them.
+//! Draws the last hour ([`super::course`]): throughput and write latency, and below them the events that may explain them.
 //!
-//! The pictures have no fixed size. They are as wide as the page allows, so they contain no text: names and scales stand beside
+//! The charts have no fixed size. They stretch to the width of the page, so they contain no text: labels and scales are next to
 //! them. One unit of the axis is a second. A server that started a moment ago has a shorter axis.
 //!
 //! **Not here**: what the marks look like (`status.css`).
@@ -45,11 +45,11 @@ pub(super) fn last_hour(course: &Course, report: &ServerReport) -> Markup {
             section aria-labelledby="hour" {
                 h2 id="hour" { "The last " (length) }
                 div.course {
-                    span { "requests a second" }
-                    (axis.picture("Requests a second", &axis.line(rates), ""))
+                    span { "requests per second" }
+                    (axis.picture("Requests per second", &axis.line(rates), ""))
                     div.scale { span style="top:0" { (short(top)) } span style="top:100%" { "0" } }
-                    span { "p99 of writes" }
-                    (axis.picture("The time that 99 of 100 writes took at most", &axis.line(p99), &latencies.grid(axis.length)))
+                    span { "p99 write latency" }
+                    (axis.picture("99th percentile of write latency", &axis.line(p99), &latencies.grid(axis.length)))
                     div.scale {
                         @for (down, label) in latencies.labels() { span style={ "top:" (down) "%" } { (label) } }
                     }

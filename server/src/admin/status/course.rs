@@ -1,7 +1,7 @@
-//! The course of the last hour, for whoever asks what happened ten minutes ago: throughput, latency of writes, and events that
+//! Time series of the last hour for the status page: throughput, write latency, and events that
 //! may explain them.
 //!
-//! A sample compares two reports. So it has everything between them, however short it was.
+//! A sample is the difference between two reports, so it includes every event between them, however brief.
 //!
 //! **Invariant**: memory is bounded. The samples of an hour take 50 KB.
 //!
