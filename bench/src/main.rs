@@ -1,16 +1,16 @@
-//! `corral-bench`: measures how fast a coordination server is, and where the time goes.
+//! `corral-bench`: benchmarks coordination servers and their disks, and shows where the time goes.
 //!
-//! `disks` compares disk configurations. `probe` measures what the disk of a directory can do, and `predict` foretells
-//! how fast servers would be there. `doctor` finds out what makes commits slow on this machine. `load` puts any server
-//! that speaks the ZooKeeper protocol under load. `capture` records what the clients of a service ask for, and `replay`
-//! puts another one under the same load. `report` shows a saved result as a page, and `compare` says what changed
-//! between two. `powercut` finds out whether a disk keeps its word when the power is cut.
+//! `disks` compares disk configurations. `probe` measures the disk of a directory, and `predict` estimates server
+//! performance on it. `doctor` diagnoses slow commits on this machine. `load` benchmarks any server that speaks the
+//! ZooKeeper protocol. `capture` records the requests of a service's clients, and `replay` sends the same load to
+//! another service. `report` renders a saved result as HTML, and `compare` shows what changed between two results.
+//! `powercut` tests whether a disk keeps acknowledged writes through a power loss.
 //!
 //! The modules from the bottom up. Each uses only modules listed above it:
-//! - [`statistics`]: what measured times say;
+//! - [`statistics`]: statistical analysis of the measurements;
 //! - [`terminal`]: arguments, interrupts, and where a report goes;
 //! - [`host`]: the facts about a machine, and what is wrong with it;
-//! - [`powercut`]: finds out whether a disk keeps its word;
+//! - [`powercut`]: tests durability under power loss;
 //! - [`probe`], [`load`]: measure a disk, and a server;
 //! - [`capture`], [`disks`], [`doctor`]: commands that build on these two;
 //! - [`saved`]: reads the reports that they have written;
@@ -70,7 +70,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 use terminal::output::say;
 
-/// Measures coordination servers that speak the ZooKeeper protocol
+/// Benchmark coordination servers that speak the ZooKeeper protocol
 #[derive(Debug, Parser)]
 #[command(name = "corral-bench", version)]
 struct Cli {
@@ -80,26 +80,25 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Compare disk configurations: run a server for each combination, and put each under the same load
+    /// Compare disk configurations by running a server on each one under the same load
     Disks(Box<DisksOptions>),
-    /// Find out what makes a server's commits slow or unsafe on this machine, and what to do about it
+    /// Diagnose what makes commits slow or unsafe on this machine, and recommend fixes
     Doctor(DoctorOptions),
     /// Put a server under load and measure throughput and latency
     Load(Box<LoadOptions>),
-    /// Record what the clients of a service ask for, as a proxy in front of its servers
+    /// Record the requests of a service's clients by acting as a proxy in front of its servers
     Capture(CaptureOptions),
-    /// Put a server under the load of a captured file
+    /// Replay a captured workload against a server
     Replay(Box<ReplayOptions>),
-    /// Measure a directory's disk: the floor, which is the least time that a durable write takes there. Or measure the way to
-    /// another host
+    /// Measure a disk's floor (the minimum latency of a durable write), or the network path to another host
     Probe(ProbeOptions),
-    /// Foretell how fast one server and three servers are on a disk, without running a server
+    /// Predict the performance of one server and of a three-server ensemble on a disk, without running a server
     Predict(PredictOptions),
-    /// Find out whether a disk loses acknowledged writes when you pull the plug
+    /// Test whether a disk loses acknowledged writes on power loss
     Powercut(PowercutOptions),
-    /// Show a saved report of `disks` or `load` as an HTML page, or one of `disks` as a picture or a row of Markdown
+    /// Render a saved `disks` or `load` report as HTML, or a `disks` report as an SVG image or a Markdown table row
     Report(ReportOptions),
-    /// Say what changed between two saved reports
+    /// Show what changed between two saved reports
     Compare(CompareOptions),
     /// Run the server of one cell until standard input ends
     #[command(hide = true)]
@@ -111,11 +110,11 @@ enum Command {
 
 /// What to type first. All options are in `--help`.
 const FIRST: &str = "\
-corral-bench disks                   the fastest way to write the log here (20 s for a first verdict, 3 min for all)
-corral-bench disks DIR DIR           the better one of two disks (1 min)
-corral-bench probe --quick DIR...    the least time of a durable write on each disk (5 s each)
-corral-bench load --hosts HOST:2181  how fast a running server is (12 s)
-corral-bench --help                  everything else
+corral-bench disks                   find the fastest I/O mode for the log (first result in 20 s, all in 3 min)
+corral-bench disks DIR DIR           compare two disks (1 min)
+corral-bench probe --quick DIR...    measure the minimum durable write latency of each disk (5 s each)
+corral-bench load --hosts HOST:2181  benchmark a running server (12 s)
+corral-bench --help                  list all commands
 ";
 
 fn main() -> ExitCode {

@@ -1,6 +1,6 @@
 //! Conditions such as `p99 > 10%`, which decide the exit code.
 //!
-//! **Invariant**: a condition holds only if the repeats show that the change is no chance.
+//! **Invariant**: a condition holds only if the change is statistically significant.
 //!
 //! **Not here**: finding the change ([`crate::statistics::change`]).
 

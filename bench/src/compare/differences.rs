@@ -1,6 +1,6 @@
-//! Differences between the machines and the settings of two sides. They explain a change better than any figure.
+//! Differences between the machines and the settings of two sides. They explain a change better than any metric.
 //!
-//! **Invariant**: what is different in every run is no difference: times, random names and ports.
+//! **Invariant**: values that differ in every run are ignored: times, random names and ports.
 //!
 //! **Not here**: which facts there are ([`facts`]).
 

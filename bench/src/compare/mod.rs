@@ -6,8 +6,8 @@
 //!                          └─ subjects ─ change ─ table, conditions
 //! ```
 //!
-//! **Invariants**: a difference in the machines or the settings is named before any figure, and so is a run that is left out.
-//! A condition never holds by chance only.
+//! **Invariants**: differences in the machines or the settings, and runs that are left out, are listed before any
+//! result. A condition holds only for a statistically significant change.
 //!
 //! **Not here**: comparing configurations within one run (`disks` does that).
 
@@ -33,13 +33,13 @@ use subjects::{Metrics, Side, subjects};
 #[command(
     override_usage = "corral-bench compare [OPTIONS] BEFORE.json AFTER.json\n       \
                       corral-bench compare [OPTIONS] BEFORE.json... -- AFTER.json...",
-    after_help = "With several files on each side, each file is one repeat. With one file on each side, its rounds are the repeats. \
-                  A change can be told from chance if each side has at least four repeats. Runs that were interrupted or are not \
-                  valid are left out, and so is the second file of the same run.\n\n\
-                  A condition compares the change of p50, p90, p99, p99.9 or ops (per second) with a limit: 'p99 > 10%' or \
-                  'ops < -5%'. It does not hold if the repeats show that the change can be chance. With too few repeats it cannot \
-                  be used.\n\n\
-                  Exit codes: 0 if no condition holds, 1 if one holds, 2 for files or options that cannot be used."
+    after_help = "With several files on each side, each file is one repeat. With one file on each side, its \
+                  rounds are the repeats. Testing a change for significance requires at least four repeats on \
+                  each side. Interrupted runs, invalid runs and duplicate files of the same run are left out.\n\n\
+                  A condition compares the change in p50, p90, p99, p99.9 or ops (per second) with a limit: 'p99 \
+                  > 10%' or 'ops < -5%'. It holds only if the change is also statistically significant. With too \
+                  few repeats, it cannot be evaluated.\n\n\
+                  Exit codes: 0 if no condition holds, 1 if one holds, 2 for invalid files or options."
 )]
 pub(crate) struct CompareOptions {
     /// JSON reports from before the change
@@ -63,7 +63,10 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<(), String>, String
         _ => return Err("expected two files, or two groups of files with -- between them".into()),
     };
     if let Some(option) = after.iter().find(|file| file.to_string_lossy().starts_with("--")) {
-        return Err(format!("{} stands behind --, where only files can be: put the options first", option.display()));
+        return Err(format!(
+            "{} comes after --, where only files are allowed: put the options first",
+            option.display()
+        ));
     }
     let comparison = Comparison::new(Fit::of(read(before)?, read(after)?)?)?;
     if let Some(unknown) = options.fail_if.iter().find(|it| comparison.changes(it.metric).next().is_none()) {
@@ -202,7 +205,7 @@ impl Comparison {
             line(&format!("{name:<names$}{metric:<8} {before:>13} {after:>13} {change:>9} {interval:>20}  {word}"));
         };
         row("", [""; 6]);
-        row("", ["", "before", "after", "change", "95 % interval", ""]);
+        row("", ["", "before", "after", "change", "95% CI", ""]);
         let mut above = "";
         for (name, it) in &listed {
             let (unit, decimals) = if it.metric == Metric::Ops { ("/s", 0) } else { (" us", 1) };
@@ -211,7 +214,7 @@ impl Comparison {
             let word = match it.change.interval {
                 None => "too few repeats",
                 Some(_) if it.change.is_certain() => "changed",
-                Some(_) => "no change shown",
+                Some(_) => "not significant",
             };
             let (metric, change) = (format!("{}{unit}", it.metric), percent(it.change.ratio));
             let cells =
@@ -224,16 +227,19 @@ impl Comparison {
             let others = count - listed.len();
             // At 95 %, one of twenty intervals is wrong.
             let chance = match known {
-                0 => "with too few repeats, any change can be chance".to_owned(),
+                0 => "there are too few repeats to test for significance".to_owned(),
                 known => {
-                    format!("about {} of the {known} with an interval can be listed by chance", known.div_ceil(20))
+                    format!(
+                        "about {} of the {known} with a confidence interval may be false positives",
+                        known.div_ceil(20)
+                    )
                 }
             };
-            line(&format!("\n{others} other figures show no change; {chance}"));
+            line(&format!("\n{others} other metrics show no significant change; {chance}"));
         }
         if self.by_round {
             line(
-                "the rounds of a run share the state of its machine, so two runs can differ without a change: repeat both",
+                "the rounds of one run are not independent, so two runs can differ without a real change: repeat both",
             );
         }
         out

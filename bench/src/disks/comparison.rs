@@ -1,6 +1,6 @@
 //! A running comparison: measures pass by pass, and collects the results.
 //!
-//! **Invariants**: a cell that failed once is not tried again, and has no figures. A pass that is interrupted counts
+//! **Invariants**: a cell that failed once is not tried again, and has no results. A pass that is interrupted counts
 //! for nobody, except in a steady run, which compares nothing within rounds.
 //!
 //! **Not here**: one measurement ([`super::visit`]); what the results say ([`super::report`]).

@@ -1,4 +1,4 @@
-//! Reduces the rounds of a cell under one load to figures.
+//! Computes the summary statistics of a cell under one load from its rounds.
 //!
 //! **Invariants**: every round has the same weight in the percentiles. They are missing if too few writes decide them.
 //! Writes per second and the parts of a write's time are medians of the rounds. Times are in µs.
@@ -276,8 +276,8 @@ pub(crate) struct Figures {
 }
 
 /// Why a row has no p99.9 and no max.
-pub(crate) const TOO_SHORT: &str = "no p99.9 and no max: these loads ended before the server changed to another segment of its log, and slow \
-     writes come with that; a longer --duration shows them";
+pub(crate) const TOO_SHORT: &str = "no p99.9 and no max: these loads ended before a log segment rollover, which \
+                                    causes slow writes; use a longer --duration to include one";
 
 impl Figures {
     /// The highest latency, if it is that of a server that runs for long.

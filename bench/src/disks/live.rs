@@ -4,7 +4,7 @@
 //! **Invariants**: everything goes to standard error, and nothing of it stays on a terminal. The table fits into a window: lines are
 //! cut, and so are long tables.
 //!
-//! **Not here**: what the rounds say ([`super::ranking`], [`super::verdict`]).
+//! **Not here**: the statistical comparison ([`super::ranking`], [`super::verdict`]).
 
 #![expect(clippy::disallowed_methods, reason = "a line says when it was written")]
 
@@ -118,7 +118,7 @@ fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) ->
         let (p50, rate) = (grouped(row.figures.p50_us, 1), grouped(row.figures.ops_per_s, 0));
         line(&format!("{} {name}", mark(table, row.cell, cells)), [&p50, &p99, &rate, &ratio])
     };
-    let head = line(&title(table), ["p50 us", "p99 us", "writes/s", "x winner (95 %)"]);
+    let head = line(&title(table), ["p50 us", "p99 us", "writes/s", "vs best (95% CI)"]);
     let more = (names.len() > shown).then(|| format!("  and {} more", names.len() - shown));
     [head].into_iter().chain(table.rows.iter().zip(&names).take(shown).map(row)).chain(more).collect()
 }

@@ -75,9 +75,9 @@ fn add(table: &Table, prefix: &str, arguments: &mut Vec<String>) -> Result<(), S
                 arguments.extend(is.then_some(option));
                 continue;
             }
-            (Some(ArgAction::SetTrue), _) => return Err(format!("{key}: the value is true or false")),
+            (Some(ArgAction::SetTrue), _) => return Err(format!("{key}: expected true or false")),
             // The command line would take the last one, and say nothing.
-            (Some(ArgAction::Set), [_, _, ..]) => return Err(format!("{key}: only one value is possible")),
+            (Some(ArgAction::Set), [_, _, ..]) => return Err(format!("{key}: only one value is allowed")),
             _ => {}
         }
         for value in values {
@@ -86,7 +86,7 @@ fn add(table: &Table, prefix: &str, arguments: &mut Vec<String>) -> Result<(), S
                 Value::Integer(number) => number.to_string(),
                 Value::Float(number) => number.to_string(),
                 Value::Boolean(is) => is.to_string(),
-                _ => return Err(format!("{key}: a value is text, a number, true, false, or a list of these")),
+                _ => return Err(format!("{key}: expected a string, a number, a boolean, or a list of these")),
             };
             arguments.push(format!("{option}={value}"));
         }
@@ -149,9 +149,9 @@ mod tests {
             ("log.pipelineDpth = 1", "unknown key log.pipelineDpth; did you mean log.pipelineDepth?"),
             ("Rounds = 1", "unknown key Rounds; did you mean rounds?"),
             ("colour = 'red'", "unknown key colour"),
-            ("load = [[1]]", "load: a value is"),
-            ("no-html = 'yes'", "no-html: the value is true or false"),
-            ("rounds = [1, 2]", "rounds: only one value is possible"),
+            ("load = [[1]]", "load: expected a string"),
+            ("no-html = 'yes'", "no-html: expected true or false"),
+            ("rounds = [1, 2]", "rounds: only one value is allowed"),
             ("matrix = 'x'", "matrix: not allowed"),
             ("load = 1\nload =", "line 2: "),
         ] {

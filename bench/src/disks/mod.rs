@@ -71,17 +71,17 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
             && let Err(why) = apache::check(jars)
         {
             // The report says it again, but nobody should wait for that.
-            say(&format!("WARNING: left out: {why}"));
+            say(&format!("WARNING: skipped: {why}"));
         }
     }
     let stop = interrupt::listen(Second::HasNoEffect)?;
     if IS_DEBUG {
-        say("WARNING: this is a debug build, its figures are meaningless (use cargo build --release)");
+        say("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
     }
     let output = Output::open(options.json.as_deref())?;
     let page = options.html.as_deref().map(PageFile::open).transpose()?;
     if !options.no_html && page.is_none() && tempfile::tempfile_in(".").is_err() {
-        say("no page with charts can be written in this directory: name its file with --html");
+        say("cannot write the HTML report in this directory: choose a file with --html");
     }
     let report = compare(options, plan, &stop);
     // If everything failed for one reason, the error says all.
@@ -135,11 +135,11 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
     let all = comparison.entries();
     if !all.is_empty() {
         // The report says it again, but that can be an hour later.
-        comparison.unusable().for_each(|why| say(&format!("WARNING: left out: {why}")));
+        comparison.unusable().for_each(|why| say(&format!("WARNING: skipped: {why}")));
     }
     if options.steady.is_some() {
         let seconds = options.duration.as_secs_f64() * (passes.len() * all.len()) as f64;
-        say(&format!("this takes {}; an interrupt ends it with a report", steady::length(seconds)));
+        say(&format!("this takes {}; press Ctrl-C to stop early with a report", steady::length(seconds)));
     }
     let seed = seed(options.seed);
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());

@@ -1,4 +1,4 @@
-//! The words for the ways to write the log, such as `uring-direct/dsync`, explained for those who meet them in a report.
+//! Short explanations of the I/O mode names, such as `uring-direct/dsync`, for the legend of a report.
 //!
 //! **Not here**: how the modes work (`engine/README.md`), and which one is best.
 
@@ -8,13 +8,13 @@ type Words = [(&'static str, &'static str)];
 const IO: &Words = &[
     ("uring-direct", "io_uring, no page cache"),
     ("uring-buffered", "io_uring, page cache"),
-    ("pwrite", "plain calls, page cache"),
+    ("pwrite", "system calls, page cache"),
 ];
 /// How they become durable.
 const SYNC: &Words = &[
-    ("dsync", "a write ends when it is durable"),
+    ("dsync", "a write returns once durable"),
     ("fdatasync", "a sync follows each write"),
-    ("fsync", "a sync with times follows"),
+    ("fsync", "also syncs timestamps"),
     ("none", "not durable"),
 ];
 
@@ -35,7 +35,7 @@ mod tests {
     #[test]
     fn only_the_words_of_the_report_are_explained() {
         let found = explained(["pwrite/dsync log.pipelineDepth=2", "auto/auto", "apache"].into_iter());
-        assert_eq!(found, ["pwrite: plain calls, page cache", "dsync: a write ends when it is durable"]);
+        assert_eq!(found, ["pwrite: system calls, page cache", "dsync: a write returns once durable"]);
         let all: Vec<&str> = IO.iter().chain(SYNC).map(|(word, _)| *word).collect();
         assert!(explained(all.into_iter()).iter().all(|line| line.len() < 150));
     }

@@ -23,13 +23,13 @@ use std::thread::{self, JoinHandle};
 /// What disturbs the disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Noise {
-    /// Nothing.
+    /// No background activity.
     None,
-    /// Another program writes to the disk of the log, and syncs.
+    /// Another program writes and syncs on the log disk.
     Writer,
-    /// Another program fills the disk of the log up, and frees a part of it again.
+    /// Another program repeatedly fills the log disk and frees part of it.
     Filler,
-    /// The server takes one snapshot after the other.
+    /// The server takes snapshots continuously.
     Snapshots,
 }
 
@@ -84,14 +84,18 @@ impl Neighbour {
             Noise::None | Noise::Snapshots => Ok(None),
             Noise::Writer => Neighbour::repeat(writer(file()?)).map(Some),
             Noise::Filler if is_in_memory(dir) => {
-                Err(format!("{} is in memory, which filler must not fill up", dir.display()))
+                Err(format!("{} is in memory, so --noise filler cannot be used on it", dir.display()))
             }
             Noise::Filler => {
                 let (file, at_rest) = (file()?, RESERVE + SWING);
                 let free = free_bytes(dir).map_err(explain)?;
-                let free = free.ok_or_else(|| format!("{} does not say how much is free", dir.display()))?;
+                let free = free.ok_or_else(|| format!("cannot determine the free space of {}", dir.display()))?;
                 let room = free.checked_sub(at_rest).ok_or_else(|| {
-                    format!("{} has less than {} GiB free, which filler needs", dir.display(), at_rest >> 30)
+                    format!(
+                        "{} has less than {} GiB free, the minimum for --noise filler",
+                        dir.display(),
+                        at_rest >> 30
+                    )
                 })?;
                 Neighbour::repeat(filler(file, dir.to_owned(), room).map_err(explain)?).map(Some)
             }

@@ -30,23 +30,28 @@ const MEASUREMENTS_MAX: usize = 1000;
 #[derive(Clone, Debug, clap::Args)]
 #[command(
     args_override_self = true,
-    after_help = "With several directories, this finds the better disk; with one or none, the best way to write the log there, in \
-                  under three minutes. The first load comes first, so after about 20 seconds Ctrl-C ends the run with a verdict.\n\n\
-                  Values may be lists, separated by commas. Every combination of directories, --log-io, --log-sync and the values of \
-                  each -o is a cell. Each cell is measured with a new server process in every round. It uses new directories inside \
-                  those that you name, and removes them afterwards.\n\n\
-                  Cells are compared in the same rounds. Each interval is so wide that a cell wins alone by luck in at most 5 % of \
-                  all runs: with six cells, this takes 98 % for each. A missing = is less sure: by luck, one of several equal cells can \
-                  lack it.\n\n\
-                  Exit codes: 0 if at least one cell was measured, 1 if none was, 2 for invalid options. The report names every cell \
-                  that failed, with the reason."
+    after_help = "With several directories, this command finds the fastest disk. With one or none, it finds the \
+                  best I/O mode for the log, in under three minutes. The first load is measured first, so after \
+                  about 20 seconds you can press Ctrl-C and still get a result.\n\n\
+                  Values may be comma-separated lists. Each combination of directories, --log-io, --log-sync and \
+                  -o values is called a cell. Every round measures every cell with a new server process. The \
+                  servers use temporary directories inside those that you name, and these are removed \
+                  afterwards.\n\n\
+                  Cells are compared within rounds. The column 'vs best (95% CI)' is a cell's ratio to the best \
+                  cell, with a 95 % family-wise confidence interval. Family-wise means that the level applies to \
+                  the comparison as a whole: a cell is named the sole winner by chance in at most 5 % of runs. \
+                  With six cells, each individual interval is therefore a 98 % interval. The mark = means not \
+                  significantly different from the best. Its absence is weaker evidence: one of several \
+                  equivalent cells may be reported as slower by chance.\n\n\
+                  Exit codes: 0 if at least one cell was measured, 1 if none was, 2 for invalid options. The \
+                  report lists every cell that failed, with the reason."
 )]
 pub(crate) struct DisksOptions {
-    /// Directories to compare. With several, a server picks how it writes the log in each [default: the current directory]
+    /// Directories to compare. With several, the server selects the I/O mode for each [default: the current directory]
     #[arg(value_name = "DIR")]
     pub dirs: Vec<PathBuf>,
 
-    /// Directory for logs; may be repeated. Unlike DIR, several of them are compared in every mode
+    /// Log directory; may be repeated. Unlike with DIR, each one is measured in every I/O mode
     #[arg(long, value_name = "DIR")]
     pub log_dir: Vec<PathBuf>,
 
@@ -54,17 +59,17 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "DIR")]
     pub data_dir: Vec<PathBuf>,
 
-    /// How the log is written: uring-direct (io_uring, past the page cache), uring-buffered (io_uring, through it), pwrite
-    /// (plain calls, through it), or auto [default: the first three; with several DIR or --steady auto]
+    /// How the log is written: uring-direct (io_uring, bypassing the page cache), uring-buffered (io_uring, buffered),
+    /// pwrite (ordinary system calls, buffered), or auto [default: the first three; auto with several DIRs or --steady]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub log_io: Vec<String>,
 
-    /// How writes become durable: dsync (each write ends when it is), fdatasync or fsync (a sync follows), none, or auto
-    /// [default: dsync,fdatasync; with several DIR or --steady auto]
+    /// How writes are made durable: dsync (a write returns only once it is durable), fdatasync or fsync (a sync call
+    /// follows each write), none, or auto [default: dsync,fdatasync; auto with several DIRs or --steady]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub log_sync: Vec<String>,
 
-    /// Any other setting of the server, with one or more values; may be repeated
+    /// Any other server setting, with one or more values; may be repeated
     #[arg(short = 'o', long = "option", value_name = "KEY=LIST", value_parser = parse_setting)]
     pub settings: Vec<String>,
 
@@ -78,7 +83,7 @@ pub(crate) struct DisksOptions {
     #[arg(long = "load", value_name = "LIST", value_delimiter = ',')]
     pub loads: Vec<Load>,
 
-    /// With --outstanding: the loads of earlier versions, one request at a time and this one. They are `--load 1x1,NxM`
+    /// Legacy option: --connections N with --outstanding M is equivalent to `--load 1x1,NxM`
     #[arg(long, value_name = "N", hide = true, conflicts_with = "loads", value_parser = parse_count::<100_000>)]
     pub connections: Option<usize>,
 
@@ -86,44 +91,43 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "M", hide = true, conflicts_with = "loads", value_parser = parse_count::<1_000_000>)]
     pub outstanding: Option<usize>,
 
-    /// Number of nodes that the tree has before the first load
+    /// Number of nodes to create before the first load
     #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "0")]
     pub nodes: Vec<usize>,
 
-    /// What else uses the disks: none; writer, a program that writes and syncs on the disk of the log; filler, one that
-    /// fills this disk up to its last GiB, again and again; snapshots, one after the other (needs --nodes). Without a
-    /// value: none,writer
+    /// Background disk activity: none; writer (writes and syncs on the log disk); filler (repeatedly fills the log disk
+    /// until 1 GiB is free); snapshots (continuous snapshots; requires --nodes). Without a value: none,writer
     #[arg(long, value_name = "LIST", value_delimiter = ',', num_args = 0..=1, default_value = "none",
         default_missing_value = "none,writer", hide_possible_values = true)]
     pub noise: Vec<Noise>,
 
-    /// Load each cell once for this time, and say when it became slower, and why: burst credits that are used up, full caches, flash
-    /// that is tidied up. Without a value: 30m
+    /// Run each cell once under sustained load for this long, and report when and why it slowed down, for example
+    /// because of exhausted burst credits, a full cache or flash garbage collection. Without a value: 30m
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "30m", value_parser = parse_steady,
         conflicts_with_all = ["rounds", "duration"])]
     pub steady: Option<Steady>,
 
-    /// Read options from this TOML file. Its keys are the long names of these options, and the server's settings
+    /// Read options from this TOML file. Its keys are the long names of these options, and server settings
     #[arg(long, value_name = "FILE")]
     pub matrix: Option<PathBuf>,
 
-    /// Number of rounds; each round measures everything once. More rounds show smaller differences
+    /// Number of rounds; each round measures everything once. More rounds detect smaller differences
     #[arg(long, value_name = "N", default_value = "10", value_parser = parse_count::<1000>)]
     pub rounds: usize,
 
-    /// Length of each load. A p99.9 needs 10,000 writes in all rounds together
+    /// Duration of each load. A p99.9 requires 10,000 writes across all rounds
     #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = parse_duration)]
     pub duration: Duration,
 
-    /// Length of the warm-up before each load
+    /// Duration of the warm-up before each load
     #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration)]
     pub warmup: Duration,
 
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, value_name = "BYTES", default_value = "100", value_parser = parse_value_size)]
     pub value_size: usize,
 
-    /// Seed for the order of the measurements and for the written data. The report names it [default: random]
+    /// Seed for the order of the measurements and for the written data. It is shown in the report [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 
@@ -131,11 +135,11 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
 
-    /// Write the page with charts to this file [default: a new file in the current directory]
+    /// Write the HTML report to this file [default: a new file in the current directory]
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 
-    /// Write no page with charts
+    /// Do not write an HTML report
     #[arg(long, conflicts_with = "html")]
     pub no_html: bool,
 }
@@ -150,7 +154,7 @@ pub(crate) enum Steady {
 
 fn parse_steady(text: &str) -> Result<Steady, String> {
     match parse_duration(text) {
-        Ok(time) if time.is_zero() => Err("a steady run needs some time, such as 10m".to_owned()),
+        Ok(time) if time.is_zero() => Err("--steady needs a longer duration, such as 10m".to_owned()),
         Ok(time) => Ok(Steady::Time(time)),
         Err(_) if text.contains('/') || Path::new(text).is_dir() => Ok(Steady::Dir(text.into())),
         Err(why) => Err(why),
@@ -217,7 +221,7 @@ impl DisksOptions {
         let scene = |nodes: &usize, noise: &Noise| Scene { nodes: *nodes, noise: *noise };
         let scenes = once(self.nodes.iter().flat_map(|nodes| self.noise.iter().map(move |noise| scene(nodes, noise))));
         if scenes.contains(&Scene { nodes: 0, noise: Noise::Snapshots }) {
-            return Err("--noise snapshots needs a tree: add --nodes 100000".into());
+            return Err("--noise snapshots needs a populated tree: add --nodes 100000".into());
         }
         let loads = once(self.loads());
         let count = cells.len() * scenes.len() * loads.len();

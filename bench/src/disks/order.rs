@@ -1,7 +1,7 @@
-//! The order of the work: first everything that a verdict needs.
+//! The measurement schedule, which puts everything needed for a first result at the start.
 //!
-//! In the first rounds, only the main load is measured, which is the first one. So a few seconds are enough to compare all
-//! configurations, and whoever stops the run then has a report. The other loads of these rounds follow.
+//! The first rounds measure only the main (first) load. A few seconds are then enough to compare all configurations, so
+//! a run that is interrupted early still has a report. The other loads of these rounds follow.
 //!
 //! **Invariant**: in the end, every round has measured every configuration under every load.
 //!

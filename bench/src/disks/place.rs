@@ -163,7 +163,7 @@ impl Place {
             add(format_args!(" ({model})"));
         }
         if let (Some(floor), Some(echo)) = (&self.floor, self.echo_p50_us) {
-            let paced = floor.paced_p50_us.map_or(String::new(), |paced| format!(", {paced} us after a pause"));
+            let paced = floor.paced_p50_us.map_or(String::new(), |paced| format!(", {paced} us after idling"));
             add(format_args!("; floor {} us ({}{paced}) + TCP echo {echo} us", floor.p50_us, floor.mode));
         }
         if let Some(why) = &self.why_no_floor {
@@ -173,7 +173,7 @@ impl Place {
             add(format_args!("; NOT DURABLE: {why}"));
         }
         if self.file_system.as_ref().is_some_and(FileSystem::is_served) {
-            add(format_args!("; not a device of this host"));
+            add(format_args!("; not a local device"));
         }
         out
     }

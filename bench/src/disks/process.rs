@@ -58,7 +58,7 @@ pub(crate) fn attached(options: &AttachedOptions) -> Result<(), String> {
     let mut input = [PollFd::new(&stdin, PollFlags::empty())];
     poll(&mut input, Some(&Timespec::default())).map_err(|error| error.to_string())?;
     if input[0].revents().contains(PollFlags::HUP) {
-        return Err("the program that started this one has ended".to_owned());
+        return Err("the parent process has exited".to_owned());
     }
     let program = &options.command[0];
     let error = Command::new(program).args(&options.command[1..]).exec();
@@ -146,7 +146,7 @@ impl Process {
 
     /// Why it failed: the last line that it said.
     pub(crate) fn why_failed(&self) -> String {
-        self.last_line().unwrap_or_else(|| "the server ended without a message".to_owned())
+        self.last_line().unwrap_or_else(|| "the server exited without a message".to_owned())
     }
 
     /// The last line that it said. Java adds indented lines, which say where in the program an error occurred.

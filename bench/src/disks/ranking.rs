@@ -1,7 +1,8 @@
 //! Compares the cells of a comparison under one load, and the disks below them.
 //!
-//! The usual write decides, or the throughput if many are in flight. Of cells that the rounds cannot tell apart, the one that
-//! stalls less wins. The cell with the shortest tail of all is named as well, because it need not be a fast one.
+//! Cells are ranked by median latency, or by throughput if many writes are in flight. Among cells that are not
+//! significantly different, the one that stalls less wins. The cell with the lowest tail latency is also reported,
+//! because it need not be one of the fastest.
 //!
 //! **Invariants**: a cell that is not durable never wins. Scripts rely on the names of the fields.
 //!

@@ -1,8 +1,8 @@
-//! The result of a comparison, and what makes it doubtful. Its tables ([`super::tables`]), its JSON and its page come from one
+//! The result of a comparison, and the warnings about it. Its tables ([`super::tables`]), its JSON and its page come from one
 //! [`Report`], which is also what a saved file is read into.
 //!
 //! **Invariants**: scripts rely on the names in the JSON. Every cell is in `cells`. A cell that failed is in `failures`
-//! and has no figures. A field that released versions did not write has a default, so that their reports open.
+//! and has no results. A field that released versions did not write has a default, so that their reports open.
 //!
 //! **Not here**: measuring; comparing the cells ([`super::ranking`]).
 
@@ -108,10 +108,10 @@ const WRITES_MIN: f64 = 1_000.0;
 
 /// What the load generator can say about a measurement. The asked rate is a matter of single cells.
 const DOUBTS: [(Kind, &str); 5] = [
-    (Kind::GeneratorBusy, "the load generator was the limit, so the servers may be faster"),
-    (Kind::GeneratorLate, "the load generator sent writes too late, which is a part of their latencies"),
-    (Kind::SharedCores, "servers and load generator took each other's cores, so the servers may be faster"),
-    (Kind::Outage, "no reply came for more than a second"),
+    (Kind::GeneratorBusy, "the load generator was the bottleneck, so the servers may be faster"),
+    (Kind::GeneratorLate, "the load generator sent writes late, and the delay is included in their latencies"),
+    (Kind::SharedCores, "the servers and the load generator competed for CPUs, so the servers may be faster"),
+    (Kind::Outage, "no reply arrived for more than a second"),
     (Kind::Errors, "more writes failed than succeeded"),
 ];
 
@@ -145,7 +145,8 @@ impl Report {
                 table.rows.iter().filter(|row| row.figures.errors * 100 > row.figures.writes)
             {
                 let (errors, load, name) = (figures.errors, &table.load, self.name(*cell));
-                lines.push(format!("{errors} writes failed under {load} with {name}, and {} did not", figures.writes));
+                lines
+                    .push(format!("{errors} writes failed under {load} with {name}, and {} succeeded", figures.writes));
             }
         }
         lines
@@ -156,7 +157,8 @@ impl Report {
         let Parameters { warmup_s, duration_s, .. } = self.parameters;
         let is_early = warmup_s + duration_s / 2.0 < REUSE_AFTER_S;
         (is_early && self.tables.iter().any(Table::compares_throughput)).then_some(
-            "a new server has no old log segments to reuse, so it is slower at full load; --warmup 3s leaves that out",
+            "a new server has no old log segments to reuse, so it is slower at full load; --warmup 3s \
+             excludes this phase",
         )
     }
 
@@ -193,23 +195,25 @@ impl Report {
         let load = self.load_average.parse::<f64>().unwrap_or(0.0);
         let (disturbed, all) = (self.disturbed, self.measurements);
         let too_few = match self.courses.is_empty() {
-            true => "too few rounds to tell any cells apart: use more --rounds",
-            false => "--steady measures each cell once, which cannot tell them apart: to compare them, leave it out",
+            true => "too few rounds to detect significant differences: use more --rounds",
+            false => {
+                "--steady measures each cell only once, which is too little for a comparison: omit it to compare cells"
+            }
         };
         let warnings = [
             (
                 self.environment.build_profile == "debug",
-                "this is a debug build, its figures are meaningless: use cargo build --release".to_owned(),
+                "this is a debug build, so its results are meaningless: use cargo build --release".to_owned(),
             ),
             (
                 load > self.environment.cores as f64,
-                "other programs used all cores when the run began: expect large differences".to_owned(),
+                "other programs were using all CPUs when the run began: expect high variance".to_owned(),
             ),
             (
                 disturbed * 10 > all,
                 format!(
-                    "another program used the disks before {disturbed} of {all} measurements: repeat the run when it is quiet, or \
-                     with more --rounds"
+                    "another program used the disks before {disturbed} of {all} measurements: repeat the run \
+                     when the machine is idle, or use more --rounds"
                 ),
             ),
             (self.interrupted, "interrupted: some rounds are missing".to_owned()),
@@ -351,9 +355,9 @@ pub(crate) mod tests {
         rows[2].figures.problems.insert(Kind::MissedRate, 4);
         rows[3].figures.errors = 400;
         let expected = [
-            "the load generator was the limit, so the servers may be faster (4 of 32 measurements with 1x1)",
+            "the load generator was the bottleneck, so the servers may be faster (4 of 32 measurements with 1x1)",
             "1x1 was not reached by uring-direct/dsync",
-            "400 writes failed under 1x1 with pwrite/fsync, and 4000 did not",
+            "400 writes failed under 1x1 with pwrite/fsync, and 4000 succeeded",
         ];
         assert_eq!(report.doubts(), expected);
     }
@@ -372,7 +376,7 @@ pub(crate) mod tests {
             (cell.log_dirs, cell.data_dir) = (vec![dir.into()], dir.into());
         }
         let expected =
-            "the directories /a and /c are on the same disk, /dev/sda1: a comparison needs each disk to be mounted";
+            "the directories /a and /c are on the same disk, /dev/sda1: check that each disk to compare is mounted";
         assert_eq!(report.shared_disks(), [expected]);
         report.cells.iter_mut().for_each(|cell| (cell.log_dirs, cell.data_dir) = (vec!["/a".into()], "/c".into()));
         assert_eq!(report.shared_disks(), [""; 0], "a log and its snapshots are not compared");

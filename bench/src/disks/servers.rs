@@ -85,7 +85,7 @@ impl Servers {
                 return Err(ended.why_failed());
             }
             if Instant::now() > until {
-                return Err(format!("no client could be served after {} s", START_PATIENCE.as_secs()));
+                return Err(format!("the server was not serving clients after {} s", START_PATIENCE.as_secs()));
             }
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -127,7 +127,9 @@ fn refused_setting(host: SocketAddr, cell: &Cell) -> Option<String> {
         })
     };
     let (key, value) = cell.settings.iter().find(|(key, value)| is_refused(key, value))?;
-    Some(format!("this host refuses {key}={value}; the log of a corral-server with this setting says why"))
+    Some(format!(
+        "this host refuses {key}={value}; start corral-server with this setting and see its log for the reason"
+    ))
 }
 
 fn apache(jars: &Path, cell: &Cell, settings: &[String], nodes: usize) -> Result<Servers, String> {

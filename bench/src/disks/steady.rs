@@ -1,12 +1,12 @@
-//! `corral-bench disks --steady`: how a configuration does over time.
+//! `corral-bench disks --steady`: the performance of a configuration under sustained load.
 //!
-//! Disks become slower under load when burst credits are used up, when a fast cache is full, or while flash is tidied up. The figures
-//! of the whole run belong to none of its parts then. So the run is cut where the throughput or the slowest hundredth of the writes
-//! changes for longer, and each part has its own figures.
+//! Disks slow down under load when burst credits run out, when a fast cache fills up, or during flash garbage
+//! collection. Statistics over the whole run then describe none of its phases. The run is therefore split wherever the
+//! throughput or the p99 shows a lasting change, and each phase is reported separately.
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
-//! **Not here**: where the cuts are ([`crate::statistics::change_points`]); measuring ([`super::visit`]).
+//! **Not here**: change-point detection ([`crate::statistics::change_points`]); measuring ([`super::visit`]).
 
 use super::plan::{Load, Scene};
 use crate::host::origin::{Origin, Record};
@@ -192,9 +192,9 @@ fn summary(phases: &[Phase]) -> String {
     }
     let first = &phases[0];
     match last.ops_per_s / first.ops_per_s.max(0.1) {
-        ratio if ratio >= SLOWER => format!("{} {} times faster than in the beginning", after(last), times(ratio)),
+        ratio if ratio >= SLOWER => format!("{} {} times faster than at the start", after(last), times(ratio)),
         _ if phases.iter().any(|it| it.ops_per_s >= first.ops_per_s * SLOWER) => {
-            format!("as fast after {} as in the beginning, and faster in between", length(last.until_s))
+            format!("as fast after {} as at the start, and faster in between", length(last.until_s))
         }
         _ => format!("steady for {}", length(last.until_s)),
     }
@@ -266,7 +266,7 @@ mod tests {
             summary(&run(parts.into_iter().flat_map(|(count, rate, p99_us)| part(count, rate, p99_us))))
         };
         let found = said([(73, 4_000.0, 9_000.0), (16, 12_700.0, 3_000.0), (91, 3_500.0, 9_500.0)]);
-        assert_eq!(found, "as fast after 30 min as in the beginning, and faster in between");
+        assert_eq!(found, "as fast after 30 min as at the start, and faster in between");
         let found = said([(9, 9_000.0, 600.0), (93, 30_000.0, 600.0), (78, 9_000.0, 600.0)]);
         assert!(found.starts_with("after 17 min 3.") && found.contains(" times slower: "), "a slow start: {found}");
     }
@@ -281,7 +281,7 @@ mod tests {
     fn a_steady_disk_and_a_slow_beginning_are_told_apart() {
         assert_eq!(summary(&run(part(180, 30_000.0, 600.0))), "steady for 30 min");
         let said = summary(&run(part(9, 9_000.0, 600.0).chain(part(171, 30_000.0, 600.0))));
-        assert!(said.starts_with("after 90 s 3.") && said.ends_with(" times faster than in the beginning"), "{said}");
+        assert!(said.starts_with("after 90 s 3.") && said.ends_with(" times faster than at the start"), "{said}");
         assert_eq!(summary(&run([])), "nothing was measured");
         assert_eq!(
             (interval(Duration::from_secs(1800)).as_secs(), interval(Duration::from_secs(2))),

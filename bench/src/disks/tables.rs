@@ -62,7 +62,7 @@ impl Report {
             ),
             false => format!("{} with each cell", length(seconds)),
         };
-        line("disks", format_args!("set of {size} bytes; {extent}; seed {seed}"));
+        line("disks", format_args!("setData of {size} bytes; {extent}; seed {seed}"));
         line(
             "machine",
             format_args!(
@@ -90,7 +90,7 @@ impl Report {
             out.truncate(out.trim_end_matches(' ').len());
             out.push('\n');
         };
-        line(&head, ["p50 us", "p99 us", "p99.9 us", "max us", "writes/s", "CPU us", "x floor", "x winner (95 %)"]);
+        line(&head, ["p50 us", "p99 us", "p99.9 us", "max us", "writes/s", "CPU us", "x floor", "vs best (95% CI)"]);
         for row in &table.rows {
             let mark = mark(table, row.cell, &self.cells);
             let dash = |value: Option<f64>, decimals| value.map_or("-".to_owned(), |value| grouped(value, decimals));
@@ -125,7 +125,7 @@ impl Report {
             }
             out.push('\n');
         };
-        line(&format!("slow writes, {}", title(table)), ["p99 us (95 %)", "stalls", "p99.9 us (95 %)", "stalls"]);
+        line(&format!("tail latency, {}", title(table)), ["p99 us (95% CI)", "stalls", "p99.9 us (95% CI)", "stalls"]);
         for Row { cell, figures, .. } in &table.rows {
             let Figures { p99_us, p99_interval_us, p99_9_us, p99_9_interval_us, .. } = figures;
             let stalls = |count: Option<u64>| count.map_or("-".to_owned(), |count| grouped(count as f64, 0));
@@ -163,7 +163,10 @@ impl Report {
         }
         let is_measured = |at: usize| self.tables.iter().any(|table| table.rows.iter().any(|row| row.cell == at));
         if (0..self.cells.len()).any(|at| self.cells[at].why_not_durable.is_some() && is_measured(at)) {
-            line("!", format_args!("not durable: a power loss deletes acknowledged writes; for comparison only"));
+            line(
+                "!",
+                format_args!("not durable: acknowledged writes can be lost on power failure; for comparison only"),
+            );
         }
         if self.tables.iter().flat_map(|table| &table.rows).any(|row| row.figures.is_short()) {
             line("-", format_args!("{TOO_SHORT}"));
@@ -185,41 +188,48 @@ impl Report {
             };
             line("winner (*)", format_args!("{}: {} ({what})", title(table), self.name(*winner)));
             if let Some(sure) = table.how_sure(&self.cells) {
-                line("sure", format_args!("{sure}"));
+                line("confidence", format_args!("{sure}"));
             }
             let names = |cells: &[usize]| cells.iter().map(|at| self.name(*at)).collect::<Vec<_>>().join("; ");
             // One round can tell nothing from anything.
             let is_compared = table.rows.iter().any(|row| row.rounds.p50_us.len() > 1);
             if !table.as_good.is_empty() && is_compared {
-                line("equal (=)", format_args!("the rounds cannot tell it from {}", names(&table.as_good)));
+                line("equal (=)", format_args!("not significantly different from {}", names(&table.as_good)));
             }
             if !table.longer_tail.is_empty() {
-                line("stalls (~)", format_args!("as fast, but with more slow writes: {}", names(&table.longer_tail)));
+                line(
+                    "stalls (~)",
+                    format_args!("as fast, but with higher tail latency: {}", names(&table.longer_tail)),
+                );
             }
             if !figures.stall_origins.is_empty() {
                 let origins = figures.stall_origins.iter().map(|(origin, count)| format!("{count} x {origin}"));
                 let origins = origins.collect::<Vec<_>>().join(", ");
-                line("stalls", format_args!("the longest of each load with the winner, by origin: {origins}"));
+                line("stalls", format_args!("the winner's longest stalls in each round, by origin: {origins}"));
             }
             let Some(Row { cell, figures, .. }) = table.best_tail.and_then(|cell| table.row(cell)) else { continue };
-            let equal = if table.tail_as_good.is_empty() { "" } else { "; the rounds cannot tell others from it" };
+            let equal =
+                if table.tail_as_good.is_empty() { "" } else { "; some others are not significantly different" };
             let p99 = with_interval(figures.p99_us, figures.p99_interval_us);
             line("best p99", format_args!("{}: {}, {p99} us{equal}", title(table), self.name(*cell)));
         }
         if self.tables.iter().any(has_surprise) {
             line(
-                "x winner",
-                format_args!("compares both in the same rounds, because the machine changes between rounds"),
+                "vs best",
+                format_args!(
+                    "ratio to the best cell within the same rounds, which cancels drift; the CI is \
+                     family-wise (95 % for all cells together)"
+                ),
             );
         }
         if let Some(option) = self.longer_run().filter(|_| self.courses.is_empty()) {
             let mut figures = self.tables.iter().flat_map(|table| &table.rows).map(|row| &row.figures);
             let is_marked = |it: &Figures| [it.p99_stalls, it.p99_9_stalls].map(doubt).contains(&DOUBTFUL);
             let (mark, what) = match figures.any(is_marked) {
-                true => (DOUBTFUL, "rests on few separate stalls, so the next run may differ"),
-                false => ("no p99", "too few writes were slower"),
+                true => (DOUBTFUL, "based on only a few separate stalls, so the next run may differ"),
+                false => ("no p99", "too few samples in the tail"),
             };
-            line(mark, format_args!("{what}; {option} or more shows how often they come"));
+            line(mark, format_args!("{what}; {option} or more gives a reliable estimate"));
         }
         if let Some(text) = self.new_servers() {
             line("writes/s", format_args!("{text}"));
@@ -234,7 +244,7 @@ impl Report {
     fn put_advice(&self, out: &mut String) {
         let Some(Advice { cell, zoo_cfg, is_best_everywhere }) = &self.advice else { return };
         if self.has_too_few_rounds() {
-            return writeln!(out, "{:<10} no advice: the cells cannot be told apart yet", "zoo.cfg")
+            return writeln!(out, "{:<10} no recommendation: too few rounds to compare the cells", "zoo.cfg")
                 .expect("a string grows");
         }
         let CellReport { mode, picked, .. } = &self.cells[*cell];
@@ -248,7 +258,7 @@ impl Report {
                 let default = self.sufficient_default(*cell);
                 lines.extend(default.map(|mode| format!("# the default mode ({mode}) is as good as any")));
             }
-            (false, false) => lines.push(format!("# the best under {load}; other loads have another winner")),
+            (false, false) => lines.push(format!("# the best under {load}; other loads have a different winner")),
         }
         writeln!(out, "{:<10} {}", "zoo.cfg", lines.join("\n           ")).expect("a string grows");
     }
@@ -320,12 +330,12 @@ mod tests {
             "  pwrite/fsync",
             "failed     a/b: no such luck",
             "winner (*) 1x1: uring-direct/dsync (119.0 us, log 59.5 us)",
-            "cannot tell it from pwrite/dsync\n",
-            "stalls     the longest of each load with the winner, by origin: 8 x device\n",
+            "not significantly different from pwrite/dsync\n",
+            "stalls     the winner's longest stalls in each round, by origin: 8 x device\n",
             "best p99   1x1: uring-direct/dsync, 122 (",
-            "\nslow writes, 1x1  ",
-            "modes      uring-direct: io_uring, no page cache; pwrite: plain calls",
-            "?          rests on few separate stalls, so the next run may differ; --rounds 80 or more shows",
+            "\ntail latency, 1x1  ",
+            "modes      uring-direct: io_uring, no page cache; pwrite: system calls",
+            "?          based on only a few separate stalls, so the next run may differ; --rounds 80 or more gives",
             "seed 17",
             "\n1x1 (closed loop)      ",
             "\n1x1: uring-direct/dsync\nslowest writes us",
@@ -340,7 +350,7 @@ mod tests {
         let says_so = |load: &str, warmup_s| {
             let mut report = report();
             (report.tables[0].load, report.parameters.warmup_s) = (load.to_owned(), warmup_s);
-            report.text().contains("--warmup 3s leaves that out")
+            report.text().contains("--warmup 3s excludes this phase")
         };
         assert_eq!([says_so("16x64", 0.05), says_so("16x64", 3.0), says_so("1x1", 0.05)], [true, false, false]);
     }
@@ -352,7 +362,7 @@ mod tests {
         report.advice = Some(Advice { cell: 2, zoo_cfg: vec![], is_best_everywhere: true });
         report.tables[0].rows.iter_mut().flat_map(|row| &mut row.to_winner).for_each(|ratio| ratio.interval = None);
         let end = report.text();
-        assert!(end.ends_with("\nzoo.cfg    no advice: the cells cannot be told apart yet\n"), "{end}");
+        assert!(end.ends_with("\nzoo.cfg    no recommendation: too few rounds to compare the cells\n"), "{end}");
     }
 
     #[test]
@@ -374,11 +384,11 @@ mod tests {
         };
         report.floors = vec![floor("nvme", 74.0, 1.0), floor("ext4", 143.0, 1.7)];
         let end = report.text();
-        let floor_line = "floor      nvme is the fastest disk: it makes 4 KiB durable in 74.0 us; ext4 takes 143.0 us (round by round 1.93 times as long)\n";
+        let floor_line = "floor      nvme is the fastest disk: it makes 4 KiB durable in 74.0 us; ext4 takes 143.0 us (1.93 times as long, paired by round)\n";
         assert!(end.contains(floor_line) && end.contains("\n           # the best under 1x1; other loads"), "{end}");
         report.floors[1] = floor("ext4", 75.0, 0.9);
         assert!(
-            report.text().contains("floor      the rounds cannot tell the disks apart; nvme makes"),
+            report.text().contains("floor      the disks are not significantly different; nvme makes"),
             "{}",
             report.text()
         );

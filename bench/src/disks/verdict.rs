@@ -1,4 +1,4 @@
-//! The verdict on a comparison in a few words, with how sure it is. It is shown while the comparison runs, and in its report.
+//! A one-line summary of a comparison, with its confidence. It is shown while the comparison runs, and in its report.
 //!
 //! **Not here**: the comparison ([`super::ranking`]).
 
@@ -25,12 +25,14 @@ impl Table {
         let slower = others.saturating_sub(self.as_good.len() + self.longer_tail.len());
         match (others, slower) {
             (0, _) => None,
-            _ if winner.rounds.p50_us.len() == 1 => Some("each was measured once, which proves nothing yet".to_owned()),
-            (_, 0) => Some("no other is clearly slower".to_owned()),
-            (1, _) => Some("the other is slower (95 % sure)".to_owned()),
-            _ if slower == others => Some(format!("all {others} others are slower (95 % sure)")),
-            (_, 1) => Some(format!("one of {others} others is slower (95 % sure)")),
-            _ => Some(format!("{slower} of {others} others are slower (95 % sure)")),
+            _ if winner.rounds.p50_us.len() == 1 => {
+                Some("each cell was measured only once, so significance is unknown".to_owned())
+            }
+            (_, 0) => Some("no other cell is significantly slower".to_owned()),
+            (1, _) => Some("the other is slower (95 % confidence)".to_owned()),
+            _ if slower == others => Some(format!("all {others} others are slower (95 % family-wise confidence)")),
+            (_, 1) => Some(format!("one of {others} others is slower (95 % family-wise confidence)")),
+            _ => Some(format!("{slower} of {others} others are slower (95 % family-wise confidence)")),
         }
     }
 }
@@ -55,11 +57,11 @@ mod tests {
         };
         for (rounds, cells, sure) in [
             (1, &[(1, 100.0)][..], ""),
-            (1, &[(1, 100.0), (2, 300.0)], "; each was measured once, which proves nothing yet"),
-            (3, &[(1, 100.0), (2, 300.0)], "; the other is slower (95 % sure)"),
-            (3, &[(1, 100.0), (2, 300.0), (3, 100.0)], "; one of 2 others is slower (95 % sure)"),
-            (3, &[(1, 100.0), (2, 300.0), (3, 200.0)], "; all 2 others are slower (95 % sure)"),
-            (2, &[(1, 100.0), (2, 100.0)], "; no other is clearly slower"),
+            (1, &[(1, 100.0), (2, 300.0)], "; each cell was measured only once, so significance is unknown"),
+            (3, &[(1, 100.0), (2, 300.0)], "; the other is slower (95 % confidence)"),
+            (3, &[(1, 100.0), (2, 300.0), (3, 100.0)], "; one of 2 others is slower (95 % family-wise confidence)"),
+            (3, &[(1, 100.0), (2, 300.0), (3, 200.0)], "; all 2 others are slower (95 % family-wise confidence)"),
+            (2, &[(1, 100.0), (2, 100.0)], "; no other cell is significantly slower"),
             // The first cell is not durable.
             (2, &[(1, 100.0), (0, 50.0)], ""),
         ] {

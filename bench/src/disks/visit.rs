@@ -1,11 +1,11 @@
 //! Measures one cell in one scene: a new server in new directories, and one load after the other.
 //!
-//! Apache's server is kept from round to round. A Java program needs many requests before it is as fast as it gets, so
-//! it is warmed up once.
+//! The Apache ZooKeeper server is kept from round to round. The JVM needs many requests to reach full speed, so it is
+//! warmed up once.
 //!
-//! A server prepares the next segment of its log while it fills the one in use, and changes to it when that is full. A
-//! load is shorter than a segment. So each round begins in another part of one: together, the rounds see as much
-//! of this as a server does until it has old segments to reuse.
+//! A server preallocates the next log segment while it fills the current one, and rolls over when that is full. One
+//! load writes less than a segment, so each round starts at a different offset in the segment. Together, the rounds
+//! include as much of this work as a server does until it has old segments to reuse.
 //!
 //! **Invariants**: each load begins when the disks are idle, so that nothing is left of the cell before. No server and no
 //! directory is left behind.

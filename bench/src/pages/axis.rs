@@ -1,6 +1,6 @@
-//! The axes of charts: the place of a value, from 0 to 1, and the values that get a label.
+//! The axes of charts: the position of a value, from 0 to 1, and the values that get a label.
 //!
-//! **Invariants**: every value has a place, also zero and numbers too large for the axis. The labels are round
+//! **Invariants**: every value has a position, also zero and numbers too large for the axis. The labels are round
 //! numbers, and there are never more of them than asked for.
 //!
 //! **Not here**: drawing.

@@ -45,7 +45,7 @@ impl Best<'_> {
             let winner = table.row(table.winner?);
             Some((table, winner.into_iter().chain(&table.rows).find(is_fit)?))
         });
-        let (table, Row { cell, figures, .. }) = best.ok_or("has no durable Corral server that was measured")?;
+        let (table, Row { cell, figures, .. }) = best.ok_or("has no measurement of a durable Corral server")?;
         let cell = &disks.cells[*cell];
         let place = cell.log_dirs.first().and_then(|dir| disks.places.iter().find(|place| place.dir == *dir));
         let device = place.and_then(|place| place.block_device.as_ref());
@@ -72,7 +72,7 @@ fn unlike_others(disks: &Report, table: &Table) -> Option<String> {
         ("1x1", size) => (format!("values of {size} bytes"), ROW_BYTES.to_string()),
         (load, _) => (format!("the load {load}"), "1x1".to_owned()),
     };
-    Some(format!("has {has} and not {wanted}, for which the rows are"))
+    Some(format!("has {has} and not {wanted}, which a table row requires"))
 }
 
 #[cfg(test)]
@@ -89,10 +89,10 @@ mod tests {
         assert_eq!(Best::of(&disks).unwrap().mode, "pwrite/dsync", "another server has won");
         let calm = disks.tables[0].clone();
         disks.tables[0].noise = "writer".to_owned();
-        assert_eq!(unlike(&disks), "has the noise writer and not none, for which the rows are");
+        assert_eq!(unlike(&disks), "has the noise writer and not none, which a table row requires");
         disks.tables.push(calm);
         assert_eq!(unlike(&disks), "");
         disks.parameters.value_size = 65_536;
-        assert_eq!(unlike(&disks), "has values of 65536 bytes and not 100, for which the rows are");
+        assert_eq!(unlike(&disks), "has values of 65536 bytes and not 100, which a table row requires");
     }
 }

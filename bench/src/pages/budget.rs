@@ -17,8 +17,8 @@ const LOOKS: [(&str, &str); 5] = [
     ("client", "client and network"),
     ("server", "server"),
     ("log", "log and device"),
-    ("device", "write on the device"),
-    ("flush", "flush of the device"),
+    ("device", "device write"),
+    ("flush", "device flush"),
 ];
 
 /// A bar: its name, what it is, and the parts of the latency.
@@ -58,14 +58,15 @@ pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
     });
     let head = columns.iter().map(|column| column.replace('_', " "));
     Some(Section {
-        heading: "Where the time of a write goes".into(),
+        heading: "Write latency breakdown".into(),
         about: html! {
-            "The mean latency of a write, from the client's request to the reply. With dsync, the write on the device includes its flush. "
+            "The mean latency of a write, from the client's request to the reply. With dsync, the device \
+             write includes the flush. "
             span.key { @for (look, name) in looks { span { i class=(look) {} (name) } " " } }
         },
         chart: rows::bars(&rows, &axis, time),
         numbers: Some(Table {
-            caption: "Parts of the mean latency in µs".into(),
+            caption: "Components of the mean latency in µs".into(),
             head: std::iter::once("configuration".into()).chain(head).chain(["sum".into()]).collect(),
             rows: numbers.collect(),
         }),

@@ -1,8 +1,8 @@
-//! The course of a run: latency and throughput over time.
+//! The time series of a run: latency and throughput.
 //!
 //! **Invariant**: a long run is summed up in at most [`INTERVALS`] parts, so that the page stays small.
 //!
-//! **Not here**: when the course changes ([`crate::statistics::change_points`]).
+//! **Not here**: change-point detection ([`crate::statistics::change_points`]).
 
 use super::axis::Axis;
 use super::lines::{Chart, Line};
@@ -75,7 +75,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events
     };
     let latency = Chart {
         title: "Latency over time".into(),
-        description: "p50, p99 and the longest latency of each interval".into(),
+        description: "p50, p99 and the maximum latency of each interval".into(),
         x: (x, &ticks, moment),
         y: (y, time),
         lines,
@@ -86,7 +86,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events
     let rates: Vec<(f64, f64)> = intervals.iter().filter_map(|it| Some((it.at_s / unit_s, it.ops_per_s?))).collect();
     let rate = Chart {
         title: "Requests per second over time".into(),
-        description: "Replies without an error in each interval".into(),
+        description: "Successful replies in each interval".into(),
         x: (x, &ticks, moment),
         y: (Axis::linear(rates.iter().map(|it| it.1)), per_second),
         values: rates.iter().map(|(at, rate)| (*at, format!("{}: {} per second", moment(*at), short(*rate)))).collect(),

@@ -56,8 +56,14 @@ pub(crate) fn page(disks: &Report, json: &Value) -> Page {
     let mut lead = found.as_ref().map(Verdict::lead).unwrap_or_default();
     let modes = disks.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
     let mut words = modes::explained(modes.map(String::as_str));
-    words.extend(found.map(|_| format!("Ranges are {} intervals", percentile(20.0))));
-    lead.remarks.extend((!words.is_empty()).then(|| ("Words", format!("{}.", words.join(". ")))));
+    words.extend(found.map(|_| {
+        format!(
+            "Ranges are {} confidence intervals. Those of ratios to the best are \
+             family-wise: the level applies to all configurations together",
+            percentile(20.0)
+        )
+    }));
+    lead.remarks.extend((!words.is_empty()).then(|| ("Legend", format!("{}.", words.join(". ")))));
     Page {
         origin: environment::origin("disks", &disks.environment),
         verdict,
@@ -137,7 +143,7 @@ impl Comparison<'_> {
         let rounds = format!("{} of {} s", counted(parameters.rounds, "round", "rounds"), short(parameters.duration_s));
         let pace = match self.table.closed() {
             Some(_) => "Closed loop: a client sends its next write when an earlier one is answered.",
-            None => "Open loop: latency counts from the moment when a write was due, however late it was sent.",
+            None => "Open loop: latency is measured from a write's scheduled time, even if it was sent late.",
         };
         let (about, chart) = if by_rate {
             (
@@ -155,7 +161,8 @@ impl Comparison<'_> {
             let floor = floors.into_iter().reduce(f64::min).filter(|_| self.table.closed() == Some((1, 1)));
             let axis = Axis::log(ends.chain(floor));
             (
-                html! { "Latency of a write in " (rounds) ". The band goes from the lowest to the highest median of a round. " (pace) },
+                html! { "Write latency over " (rounds) ". The band spans the lowest to the highest per-round \
+                median. " (pace) },
                 rows::dots(
                     &rows,
                     &["p50", "p99", "p99.9"],
@@ -202,25 +209,25 @@ impl Comparison<'_> {
         };
         let with_unit = |name: &str, interval: fn(&Figures) -> Option<(f64, f64)>| {
             let has_interval = self.table.rows.iter().any(|row| interval(&row.figures).is_some());
-            format!("{name} µs{}", if has_interval { " (95 %)" } else { "" })
+            format!("{name} µs{}", if has_interval { " (95% CI)" } else { "" })
         };
         // What decides comes first, because the end of a wide table is out of sight.
         let head = [
             "configuration",
             "p50 µs",
             "writes/s",
-            "× fastest (95 %)",
+            "vs best (95% CI)",
             "× floor",
             &with_unit("p99", |it| it.p99_interval_us),
-            "from stalls",
+            "stalls",
             &with_unit("p99.9", |it| it.p99_9_interval_us),
-            "from stalls",
+            "stalls",
             "max µs",
         ];
         let listed = LISTED / self.disks.tables.len();
         let left_out = match self.table.rows.len().saturating_sub(listed) {
             0 => String::new(),
-            count => format!(" (without the {count} slowest)"),
+            count => format!(" ({count} slowest omitted)"),
         };
         let is_short = self.table.rows.iter().any(|row| row.figures.highest_us().is_none());
         let too_short = if is_short { format!(". {NONE} {TOO_SHORT}") } else { String::new() };
@@ -263,11 +270,12 @@ impl Comparison<'_> {
     fn curves(&self) -> Option<Section> {
         let others = if self.table.rows.len() > 1 { " The other configurations are grey." } else { "" };
         let about = html! {
-            "The share of writes that took at most this time." (others) " A curve ends where fewer than ten writes were slower."
+            "The fraction of writes that took at most this time." (others) " A curve ends where fewer than \
+                ten writes were slower."
         };
         let curve =
             |it: &disks::Row| (self.disks.full_name(it.cell), self.is_winner(it), points(&it.figures.percentiles_us));
-        curves::section("The slow writes", about, self.pictured().into_iter().map(curve).collect(), PICTURES)
+        curves::section("Tail latency", about, self.pictured().into_iter().map(curve).collect(), PICTURES)
     }
 
     fn budget(&self) -> Option<Section> {
@@ -313,9 +321,10 @@ fn settings(disks: &Report) -> Option<Section> {
     Some(Section {
         heading: "Settings of the best configuration".into(),
         about: html! {
-            @if zoo_cfg.is_empty() { "Nothing to set: the default, " (name) ", is as good as any." } @else { "These lines go into zoo.cfg." }
+            @if zoo_cfg.is_empty() { "Nothing to set: the default, " (name) ", is as good as any." }
+            @else { "Add these lines to zoo.cfg." }
             @if let Some(mode) = default { " The default mode, " (mode) ", is as good as any." }
-            @if !is_best_everywhere { " That is so under the first load. Other loads have another winner." }
+            @if !is_best_everywhere { " This applies to the first load. Other loads have a different winner." }
         },
         chart: html! { @if !zoo_cfg.is_empty() { pre tabindex="0" { code { (zoo_cfg.join("\n")) } } } },
         numbers: None,

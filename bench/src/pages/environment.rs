@@ -1,4 +1,4 @@
-//! The part of every page that says where and how its figures came about.
+//! The section of every page that describes the environment and the command that produced the results.
 //!
 //! **Not here**: warnings, which stand at the head of the page.
 
@@ -35,7 +35,7 @@ pub(crate) fn section(machine: &Machine, more: Vec<(String, String)>, json: &Val
     Section {
         heading: "Environment".into(),
         about: html! {},
-        chart: html! { (list(&lines)) details { summary { "All facts and settings" } (list(&facts(json))) } },
+        chart: html! { (list(&lines)) details { summary { "All system details and settings" } (list(&facts(json))) } },
         numbers: None,
         is_open: false,
     }

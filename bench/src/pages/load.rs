@@ -16,16 +16,11 @@ use serde_json::Value;
 
 /// The page of a report.
 pub(crate) fn page(load: &Report, json: &Value) -> Page {
-    let about =
-        html! { "The share of requests that took at most this time. The curve ends where fewer than ten were slower." };
+    let about = html! { "The fraction of requests that took at most this time. The curve ends where fewer \
+    than ten were slower." };
     let sections = [
         Some(latency(load)),
-        curves::section(
-            "The slow requests",
-            about,
-            vec![("all requests".into(), true, points(&load.percentiles_us))],
-            1,
-        ),
+        curves::section("Tail latency", about, vec![("all requests".into(), true, points(&load.percentiles_us))], 1),
         course::section("Over time", steadiness(load), &load.intervals, &load.events),
         stalls::section("", &load.longest_stalls),
         budget::section(&[("this load".into(), Rank::Other, load.budget.clone())], &[]),
@@ -35,10 +30,10 @@ pub(crate) fn page(load: &Report, json: &Value) -> Page {
     ];
     let (verdict, summary) = verdict(load);
     let interrupted =
-        load.interrupted.then(|| "The run was interrupted. The figures are those of the time until then.".to_owned());
+        load.interrupted.then(|| "The run was interrupted. The results cover only the time before that.".to_owned());
     let problems = load.problems.iter().map(|problem| {
         // The figures of a server that failed are right.
-        let what = if problem.kind.is_failure() { "the server failed" } else { "these figures are not valid" };
+        let what = if problem.kind.is_failure() { "the server failed" } else { "these results are not valid" };
         sentence(&format!("{what}: {}", problem.why))
     });
     let warnings = load.warnings.iter().map(|warning| sentence(warning));
@@ -74,13 +69,13 @@ fn verdict(load: &Report) -> (String, Vec<String>) {
     let within = high.into_iter().find_map(|(us, share)| Some(format!(", {share} of them within {}", time(us?))));
     let verdict = match p.rate {
         Some(rate) if done < rate * 0.99 => {
-            format!("The server did {} of {} {operations} per second", short(done), short(rate))
+            format!("The server completed {} of the requested {} {operations} per second", short(done), short(rate))
         }
         _ => format!("{} {operations} per second{}", short(done), within.unwrap_or_default()),
     };
     let connections = counted(p.connections, "connection", "connections");
     let pace = match p.rate {
-        Some(rate) => format!("open loop: {} requests per second were due, over {connections}", short(rate)),
+        Some(rate) => format!("open loop: {} requests per second scheduled over {connections}", short(rate)),
         None => format!(
             "closed loop: {connections}, always with {} in flight on each",
             counted(p.outstanding, "request", "requests")
@@ -88,7 +83,7 @@ fn verdict(load: &Report) -> (String, Vec<String>) {
     };
     let (size, seconds, warmup) = (&p.value_size, short(load.seconds), short(p.warmup_s));
     let mut summary =
-        vec![sentence(&format!("{pace}, for {seconds} s after {warmup} s of warm-up. Values have {size} bytes"))];
+        vec![sentence(&format!("{pace}, for {seconds} s after {warmup} s of warm-up. The value size is {size} bytes"))];
     if load.errors.total > 0 {
         let kinds: Vec<String> =
             load.errors.by_kind.iter().map(|(kind, count)| format!("{count} {}", kind.replace('_', " "))).collect();
@@ -102,9 +97,9 @@ fn latency(load: &Report) -> Section {
     if load.latency_by_operation_us.len() > 1 {
         rows.extend(load.latency_by_operation_us.iter().map(|(name, latency)| (name.clone(), latency)));
     }
-    let all = if load.latency_from_send_us.is_some() { "all, from when they were due" } else { "all" };
+    let all = if load.latency_from_send_us.is_some() { "all, from the scheduled time" } else { "all" };
     rows.push((all.to_owned(), &load.latency_us));
-    rows.extend(load.latency_from_send_us.iter().map(|latency| ("all, from when they were sent".to_owned(), latency)));
+    rows.extend(load.latency_from_send_us.iter().map(|latency| ("all, from the send time".to_owned(), latency)));
     let row = |(name, it): (String, &Latency)| {
         let figures = [it.p50, it.p90, it.p99, it.p99_9, it.max].map(|us| number(us, 1));
         (name == all, std::iter::once(name).chain(figures).collect())
@@ -127,7 +122,7 @@ fn steadiness(load: &Report) -> String {
     match load.steadiness {
         Some(Steadiness { change: None, .. }) => "The latency was steady.".to_owned(),
         Some(Steadiness { change: Some(change), from_s }) => {
-            format!("From second {} on, a request took {} times as long as before.", short(from_s), short(change))
+            format!("From second {} on, latency was {} times as high as before.", short(from_s), short(change))
         }
         None => String::new(),
     }
@@ -167,7 +162,7 @@ mod tests {
         report["problems"] = json!([problem("outage"), problem("generator_busy")]);
         let Figures::Load(load) = Saved::parse(report.to_string().as_bytes()).unwrap().figures else { panic!() };
         let warnings = super::page(&load, &report).warnings;
-        assert_eq!(warnings[..2], ["The server failed: no reply.", "These figures are not valid: no reply."]);
+        assert_eq!(warnings[..2], ["The server failed: no reply.", "These results are not valid: no reply."]);
     }
 
     #[test]

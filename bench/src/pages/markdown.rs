@@ -86,6 +86,6 @@ mod tests {
         report["places"] = json!([]);
         assert!(of(&report).unwrap().starts_with("| - | - | - | `uring-direct/dsync` | "));
         report["tables"][0]["winner"] = json!(null);
-        assert_eq!(of(&report).unwrap_err(), "has no durable Corral server that was measured");
+        assert_eq!(of(&report).unwrap_err(), "has no measurement of a durable Corral server");
     }
 }

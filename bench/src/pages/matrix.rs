@@ -46,14 +46,14 @@ pub(crate) fn section(load: &str, items: &[Item]) -> Option<Section> {
         (row, cells)
     });
     let map = HeatMap {
-        caption: format!("p50 of a write. {load}"),
+        caption: format!("p50 write latency. {load}"),
         corner: format!("{} / {across}", down.join(", ")),
         rows: rows.collect(),
         columns,
     };
     Some(Section {
         heading: "Effect of each setting".into(),
-        about: html! { "Median time of a write. The stronger the colour, the longer it takes. " (load) "." },
+        about: html! { "Median write latency. A stronger colour means higher latency. " (load) "." },
         chart: map.draw(),
         numbers: None,
         is_open: false,
@@ -79,7 +79,7 @@ mod tests {
         let html = section(&items).unwrap().chart.into_string();
         assert!(html.contains("io / sync") && !html.contains("fixed"), "{html}");
         assert!(
-            html.contains("p50 of a write. 16 × 64 writes at once") && !html.contains("one write at a time"),
+            html.contains("p50 write latency. 16 × 64 writes at once") && !html.contains("one write at a time"),
             "{html}"
         );
         assert_eq!((html.matches("--heat").count(), html.matches('–').count()), (3, 1), "{html}");

@@ -49,21 +49,21 @@ use std::path::{Path, PathBuf};
 
 /// The options of `corral-bench report`.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = format!("The head of the table for --row:\n\n{HEAD}\n|{}", "---|".repeat(HEAD.matches('|').count() - 1)))]
+#[command(after_help = format!("Table header for --row:\n\n{HEAD}\n|{}", "---|".repeat(HEAD.matches('|').count() - 1)))]
 pub(crate) struct ReportOptions {
     /// A report that `load` or `disks` wrote with --json
     pub file: PathBuf,
 
-    /// Write the page to this file [default: the name of the report with the extension .html]
+    /// Write the HTML page to this file [default: the name of the report with the extension .html]
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 
-    /// Print a report of `disks` as one row of a Markdown table instead: its best Corral server with one write at a time, with 95 %
-    /// intervals in parentheses
+    /// Instead of HTML, print a `disks` report as one Markdown table row: its best Corral server with one write at a
+    /// time, with 95 % confidence intervals in parentheses
     #[arg(long, conflicts_with = "html")]
     pub row: bool,
 
-    /// Write the same result to this file instead, as a small picture for a forum or an issue
+    /// Instead of HTML, write the result of --row to this file as a small SVG image, for a forum post or an issue
     #[arg(long, value_name = "FILE", conflicts_with = "html")]
     pub svg: Option<PathBuf>,
 }
@@ -76,7 +76,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
     }
     let file = options.file.display();
     let Figures::Disks(disks) = &saved.figures else {
-        return Err(format!("{file} is a report of a load; --row and --svg need one of `disks`"));
+        return Err(format!("{file} is a `load` report; --row and --svg require a `disks` report"));
     };
     let best = Best::of(disks).map_err(|why| format!("{file} {why}"))?;
     if let Some(why) = best.unlike_others.as_ref().filter(|_| options.row) {
@@ -94,7 +94,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
 /// Writes a result as a picture. Prints the name of its file, unless standard output is for the row.
 fn write_card(name: &Path, options: &ReportOptions, best: &Best<'_>) -> Result<(), String> {
     if name == options.file {
-        return Err(format!("{} is the report itself: name another file with --svg", name.display()));
+        return Err(format!("{} is the report itself: choose another file with --svg", name.display()));
     }
     let file = create(name)?;
     overwrite(&file, card::draw(best).as_bytes()).map_err(|error| cannot_write(name, &error))?;
@@ -105,7 +105,7 @@ fn write_card(name: &Path, options: &ReportOptions, best: &Best<'_>) -> Result<(
 fn write(options: &ReportOptions, saved: &Saved) -> Result<(), String> {
     let name = options.html.clone().unwrap_or_else(|| options.file.with_extension("html"));
     if name == options.file {
-        return Err(format!("{} is the report itself: name the page with --html", name.display()));
+        return Err(format!("{} is the report itself: choose another file with --html", name.display()));
     }
     PageFile::open(&name)?.write(saved)?;
     print(&format!("{}\n", name.display()))

@@ -110,8 +110,8 @@ impl Page {
             .then(|| html! { pre tabindex="0" { code { (self.command) } } });
         let summary = match (section.is_open, &command) {
             (true, _) => "Command",
-            (false, None) => "Numbers",
-            (false, Some(_)) => "Numbers and command",
+            (false, None) => "Data",
+            (false, Some(_)) => "Data and command",
         };
         html! {
             section aria-labelledby=(id) {

@@ -47,12 +47,12 @@ pub(crate) fn section(mut curves: Vec<Curve>, bound_us: Option<f64>) -> Option<S
             Line { name, look, points }
         };
         let chart = Chart {
-            title: format!("Latency over throughput: {name}"),
+            title: format!("Latency versus throughput: {name}"),
             description: points.iter().map(|it| text(it).1).collect::<Vec<_>>().join("; "),
             x: (x, &ticks, per_second),
             y: (y, time),
             lines: vec![line("p99", "p99", |it| it.p99_us), line("p50", "p50", |it| Some(it.p50_us))],
-            bound: bound_us.map(|us| (us, format!("bound for the p99: {}", time(us)))),
+            bound: bound_us.map(|us| (us, format!("p99 limit: {}", time(us)))),
             events: vec![],
             values: points.iter().map(text).collect(),
         };
@@ -65,11 +65,11 @@ pub(crate) fn section(mut curves: Vec<Curve>, bound_us: Option<f64>) -> Option<S
         })
     });
     Some(Section {
-        heading: "Latency over throughput".into(),
-        about: html! { "Each point is a load, or the median of repeated ones. To the right, the server does more per second." },
+        heading: "Latency versus throughput".into(),
+        about: html! { "Each point is a load, or the median of its repeats. Throughput increases to the right." },
         chart: html! { div.panels.single[curves.len() == 1] { @for curve in &curves { (panel(curve)) } } },
         numbers: Some(Table {
-            caption: "Latency over throughput".into(),
+            caption: "Latency versus throughput".into(),
             head: ["", "load", "per second", "p50 µs", "p99 µs"].map(str::to_owned).to_vec(),
             rows: rows.collect(),
         }),

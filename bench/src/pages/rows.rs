@@ -1,7 +1,7 @@
 //! Charts with one row for each configuration: dots for latencies and rates, bars for the parts of a time.
 //!
 //! The rows are HTML and only their marks are SVG. So long names wrap, and on a narrow screen the name stands above
-//! its marks. All places are percentages of the width: the chart is as wide as the page lets it be, and the text
+//! its marks. All positions are percentages of the width: the chart is as wide as the page lets it be, and the text
 //! keeps its size.
 //!
 //! **Not here**: the text of the page, and which rows there are.
@@ -49,8 +49,8 @@ impl Rank {
     fn note(self) -> &'static str {
         match self {
             Rank::Fastest => "fastest",
-            Rank::AsGood => "not clearly slower",
-            Rank::StallsMore => "not clearly slower, but more slow writes",
+            Rank::AsGood => "not significantly slower",
+            Rank::StallsMore => "not significantly slower, but higher tail latency",
             Rank::Alone | Rank::Other => "",
             Rank::Volatile => "not durable",
             Rank::Floor => "without a server",

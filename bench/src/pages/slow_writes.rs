@@ -49,8 +49,8 @@ pub(crate) fn section<'a>(whose: &str, writes: impl IntoIterator<Item = &'a Slow
     Some(Section {
         heading: "The slowest writes".into(),
         about: html! {
-            (whose) "Each bar is the time of one write in the server, and its name is the time of day (UTC) of the reply. Of the writes in \
-             one batch of the log, only the slowest is here. "
+            (whose) "Each bar shows one write's latency inside the server, labelled with the time of its reply \
+                     (UTC). Only the slowest write of each log batch is shown. "
             span.key { @for (look, name, _) in PARTS.iter().filter(|it| is_used(it.2)) { span { i class=(look) {} (name) } " " } }
         },
         chart: rows::bars(&rows, &axis, time),

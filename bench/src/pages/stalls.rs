@@ -12,12 +12,12 @@ use std::collections::BTreeSet;
 /// What an origin means.
 fn words(origin: Origin) -> &'static str {
     match origin {
-        Origin::Device => "the disk worked on few requests, and needed long for them",
-        Origin::Queue => "many requests of the server were in the disk's queue",
+        Origin::Device => "the disk was slow although few requests were in flight",
+        Origin::Queue => "many of the server's requests were queued at the disk",
         Origin::Neighbour => "other programs wrote to the disk",
-        Origin::Scheduler => "the server was ready to run, and had no core",
-        Origin::Stolen => "the hypervisor ran something else on a core",
-        Origin::Unknown => "neither the disk nor a core was missing, or the machine does not tell",
+        Origin::Scheduler => "the server was runnable but waiting for a CPU",
+        Origin::Stolen => "the hypervisor did not run a virtual CPU that had work",
+        Origin::Unknown => "neither disk nor CPU contention was detected, or the counters are unavailable",
     }
 }
 
@@ -42,13 +42,14 @@ pub(crate) fn section(whose: &str, stalls: &[LongStall]) -> Option<Section> {
         "disk busy ms",
         "requests ms",
         "written by others KiB",
-        "waited for a core ms",
-        "stolen ms",
-        "the server's own work",
+        "CPU wait ms",
+        "CPU steal ms",
+        "concurrent server activity",
     ];
     (!stalls.is_empty()).then(|| Section {
-        heading: "Where the longest stalls came from".into(),
-        about: html! { (whose) "The machine's counters during each stall tell its origin. " (words) "." },
+        heading: "Origins of the longest stalls".into(),
+        about: html! { (whose) "The origin of each stall is inferred from the system's counters \
+        during it. " (words) "." },
         chart: html! {},
         numbers: Some(Table {
             caption: "The longest stalls".into(),
@@ -69,9 +70,9 @@ mod tests {
         let stalls = [stall(60.0, Origin::Device), stall(50.0, Origin::Stolen), stall(40.0, Origin::Device)];
         let section = section("This load. ", &stalls).unwrap();
         let about = section.about.into_string();
-        let expected = "device: the disk worked on few requests, and needed long for them; stolen core: the hypervisor";
+        let expected = "device: the disk was slow although few requests were in flight; CPU steal: the hypervisor";
         assert!(about.starts_with("This load. ") && about.contains(expected) && !about.contains("queue:"), "{about}");
-        assert_eq!(section.numbers.unwrap().rows[1].1[..3], ["1.50", "50.0", "stolen core"]);
+        assert_eq!(section.numbers.unwrap().rows[1].1[..3], ["1.50", "50.0", "CPU steal"]);
         assert!(super::section("", &[]).is_none());
     }
 }

@@ -20,23 +20,23 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
             let least = if sweep.generator_was_limit { "at least " } else { "" };
             format!("The server sustains {least}{} {operations} per second with a p99 within {bound}", short(rate))
         }
-        None => format!("No tried rate of {operations} had a p99 within {bound}"),
+        None => format!("No tested rate of {operations} had a p99 within {bound}"),
     };
     let broken = sweep
         .broken_per_s
-        .map(|rate| format!("At {} per second, the p99 was longer or the rate was not reached.", short(rate)));
+        .map(|rate| format!("At {} per second, the p99 exceeded the limit or the rate was not reached.", short(rate)));
     let loads = counted(sweep.points.len(), "load", "loads");
     let summary = format!("Found with {loads} over {}.", counted(parameters.connections, "connection", "connections"));
     let warnings = [
         (
             sweep.environment.machine.build_profile == "debug",
-            "This was a debug build. Its figures are meaningless: use cargo build --release.",
+            "This was a debug build. Its results are meaningless: use cargo build --release.",
         ),
         (
             sweep.generator_was_limit,
-            "Where the bound broke, the load generator was the limit. So this need not be the highest rate.",
+            "The load generator was the bottleneck at the failing rate, so the server may sustain more.",
         ),
-        (sweep.interrupted, "The run was interrupted: the search had not ended."),
+        (sweep.interrupted, "The run was interrupted before the search finished."),
     ];
     let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned());
     // The search repeats a rate if it is close to the limit. All its loads together are one point.

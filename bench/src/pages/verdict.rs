@@ -1,4 +1,4 @@
-//! The top of the page of a comparison: the result in a sentence, the winner's figures, and what qualifies them.
+//! The top of the page of a comparison: the result in a sentence, the winner's key metrics, and caveats.
 //!
 //! **Not here**: the judgement, which the report already has; the charts ([`super::disks`]).
 
@@ -36,19 +36,19 @@ impl<'a> Verdict<'a> {
         let durable = table.rows.iter().filter(|row| disks.cells[row.cell].why_not_durable.is_none()).count();
         match self.equals().len() {
             0 if !table.longer_tail.is_empty() => {
-                format!("{name} is the best: {does}, and what is as fast stalls more")
+                format!("{name} is the best: {does}, and equally fast configurations stall more")
             }
             0 if durable > 1 => format!("{name} is the fastest: {does}"),
-            count if count > 0 && count + 1 == durable => {
-                self.faster_disk().unwrap_or_else(|| format!("No configuration is clearly faster: {does} with {name}"))
-            }
+            count if count > 0 && count + 1 == durable => self
+                .faster_disk()
+                .unwrap_or_else(|| format!("No configuration is significantly faster: {does} with {name}")),
             _ => format!("With {name}, {does}"),
         }
     }
 
     /// What stands below that sentence.
     pub(super) fn lead(&self) -> Lead {
-        let best = if self.table.compares_throughput() { "Most writes" } else { "Best median" };
+        let best = if self.table.compares_throughput() { "Best throughput" } else { "Best median" };
         let remarks =
             [(best, self.median()), ("Best tail", self.tail()), ("Stalls", self.stalls()), ("Floor", self.floors())];
         let remarks = remarks.into_iter().filter(|(_, sentences)| !sentences.is_empty());
@@ -113,11 +113,11 @@ impl<'a> Verdict<'a> {
         let Figures { p99_stalls, stall_origins, .. } = &self.best.figures;
         let origins: Vec<String> =
             stall_origins.iter().map(|(origin, count)| format!("{count}{SPACE}×{SPACE}{origin}")).collect();
-        let origins =
-            (!origins.is_empty()).then(|| format!("The longest ones of each round, by origin: {}.", listed(&origins)));
+        let origins = (!origins.is_empty())
+            .then(|| format!("The longest stalls of each round, by origin: {}.", listed(&origins)));
         let few = p99_stalls.filter(|stalls| *stalls < ENOUGH).map(|stalls| {
             let stalls = counted(stalls as usize, "separate stall", "separate stalls");
-            format!("The slowest hundredth comes from {stalls}, so the next run may have another one.")
+            format!("The p99 is based on only {stalls}, so it may differ in the next run.")
         });
         origins.into_iter().chain(few).collect()
     }
@@ -127,12 +127,12 @@ impl<'a> Verdict<'a> {
         let each = Some(listed(&each.collect::<Vec<_>>())).filter(|text| !text.is_empty());
         let each = each.map(|text| format!("Without a server, a durable append takes {text}."));
         let own = self.floor().zip(self.best.to_floor).map(|((_, echo), ratio)| {
-            let both = format!("the disk alone and a TCP echo ({}) together", time(echo));
+            let both = format!("the disk's floor plus a TCP echo ({})", time(echo));
             match ratio {
                 ratio if ratio < 0.95 => {
-                    format!("A write took less than {both}, so other programs have disturbed these.")
+                    format!("A write took less than {both}, so other programs must have disturbed those measurements.")
                 }
-                _ => format!("A write cannot take less than {both}, and takes {} times as long.", short(ratio)),
+                _ => format!("The lower bound is {both}; a write takes {} times as long.", short(ratio)),
             }
         });
         each.into_iter().chain(own).collect()
@@ -156,7 +156,7 @@ impl<'a> Verdict<'a> {
 }
 
 fn not_told_apart(names: &[String]) -> Option<String> {
-    named(names).map(|others| format!("The rounds cannot tell it from {others}."))
+    named(names).map(|others| format!("It is not significantly different from {others}."))
 }
 
 fn named(names: &[String]) -> Option<String> {

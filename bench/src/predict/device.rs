@@ -3,7 +3,7 @@
 //! Several writes in flight slow each other down. Each has an amount of work, the time that it would take alone, and
 //! moves on at the speed that was measured for this number of writes in flight.
 //!
-//! The zeros for the log's next segment are written to the same disk, and take their share of it.
+//! Zero-filling the next log segment uses the same disk, and takes a share of its bandwidth.
 //!
 //! **Not here**: what is written.
 

@@ -1,6 +1,6 @@
-//! The hosts of the simulated servers, and the ways between them.
+//! The hosts of the simulated servers, and the network paths between them.
 //!
-//! Either all hosts are alike, or each of them and each way between two was measured. Then every client is on the host of its
+//! Either all hosts are alike, or each of them and each path between two was measured. Then every client is on the host of its
 //! server.
 //!
 //! **Invariant**: the server with the highest number leads, because an election without any history decides so.

@@ -1,10 +1,10 @@
-//! `corral-bench predict DIR`: foretells how fast servers are on a disk, without running one.
+//! `corral-bench predict DIR`: predicts server performance on a disk without running a server.
 //!
 //! A short probe measures the disk and the network. Then the production code of a server runs in virtual time: the
 //! simulated disk and network take as long as the probe has measured. So batches form as in a real server.
 //!
-//! The servers of an ensemble are on hosts like the measured one, or on three that were measured one by one, with the ways
-//! between them.
+//! The servers of an ensemble run either on hosts identical to the measured one, or on three hosts that were measured
+//! individually, along with the network paths between them.
 //!
 //! ```text
 //! probe ─ service times, links ─┬─ device ───────┐
@@ -45,39 +45,39 @@ use world::Measured;
 /// Foretells how fast servers are on a disk.
 #[derive(Clone, Debug, clap::Args)]
 #[command(
-    after_help = "The clients are those of `corral-bench load`: they set values of 100 bytes. Each server of three has a disk \
-                  of its own. The probe writes to a new directory inside DIR and removes it; nothing else should use the disk \
-                  meanwhile."
+    after_help = "The simulated clients behave like those of `corral-bench load` and write 100-byte values. Each \
+                  server of an ensemble has its own disk. The probe writes to a temporary directory inside DIR \
+                  and removes it afterwards; nothing else should use the disk during the probe."
 )]
 pub(crate) struct PredictOptions {
     /// Directory on the disk, such as a server's dataLogDir
     #[arg(required_unless_present = "from")]
     pub dir: Option<PathBuf>,
 
-    /// Take the measured times from this JSON report of `probe` or `predict`, perhaps of another host. Three of them, with
-    /// --between, give the prediction for an ensemble on these hosts
+    /// Read the measurements from this JSON report of `probe` or `predict`, which may come from another host. With
+    /// three reports and --between, predict an ensemble on those hosts
     #[arg(long, value_name = "FILE", conflicts_with = "dir")]
     pub from: Vec<PathBuf>,
 
-    /// Take the round trips between three hosts from this JSON report of `probe --to`. One report stands for all three ways.
-    /// Three are for the first and the second host, the first and the third, and the second and the third
+    /// Read the round-trip times between three hosts from this JSON report of `probe --to`. A single report applies to
+    /// all three pairs of hosts. Three reports apply to hosts 1 and 2, 1 and 3, and 2 and 3, in that order
     #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "round_trip")]
     pub between: Vec<PathBuf>,
 
-    /// Loads: CONNECTIONSxREQUESTS (each connection keeps this number of requests in flight) or RATE/s. Half of the
-    /// highest rate is added
+    /// Loads: CONNECTIONSxREQUESTS (each connection keeps this many requests in flight) or RATE/s. A load at half the
+    /// highest sustainable rate is added
     #[arg(long = "load", value_name = "LIST", value_delimiter = ',', default_value = "1x1,4x1,16x1,16x64")]
     pub loads: Vec<Load>,
 
-    /// The latency that 99 % of the requests must not exceed at the highest rate
+    /// The p99 latency limit that defines the highest sustainable rate
     #[arg(long, value_name = "TIME", default_value = "2ms", value_parser = parse_duration)]
     pub p99: Duration,
 
-    /// Round trip between the hosts, as `ping` shows it. It is added to the one that was measured inside the host
+    /// Round-trip time between the hosts, as `ping` reports it. It is added to the measured loopback round-trip time
     #[arg(long, value_name = "TIME", default_value = "0", value_parser = parse_duration)]
     pub round_trip: Duration,
 
-    /// Seed for the probe and for the simulation. The report names it [default: random]
+    /// Seed for the probe and for the simulation. It is shown in the report [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 
@@ -139,11 +139,11 @@ fn saved_link(file: &Path) -> Result<Link, String> {
     let why = if link.longest_us() > ROUND_TRIP_MAX_US {
         "has round trips of more than a second"
     } else if link.byte_us() > BYTE_MAX_US {
-        "has a network that moves less than 200 kB in a second"
+        "shows a network throughput below 200 kB/s"
     } else {
         return Ok(link);
     };
-    Err(format!("{} {why}: an ensemble does not work with that", file.display()))
+    Err(format!("{} {why}: this is too slow for an ensemble", file.display()))
 }
 
 /// Reads a part of a report, which `commands` write.
@@ -173,7 +173,7 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
         Source::Saved(times) => *times,
         Source::Disk(dir) => {
             if IS_DEBUG {
-                say("WARNING: this is a debug build, its figures are meaningless (use cargo build --release)");
+                say("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
             }
             probe::service_times(&dir, seed, &stop)?
         }

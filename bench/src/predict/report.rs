@@ -102,14 +102,19 @@ impl Report {
             one.chain(self.hosts.iter().map(|host| (host.name.as_str(), &host.service_times))).collect();
         for (name, ServiceTimes { mode, write_us, paced_us, .. }) in &hosts {
             let [write, paced] = [write_us, paced_us].map(|us| us.p50());
-            line(&format!("{name:<10} {mode}, 4 KiB: {write:.0} us, after a pause {paced:.0} us (p50)"));
+            line(&format!("{name:<10} {mode}, 4 KiB: {write:.0} us, after idling {paced:.0} us (p50)"));
         }
         if let Some(times) = &self.service_times {
             let (echo, more) = (times.echo_us.p50(), self.round_trip_us);
-            line(&format!("network    TCP echo inside the host: {echo:.0} us (p50); between hosts: {more:.0} us more"));
+            line(&format!("network    TCP echo on loopback: {echo:.0} us (p50); between hosts: {more:.0} us more"));
         }
         for ((from, to), link) in [(0, 1), (0, 2), (1, 2)].into_iter().zip(&self.links) {
-            line(&format!("network    {} to {} and back: {:.0} us (p50)", hosts[from].0, hosts[to].0, link.p50_us()));
+            line(&format!(
+                "network    round trip from {} to {}: {:.0} us (p50)",
+                hosts[from].0,
+                hosts[to].0,
+                link.p50_us()
+            ));
         }
         for Prediction { servers, leader, rows, knee } in &self.predictions {
             let who = match (servers, leader) {
@@ -126,7 +131,7 @@ impl Report {
             let within = format!("p99 <= {} us", grouped(knee.p99_bound_us, 0));
             line(&match knee.sustained_per_s {
                 Some(sustained) => format!("highest rate with {within}: {} writes/s", rate(sustained)),
-                None => format!("no rate has {within}"),
+                None => format!("no rate achieves {within}"),
             });
         }
         let ranges: Vec<String> = hosts
@@ -134,12 +139,13 @@ impl Report {
             .map(|(_, ServiceTimes { write_p50_us_range: (low, high), .. })| format!("{:.0} to {:.0}", low.0, high.0))
             .collect();
         line(&format!(
-            "\nPredicted, not measured: in our tests, the real p50 of one server with few clients was up to 16 % higher. The \
-             CPU time of a write is assumed. The disk took {} us in the rounds of the probe. If these differ much, repeat the prediction.",
+            "\nPredicted, not measured: in our tests, the real p50 of one server with few clients was up to 16 % \
+             higher. The CPU time per write is an assumption. The disk's p50 was {} us across the probe's \
+             rounds; if that range is wide, repeat the prediction.",
             ranges.join(", ")
         ));
         if !self.links.is_empty() {
-            line("Each client is on the host of its server. One on another host waits for that round trip, too.");
+            line("Each client is assumed to run on its server's host. For a remote client, add its round-trip time.");
         }
         out
     }

@@ -114,7 +114,7 @@ impl Server {
         seed: u64,
     ) -> Result<Server, String> {
         let dir = parent.join(me.0.to_string());
-        std::fs::create_dir_all(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
+        std::fs::create_dir_all(&dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
         let text = |error: StorageError| error.to_string();
         let (config, _) = config::load(None, &[], &Defaults { cores: 1 }).map_err(|error| error.to_string())?;
         let disk = SimulatedDisk::new(&dir, seed);

@@ -41,7 +41,7 @@ pub(super) struct Measured {
 
 /// Runs `load` on a server for each of these hosts until so many `answers` were measured.
 pub(super) fn run(hosts: &Hosts, load: Load, answers: u64, seed: u64) -> Result<Measured, String> {
-    let dir = tempfile::tempdir().map_err(|error| format!("cannot make a temporary directory: {error}"))?;
+    let dir = tempfile::tempdir().map_err(|error| format!("cannot create a temporary directory: {error}"))?;
     let mut random = SmallRng::seed_from_u64(seed);
     let ensemble = Arc::new(Ensemble::of_equals((1..=hosts.len() as i64).map(ServerId)));
     let servers = (0..hosts.len()).map(|index| {

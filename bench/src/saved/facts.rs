@@ -2,11 +2,11 @@
 //!
 //! New fields of a report appear here by themselves.
 //!
-//! **Not here**: measured figures.
+//! **Not here**: measured results.
 
 use serde_json::Value;
 
-/// The parts of a report that hold facts. A directory also has measured figures, so only some of its fields count.
+/// The parts of a report that hold facts. A directory also has measured results, so only some of its fields count.
 const PARTS: [&str; 2] = ["environment", "parameters"];
 const PARTS_OF_PLACE: [&str; 5] = ["storage", "journal", "space", "block_device", "devices"];
 

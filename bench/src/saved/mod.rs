@@ -5,7 +5,7 @@
 //!
 //! **Invariants**: a file from outside never causes a panic, and an error is one line that names the file.
 //!
-//! **Not here**: what the figures mean ([`crate::pages`], [`crate::compare`]).
+//! **Not here**: what the results mean ([`crate::pages`], [`crate::compare`]).
 
 mod facts;
 
@@ -64,7 +64,7 @@ impl Saved {
         }
         match json.get("schema").map(Value::as_u64) {
             Some(Some(1..=SCHEMA)) => {}
-            None => return Err("is from an older corral-bench, which gave it no schema version: repeat the run".into()),
+            None => return Err("is from an older corral-bench and has no schema version: repeat the run".into()),
             Some(_) => {
                 let version = &json["schema"];
                 return Err(format!(
@@ -104,7 +104,7 @@ pub(crate) fn read_as<T>(file: &Path, parse: impl FnOnce(&[u8]) -> Result<T, Str
 pub(crate) fn parse_json(bytes: &[u8]) -> Result<Value, String> {
     serde_json::from_str(&text::decode(bytes)).map_err(|error| match error.is_eof() {
         true if bytes.is_empty() => "is empty: its run has not finished".to_owned(),
-        true => format!("is cut off: it ends in line {}", error.line()),
+        true => format!("is truncated: it ends at line {}", error.line()),
         false => format!("is not a JSON report: {error}"),
     })
 }
@@ -132,7 +132,7 @@ mod tests {
     fn each_kind_of_bad_file_has_its_own_message() {
         for (text, words) in [
             ("", "is empty"),
-            ("{\"benchmark\": \"disks\",\n\"cells\": [", "is cut off: it ends in line 2"),
+            ("{\"benchmark\": \"disks\",\n\"cells\": [", "is truncated: it ends at line 2"),
             ("latency us 12", "is not a JSON report"),
             ("[1, 2]", "is not a report of corral-bench"),
             ("{\"benchmark\": \"probe\"}", "is a report of \"probe\""),

@@ -1,7 +1,7 @@
-//! How much a figure changed between two groups of repeats, and whether that can be chance.
+//! How much a metric changed between two groups of repeats, and whether the change is statistically significant.
 //!
-//! The change is the median of the ratios of all pairs, one repeat from each side (Hodges and Lehmann). Its interval
-//! comes from the rank-sum test of Mann and Whitney. Neither assumes a distribution, and one disturbed repeat has
+//! The change is the median of the ratios of all pairs, one repeat from each side (the Hodges-Lehmann estimator). Its
+//! confidence interval comes from the Mann-Whitney rank-sum test. Neither assumes a distribution, and one outlier has
 //! little weight.
 //!
 //! **Invariants**: no I/O. If nothing changed, the interval excludes 0 % in at most one of twenty comparisons.

@@ -1,13 +1,14 @@
-//! Finds out when a series changes to another level for longer, such as the writes per second of a disk whose cache is full.
+//! Change-point detection: finds lasting level shifts in a series, such as the throughput of a disk whose cache has
+//! filled up.
 //!
-//! Parts of the series are cut in two where the values differ most, by the rank sum of Mann and Whitney. The shortest part that shows
-//! a change has only one, so it is cut first. Then follows what is before and after it. Values that are disturbed now and then hardly
-//! count, however far they are off.
+//! A part of the series is split where its two sides differ most by the Mann-Whitney rank sum. The shortest part that
+//! shows a change contains only one, so it is split first. The search then continues before and after it. Occasional
+//! outliers have little effect, however large they are.
 //!
-//! **Invariants**: no I/O, no randomness. A series that does not change has a change point with a chance of at most 3 %, and of 0.4 % if
-//! it has 180 values, whatever its noise is. This assumes that one value says nothing about the next.
+//! **Invariants**: no I/O, no randomness. For a series without a change, the false-positive rate is at most 3 %, and
+//! 0.4 % with 180 values, whatever the distribution of its noise. This assumes that the values are independent.
 //!
-//! **Not here**: how much a single change can be trusted ([`super::change`]).
+//! **Not here**: the significance of a single change ([`super::change`]).
 
 use super::median;
 

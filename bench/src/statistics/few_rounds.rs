@@ -1,12 +1,12 @@
-//! How far a comparison can be trusted that has only a few rounds yet.
+//! Confidence intervals for a comparison that has only a few rounds so far.
 //!
-//! The signed ranks of [`super::ranking`] need six rounds or more. Until then, the differences between the rounds of all
-//! candidates together say how much a measurement varies, and Student's distribution turns that into an interval. This assumes that
-//! all candidates vary about alike. A disturbed measurement makes the interval wide, and each round makes it narrower.
+//! The signed-rank test of [`super::ranking`] needs at least six rounds. Until then, the variance between rounds is
+//! pooled over all candidates, and Student's t-distribution turns it into a confidence interval. This assumes that all
+//! candidates have similar variance. An outlier widens the interval, and each round narrows it.
 //!
 //! **Invariants**: no I/O, no randomness.
 //!
-//! **Not here**: a single round, which says nothing about the next one.
+//! **Not here**: a single round, which gives no estimate of the variance.
 
 /// Beyond this, more freedom changes nothing.
 const FREEDOM_MAX: usize = 1_000;

@@ -1,8 +1,8 @@
 //! The latencies of something that is measured in rounds, such as one configuration under one load.
 //!
-//! Every round has the same weight, because a slow round has fewer requests and would otherwise hardly count. But then a few
-//! requests of a bad round can be a whole percentile. So a percentile needs enough requests, and has an interval from the
-//! differences between the rounds.
+//! Every round has the same weight, because a slow round has fewer requests and would otherwise hardly count. As a
+//! result, a few requests of a bad round can determine a percentile. A percentile therefore requires enough samples,
+//! and has a confidence interval computed from the variation between rounds.
 //!
 //! **Invariants**: no I/O, no randomness. A percentile is `None` if fewer than [`ABOVE_MIN`] requests decide it.
 //!
@@ -126,7 +126,7 @@ impl Latencies {
         (above.min(as_high) >= ABOVE_MIN).then(|| us(ns))
     }
 
-    /// The interval in which a percentile lies in 95 % of all runs, in µs. `None` if there are too few rounds for one.
+    /// The 95 % confidence interval of a percentile, in µs. `None` if there are too few rounds for one.
     ///
     /// The share of slow requests differs from round to round. That gives an interval for the mean share, and the latencies
     /// that belong to its ends (Woodruff's method, on a logarithmic scale because most shares are small).

@@ -1,11 +1,11 @@
-//! What measured times say, if they come from a machine that others disturb: which one of several is the fastest, which one
-//! stalls, what changed, and what can be chance.
+//! Statistics for timings from a noisy machine: which candidate is the fastest, which one stalls, what changed, and
+//! which differences are significant.
 //!
 //! ```text
 //! rounds     everything is measured once in each round
-//! histogram ─ percentiles ─ latencies ─ tails     the slow requests
-//!             few_rounds ─ ranking, change        the usual ones
-//!             change_points                       the course of a run
+//! histogram ─ percentiles ─ latencies ─ tails     tail latency
+//!             few_rounds ─ ranking, change        typical latency
+//!             change_points                       level shifts in a time series
 //! ```
 //!
 //! **Invariant**: no I/O.

@@ -1,7 +1,7 @@
 //! The curve of a latency distribution: percentiles that stand closer together towards the slowest requests.
 //!
 //! **Invariant**: the curve ends where fewer than [`ABOVE_MIN`] requests were slower. Beyond that, a single
-//! request would decide its course.
+//! request would determine its shape.
 //!
 //! **Not here**: drawing.
 

@@ -1,14 +1,15 @@
-//! Says which of several candidates is the fastest, and how sure that is.
+//! Determines which of several candidates is the fastest, and with what confidence.
 //!
-//! Everything is measured once in each round, and two candidates are compared within the rounds. So a machine that is
-//! slower for a minute is slower for both. The ratio of the two and its confidence interval come from the signed
-//! ranks of these pairs (Hodges and Lehmann). This assumes only that equal candidates are equally often ahead, by as
-//! much. A disturbed round has little weight. As long as there are too few rounds for that, [`super::few_rounds`] gives the interval.
+//! Every candidate is measured once per round, and two candidates are compared within rounds, so a temporary slowdown
+//! of the machine affects both. Their ratio and its confidence interval come from the signed ranks of these pairs
+//! (Hodges-Lehmann). This assumes only that the differences between equal candidates are symmetric around zero. An
+//! outlier round has little weight. While there are too few rounds for this method, [`super::few_rounds`] provides the
+//! interval.
 //!
-//! **Invariants**: no I/O, no randomness. The chance that one candidate wins although another is as fast is at most
-//! [`ERROR`], however many candidates are compared.
+//! **Invariants**: no I/O, no randomness. The family-wise error rate, which is the probability that one candidate wins
+//! although another is as fast, is at most [`ERROR`], however many candidates are compared.
 //!
-//! **Not here**: measuring, formatting; the slow requests ([`super::tails`]).
+//! **Not here**: measuring, formatting; tail latency ([`super::tails`]).
 
 use super::few_rounds::FewRounds;
 use super::median;

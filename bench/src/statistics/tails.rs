@@ -1,15 +1,17 @@
-//! Says which of several candidates has the fewest slow requests, and how sure that is.
+//! Determines which of several candidates has the lowest tail latency, and with what confidence.
 //!
-//! Two candidates can have the same median, and one of them stalls for 60 ms now and then. Such stalls are rare, so most rounds
-//! have none, and the percentiles of the rounds hardly differ. So each round is asked which of the two had more of its slowest
-//! requests: the slowest hundredth of both together. The answers are ranked by how much slower than usual these requests were,
-//! and the signed ranks decide (Wilcoxon). A round with a stall counts most, and one without any still counts.
+//! Two candidates can have the same median while one of them occasionally stalls for 60 ms. Such stalls are rare, so
+//! most rounds have none and the per-round percentiles hardly differ. Each round therefore records which candidate had
+//! more of the slowest 1 % of their pooled requests. The rounds are ranked by how much slower than usual these requests
+//! were, and a Wilcoxon signed-rank test decides. A round with a stall has the most weight, but one without a stall
+//! still counts.
 //!
-//! **Invariants**: no I/O, no randomness. The chance that one candidate has the shortest tail alone although another one is as
-//! good is at most [`ERROR`], however many candidates are compared. This assumes only that equal candidates would have had each
-//! other's rounds as often.
+//! **Invariants**: no I/O, no randomness. The probability that one candidate alone is reported to have the shortest
+//! tail although another is as good is at most [`ERROR`], however many candidates are compared. This assumes only that
+//! the rounds of equal candidates are exchangeable.
 //!
-//! **Not here**: the usual requests ([`crate::statistics`]); how far a percentile can be trusted ([`crate::statistics::latencies`]).
+//! **Not here**: typical latency ([`crate::statistics`]);
+//! the confidence interval of a percentile ([`crate::statistics::latencies`]).
 
 use super::latencies::Round;
 use super::{ERROR, ranks_to_skip};

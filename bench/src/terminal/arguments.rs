@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: an error is one line that says what was expected.
 //!
-//! **Not here**: the options of a command, which stand in its room.
+//! **Not here**: the options of a command, which are defined in its module.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub(crate) fn check_dir(dir: &Path) -> Result<(), String> {
     match dir.metadata() {
         Ok(found) if found.is_dir() => Ok(()),
         Ok(_) => Err(format!("{} is not a directory", dir.display())),
-        Err(error) => Err(format!("cannot look at {}: {error}", dir.display())),
+        Err(error) => Err(format!("cannot access {}: {error}", dir.display())),
     }
 }
 
@@ -87,7 +87,7 @@ fn no_host(text: &str) -> String {
 
 pub(crate) fn parse_rate(text: &str) -> Result<f64, String> {
     let rate = text.parse::<f64>().ok().filter(|rate| *rate > 0.0 && *rate <= RATE_MAX);
-    rate.ok_or_else(|| format!("a rate is a number greater than 0, at most {RATE_MAX}"))
+    rate.ok_or_else(|| format!("expected a rate greater than 0 and at most {RATE_MAX}"))
 }
 
 pub(crate) fn parse_count<const MAX: usize>(text: &str) -> Result<usize, String> {

@@ -1,4 +1,4 @@
-//! What every command has to do with its user: arguments, interrupts, and where its files and its report go.
+//! The user interface shared by all commands: arguments, interrupts, temporary directories and report output.
 //!
 //! **Not here**: what a report says.
 

@@ -1,4 +1,4 @@
-//! Numbers in tables: with a comma between thousands, and a dash for a figure that does not exist.
+//! Numbers in tables: with a comma between thousands, and a dash for a missing value.
 //!
 //! **Not here**: numbers with units ([`crate::pages`]).
 

@@ -1,7 +1,7 @@
-//! The directories that a run makes among the user's files.
+//! The temporary directories that a run creates among the user's files.
 //!
-//! **Invariants**: a directory goes with its value. One that a killed run has left is named by the next run, and never deleted:
-//! some file systems do not show the locks of other hosts.
+//! **Invariants**: a directory is removed when its value is dropped. One left by a killed run is reported by the next
+//! run but never deleted, because some file systems do not show the locks of other hosts.
 //!
 //! **Not here**: the nodes that a load leaves on a server (`load/claim.rs`).
 
@@ -31,11 +31,11 @@ impl ScratchDir {
         static SEARCHED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
         if SEARCHED.lock().is_ok_and(|mut searched| searched.insert(parent.to_owned())) {
             for left in leftovers(parent) {
-                say(&format!("WARNING: {left:?} is left from a run that was killed; you can delete it"));
+                say(&format!("WARNING: {left:?} was left behind by a run that was killed; you can delete it"));
             }
         }
         let made = tempfile::Builder::new().prefix(&format!("{PREFIX}{purpose}")).tempdir_in(parent);
-        let dir = made.map_err(|error| format!("cannot make a directory in {}: {error}", parent.display()))?;
+        let dir = made.map_err(|error| format!("cannot create a directory in {}: {error}", parent.display()))?;
         Ok(ScratchDir { _lock: lock(dir.path()).ok(), dir })
     }
 
