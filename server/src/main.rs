@@ -33,10 +33,10 @@ struct Options {
     /// A configuration file in ZooKeeper's format.
     #[arg(long, short, value_name = "zoo.cfg")]
     config: Option<PathBuf>,
-    /// The same file, without the option.
+    /// The configuration file as a positional argument; equivalent to --config.
     #[arg(value_name = "zoo.cfg", conflicts_with = "config", value_parser = parse_file)]
     file: Option<PathBuf>,
-    /// One setting. It overrides the file. May be given several times.
+    /// Set one configuration key, overriding the file. May be repeated.
     #[arg(short = 'o', value_name = "key=value")]
     settings: Vec<String>,
     /// Check the configuration, print each security setting with its source, and exit: 0 if it is valid, 2 if not.

@@ -97,9 +97,9 @@ impl Ensemble {
     /// How a server that connects as an observer, or as a voter, contradicts this configuration. `None` if it does not.
     pub fn contradiction(&self, id: ServerId, is_observer: bool) -> Option<&'static str> {
         match (self.is_voter(id), is_observer) {
-            (true, true) => Some("observes, but its server line here says that it votes"),
+            (true, true) => Some("connected as an observer, but is configured here as a voter"),
             (false, _) if !self.is_member(id) => Some("has no server line here, so it does not count for a quorum"),
-            (false, false) => Some("wants to vote, but its server line here says that it observes"),
+            (false, false) => Some("connected as a voter, but is configured here as an observer"),
             (true, false) | (false, true) => None,
         }
     }

@@ -519,7 +519,7 @@ impl Leadership {
         let older = self.learners.iter().filter(|(id, learner)| **id != link && learner.sid == sid);
         for id in older.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.learners.remove(&id);
-            out.push(LeaderAction::Drop(id, format!("server {sid} has connected again")));
+            out.push(LeaderAction::Drop(id, format!("server {sid} has reconnected")));
         }
     }
 

@@ -293,7 +293,7 @@ fn a_learner_connects_again_if_what_follows_its_snapshot_is_gone() {
     assert!(matches!(rig.streamed(B)[..], [SendLogRange(B, _), ..]));
     let mut actions = vec![];
     rig.0.log_lacks(B, &mut actions);
-    assert!(matches!(&actions[..], [Drop(B, why)] if why.contains("needs another one")), "{actions:?}");
+    assert!(matches!(&actions[..], [Drop(B, why)] if why.contains("needs a new snapshot")), "{actions:?}");
     assert_eq!(rig.0.learner(B), None);
 }
 

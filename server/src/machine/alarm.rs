@@ -40,7 +40,7 @@ impl Alarm {
         let Some(shortage) = log.shortage() else {
             if self.said != State::Well {
                 let seconds = (now - self.since).as_secs();
-                tracing::warn!("log segments can be made again after {seconds} s; no write waits for disk space");
+                tracing::warn!("log segments can be created again after {seconds} s; no write waits for disk space");
                 *self = Alarm::default();
             }
             return;
@@ -60,7 +60,7 @@ impl Alarm {
                 shortage.error
             ),
             _ => tracing::error!(
-                "the log has room for only {} KiB more: {}; {todo} before writes must wait",
+                "the log has only {} KiB of space left: {}; {todo} before writes block",
                 log.room() >> 10,
                 shortage.error
             ),
@@ -83,10 +83,10 @@ fn cause(error: &StorageError, bytes: u64, dir: &Path) -> (&'static str, String)
                 Some(Errno::PERM | Errno::ACCESS) => format!("allow this server to create files in {dir}"),
                 Some(Errno::ROFS) => {
                     format!(
-                        "look in the kernel log why the file system of {dir} is read-only, and mount it for writing"
+                        "check the kernel log for why the file system of {dir} is read-only, and remount it read-write"
                     )
                 }
-                Some(Errno::MFILE | Errno::NFILE) => "allow more open files (ulimit -n, LimitNOFILE)".to_owned(),
+                Some(Errno::MFILE | Errno::NFILE) => "raise the open-file limit (ulimit -n, LimitNOFILE)".to_owned(),
                 _ => format!("make {dir} usable"),
             };
             ("the log cannot grow", todo)
@@ -110,7 +110,7 @@ mod tests {
         for (errno, todo) in [
             (Errno::PERM, "allow this server to create files in /log"),
             (Errno::ACCESS, "allow this server to create files in /log"),
-            (Errno::MFILE, "allow more open files"),
+            (Errno::MFILE, "raise the open-file limit"),
             (Errno::ROFS, "read-only"),
             (Errno::IO, "make /log usable"),
         ] {

@@ -312,8 +312,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.history.take_from_backup().filter(|last| self.replica.follows() && *last != epochs.last)
         {
             tracing::warn!(
-                "the data of this server was restored from a backup, up to {last}. It has taken over what the other members have, \
-                 up to {}. To restore an ensemble, restore the same backup for each member",
+                "the data of this server was restored from a backup, up to {last}. It has now been synchronized with \
+                 the other members, up to {}. To restore an ensemble, restore the same backup on every member",
                 epochs.last
             );
         }

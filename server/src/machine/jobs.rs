@@ -1,5 +1,4 @@
-//! Slow work on the history, which must not run on the thread that serves: a snapshot, a check of the files, or taking over a
-//! whole history.
+//! Slow storage work that must not run on a core thread: taking a snapshot, scrubbing files, or replacing the log and snapshots.
 //!
 //! **Not here**: when a job is due ([`super::upkeep`]); the threads that do them ([`crate::process`]).
 

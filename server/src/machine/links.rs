@@ -227,7 +227,8 @@ impl<S: Read + Write> Links<S> {
                 false => "its link is not read, so syncLimit may close it",
             };
             tracing::warn!(
-                "learner {remote} forwards more writes than can wait here, and {outcome}; lower its globalOutstandingLimit"
+                "learner {remote} forwards more writes than this leader can queue, and {outcome}; lower its \
+                 globalOutstandingLimit"
             );
         }
     }
@@ -305,7 +306,7 @@ impl<S: Read + Write> Links<S> {
                 return any;
             }
             match link.stream.read(&mut self.scratch) {
-                Ok(0) => link.ended = Some("closed by the other side".to_owned()),
+                Ok(0) => link.ended = Some("closed by the peer".to_owned()),
                 Ok(n) => {
                     link.inbound.extend_from_slice(&self.scratch[..n]);
                     any = true;

@@ -5,8 +5,8 @@
 //! **Invariants**: the tree's lock is held from applying a transaction until its results are queued for every
 //! core; after a pause of this core no session expires before every client had time to be heard.
 //!
-//! **Not here**: decisions ([`crate::replica`]), the log's disk ([`super::durability`]), messages from and to other members ([`super::commands`]), what the history on
-//! the disk needs meanwhile ([`super::upkeep`]).
+//! **Not here**: decisions ([`crate::replica`]), the log's disk ([`super::durability`]), messages from and to other members
+//! ([`super::commands`]), storage maintenance ([`super::upkeep`]).
 
 use super::admission::Admission;
 use super::alarm::Alarm;

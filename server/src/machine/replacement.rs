@@ -1,8 +1,8 @@
-//! What a leader orders that changes the whole history of this member: to cut it back, or to replace it by a snapshot.
+//! Truncates this member's log, or replaces its log and snapshots with the leader's snapshot, when the leader orders it.
 //!
-//! **Invariants**: the log is closed and no job runs while the files change; a history that the others may need is kept under
-//! another name; a full disk makes the member wait, and ends nothing; the old tree is freed before
-//! another one is built, so that a recovery needs no more memory than the tree.
+//! **Invariants**: the log is closed and no job runs while the files change; data that other members may need is kept under
+//! another name; a full disk blocks the member but is not fatal; the old tree is freed before a new one is built, so recovery
+//! needs no more memory than one tree.
 //!
 //! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`crate::consensus::sync`]).
 
@@ -85,8 +85,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             environment.observe(TurnEvent::LosesCommitted(upto));
             let aside = with_room(environment, |_| Ok(self.history.keep_copy()))?;
             tracing::error!(
-                "the leader wants the log truncated to {upto}, but {committed} was committed: the others have lost it. \
-                 A copy of the history is kept as {}; read it with `corral-tool log`",
+                "the leader wants the log truncated to {upto}, but {committed} was committed: the other members have \
+                 lost it. A copy of the log and snapshots is kept as {}; read it with `corral-tool log`",
                 aside.display()
             );
         }
@@ -99,7 +99,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         match cut {
             Ok(cut) => {
                 tracing::info!(
-                    "cut the history back to {upto}: the leader does not have what came after it here. {} transactions were removed",
+                    "the log was truncated to {upto}: the leader does not have the later transactions. {} transactions \
+                     were removed",
                     cut.records
                 );
                 self.served = self.served.min(upto);
@@ -143,7 +144,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         zxid: Zxid,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), String> {
-        tracing::info!("taking a snapshot of {zxid} from the leader");
+        tracing::info!("receiving a snapshot of {zxid} from the leader");
         let replaced = TreeSample::of(&self.exchange.tree.read());
         environment.cancel_jobs(&mut self.history);
         self.free_tree(environment)?;
@@ -163,13 +164,13 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         Probe::TreeReloaded.hit();
         tracing::warn!(
-            "the leader's snapshot has not arrived completely, so this server restores its own tree from the disk"
+            "the leader's snapshot was not received completely, so this server reloads its own tree from disk"
         );
         self.close_log(environment)?;
         let (end, last) = (self.restore_tree(environment)?, self.replica.epochs().last);
         if !self.replica.reloaded(environment.now().uptime, end) {
             return Err(format!(
-                "{}: the log ends with {end}, but it had all up to {last}; restart this server",
+                "{}: the log ends with {end}, but it should contain all transactions up to {last}; restart this server",
                 self.options.log.dir.display()
             ));
         }
@@ -185,9 +186,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         let log = self.options.log.dir.display();
         Err(format!(
-            "{log}: this server had its own data before it became a member, up to {last}, but the leader does not have it. Nothing \
-             was changed. To keep this data, stop the other servers, empty their directories, and start this server first. To \
-             give it up, move it away"
+            "{log}: this server had its own data before it became a member, up to {last}, but the leader does not \
+             have it. Nothing was changed. To keep this data, stop the other servers, empty their directories, and \
+             start this server first. To discard it, move it out of the data directories"
         ))
     }
 
@@ -214,17 +215,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             let history = &mut self.history;
             let aside = with_room(environment, |_| Ok(history.give_up(epochs)))?;
             let why = match knows {
-                true => "the tree here was not the leader's",
+                true => "this server's tree had diverged from the leader's",
                 false => {
-                    "the leader knows nothing of the history here: it belongs to another ensemble, or the others have lost it"
+                    "the leader does not have this server's data: it belongs to another ensemble, or the other \
+                     members have lost it"
                 }
             };
             tracing::error!(
-                "{why}. The history here ends with {last}; it is replaced and kept as {}; read it with `corral-tool log`",
+                "{why}. The local data, which ends at {last}, is replaced, and a copy is kept as {}; read it with \
+                 `corral-tool log`",
                 aside.display()
             );
         } else if last.counter() > 0 {
-            tracing::info!("the leader's snapshot replaces the history here, which ended with {last}");
+            tracing::info!("the leader's snapshot replaces the local data, which ended at {last}");
         }
         with_room(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
         *self.exchange.tree.write() = tree;

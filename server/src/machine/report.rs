@@ -1,4 +1,4 @@
-//! What a member tells operators about itself.
+//! The status and metrics that a member reports to operators.
 //!
 //! **Not here**: how that is shown ([`crate::admin`]).
 

@@ -79,7 +79,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if let Some(why) = self.objection_to_learners(is_full) {
             Probe::LearnerLogLimit.hit();
             let why = format!(
-                "it is too slow to catch up: the log that is kept only for it takes {why}. It needs a faster link or disk"
+                "it is too slow to catch up: the log retained only for it takes {why}. It needs a faster link or disk"
             );
             self.replica.drop_learners_before(now, covered, &why);
         }

@@ -1,18 +1,17 @@
-//! Decides when the files of the history are checked, and replaces those that are damaged, or that another program has
-//! deleted.
+//! Schedules scrubbing of the log and snapshots, and replaces files that are corrupt or that another program has deleted.
 //!
-//! The tree in memory is right, whatever has happened to the disk. So a new snapshot replaces any such file:
+//! The tree in memory is correct whatever has happened on disk, so a new snapshot can replace any such file:
 //!
-//! 1. If a part of the log is damaged or missing, the log first continues in a new segment. Everything before that
-//!    segment can then go.
-//! 2. A snapshot is taken that holds everything before the new segment.
-//! 3. When the snapshot is durable, the damaged files are deleted, and with a damaged segment the log before the new
-//!    one. Older snapshots cannot be continued over the damage, so they do not need that log.
+//! 1. If a part of the log is corrupt or missing, the log first rolls over to a new segment, so that everything before that
+//!    segment can be deleted.
+//! 2. A snapshot is taken that covers everything before the new segment.
+//! 3. When the snapshot is durable, the corrupt files are deleted. If a segment was corrupt, the log before the new segment is
+//!    deleted too: older snapshots cannot be replayed past the corruption, so they do not need it.
 //!
-//! If nothing is ever deleted, old files are not replaced either: the newest snapshot holds everything in them.
+//! If purging is disabled, old files are not replaced either: the newest snapshot covers their contents.
 //!
-//! A crash before the end of step 2 leaves the damage. The next start then does without the damaged part if it can,
-//! or deals with it as with any damage.
+//! A crash before the end of step 2 leaves the corruption in place. The next start then recovers without the corrupt part if it
+//! can, and otherwise treats it like any other corruption.
 //!
 //! **Invariant**: nothing is deleted before the snapshot that replaces it is durable.
 //!
@@ -185,8 +184,8 @@ impl Scrubbing {
     fn is_repaired(&mut self) {
         Probe::CorruptFileRepaired.hit();
         let damaged = std::mem::take(&mut self.damaged);
-        let what = if self.options.deletes { "deleted" } else { "left where they are" };
-        tracing::info!("repaired: a new snapshot replaces {} damaged files, which are {what}", damaged.len());
+        let what = if self.options.deletes { "deleted" } else { "left in place" };
+        tracing::info!("repaired: a new snapshot replaces {} corrupt files, which are {what}", damaged.len());
         self.figures.repaired += damaged.len() as u64;
         self.repair = Repair::None;
         if !self.options.deletes {
@@ -236,8 +235,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.open_log_mut().leave(&damage.file);
             if self.scrubbing.left.insert(damage.file.clone()) {
                 tracing::warn!(
-                    "{damage}. No restart needs this file: a newer snapshot holds everything in it. It stays, because \
-                     autopurge.purgeInterval=0 keeps all files"
+                    "{damage}. Recovery does not need this file: a newer snapshot covers its contents. It is not \
+                     deleted, because autopurge.purgeInterval=0 keeps all files"
                 );
             }
             return;

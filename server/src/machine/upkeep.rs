@@ -1,8 +1,8 @@
-//! Looks after the history of a running member: takes a snapshot when one is due,
-//! notes how far the log has reached, and has the files checked.
+//! Storage maintenance on a running member: takes a snapshot when one is due, records the end of the log, and schedules
+//! scrubbing.
 //!
-//! **Not here**: how often snapshots are due ([`corral_engine::snapshot::schedule`]); what follows damage
-//! ([`super::scrubbing`]); how much of the log stays ([`super::retention`]); the threads that do the work ([`super::jobs`]).
+//! **Not here**: how often snapshots are due ([`corral_engine::snapshot::schedule`]); the repair of corruption
+//! ([`super::scrubbing`]); log retention ([`super::retention`]); the threads that do the work ([`super::jobs`]).
 
 use super::jobs::{Job, JobEvent};
 use super::retention::Retention;
@@ -70,9 +70,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             return;
         }
         match log.distance() {
-            Duration::ZERO => tracing::info!("log writes no longer wait for each other"),
+            Duration::ZERO => tracing::info!("write pacing is off: log writes are no longer delayed"),
             now => tracing::info!(
-                "the host of this virtual machine takes processor time away, so log writes begin at least {} us apart",
+                "write pacing is on because of CPU steal: log writes start at least {} us apart",
                 now.as_micros()
             ),
         }

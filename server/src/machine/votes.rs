@@ -334,7 +334,7 @@ impl<S: PeerStream> VoteConns<S> {
         // In one piece, because Apache reads it with a single read.
         let hello = Hello { sid: self.options.me, addresses: vec![&self.options.address] }.to_vec();
         if self.conns[conn].stream.introduce(&hello).is_err() {
-            return self.close(now, conn, "it hung up");
+            return self.close(now, conn, "it closed the connection");
         }
         if to > self.options.me {
             let back = &self.options.address;
@@ -386,7 +386,7 @@ impl<S: PeerStream> VoteConns<S> {
         loop {
             let Some(conn) = self.conns.get_mut(slot) else { return };
             match conn.stream.read(&mut scratch) {
-                Ok(0) => return self.close(now, slot, "closed by the other side"),
+                Ok(0) => return self.close(now, slot, "closed by the peer"),
                 Ok(n) => {
                     conn.inbound.extend_from_slice(&scratch[..n]);
                     if let Err(why) = self.take_in(now, slot, environment) {
@@ -424,7 +424,7 @@ impl<S: PeerStream> VoteConns<S> {
                     self.conns.try_remove(older);
                 }
                 self.dial(now, sid, PeerPort::Election, environment);
-                return Err("it is dialled back".to_owned());
+                return Err("this server connects back to it".to_owned());
             }
             self.opened(now, slot, sid);
         }

@@ -34,7 +34,7 @@ pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSi
     if let Some((tls, certificate)) =
         config.peer_tls.as_ref().and_then(|tls| tls.members).zip(server.peer_certificate())
     {
-        let plain = if tls.takes_plain { "TLS or none" } else { "TLS" };
+        let plain = if tls.takes_plain { "TLS or plaintext" } else { "TLS" };
         line("members", format!("{plain}, {certificate}"));
     }
     let scheme = if config.http.https == Https::Only { "https" } else { "http" };
@@ -45,9 +45,8 @@ pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSi
     line("log mode", store.mode.clone());
     let HostConfig { processors, busy_poll, locks_memory, .. } = &config.host;
     let dedicated = [
-        (!processors.is_empty())
-            .then(|| format!("core threads on the processors {}", listed(processors.iter().copied()))),
-        (!busy_poll.is_zero()).then(|| format!("polling for {} us", busy_poll.as_micros())),
+        (!processors.is_empty()).then(|| format!("core threads pinned to CPUs {}", listed(processors.iter().copied()))),
+        (!busy_poll.is_zero()).then(|| format!("busy polling for {} us", busy_poll.as_micros())),
         locks_memory.then(|| "memory locked".to_owned()),
     ];
     let dedicated: Vec<String> = dedicated.into_iter().flatten().collect();
@@ -121,7 +120,7 @@ fn place(dir: &Path) -> String {
     let Some(system) = FileSystem::of(dir) else { return dir.display().to_string() };
     let warning = match Durability::of(dir).volatile {
         Some(why) => format!(", NOT DURABLE: {why}"),
-        None if system.is_served() => ", not a local device: its server decides what is durable".to_owned(),
+        None if system.is_served() => ", not a local device: durability depends on its server".to_owned(),
         None => String::new(),
     };
     format!("{} ({} on {}{warning})", dir.display(), system.kind, system.device)

@@ -22,20 +22,20 @@
 //! | `core-0` | the tree (under its lock), the replica, the log, the ring, its own connections | |
 //! | `core-N` | its own connections and watches | the tree (under its lock), its deliveries |
 //! | `prealloc` | log segments that have no name yet, or no longer | |
-//! | `snapshot` | one snapshot at a time, and the note of the log's end | the tree (under its lock, a few nodes at a time) |
-//! | `scrub` | nothing, except second names for damaged files | log and snapshots on the disk |
+//! | `snapshot` | one snapshot at a time, and the record of the log's end | the tree (under its lock, a few nodes at a time) |
+//! | `scrub` | nothing, except hard links to corrupt files | log and snapshots on the disk |
 //! | `dir-monitor` | small files that another program has deleted | the directories, once a second |
 //! | `stolen-time` | nothing | `/proc/stat`, while the log is busy |
 //! | `transfer` | the data for one learner | the tree in the same way, or the log on the disk |
-//! | `tls-N` | clients with TLS, until their handshake is over | |
+//! | `tls-N` | TLS clients, until their handshake completes | |
 //! | `login-N` | steps of logins with Kerberos, which read and write files | |
 //! | `certificates` | the certificates of the next handshakes | their files, every two seconds |
 //! | `admin`, `words`, `lists` | nothing | the reports of the cores |
 //! | `download` | the snapshot that an operator requests | the tree in the same way, and the log |
-//! | `election`, `handshake` | votes, and new connections between members until both sides have proved who they are | |
+//! | `election`, `handshake` | votes, and new connections between members until both sides are authenticated | |
 //! | `resolve` | nothing | one host name |
-//! | `history` | a history that a leader has sent or cut back, while `core-0` waits | |
-//! | `replay`, `clean-up` | at a start: deletes large unfinished files | at a start: snapshot and log |
+//! | `history` | the log and snapshots, when a leader has them replaced or truncated, while `core-0` waits | |
+//! | `replay`, `clean-up` | at startup: deletes large unfinished files | at startup: snapshot and log |
 //! | `log-lines` | stderr | messages of all threads |
 //! | `signals` | nothing | SIGTERM and SIGINT |
 //!

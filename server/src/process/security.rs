@@ -1,6 +1,6 @@
-//! Tells the operator what the security settings amount to: at the start, and with `--check-config`.
+//! Summarizes the effective security settings for the operator, at startup and with `--check-config`.
 //!
-//! **Invariant**: the check loads the same files in the same way as a start does, and changes nothing.
+//! **Invariant**: the check loads the same files in the same way as startup does, and changes nothing.
 //!
 //! **Not here**: settings without effect ([`crate::config`]), loading each part ([`super::auth::certificates`], [`super::auth::logins`],
 //! [`super::peers::sasl`]).

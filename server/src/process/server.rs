@@ -130,9 +130,9 @@ impl Server {
         let mut polls = Vec::new();
         let mut handles = Vec::new();
         for _ in 0..cores {
-            let poll = Poll::new().map_err(|error| format!("cannot make a poll: {error}"))?;
+            let poll = Poll::new().map_err(|error| format!("cannot create an epoll instance: {error}"))?;
             let wake_up =
-                WakeUp::new(poll.registry(), WAKE_UP).map_err(|error| format!("cannot make a waker: {error}"))?;
+                WakeUp::new(poll.registry(), WAKE_UP).map_err(|error| format!("cannot create a waker: {error}"))?;
             handles.push(CoreHandle {
                 wake_up: Arc::new(wake_up),
                 handed_over: ArrayQueue::new(HANDED_OVER),

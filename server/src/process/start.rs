@@ -1,7 +1,7 @@
-//! What happens at a start, in order: the store is opened and locked, the tree restored, the ports of a member opened, and the
-//! threads started.
+//! The startup sequence: opens and locks the store, recovers the tree, opens a member's ports, and starts the threads.
 //!
-//! **Not here**: what counts as a whole history ([`corral_engine::history`]); the threads ([`super::server::Server`]).
+//! **Not here**: checking that the log and snapshots are complete ([`corral_engine::history`]); the threads
+//! ([`super::server::Server`]).
 
 #![expect(clippy::disallowed_methods, reason = "the duration of the recovery is only logged")]
 
@@ -98,8 +98,8 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     tracing::info!("restored in {ms} ms: {from}, then {} transactions of the log", recovered.records);
     if let Some((file, offset)) = &recovered.torn {
         tracing::info!(
-            "the log ends at offset {offset} of {}; the bytes behind it are an incomplete write, \
-             or left from an earlier use of the file",
+            "the log ends at offset {offset} of {}; the bytes after it are an incomplete write, or left over from an \
+             earlier use of the file",
             file.display()
         );
     }

@@ -1,6 +1,6 @@
-//! What a member tells operators about itself.
+//! The metrics that a replica reports to operators.
 //!
-//! **Not here**: figures of the machine around it, such as its disk ([`crate::machine`]), and output ([`crate::admin`]).
+//! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::machine`]), and output ([`crate::admin`]).
 
 use super::read_only::ReadOnly;
 use super::txn_ages::TxnTimes;

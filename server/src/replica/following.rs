@@ -1,11 +1,14 @@
-//! The state that a learner keeps for its clients. It forwards their writes to the leader and finds them
-//! again among the leader's proposals.
+//! The state that a learner keeps for its clients. It forwards their writes to the leader and matches them with the leader's
+//! proposals.
 //!
-//! A forwarded request comes back as a transaction with the same session and cxid, in the order in which requests were
-//! sent. The cxid is not the client's own: clients begin their numbers anew on each connection, so a request that the
-//! leader got through another member may have the same one. Each member gives its requests numbers that no other one
-//! uses ([`RequestNumbers`]). The reply to a forwarded `sync` is a packet of its own, also in order. The client gets its
-//! reply when everything that was committed before is applied here.
+//! A forwarded request comes back as a transaction with the same session and cxid, in the order in which requests were sent. The
+//! cxid is not the client's own: clients restart their numbering on each connection, so a request that reached the leader through
+//! another member may have the same one. Instead, each member numbers its requests from a range of 2^24 that its server id modulo
+//! 128 selects, starting at a random offset ([`RequestNumbers`]). Members whose ids differ modulo 128 never use the same number.
+//! Members whose ids are equal modulo 128 share a range, so a collision between them is unlikely but possible.
+//!
+//! The reply to a forwarded `sync` is a separate packet, also in order. The client gets its reply when everything that was
+//! committed before it has been applied here.
 //!
 //! **Not here**: the protocol on the link ([`Learner`]), and when transactions are applied.
 
@@ -185,8 +188,8 @@ impl FollowerState {
     }
 }
 
-/// Numbers the requests that this member forwards. Members have different numbers, and so have the lives of a member,
-/// because each begins at a random one.
+/// Numbers the requests that this member forwards, from the range for its id modulo 128. Each process starts at a random
+/// offset, which makes a collision with an earlier process, or with a member that shares the range, unlikely.
 pub(super) struct RequestNumbers {
     me: i32,
     last: i32,

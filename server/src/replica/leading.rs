@@ -209,14 +209,15 @@ impl LeaderState {
             let waited = (now - since).as_millis();
             let is = if log.is_full { "is full or refuses new files" } else { "hangs" };
             return out.push(LeaderAction::GiveUp(format!(
-                "the disk of its log {is}: a write has waited for {waited} ms (syncLimit), so another server should lead"
+                "its log disk {is}: a write has waited for {waited} ms (syncLimit), so another server should lead"
             )));
         }
         self.behind_since = self.behind_since.or(Some(now)).filter(|_| log.is_behind);
         if self.behind_since.as_ref().is_some_and(is_late) {
             Probe::LeaderDiskTooSlow.hit();
             return out.push(LeaderAction::GiveUp(
-                "the disk of its log was slower than the others for syncLimit ticks, so another server should lead"
+                "its log disk was slower than those of the other members for syncLimit ticks, so another server \
+                 should lead"
                     .to_owned(),
             ));
         }

@@ -98,8 +98,8 @@ impl Replica {
         if is_stale && now >= following.lease.stalled_from() {
             Probe::LeaseExpired.hit();
             let cause = match following.learner.applicable() < following.learner.committed() {
-                true if self.log_state.is_full => "the disk of its log is full or refuses new files",
-                true => "the disk of its log hangs or is too slow",
+                true if self.log_state.is_full => "its log disk is full or refuses new files",
+                true => "its log disk hangs or is too slow",
                 false => "the link to the leader is too slow",
             };
             self.look(now, &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"));

@@ -58,7 +58,8 @@ impl Replica {
             Role::Looking if state.is_full => {
                 Probe::FullLogStopsVoting.hit();
                 tracing::warn!(
-                    "this server does not vote while the disk of its log is full or refuses new files, because it could not lead"
+                    "this server does not vote while its log disk is full or refuses new files, because it could not \
+                     lead"
                 );
                 self.role = Role::AwaitingLog;
             }
@@ -77,7 +78,7 @@ impl Replica {
             && leading.has_waited_enough(now)
         {
             self.counters.deserted += 1;
-            self.look(now, &format!("no quorum has connected, and server {from} looks for a leader again"));
+            self.look(now, &format!("no quorum has connected, and server {from} is looking for a leader again"));
         }
         let mut out = Outbox::new();
         let elected = match self.role {
@@ -323,7 +324,7 @@ impl Replica {
                     && leading.leadership.lacks_only_counting()
                     && !self.election.was_complete()
                 {
-                    self.look(now.uptime, "all voters are here now, and in an election of all of them they all count");
+                    self.look(now.uptime, "all voters are now present, so a new election can count every vote");
                 }
             }
             Role::Following(following) if following.link == link => {
@@ -444,7 +445,7 @@ impl Replica {
         match self.is_lost() {
             false => tracing::info!("LOOKING: round {round}, epoch {current}, {}", self.epochs.last),
             true => tracing::warn!(
-                "LOOKING: round {round}, epoch {current}. This server does not vote: its history is lost. It waits for a \
+                "LOOKING: round {round}, epoch {current}. This server does not vote: its data is lost. It waits for a \
                  leader that a quorum of the other servers elects"
             ),
         }
@@ -625,18 +626,18 @@ impl Replica {
 }
 
 /// Said when a leader gives up while this member has no data.
-const NEWCOMER_HINT: &str = ". This server has no data. If its disk was replaced, it may have acknowledged what only a \
-                             missing server has now, so it does not count for a quorum until all voters take part. Start \
-                             the missing ones. If one is lost for good, create a file named initialize in dataDir, and \
-                             restart this server";
+const NEWCOMER_HINT: &str = ". This server has no data. If its disk was replaced, it may have acknowledged \
+    transactions that only a missing server still has, so it does not count for a quorum until all voters take part. \
+    Start the missing ones. If one is permanently lost, create a file named initialize in dataDir, and restart this \
+    server";
 
 /// Says why members without data elect no leader.
 fn warn_of_missing(voters: &[ServerId]) {
     let names: Vec<String> = voters.iter().map(|voter| format!("server {voter}")).collect();
     tracing::warn!(
-        "no leader is elected yet: this server and the others that vote have no data, and {} may have it, but does not take \
-         part in this election. Start it if it does not run. If the whole ensemble is new, set db.autocreate=true or create a file named initialize in dataDir, \
-         and restart this server",
+        "no leader is elected yet: this server and the others that vote have no data, and {} may have it, but does \
+         not take part in this election. Start it if it is not running. If the whole ensemble is new, set \
+         db.autocreate=true or create a file named initialize in dataDir, and restart this server",
         names.join(" or ")
     );
 }

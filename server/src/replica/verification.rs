@@ -36,10 +36,13 @@ impl Replica {
             }
             None => applied >= last && is_same_state(applied, last),
         };
-        assert!(is_right, "the tree is at {applied}, but the history of this server ends with {last}");
+        assert!(is_right, "the tree is at {applied}, but the history of this server ends at {last}");
         if let Role::Following(following) = &self.role {
             let claimed = following.learner.logged();
-            assert!(is_same_state(claimed, last), "the history ends with {last}, but the leader is told {claimed}");
+            assert!(
+                is_same_state(claimed, last),
+                "the history ends at {last}, but this server reported {claimed} to the leader"
+            );
         }
         self.applied_digest = tree.digest();
     }
@@ -116,8 +119,8 @@ impl Replica {
             self.diverge(now, difference);
         } else if is_new {
             tracing::error!(
-                "the tree is not the leader's, even after a snapshot from it: {difference}. One of the members is wrong. \
-                 Compare their digests with the four-letter word `hash`"
+                "the tree differs from the leader's, even after a snapshot from it: {difference}. One of the members \
+                 is wrong. Compare their digests with the four-letter word `hash`"
             );
         }
     }
@@ -126,8 +129,8 @@ impl Replica {
     fn diverge(&mut self, now: Duration, difference: Difference) {
         Probe::TreeDiverged.hit();
         tracing::error!(
-            "the tree is not the leader's: {difference}. This server will not lead, and asks its next leader for a snapshot. If all \
-             members say this, start the one to trust with digest.enabled=false"
+            "the tree differs from the leader's: {difference}. This server will not lead, and asks its next leader \
+             for a snapshot. If all members report this, start the one whose data you trust with digest.enabled=false"
         );
         self.is_diverged = true;
         self.withhold_tree();

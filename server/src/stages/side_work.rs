@@ -1,6 +1,6 @@
-//! What else the server did while a write waited.
+//! The background work that the server did while a write was waiting.
 //!
-//! A slow write without any of it waited for the device, or for other programs.
+//! A slow write that overlaps none of it was delayed by the device or by other programs.
 
 use std::fmt;
 

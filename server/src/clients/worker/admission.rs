@@ -1,7 +1,7 @@
-//! Requests that a worker refuses before they take their place in the order: large ones when there is no room, and
-//! writes without access to their node.
+//! Requests that a worker rejects before they are ordered: large requests when their memory budget is exhausted, and writes that
+//! fail the early ACL check.
 //!
-//! **Not here**: the reply to a refused write, which keeps its place ([`Worker::frame`]).
+//! **Not here**: the reply to a rejected write, which is still sent in request order ([`Worker::frame`]).
 
 use super::Worker;
 use super::incoming::Incoming;

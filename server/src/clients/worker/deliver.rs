@@ -64,7 +64,7 @@ impl Worker {
                         // On a follower, the order of replies is up to the leader, which is another process.
                         if asked != *xid {
                             tracing::error!(
-                                "request {} of a client gets the reply to request {}, so its connection is closed",
+                                "closing a client connection: its request {} was matched with the reply to request {}",
                                 asked.0,
                                 xid.0
                             );

@@ -1,4 +1,4 @@
-//! What a worker tells operators about its clients.
+//! The metrics that a worker reports about its clients.
 //!
 //! **Not here**: how that is shown ([`crate::admin`]).
 

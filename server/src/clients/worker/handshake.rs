@@ -1,7 +1,7 @@
-//! Handshakes: a client opens a session, or resumes its own.
+//! The session handshake: a client opens a new session or resumes an existing one.
 //!
-//! A handshake that meets a full queue to the replica is held and offered again when there is room, as requests are. After a
-//! change of leader all clients come back at once. If some were sent away, they would only do the same at the next server.
+//! If the queue to the replica is full, the handshake is held and retried when there is capacity, as requests are. After a leader
+//! change all clients reconnect at once, and rejecting some of them would only move the load to the next server.
 //!
 //! **Not here**: which sessions exist ([`crate::requests::session`]), how many clients may come at once
 //! ([`crate::requests::throttle`]).
@@ -28,7 +28,7 @@ impl Worker {
                 // If no server has that state, the client tries them all without end, and does not know why.
                 tracing::info!(
                     "a client has seen {}, but this server has only {}, so the client must try another one. If all \
-                     servers were put back to an older state, restart the client",
+                     servers were restored to an older state, restart the client",
                     request.last_zxid_seen,
                     tree.last_applied()
                 );

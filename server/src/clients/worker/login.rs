@@ -1,10 +1,10 @@
-//! How clients prove who they are: logins with SASL, and what becomes of a client that does not.
+//! SASL authentication of clients, and the handling of clients that do not authenticate.
 //!
-//! A login takes several requests. The steps of DIGEST-MD5 are done at once. Those of Kerberos read and write files, so another
-//! thread does them ([`LoginStep`]).
+//! A login takes several requests. DIGEST-MD5 steps run inline. Kerberos steps read and write files, so they run on another
+//! thread ([`LoginStep`]).
 //!
-//! **Invariants**: each connection has a login of its own; requests behind a step wait for its end, so the order of the replies
-//! stays; a connection has at most one step at a time.
+//! **Invariants**: each connection has its own login state; requests that follow a step wait for it to finish, so replies stay in
+//! order; a connection has at most one step in progress.
 //!
 //! **Not here**: tokens ([`corral_net::sasl`]), `auth` and what an identity may do ([`crate::requests::acl`]).
 
@@ -105,7 +105,7 @@ impl Worker {
             Login::Over => None,
         };
         let Some(mut acceptor) = acceptor else {
-            return self.refuse_login(now, since, slot, xid, "it has logged in before");
+            return self.refuse_login(now, since, slot, xid, "it has already logged in");
         };
         if !options.runs_aside {
             let outcome = acceptor.step(token);

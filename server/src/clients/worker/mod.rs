@@ -281,7 +281,7 @@ impl Worker {
         if !is_showing && !self.options.access.is_authenticated(&self.conns[slot as usize].identities) {
             let (who, error) = (&self.conns[slot as usize].identities, ErrorCode::SessionClosedRequireSaslAuth);
             tracing::warn!(
-                "a client at {} is refused: it has not authenticated as this server demands",
+                "a client at {} is refused: it has not authenticated as this server requires",
                 login::describe(who)
             );
             return self.reject_unauthenticated(now, since, slot, op.unwrap_or(OpCode::Error), xid, error);

@@ -67,7 +67,7 @@ impl Leadership {
         match self.learners.get(&link) {
             Some(learner) if learner.has_begun => {
                 self.learners.remove(&link);
-                let why = "the log does not have what follows its snapshot any more, so it needs another one";
+                let why = "the log no longer contains the transactions after its snapshot, so it needs a new snapshot";
                 out.push(LeaderAction::Drop(link, why.to_owned()));
             }
             Some(_) => self.send_history(link, out),
@@ -239,7 +239,7 @@ impl Leadership {
             }
         }
         send(Message::about(PacketKind::NewLeader, Zxid::new(self.epochs.accepted, 0)));
-        tracing::info!("server {sid} is sent the last {sent} transactions after {from}");
+        tracing::info!("sending server {sid} the last {sent} transactions after {from}");
     }
 
     /// The newest committed transaction.

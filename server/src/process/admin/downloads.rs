@@ -1,10 +1,10 @@
-//! Makes the snapshots that operators request over HTTP, in a thread, one at a time.
+//! Produces the snapshots that operators request over HTTP, one at a time, on a separate thread.
 //!
-//! A snapshot that is sent is exact and in Apache's format ([`crate::admin::exact_snapshot`]). It is made in files that
-//! have no name, so nothing is left when the server stops. One that stays on the server is an ordinary snapshot.
+//! A downloaded snapshot is exact (not fuzzy) and in Apache's format ([`crate::admin::exact_snapshot`]). It is built in unlinked
+//! temporary files, so nothing is left behind when the server stops. One that stays on the server is an ordinary snapshot.
 //!
-//! **Invariants**: memory is bounded by [`CHANGES_MAX`] and the nodes changed meanwhile; the tree's lock is held for a
-//! few nodes at a time; writes to the disk are as slow as those of ordinary snapshots.
+//! **Invariants**: memory is bounded by [`CHANGES_MAX`] and the nodes changed meanwhile; the tree's lock is held for a few nodes
+//! at a time; disk writes are throttled like those of ordinary snapshots.
 
 #![expect(clippy::disallowed_methods, reason = "this is where the thread waits")]
 
@@ -193,7 +193,9 @@ impl Job<'_> {
             self.wait(|| shared.reported(&asked))?;
             let now = shared.report(&asked).replica().snapshot_failures;
             if now > *failures.get_or_insert(now) {
-                return Err(Failed::Error("no snapshot was taken; the server's log says why".to_owned()));
+                return Err(Failed::Error(
+                    "no snapshot was taken; see the server's log messages for the cause".to_owned(),
+                ));
             }
             std::thread::sleep(WAIT);
         }
@@ -224,7 +226,7 @@ fn changes(dir: &Path, start: Zxid, end: Zxid) -> Result<Vec<Box<[u8]>>, String>
     if bytes > CHANGES_MAX {
         let limit = CHANGES_MAX >> 20;
         return Err(format!(
-            "clients wrote more than {limit} MiB while the tree was read; try again when they write less"
+            "clients wrote more than {limit} MiB while the tree was read; try again under a lower write load"
         ));
     }
     Ok(txns)

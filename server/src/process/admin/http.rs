@@ -1,11 +1,12 @@
-//! The `admin` thread: HTTP and HTTPS connections of operators and of their monitoring.
+//! The `admin` thread, which serves HTTP and HTTPS connections from operators and monitoring systems.
 //!
-//! One thread serves all connections and waits for none of them. Each connection carries one request. After
-//! every event, all connections are moved on as far as they go; each port has at most [`CONNS_MAX`]. HTTP libraries without an async
-//! runtime have a thread for each connection and no time limits, so idle clients could stop the monitoring.
+//! One thread serves all connections with non-blocking I/O. Each connection carries one request. After every event, each
+//! connection is advanced as far as possible; each port has at most [`CONNS_MAX`] of them. HTTP libraries without an async
+//! runtime use a thread per connection and have no timeouts, so idle clients could block monitoring.
 //!
-//! **Invariants**: a slow or hostile client cannot stop the others. When there is no room for a new connection
-//! or response, the oldest one is closed, but never one of the admin port for the metrics port. The rest of the server never waits for this thread.
+//! **Invariants**: a slow or hostile client cannot block the others. When a new connection or response would exceed a limit, the
+//! oldest one is closed, but the metrics port never evicts a connection of the admin port. The rest of the server never waits for
+//! this thread.
 //!
 //! **Not here**: HTTP messages ([`crate::admin::http`]), the pages ([`crate::admin::pages`]), how a snapshot is made
 //! (`downloads`), how connections are closed for an operator (`shedding`).
@@ -132,7 +133,9 @@ impl Http {
             match opened {
                 Ok(listener) => listeners.push(listener),
                 Err(error) => {
-                    tracing::warn!("{host}:{port}: no admin server here: {error}; free the port or change {key}");
+                    tracing::warn!(
+                        "{host}:{port}: cannot start the admin server: {error}; free the port or change {key}"
+                    );
                 }
             }
         }
@@ -159,7 +162,7 @@ impl Http {
     pub(crate) fn start(mut self, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
         let body = move || {
             if let Err(error) = self.run(&shared) {
-                tracing::error!("the admin server has ended: it cannot wait for events: {error}");
+                tracing::error!("the admin server has stopped: it cannot poll for events: {error}");
             }
         };
         spawn("admin", body)
@@ -276,8 +279,11 @@ impl Conn {
             (Some(true), Stream::Plain(socket)) => {
                 let certificates = shared.peer_certificates.as_ref().expect("HTTPS needs them");
                 let stream = Stream::server(socket, certificates.config().operators);
-                let stream =
-                    stream.inspect_err(|error| tracing::warn!("no HTTPS for {}: {error}", self.remote)).ok()?;
+                let stream = stream
+                    .inspect_err(|error| {
+                        tracing::warn!("cannot start an HTTPS connection with {}: {error}", self.remote)
+                    })
+                    .ok()?;
                 Some(Conn { stream, ..self })
             }
             (_, stream) => Some(Conn { stream, ..self }),
@@ -426,9 +432,9 @@ impl Conn {
 
 /// Bytes of a file that are read at once.
 const FILE_PART: u64 = 256 << 10;
-const NO_RESTORE: &str = "the data of a running server cannot be replaced; `corral-tool import SNAPSHOT NEW_DIR` makes \
-    the data of a new server from a snapshot, and `corral-tool restore` from a backup";
-const STUCK: &str = "a core of this server has not answered for 5 s\n";
+const NO_RESTORE: &str = "the data of a running server cannot be replaced; `corral-tool import SNAPSHOT NEW_DIR` \
+    creates a new data directory from a snapshot, and `corral-tool restore` creates one from a backup";
+const STUCK: &str = "a core thread of this server has not responded for 5 s\n";
 
 /// Returns true if the client has closed the connection. What it sends is ignored.
 fn has_left(stream: &mut Stream<TcpStream>) -> bool {

@@ -1,12 +1,11 @@
-//! The certificates of a running server. Changed files are taken within seconds.
+//! The certificates of a running server. Changed files are reloaded within seconds.
 //!
-//! A thread of its own looks at the files every few seconds, because a disk may hang. It follows links: Kubernetes changes
-//! a secret by pointing a link to another directory.
+//! A dedicated thread polls the files every few seconds, because a disk may hang. It follows symbolic links: Kubernetes updates a
+//! secret by pointing a link at another directory.
 //!
-//! **Invariants**: key store and trust store change together, or neither does; files that cannot be used, or whose
-//! certificate others would reject, change nothing, and are reported until they are corrected; a new
-//! revocation list counts even then;
-//! connections that exist are not touched.
+//! **Invariants**: the key store and the trust store are reloaded together or not at all; files that are unusable, or whose
+//! certificate peers would reject, are not applied and are reported until they are corrected; a new revocation list takes effect
+//! even then; established connections are not affected.
 //!
 //! **Not here**: reading the files ([`corral_net::tls`]).
 
@@ -96,7 +95,7 @@ pub fn of_proxy(path: &Path) -> Result<Arc<ServerConfig>, String> {
     let Some((key_store, options)) = settings.tls.and_then(|options| Some((options.key_store.clone()?, options)))
     else {
         return Err(format!(
-            "{}: clients with TLS cannot be served without a certificate: set zookeeper.client.secure=true and \
+            "{}: TLS clients cannot be served without a certificate: set zookeeper.client.secure=true and \
              zookeeper.ssl.keyStore.location",
             path.display()
         ));

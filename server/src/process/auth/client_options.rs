@@ -1,4 +1,4 @@
-//! The option with which every program that is a client of servers gets TLS, and a login.
+//! The command-line option that configures TLS and SASL for all of Corral's client programs.
 //!
 //! **Not here**: reading the settings file ([`super::client_security`]), connecting ([`corral_net::client`]).
 
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 /// What the option does, as the help of all programs says it.
 pub const ABOUT: &str =
-    "Connect with TLS, or log in with SASL, as this settings file says. It is that of `zkCli.sh -client-configuration`";
+    "Client properties file with TLS and SASL settings, in the format of `zkCli.sh -client-configuration`";
 
 /// How a command connects to servers.
 #[derive(Clone, Debug, Default, Args)]

@@ -1,4 +1,4 @@
-//! How our own clients connect: with TLS, and as whom they log in. Their settings are those of `zkCli.sh`.
+//! Loads the TLS and SASL settings of Corral's own clients. The settings are the same as those of `zkCli.sh`.
 //!
 //! **Not here**: the settings file ([`crate::config::client`]), connecting ([`corral_net::client`]).
 

@@ -40,8 +40,7 @@ pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option
         && !login.set_password(SUPER, password)
     {
         let file = file.path.display();
-        warnings
-            .push(format!("SASLAuthenticationProvider.superPassword is without effect: {file} has no user {SUPER}"));
+        warnings.push(format!("SASLAuthenticationProvider.superPassword has no effect: {file} has no user {SUPER}"));
     }
     warnings.extend(login.idle_users());
     let acceptors = Acceptors::with_replay_cache(&login, Names::CLIENTS, Some(&replay_cache(config)));
@@ -81,7 +80,7 @@ pub(crate) fn try_replay_cache(config: &Config) -> Result<(), String> {
         Err(error) if error.kind() == ErrorKind::PermissionDenied && std::fs::remove_file(&path).is_ok() => open(),
         opened => opened,
     };
-    let advice = "every Kerberos login would fail; let this user write there";
+    let advice = "every Kerberos login would fail; give the server's user write access to it";
     opened.map(drop).map_err(|error| format!("{}: cannot write the replay cache: {error}; {advice}", path.display()))
 }
 

@@ -1,12 +1,12 @@
-//! The threads that accept clients with TLS and carry out their handshakes.
+//! The threads that accept TLS clients and perform their handshakes.
 //!
-//! A handshake takes about a millisecond of a processor. On a core's thread it would delay the requests of all its clients,
-//! so it happens here. After it the connection goes to a core, which serves it like any other. On a port for both kinds of
-//! clients the first bytes tell them apart.
+//! A handshake takes about a millisecond of CPU time. On a core thread it would delay the requests of all that core's clients, so
+//! it runs here. The connection is then handed to a core, which serves it like any other. On a port that accepts both TLS and
+//! plaintext, the first bytes tell them apart.
 //!
-//! **Invariants**: nothing that a client does or leaves out here costs another client more than a place for a moment. The
-//! handshakes in progress are bounded; when all places are taken, the oldest one makes room, and new clients wait. Each one
-//! has a deadline. A client's certificate is judged before its first request.
+//! **Invariants**: a misbehaving or silent client costs the others no more than one handshake slot for a short time. The number
+//! of pending handshakes is bounded; when all slots are taken, the oldest handshake is aborted and new clients wait. Each
+//! handshake has a deadline. A client's certificate is verified before its first request.
 //!
 //! **Not here**: whose certificates are accepted ([`corral_net::tls`]), limits on connections ([`crate::process::shared::arrivals`]).
 
@@ -148,7 +148,7 @@ impl TlsAcceptor {
         spawn(&format!("tls-{index}"), move || {
             let tls = shared.tls.as_ref().expect("there are such threads only with TLS");
             if let Err(error) = self.run(&shared, tls) {
-                shared.fail(format!("cannot wait for clients with TLS: {error}"));
+                shared.fail(format!("cannot poll for TLS clients: {error}"));
             }
         })
     }
@@ -245,7 +245,7 @@ impl TlsAcceptor {
         let oldest = self.guests.iter().min_by_key(|(_, guest)| guest.since);
         let Some((slot, _)) = oldest.filter(|(_, guest)| now >= guest.since + MAKES_ROOM) else { return false };
         tls.figures.broken_off.fetch_add(1, Ordering::Relaxed);
-        self.turn_out(slot, shared, tls, "there are too many others");
+        self.turn_out(slot, shared, tls, "too many handshakes are pending");
         true
     }
 
@@ -298,7 +298,7 @@ impl TlsAcceptor {
                     if now >= *since + patience =>
                 {
                     tls.figures.failed.fetch_add(1, Ordering::Relaxed);
-                    self.turn_out(slot, shared, tls, "it took too long");
+                    self.turn_out(slot, shared, tls, "it timed out");
                 }
                 _ => {}
             }
@@ -306,7 +306,7 @@ impl TlsAcceptor {
     }
 
     fn turn_out(&mut self, slot: usize, shared: &Shared, tls: &TlsState, why: &str) {
-        tracing::debug!("the TLS handshake with {} is broken off: {why}", self.guests[slot].remote);
+        tracing::debug!("the TLS handshake with {} was aborted: {why}", self.guests[slot].remote);
         self.remove(slot, shared, tls);
     }
 

@@ -1,11 +1,10 @@
-//! How long a core without work goes on looking for some before it sleeps (`cpu.busyPollUs`).
+//! Decides how long an idle core busy-polls before it sleeps (`cpu.busyPollUs`).
 //!
-//! A core that sleeps needs some microseconds to wake up. A core that polls keeps its processor from other threads,
-//! and these may be what it waits for: a client on the same host, or the kernel's thread that completes a disk write.
-//! So it yields the processor between two looks. If that takes long, the processor is not its own, and it sleeps as
-//! it would without this setting.
+//! A sleeping core needs a few microseconds to wake up. A polling core keeps other threads off its CPU, and it may be waiting for
+//! one of them: a client on the same host, or the kernel thread that completes a disk write. It therefore yields the CPU between
+//! polls. If a yield takes long, the CPU is shared, and the core sleeps as it would without this setting.
 //!
-//! **Not here**: the looking itself ([`super::event_loop`]).
+//! **Not here**: the polling itself ([`super::event_loop`]).
 
 use std::time::Duration;
 

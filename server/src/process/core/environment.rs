@@ -182,7 +182,10 @@ impl Own {
     /// Notes the end of the log when the server stops, and that it was stopped unless it `has_failed`.
     pub(crate) fn note_last(&mut self, member: &Member<Device, PeerSocket>, has_failed: bool) {
         if let Some(dir) = self.places.hanging() {
-            tracing::warn!("{} does not answer, so the server stops without noting the end of the log", dir.display());
+            tracing::warn!(
+                "{} is not responding, so the server stops without recording the end of the log",
+                dir.display()
+            );
             return;
         }
         self.jobs.interrupt();
@@ -402,7 +405,8 @@ impl Jobs for ThreadEnvironment {
             };
             let start = || std::thread::Builder::new().name("history".to_owned()).spawn_scoped(scope, work);
             let worker = shared.pinning.starting_threads(start);
-            let worker = worker.map_err(|error| format!("cannot start the thread that writes a history: {error}"))?;
+            let worker = worker
+                .map_err(|error| format!("cannot start the thread that rewrites the log and snapshots: {error}"))?;
             while !worker.is_finished() {
                 shared.repeat_report();
                 std::thread::park_timeout(REPORT_EVERY);
@@ -413,7 +417,7 @@ impl Jobs for ThreadEnvironment {
 
     fn wait_for_room(&mut self, error: &StorageError, pause: Duration) -> bool {
         tracing::error!(
-            "this server waits, and takes no part in the ensemble: {error} (tried again in {} s, nothing is lost)",
+            "this server is blocked and takes no part in the ensemble: {error} (retrying in {} s, nothing is lost)",
             pause.as_secs()
         );
         let until = self.shared.uptime() + pause;

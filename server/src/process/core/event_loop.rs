@@ -91,7 +91,8 @@ impl Core {
             access: config.access.clone(),
             login: shared.logins.options.clone(),
         };
-        let registry = || poll.registry().try_clone().map_err(|error| format!("cannot share a poll: {error}"));
+        let registry =
+            || poll.registry().try_clone().map_err(|error| format!("cannot duplicate the epoll descriptor: {error}"));
         let conns = Conns::new(index, shared.clone(), registry()?);
         let (member, own) = match begin {
             Some(begin) => {
@@ -252,7 +253,7 @@ impl Core {
             timeout = timeout.min(STOP_STEP);
         }
         let wake_up = &self.shared.cores[self.index].wake_up;
-        let failed = |error: std::io::Error| format!("cannot wait for events: {error}");
+        let failed = |error: std::io::Error| format!("cannot poll for events: {error}");
         if let Some(ring) = ring_of(&mut self.machine) {
             let readable = ring.wait(self.poll.as_raw_fd(), timeout);
             if !readable.inspect_err(|_| wake_up.awake()).map_err(failed)? {

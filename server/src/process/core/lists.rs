@@ -1,8 +1,9 @@
-//! Makes the lists that operators want of a core: its connections, their watches, the sessions and their nodes.
+//! Builds the listings that operators request from a core: its connections, their watches, the sessions and their nodes.
 //!
-//! A list is made in steps, one after each turn, so that no write waits for a million lines.
+//! A listing is built incrementally, one step after each turn, so that no write waits for a million lines.
 //!
-//! **Invariant**: what exists from the first step to the last is listed once. What comes or goes meanwhile may be listed.
+//! **Invariant**: an item that exists from the first step to the last is listed exactly once. An item that is added or removed in
+//! the meantime may or may not be listed.
 //!
 //! **Not here**: who gets the lists ([`crate::process::shared::reports`]), their text ([`crate::admin`]), lists for clients
 //! ([`crate::clients::worker`]).

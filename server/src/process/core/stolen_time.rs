@@ -1,10 +1,10 @@
-//! Tells the log how much processor time the host of this virtual machine takes away, while the log writes a lot.
+//! Samples CPU steal while the log is under heavy write load, and reports it to the log for write pacing.
 //!
-//! The kernel counts that time in `/proc/stat`. Reading it can take a millisecond on a large machine, so another thread does.
+//! The kernel reports steal time in `/proc/stat`. Reading it can take a millisecond on a large machine, so another thread does.
 //!
-//! **Invariants**: a server without many writes never reads it. Without the file, or on a machine of its own, nothing changes.
+//! **Invariants**: a server with few writes never reads the file. Without the file, or on bare metal, this has no effect.
 //!
-//! **Not here**: what the log makes of it ([`corral_engine::txnlog::Log::hear_stolen`]).
+//! **Not here**: how the log uses the samples ([`corral_engine::txnlog::Log::hear_stolen`]).
 
 use crate::machine::Member;
 use crate::process::peers::socket::PeerSocket;

@@ -1,7 +1,6 @@
-//! What a dedicated host gives to the server alone: processors (`cpu.pin`), time to poll (`cpu.busyPollUs`) and locked
-//! memory (`memory.lock`).
+//! Tuning for a dedicated host: CPU pinning (`cpu.pin`), busy polling (`cpu.busyPollUs`) and memory locking (`memory.lock`).
 //!
-//! **Invariant**: what the host refuses is one warning, and the server runs without it.
+//! **Invariant**: a setting that the host does not permit causes one warning, and the server runs without it.
 
 use super::pinning::{running_on, set_of};
 use crate::config::HostConfig;
@@ -23,7 +22,7 @@ pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
     let refused = listed(wanted.processors.iter().copied().filter(is_refused));
     if !refused.is_empty() {
         tracing::warn!(
-            "cpu.pin has no effect: this process cannot use the processors {refused}; they do not exist, or are not in its \
+            "cpu.pin has no effect: this process cannot use CPUs {refused}; they do not exist, or are not in its \
              cpuset (AllowedCPUs, --cpuset-cpus)"
         );
         granted.processors.clear();
@@ -34,14 +33,14 @@ pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
     let at_a_time = at_a_time.map_or(1, usize::from);
     if at_a_time < granted.processors.len() {
         tracing::warn!(
-            "cpu.pin: the CPU quota (CPUQuota, --cpus) is {at_a_time} processors, and {threads} threads can use it up; then \
-             they all stop until the next period"
+            "cpu.pin: the CPU quota (CPUQuota, --cpus) is {at_a_time} CPUs, and {threads} threads can exhaust it; \
+             they are then all throttled until the next period"
         );
     }
     if !wanted.busy_poll.is_zero() && at_a_time < threads.max(2) {
         tracing::warn!(
-            "cpu.busyPollUs has no effect: it needs a processor for each of the {threads} core threads and at least 2, and \
-             this process may use {at_a_time}"
+            "cpu.busyPollUs has no effect: it needs one CPU for each of the {threads} core threads, and at least 2, \
+             but this process may use {at_a_time}"
         );
         granted.busy_poll = Duration::ZERO;
     }
@@ -84,7 +83,7 @@ fn numa_advice(disk: &str, node: u64, near: &str, writer: &CpuSet) -> Option<Str
     processors::parse(near)?.into_iter().for_each(|processor| elsewhere.unset(processor));
     (elsewhere.count() > 0).then(|| {
         format!(
-            "the log's disk {disk} belongs to NUMA node {node}, and core-0 may run on another one: choose its processor in \
+            "the log's disk {disk} belongs to NUMA node {node}, and core-0 may run on another one: choose its CPU in \
              cpu.pin from {near}"
         )
     })

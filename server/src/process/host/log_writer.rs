@@ -1,10 +1,11 @@
-//! Writes log lines to stderr without making anybody wait. Whoever reads a pipe may stop reading: a log shipper, systemd's
-//! journal during a slow flush, a terminal after Ctrl-S. Then a thread waits for them, with a bounded queue in front of it.
-//! Lines that do not fit are counted and left out.
+//! Writes log lines to stderr without blocking the caller. The reader of a pipe may stall: a log shipper, systemd's journal
+//! during a slow flush, or a terminal after Ctrl-S. A dedicated thread therefore does the writing, fed by a bounded queue. Lines
+//! that do not fit are counted and dropped.
 //!
-//! The lines of the audit log have a queue of their own, so that other messages never take their room.
+//! The audit log has its own queue, so other messages never displace its lines.
 //!
-//! Into a file the caller writes by itself. That does not wait for a reader, and a line is in the file when the call returns.
+//! If stderr is a regular file, the caller writes directly. That does not wait for a reader, and the line is in the file when the
+//! call returns.
 //!
 //! **Not here**: what a line looks like ([`super::logging`]).
 

@@ -1,7 +1,7 @@
 //! Log messages for operators, on stderr: one line each, as text, as JSON or for systemd's journal.
 //!
-//! **Invariant**: nobody can fill the disk with messages. A place in the code that logs again and again may log one
-//! message a second, and the next one says how many were left out. The audit log has no such limit.
+//! **Invariant**: messages cannot fill the disk. A call site that logs repeatedly is rate-limited to one message per second, and
+//! its next message says how many were suppressed. The audit log is not rate-limited.
 //!
 //! **Not here**: waiting for whoever reads the messages ([`super::log_writer`]), the transaction log
 //! ([`corral_engine::txnlog`]), the contents of the audit log ([`crate::requests::audit`]).
@@ -26,11 +26,11 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 /// The options of the command line for log messages.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LoggingOptions {
-    /// Least severe level to log: error, warn, info, debug or trace. Parts of the server can have their own level, as
-    /// in warn,corral_server::replica=debug. The audit log is always complete, except with audit=off.
+    /// Least severe level to log: error, warn, info, debug or trace. Modules can have their own level, as
+    /// in warn,corral_server::replica=debug. The audit log is not filtered, unless audit=off is given.
     #[arg(long = "log", value_name = "levels", env = "CORRAL_LOG", default_value = "info")]
     levels: Targets,
-    /// Format of log messages. auto is journal if stderr leads to systemd's journal, and text otherwise.
+    /// Format of log messages. auto selects journal if stderr is connected to systemd's journal, and text otherwise.
     #[arg(long, value_name = "format", env = "CORRAL_LOG_FORMAT", value_enum, default_value = "auto")]
     log_format: Format,
     /// Time zone of log messages.
@@ -120,7 +120,7 @@ impl Logger {
     fn write(&self, level: Level, target: &str, message: &str) {
         let (now, is_audit) = (Timestamp::now(), target == audit::TARGET);
         if let Some(count) = self.writer.take_left_out(is_audit) {
-            let why = format!("{count} messages are missing here: nobody read them, and the queue was full");
+            let why = format!("{count} log messages were dropped: stderr was not being read, and the queue was full");
             self.writer.write(is_audit, self.line(now, Level::ERROR, target, &why));
         }
         self.writer.write(is_audit, self.line(now, level, target, message));
@@ -227,7 +227,7 @@ impl<S: Subscriber> Layer<S> for LimitedLogger {
         let mut message = Message(String::new());
         event.record(&mut message);
         if left_out > 0 {
-            let _ = write!(message.0, " ({left_out} messages like this one were left out)");
+            let _ = write!(message.0, " ({left_out} similar messages were suppressed)");
         }
         self.logger.write(*metadata.level(), metadata.target(), &message.0);
     }

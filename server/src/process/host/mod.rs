@@ -27,7 +27,7 @@ pub(super) const DRAIN: Duration = Duration::from_secs(1);
 /// One line for the operator.
 pub(super) fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
     std::thread::Builder::new().name(name.to_owned()).spawn(body).map_err(|error| {
-        format!("cannot start the thread {name}: {error}; allow more threads (ulimit -u, pids.max, TasksMax)")
+        format!("cannot start the thread {name}: {error}; raise the thread limit (ulimit -u, pids.max, TasksMax)")
     })
 }
 

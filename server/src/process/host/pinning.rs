@@ -1,8 +1,8 @@
-//! Which processors the threads run on (`cpu.pin`).
+//! The CPU affinity of the server's threads (`cpu.pin`).
 //!
-//! Each core has a processor of its own. All other threads stay off these processors, if any are left for them. A
-//! thread inherits the processors of the one that starts it. So whoever starts threads leaves the cores' processors for
-//! that time, and a core enters its processor when its own threads run.
+//! Each core thread is pinned to its own CPU. All other threads stay off those CPUs, provided that any others are available. A
+//! new thread inherits its parent's affinity, so a thread moves off the cores' CPUs while it spawns others, and a core pins
+//! itself only after it has started its helper threads.
 
 use crate::config::processors::listed;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -67,7 +67,7 @@ pub(crate) fn set_of(processors: impl IntoIterator<Item = usize>) -> CpuSet {
 fn pin(processors: &CpuSet) {
     if let Err(error) = sched_setaffinity(None, processors) {
         let wanted = listed((0..CpuSet::MAX_CPU).filter(|processor| processors.is_set(*processor)));
-        tracing::warn!("cpu.pin: a thread cannot move to the processors {wanted}: {error}");
+        tracing::warn!("cpu.pin: cannot set a thread's affinity to CPUs {wanted}: {error}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the programs print instead of doing something: help, or why the command line is invalid.
+//! Prints the help text or a command-line error for Corral's programs.
 
 use clap::error::ErrorKind;
 use std::io::Write as _;

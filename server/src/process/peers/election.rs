@@ -1,6 +1,6 @@
-//! The thread for votes: the sockets, names and clock of [`crate::machine::VoteConns`]. Host names are looked up in other
-//! threads ([`crate::process::host::resolver`]), so a hanging name delays no vote. Greetings ([`super::handshake`]) happen there, too, if a
-//! connection needs one.
+//! The election thread, which provides sockets, name resolution and a clock to [`crate::machine::VoteConns`]. Host names are
+//! resolved on other threads ([`crate::process::host::resolver`]), so a hung lookup delays no vote. TLS and SASL handshakes
+//! ([`super::handshake`]) also run on other threads, if a connection needs one.
 //!
 //! **Not here**: which connections there are, and what they carry ([`crate::machine::VoteConns`]).
 
@@ -208,7 +208,7 @@ struct Sockets {
 impl ElectionThread {
     fn run(mut self) {
         if let Err(error) = self.poll.registry().register(&mut self.listener, LISTENER, Interest::READABLE) {
-            return self.shared.fail(format!("cannot wait for the other members: {error}"));
+            return self.shared.fail(format!("cannot poll the election connections: {error}"));
         }
         let mut events = Events::with_capacity(64);
         loop {
@@ -221,7 +221,7 @@ impl ElectionThread {
             if let Err(error) = polled
                 && error.kind() != ErrorKind::Interrupted
             {
-                return self.shared.fail(format!("cannot wait for the other members: {error}"));
+                return self.shared.fail(format!("cannot poll the election connections: {error}"));
             }
             let now = self.shared.now().uptime;
             for event in &events {

@@ -1,16 +1,16 @@
-//! What happens on a new connection between members before they use it: the handshake of TLS, and the proof who they are.
+//! The handshake on a new connection between members: TLS, then SASL authentication.
 //!
-//! A greeting has a thread of its own, so it may wait. It takes milliseconds of a processor, and as long as the other side
-//! wants, up to a limit. With Kerberos it may also read files, and ask for a ticket. After it, votes and links use the connection
-//! like any other.
+//! Each handshake runs on its own thread, so it may block. It takes milliseconds of CPU time and as much wall time as the peer
+//! needs, up to a timeout. With Kerberos it may also read files and request a ticket. Afterwards, votes and links use the
+//! connection like any other.
 //!
 //! | port | order |
 //! |---|---|
-//! | for votes | TLS, who has connected ([`Hello`]), its proof, votes |
-//! | for learners | TLS, the proof of who has connected, packets |
+//! | election | TLS, the connecting member's id ([`Hello`]), its authentication, votes |
+//! | quorum | TLS, the connecting member's authentication, packets |
 //!
-//! **Not here**: who dials and who accepts ([`super::election`]), the threads for those who connect ([`super::pending_handshakes`]), whose
-//! certificates are accepted ([`corral_net::tls`]), limits ([`super::handshake_stream`]).
+//! **Not here**: who dials and who accepts ([`super::election`]), the threads for inbound connections
+//! ([`super::pending_handshakes`]), certificate verification ([`corral_net::tls`]), limits ([`super::handshake_stream`]).
 
 use super::handshake_stream::{HandshakeStream, invalid};
 use super::sasl::PeerSasl;
@@ -93,7 +93,7 @@ impl PeerHandshake {
     fn greet(&self, talk: &mut HandshakeStream<'_>, host: &str, port: PeerPort) -> io::Result<bool> {
         if let Some((_, certificates)) = self.tls.as_ref().filter(|(mode, _)| mode.dials) {
             let name = ServerName::try_from(host.to_owned());
-            let name = name.map_err(|_| invalid(format!("{host:?} is no name for a certificate")))?;
+            let name = name.map_err(|_| invalid(format!("{host:?} is not a valid TLS server name")))?;
             talk.secure(|socket| Stream::client(socket, certificates.config().dials, name, false))?;
         }
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.dials()) else { return Ok(false) };
@@ -132,7 +132,7 @@ impl PeerHandshake {
             if is_tls {
                 talk.secure(|socket| Stream::server(socket, certificates.config().accepts))?;
             } else if !mode.takes_plain {
-                let todo = "set sslQuorum=true there, or portUnification=true here as long as not all members have TLS";
+                let todo = "set sslQuorum=true there, or portUnification=true here until all members use TLS";
                 return Err(invalid(format!("it does not use TLS; {todo}")));
             }
         }
@@ -157,7 +157,7 @@ impl PeerHandshake {
             Err(error) => {
                 match error.kind() {
                     ErrorKind::InvalidData => self.troubles.tell(remote, &error.to_string()),
-                    _ => tracing::debug!("the connection with {remote} does not go on: {error}"),
+                    _ => tracing::debug!("the handshake with {remote} was aborted: {error}"),
                 }
                 talk.part();
                 Err(error)

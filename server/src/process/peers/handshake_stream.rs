@@ -1,9 +1,9 @@
-//! A new connection between members while it is prepared: it waits for the other side, within limits.
+//! Blocking I/O with a deadline on a connection between members during its handshake.
 //!
-//! **Invariants**: nothing here takes longer than its limit, however slowly the other side talks, or much longer than anybody
-//! wants the result; what the other side can make this one hold is bounded by what the caller asks for.
+//! **Invariants**: no operation outlasts its deadline, however slowly the peer sends, or continues for long after it is
+//! cancelled; the peer cannot make this side buffer more than the caller asks for.
 //!
-//! **Not here**: what is said ([`super::handshake`], [`super::sasl`]).
+//! **Not here**: the handshake protocol ([`super::handshake`], [`super::sasl`]).
 
 use crate::process::host::DRAIN;
 use corral_net::tls::{Stream, begins_tls};
@@ -56,7 +56,7 @@ impl<'a> HandshakeStream<'a> {
     fn check_wanted(&self) -> io::Result<()> {
         match (self.is_wanted)() {
             true => Ok(()),
-            false => Err(io::Error::new(ErrorKind::TimedOut, "there are too many others")),
+            false => Err(io::Error::new(ErrorKind::TimedOut, "too many handshakes are pending")),
         }
     }
 
@@ -66,7 +66,7 @@ impl<'a> HandshakeStream<'a> {
         loop {
             let left = self.until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(io::Error::new(ErrorKind::TimedOut, "it took too long"));
+                return Err(io::Error::new(ErrorKind::TimedOut, "the handshake timed out"));
             }
             self.check_wanted()?;
             let timeout = Timespec::try_from(left.min(CHECK_EVERY)).unwrap_or_default();
@@ -106,7 +106,10 @@ impl<'a> HandshakeStream<'a> {
                 size => size?,
             };
             if size == 0 {
-                return Err(io::Error::new(ErrorKind::UnexpectedEof, "it has left without a word"));
+                return Err(io::Error::new(
+                    ErrorKind::UnexpectedEof,
+                    "it closed the connection without sending anything",
+                ));
             }
             if let Some(is_tls) = begins_tls(&start[..size]) {
                 return Ok(is_tls);
@@ -125,7 +128,7 @@ impl<'a> HandshakeStream<'a> {
         let Some(Stream::Plain(socket)) = self.stream.take() else { unreachable!("TLS comes first") };
         self.stream = Some(begin(socket)?);
         self.carry_out(PollFlags::IN, Stream::handshake).map_err(|error| match error.kind() {
-            ErrorKind::TimedOut => invalid(format!("it does not complete the handshake of TLS: {error}")),
+            ErrorKind::TimedOut => invalid(format!("it did not complete the TLS handshake: {error}")),
             _ => error,
         })
     }
@@ -225,10 +228,10 @@ mod tests {
         let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let mut theirs = listener.accept().unwrap().0;
         let mut talk = HandshakeStream::new(socket, LONG, &|| false);
-        assert_eq!(talk.hear().unwrap_err().to_string(), "there are too many others");
+        assert_eq!(talk.hear().unwrap_err().to_string(), "too many handshakes are pending");
         // Regression: whoever began like TLS and then said nothing kept its place.
         theirs.write_all(b"\x16").unwrap();
         while talk.stream.as_ref().unwrap().socket().peek(&mut [0]).is_err() {}
-        assert_eq!(talk.begins_tls().unwrap_err().to_string(), "there are too many others");
+        assert_eq!(talk.begins_tls().unwrap_err().to_string(), "too many handshakes are pending");
     }
 }

@@ -1,9 +1,10 @@
-//! Members that have connected, and whose greeting is in progress. Each has a thread.
+//! Inbound connections from members whose handshake is in progress. Each has its own thread.
 //!
-//! **Invariants**: the threads are bounded for each address, and for all addresses that belong to no member. So strangers never take
-//! a member's place. At a bound, the oldest handshake under that bound is cancelled, so silent connections keep nobody out for long.
+//! **Invariants**: the number of threads is bounded per address, and also in total for addresses that belong to no member, so
+//! unknown hosts never displace a member. At a limit, the oldest handshake under that limit is cancelled, so idle connections
+//! cannot lock anyone out for long.
 //!
-//! **Not here**: what is said ([`super::handshake`]), what becomes of the connection ([`super::election`]).
+//! **Not here**: the handshake protocol ([`super::handshake`]), how the connection is used afterwards ([`super::election`]).
 
 use super::handshake::PeerHandshake;
 use super::socket::PeerSocket;
@@ -126,7 +127,9 @@ impl PendingHandshakes {
         let address = remote.ip().to_canonical();
         let is_of_member = self.is_of_member(now, address);
         let Some(shall_end) = self.pending.admit(now, address, is_of_member) else {
-            return tracing::warn!("{remote} is refused on a port for members: too many handshakes are pending");
+            return tracing::warn!(
+                "{remote} is refused on the election or quorum port: too many handshakes are pending"
+            );
         };
         let greetings = self.greetings.clone();
         let body = move || {

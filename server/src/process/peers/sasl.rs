@@ -1,12 +1,12 @@
-//! How members prove with SASL who they are: the one that has connected logs in at the other.
+//! SASL authentication between members: the member that connects logs in to the one that accepts.
 //!
-//! The first packet of a proof cannot be taken for anything else, so a member that demands none accepts both kinds of others.
-//! In a running ensemble, that lets all members change one after the other.
+//! The first SASL packet is unambiguous, so a member that does not require authentication accepts peers both with and without it.
+//! This allows SASL to be enabled with rolling restarts.
 //!
-//! **Invariants**: with Kerberos, only hosts of the ensemble are accepted; a member that is refused hears that, but not why; the
-//! log has no token and no password.
+//! **Invariants**: with Kerberos, only hosts of the ensemble are accepted; a rejected member is told that it was rejected, but
+//! not why; tokens and passwords are never logged.
 //!
-//! **Not here**: the mechanisms ([`corral_net::sasl`]), when a proof is due ([`super::handshake`]).
+//! **Not here**: the mechanisms ([`corral_net::sasl`]), when authentication takes place ([`super::handshake`]).
 
 use super::handshake_stream::{HandshakeStream, invalid};
 use crate::config::{Config, PeerSaslConfig};
@@ -110,7 +110,7 @@ impl PeerSasl {
                     }
                     return match initiator.is_done() {
                         true => Ok(()),
-                        false => Err(invalid("it accepts this member, but has not proved who it is")),
+                        false => Err(invalid("it accepted this member, but did not authenticate itself")),
                     };
                 }
                 AuthStatus::Failed => {
@@ -198,7 +198,7 @@ fn hear(talk: &mut HandshakeStream<'_>) -> io::Result<(AuthStatus, Option<Vec<u8
                 return Ok(packet);
             }
             Ok(Parsed::Incomplete) => talk.hear()?,
-            Err(error) => return Err(invalid(format!("it does not answer the login of SASL: {error}"))),
+            Err(error) => return Err(invalid(format!("it sent an invalid SASL packet: {error}"))),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! A connection to another member, as votes and links see it: a stream of bytes. They do not know whether it is encrypted,
-//! nor what was said before ([`super::handshake`]).
+//! A connection to another member as votes and links see it: a byte stream that hides both the encryption and the preceding
+//! handshake ([`super::handshake`]).
 //!
-//! **Invariant**: as with a socket, a short read has emptied it, and an event announces everything that comes later.
+//! **Invariant**: as with a plain socket, a short read means that it is drained, and any later data raises a readiness event.
 //!
 //! **Not here**: encryption ([`corral_net::tls`]).
 

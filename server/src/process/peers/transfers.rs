@@ -72,15 +72,16 @@ pub(crate) fn send_log(shared: &Shared, dir: &Path, log_range: LogRange, pieces:
             match log_range.continues {
                 true => tracing::debug!("server {sid} was sent {sent} transactions of the log, up to {upto}"),
                 false => tracing::info!(
-                    "server {sid}, which has {have}, is sent the log: {how}, {sent} transactions up to {upto}"
+                    "server {sid}, which has {have}, is synchronized from the log: {how}, {sent} transactions up to \
+                     {upto}"
                 ),
             }
             StreamPiece::End
         }
         Err(TransferError::Unsent(Unwanted)) => return,
         Err(TransferError::Lacking(why)) => {
-            tracing::warn!("server {sid}, which has {have}, cannot be sent what it lacks from the log: {why}");
-            StreamPiece::Broken(format!("the log does not have what the learner lacks: {why}"))
+            tracing::warn!("server {sid}, which has {have}, cannot be synchronized from the log: {why}");
+            StreamPiece::Broken(format!("the log does not contain the transactions that the learner is missing: {why}"))
         }
     };
     let _ = pieces.send(last);

@@ -1,6 +1,7 @@
-//! Warnings about members that cannot be talked to. They try again twice a second, so equal warnings are said once a minute.
+//! Rate-limits warnings about failed connections with members. Members retry twice a second, so identical warnings are logged
+//! once a minute.
 //!
-//! **Invariant**: the memory for them is bounded, whoever connects.
+//! **Invariant**: memory use is bounded, whoever connects.
 
 use corral_net::tls::with_quorum_keys;
 use parking_lot::Mutex;

@@ -1,6 +1,6 @@
-//! New client connections: whether there is room for one, and which core takes it.
+//! Enforces the connection limits on new client connections, and assigns each connection to a core.
 //!
-//! **Invariant**: each connection that was counted is dismissed once, after it has ended.
+//! **Invariant**: each counted connection is released exactly once, after it has ended.
 //!
 //! **Not here**: accepting ([`crate::process::core::event_loop`], [`crate::process::clients::tls_acceptor`]).
 

@@ -1,8 +1,8 @@
-//! How a thread gets the figures of all cores: it makes a numbered request, and each core publishes a report between two turns.
-//! Its lists take more turns, and follow.
+//! Collects metrics from all cores: a thread makes a numbered request, and each core publishes a report between two turns.
+//! Listings take several turns and are published later.
 //!
-//! **Invariants**: one report answers all requests before it. Lists belong to the request that wanted them, so they stay until
-//! it has read them, and no longer.
+//! **Invariants**: one report answers all earlier requests. Listings belong to the request that asked for them, and are kept only
+//! until it has read them.
 //!
 //! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it ([`crate::process::core::event_loop`], [`crate::process::core::lists`]).
 

@@ -1,11 +1,11 @@
-//! Closes a share of the client connections, so that the clients go to other members (`shed_connections`). Their sessions live
-//! on.
+//! Closes a percentage of the client connections to rebalance clients onto other members (`shed_connections`). Their sessions
+//! stay alive.
 //!
-//! The `admin` thread gives an [`Order`], and each core carries out its part of it: one connection after the other, each between
-//! two requests, and not faster than [`PER_SECOND`] over all cores.
+//! The `admin` thread issues an [`Order`], and each core carries out its share: one connection at a time, each between two
+//! requests, and at most [`PER_SECOND`] across all cores.
 //!
-//! **Invariants**: there is at most one order at a time. A connection that began after the order is not closed, so no client is
-//! sent away twice.
+//! **Invariants**: at most one order is active. A connection opened after the order is not closed, so no client is disconnected
+//! twice.
 //!
 //! **Not here**: who may order this ([`crate::admin::protected`]), how a connection is closed ([`crate::process::clients::conns`]).
 
@@ -99,7 +99,7 @@ impl Shedding {
         if let Some(order) = &self.order {
             let closed = order.closed.load(Ordering::Relaxed);
             tracing::info!(
-                "closed {closed} client connections for an operator (shed_connections {}%)",
+                "closed {closed} client connections at an operator's request (shed_connections {}%)",
                 self.percentage
             );
             return Some(Ok(closed));

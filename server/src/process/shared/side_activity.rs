@@ -1,7 +1,7 @@
-//! Notes when the server itself works beside the writes of the log. The slowest writes name that
+//! Records the server's background work that runs concurrently with log writes, so that the list of slowest writes can name it
 //! ([`SideWorks`]).
 //!
-//! Log and snapshots change files through [`Files`]. The one that they get here notes each call and passes it on.
+//! The log and the snapshots modify files through [`Files`]. The implementation here records each call and forwards it.
 //!
 //! **Not here**: the log's own writes, which do not go through [`Files`].
 

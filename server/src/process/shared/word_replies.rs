@@ -1,10 +1,11 @@
-//! The threads that write the replies to four-letter words. A line for each of 100,000 connections, or a sum over a million
-//! watches, takes too long for a thread that serves.
+//! The threads that build the replies to four-letter words. A line for each of 100,000 connections, or a sum over a million
+//! watches, would take too long on a core thread.
 //!
-//! **Invariants**: a connection has at most one word here, and the word of a closed one is skipped. A word asks the cores only
-//! when it is its turn, so there is one list at a time. Health checks and metrics do not wait behind lists.
+//! **Invariants**: a connection has at most one command queued here, and that of a closed connection is skipped. A command
+//! queries the cores only when it reaches the front of the queue, so one listing is built at a time. Health checks and metrics do
+//! not wait behind listings.
 //!
-//! **Not here**: the text ([`crate::admin::words`]), and the way to the figures of the cores ([`super::reports`]).
+//! **Not here**: the text ([`crate::admin::words`]), and collecting metrics from the cores ([`super::reports`]).
 
 use super::Shared;
 use super::reports::Wanted;

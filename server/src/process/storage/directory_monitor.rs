@@ -1,8 +1,8 @@
-//! The thread that looks after the directories of a running server once a second: whether they are still the ones that were
-//! opened, whether files were deleted, and how much room is left. A disk or a network file system that hangs holds up only this
-//! thread. The server then names the directory that does not answer.
+//! The thread that checks the directories of a running server once a second: whether they are still the ones that were opened,
+//! whether files were deleted, and how much free space is left. A hung disk or network file system blocks only this thread, and
+//! the server then reports which directory is not responding.
 //!
-//! **Invariant**: a core waits for this thread only before it replaces the history, which needs the same directories.
+//! **Invariant**: a core waits for this thread only before it replaces the log and snapshots, which uses the same directories.
 //!
 //! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start ([`super::store`]).
 
@@ -88,8 +88,8 @@ impl DirectoryMonitor {
             return;
         }
         tracing::error!(
-            "{} has not answered for {} s; does its disk or network file system hang? Writes go on as long as the log's disk \
-             takes them, but no snapshots are taken, so the log grows",
+            "{} has not responded for {} s; check whether its disk or network file system is hung. Writes continue as \
+             long as the log's disk accepts them, but no snapshots are taken, so the log grows",
             dir.display(),
             waits.as_secs()
         );
@@ -100,7 +100,7 @@ impl DirectoryMonitor {
     pub(crate) fn seen(&mut self) -> Option<Seen> {
         let seen = self.thread.result()?;
         if let Some((dir, _)) = self.reported.take() {
-            tracing::warn!("{} answers again", dir.display());
+            tracing::warn!("{} is responding again", dir.display());
         }
         Some(seen)
     }

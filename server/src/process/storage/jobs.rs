@@ -1,5 +1,5 @@
-//! The threads that do slow work on the history: one takes snapshots, deletes old ones, and notes how far the log has reached.
-//! The other reads log and snapshots back and checks them, with the lowest priority.
+//! The threads for slow storage work. One takes snapshots, purges old ones, and records the end of the log. The other scrubs the
+//! log and snapshots at the lowest priority.
 //!
 //! **Not here**: when a job is due ([`crate::machine`]); how it is done ([`corral_engine::history`]).
 
@@ -81,7 +81,9 @@ fn snapshot(shared: &Shared, options: &SnapshotOptions, job: Job, run: &Run<'_, 
         }
         Job::NoteEnd(dir, note) => {
             if let Err(error) = dir.write_note(&RealFiles, note) {
-                tracing::warn!("an older copy of the log may not be noticed at the next start: {error}");
+                tracing::warn!(
+                    "cannot record the end of the log, so the next start may not detect an outdated copy of it: {error}"
+                );
             }
             None
         }

@@ -1,12 +1,12 @@
-//! Counts how often the server has ended without being stopped: by a failure, a crash, a kill or a power loss. Only the next
-//! start can report it, because monitoring does not see the last moments of a process.
+//! Counts unclean shutdowns: failures, crashes, kills and power losses. Only the next start can report one, because monitoring
+//! does not see the last moments of a process.
 //!
-//! A file in the data directory has the number, and while a server runs also the word `running`. If a start finds that word,
-//! the server before it did not get to its end.
+//! A file in the data directory holds the count, followed by the word `running` while a server runs. If that word is present at
+//! startup, the previous server did not shut down cleanly.
 //!
-//! The file is only for monitoring: it is not synced, and if it cannot be written, the server goes on without it.
+//! The file is only for monitoring: it is not synced, and if it cannot be written, the server continues without it.
 //!
-//! **Not here**: whether the history is complete ([`corral_engine::history`]).
+//! **Not here**: whether the log and snapshots are complete ([`corral_engine::history`]).
 
 use std::fs::{self, File};
 use std::io;

@@ -1,6 +1,7 @@
-//! Finds out what the operator says about a member that never had a leader's history.
+//! Determines whether the operator allows a member that no leader has ever synchronized to bootstrap a new ensemble
+//! (`db.autocreate`, or the file `initialize`).
 //!
-//! **Not here**: what follows for its vote ([`crate::consensus::election`]).
+//! **Not here**: the effect on its vote ([`crate::consensus::election`]).
 
 use crate::config::Config;
 use crate::consensus::election::Newcomer;
@@ -21,8 +22,8 @@ pub(crate) fn newcomer(config: &Config, epochs: &Epochs) -> Newcomer {
         None => Newcomer::Unknown,
         Some(false) => {
             tracing::warn!(
-                "this server has no data, and db.autocreate is false: it does not vote until it has a leader's history. If the \
-                 whole ensemble is new, create {} and start the server again",
+                "this server has no data, and db.autocreate is false: it does not vote until a leader has \
+                 synchronized it. If the whole ensemble is new, create {} and start the server again",
                 files[0].display()
             );
             Newcomer::MayHaveLostData

@@ -1,9 +1,9 @@
-//! The directories of one server: checks that they can be used, locks them, and opens the history in them.
+//! The directories of one server: checks that they are usable, locks them, and opens the log and snapshots in them.
 //!
-//! A lock file in each directory keeps a second server out. If a directory holds data of Apache ZooKeeper, the server does
-//! not touch it and refuses to start. Otherwise it would serve an empty tree beside that data.
+//! A lock file in each directory keeps a second server out. If a directory holds Apache ZooKeeper data, the server leaves it
+//! untouched and refuses to start. Otherwise it would serve an empty tree next to that data.
 //!
-//! **Not here**: whether the history is whole ([`corral_engine::history`]); whether the directories stay in place
+//! **Not here**: whether the log and snapshots are complete ([`corral_engine::history`]); whether the directories stay in place
 //! ([`super::directory_monitor`]).
 
 use crate::config::{Choice, Config, Members};
@@ -156,7 +156,7 @@ impl ChosenMode {
         let Some(trial) = self.trial.as_ref().filter(|_| self.is_new) else { return };
         let chosen = (mode.io, mode.sync);
         let others =
-            if chosen == MODES[0] { "; no other mode is clearly faster" } else { ", so the log is written like that" };
+            if chosen == MODES[0] { "; no other mode is clearly faster" } else { ", so the log uses this mode" };
         tracing::info!("measured the log's disk: {}{others}", trial.figures(chosen));
         if let Err(error) = trial.keep(&RealFiles, log_home) {
             tracing::warn!("{error}; the log's disk is measured again at the next start");
@@ -214,7 +214,8 @@ fn refuse_apache_data(dir: &Path) -> Result<(), StorageError> {
     });
     if found {
         let why = format!(
-            "this is data of Apache ZooKeeper; `corral-tool import {} NEW_DIR` copies it into a new dataDir for this server",
+            "this directory contains Apache ZooKeeper data; `corral-tool import {} NEW_DIR` copies it into a new \
+             dataDir for this server",
             dir.display()
         );
         return Err(StorageError::Refused { path: theirs, why });
