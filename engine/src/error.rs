@@ -1,8 +1,8 @@
 //! Storage errors, worded for the operator: one line that says what failed, where, and what to do.
 //!
-//! Four cases are kept apart: a *damaged* file ([`StorageError::Corrupt`]), a file from a *newer* version, a
-//! file that is *unavailable* now ([`StorageError::Io`]: device, permissions, descriptors), and a *full* disk.
-//! Only a damaged file may be skipped, and only damage lets a member give up its history.
+//! Four cases are kept apart: a *corrupt* file ([`StorageError::Corrupt`]), a file from a *newer* version, a file that
+//! is *unavailable* now ([`StorageError::Io`]: device, permissions, descriptors), and a *full* disk. Only a corrupt
+//! file may be skipped, and only corruption lets a member discard its log and snapshots.
 
 use std::fmt;
 use std::io;
@@ -21,7 +21,7 @@ pub struct Damage {
 
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is damaged at offset {}: {}", self.file.display(), self.offset, self.why)
+        write!(f, "{} is corrupt at offset {}: {}", self.file.display(), self.offset, self.why)
     }
 }
 
@@ -34,7 +34,7 @@ impl From<Damage> for StorageError {
 /// What else can be done about a damaged file.
 fn way_out(file: &Path) -> &'static str {
     let is_log = file.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-"));
-    if is_log { ", save what can be read with `corral-tool log repair`" } else { "" }
+    if is_log { ", salvage the readable transactions with `corral-tool log repair`" } else { "" }
 }
 
 /// Why the storage engine cannot continue.
@@ -51,7 +51,7 @@ pub enum StorageError {
         source: io::Error,
     },
     /// The disk or a quota is full. Nothing is lost. The operation works again when there is room.
-    #[error("cannot {op} {}: {source}; make room there", path.display())]
+    #[error("cannot {op} {}: {source}; free up space on that disk", path.display())]
     Full {
         /// The operation that failed, as a verb phrase that follows "cannot".
         op: &'static str,
@@ -62,8 +62,8 @@ pub enum StorageError {
     },
     /// The disk does not hold what was acknowledged. Serving clients without it would silently lose writes.
     #[error(
-        "{} is damaged at offset {offset}: {why}; nothing was changed. Restore the directory from a copy{}, or move it away \
-         to start empty",
+        "{} is corrupt at offset {offset}: {why}; nothing was changed. Restore the directory from a backup{}, or move \
+         it away to start empty",
         file.display(),
         way_out(file)
     )]
@@ -78,8 +78,8 @@ pub enum StorageError {
     /// A newer version of this program wrote the file. The file is not damaged, so it must not be skipped and
     /// no history may be given up for it.
     #[error(
-        "{} has format version {version}, which this version does not know; nothing was changed. Start the version that wrote it, or a \
-         newer one",
+        "{} has format version {version}, which this release does not support; nothing was changed. Run the release \
+         that wrote it, or a newer one",
         file.display()
     )]
     Newer {
@@ -98,7 +98,10 @@ pub enum StorageError {
         why: String,
     },
     /// A write or sync of the log failed earlier. Nothing is acknowledged after that.
-    #[error("an earlier write to the log {} failed, so it takes no more writes; check the disk, then restart the server", path.display())]
+    #[error(
+        "an earlier write to the log {} failed, so it accepts no more writes; check the disk, then restart the server",
+        path.display()
+    )]
     Poisoned {
         /// The file whose write or sync failed.
         path: PathBuf,

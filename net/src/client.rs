@@ -193,7 +193,7 @@ fn invalid_reply(address: SocketAddr, why: JuteError) -> ClientError {
 fn invalid_length(address: SocketAddr, why: FrameError) -> ClientError {
     // A TLS alert starts with these bytes.
     let is_tls = why.len >> 16 == 0x1503;
-    let why = if is_tls { "the server wants TLS on this port".into() } else { why.to_string() };
+    let why = if is_tls { "the server requires TLS on this port".into() } else { why.to_string() };
     ClientError::Protocol { address, why }
 }
 
@@ -681,7 +681,7 @@ mod tests {
         assert!(turned_away.starts_with("127.0.0.1:2181: ") && !turned_away.contains("  "), "{turned_away}");
         assert!(resolve("no-port").unwrap_err().to_string().starts_with("no-port: no such host"));
         let alert = FrameError { len: 0x1503_0300, limit: REPLY_LIMIT };
-        let expected = "127.0.0.1:2181: invalid reply: the server wants TLS on this port";
+        let expected = "127.0.0.1:2181: invalid reply: the server requires TLS on this port";
         assert_eq!(invalid_length(ADDRESS, alert).to_string(), expected);
     }
 }

@@ -80,7 +80,7 @@ impl Endpoint {
     /// Certificates cannot be for such a name.
     pub fn with_tls(address: SocketAddr, host: &str, config: &Arc<ClientConfig>) -> Result<Endpoint, String> {
         let name = ServerName::try_from(name_of(host, address.port()).to_owned());
-        let name = name.map_err(|_| "no certificate can be for this name".to_owned())?;
+        let name = name.map_err(|_| "not a valid host name for a TLS certificate".to_owned())?;
         Ok(Endpoint { address, tls: Some((config.clone(), name)), login: None })
     }
 

@@ -1,4 +1,4 @@
-//! What a wake-up is made of.
+//! The synchronization primitives that wake-ups use.
 //!
 //! This has a module of its own because the server's test `interleavings` compiles [`crate::wake_up`] with the
 //! primitives of a model checker instead.

@@ -1,10 +1,10 @@
 //! Memory for direct I/O: aligned to the largest block, initialized, and reused instead of freed.
 //!
-//! Memory comes in chunks, because fresh pages from the kernel for each batch would cost more than the write. A
-//! chunk is handed out as [`Region`]s, one after the other: the user fills the beginning of a region, splits
-//! the rest off, and continues there. So many small batches share a chunk, and each batch needs only its own
-//! part. Records that wait for a slow learner keep their whole buffer: with one for each batch, a stopped follower made its
-//! leader grow by 500 MB a second.
+//! Memory comes in chunks, because fresh pages from the kernel for each batch would cost more than the write. A chunk
+//! is handed out as [`Region`]s, one after the other: the user fills the beginning of a region, splits the rest off,
+//! and continues there. So many small batches share a chunk, and each batch needs only its own part. Records queued for
+//! a slow learner pin their whole buffer: with one buffer per batch, a stopped follower would make its leader's memory
+//! grow by 500 MB/s.
 //!
 //! The beginning of a region can be read by others while the rest is still being filled ([`Region::share`]).
 //!

@@ -88,9 +88,9 @@ pub(super) fn choose(
             (BlockSize::at_least(physical), format!("the device has physical blocks of {physical} B"))
         }
         (IoPath::Direct(None), Some(_)) => {
-            (BlockSize::MAX, "the file system does not say what direct I/O needs".to_owned())
+            (BlockSize::MAX, "the file system does not report its direct I/O alignment".to_owned())
         }
-        (IoPath::Direct(_), None) => (BlockSize::MAX, "the physical block of the device is not known".to_owned()),
+        (IoPath::Direct(_), None) => (BlockSize::MAX, "the physical block size of the device is unknown".to_owned()),
     })
 }
 

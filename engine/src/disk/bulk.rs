@@ -1,9 +1,9 @@
 //! A file that is written in large pieces: a snapshot, or a segment that is being prepared. The writes bypass the page cache
 //! where the file system allows it, so that a later sync has no backlog to write at once.
 //!
-//! **Invariant**: what the file system says to direct writes never makes the file fail.
+//! **Invariant**: a file system that rejects direct writes never causes the file to fail.
 //!
-//! **Not here**: the writes of the log itself, whose way is chosen at the start ([`super::WriteMode`]).
+//! **Not here**: the writes of the log itself, whose I/O mode is chosen at startup ([`super::WriteMode`]).
 
 use super::aligned::AlignedBuf;
 use super::files::{Files, RealFiles};

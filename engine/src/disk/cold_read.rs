@@ -1,6 +1,6 @@
-//! Reads whole files in the background: past the page cache, and at a bounded rate.
+//! Reads whole files in the background: bypassing the page cache, and at a bounded rate.
 //!
-//! Direct reads show what the device has, and leave the cache to others. Where the file system refuses them, the
+//! Direct reads return what is on the device and do not pollute the cache. Where the file system refuses them, the
 //! pages are dropped from the cache after each read.
 //!
 //! **Invariant**: nothing is written.

@@ -1,11 +1,11 @@
-//! Keeps damaged files for people to look at, after a repair has replaced them.
+//! Keeps corrupt files for inspection after a repair has replaced them.
 //!
-//! A damaged file gets a second name in its directory, `damaged-…`, which no server reads. The repair then deletes the
-//! first name like that of any other file.
+//! A corrupt file gets a hard link in its directory, `damaged-…`, which no server reads. The repair then deletes the
+//! original name like that of any other file.
 //!
-//! **Invariant**: a directory holds at most [`KEPT`] such files, and none when a log segment needs their room.
+//! **Invariant**: a directory holds at most [`KEPT`] such files, and none when a log segment needs their space.
 //!
-//! **Not here**: what is damaged ([`crate::scrub`]), and the repair (the server).
+//! **Not here**: detecting corruption ([`crate::scrub`]), and the repair (the server).
 
 use super::{files::Files, removal};
 use crate::error::StorageError;

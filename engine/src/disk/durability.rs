@@ -1,9 +1,9 @@
-//! Whether what is written in a directory survives a power loss, and by which call it does. The server's choice of a mode, its
-//! banner, and all reports of `corral-bench` ask here.
+//! Whether what is written in a directory survives a power loss, and which system call guarantees that. The server's
+//! choice of I/O mode, its banner, and all reports of `corral-bench` rely on this module.
 //!
-//! **Invariants**: the search never fails. Without a word of the system against it, files count as durable.
+//! **Invariants**: detection never fails. Files are assumed to be durable unless the system reports otherwise.
 //!
-//! **Not here**: what the disk itself does with a flush. Only pulling the plug shows that.
+//! **Not here**: what the disk itself does with a flush. Only a power-cut test shows that.
 
 use super::LogSync;
 use super::block::BlockDevice;

@@ -162,7 +162,7 @@ impl WriteMode {
         let ring = ring::supported();
         let direct = match direct::test(dir, BlockSize::MAX) {
             Err(error) if !direct::is_unsupported(&error) && matches!(io, None | Some(LogIo::UringDirect)) => {
-                return Err(format!("cannot find out whether O_DIRECT works in {}: {error}", dir.display()));
+                return Err(format!("cannot determine whether O_DIRECT works in {}: {error}", dir.display()));
             }
             tested => tested,
         };
@@ -173,14 +173,15 @@ impl WriteMode {
             Some(LogIo::UringDirect | LogIo::UringBuffered) if ring.is_err() => {
                 let error = ring.expect_err("just checked");
                 return Err(format!(
-                    "log.io={} needs io_uring, which is refused here ({error}); log.io=pwrite works",
+                    "log.io={} needs io_uring, which is not available here ({error}); use log.io=pwrite",
                     io.expect("just matched")
                 ));
             }
             Some(LogIo::UringDirect) if direct.is_err() => {
                 let error = direct.expect_err("just checked");
                 return Err(format!(
-                    "log.io=uring-direct needs O_DIRECT, which does not work in {} ({error}); log.io=uring-buffered and pwrite work",
+                    "log.io=uring-direct needs O_DIRECT, which does not work in {} ({error}); use \
+                     log.io=uring-buffered or pwrite",
                     dir.display()
                 ));
             }
@@ -211,7 +212,7 @@ impl WriteMode {
             && direct::test(dir, block).is_err_and(|error| direct::is_unsupported(&error))
         {
             return Err(format!(
-                "direct writes of {block} B are refused in {}; log.blockBytes=auto works",
+                "direct writes of {block} B are rejected in {}; use log.blockBytes=auto",
                 dir.display()
             ));
         }
@@ -248,7 +249,7 @@ fn auto_io<T>(ring: &io::Result<()>, direct: &io::Result<T>, ignores_dsync: Opti
         (Ok(()), Ok(_), None) => (LogIo::UringDirect, "io_uring and O_DIRECT work here".to_owned()),
         (Ok(()), Ok(_), Some(why)) => (LogIo::Pwrite, why.to_owned()),
         (Ok(()), Err(error), _) => (LogIo::Pwrite, format!("O_DIRECT does not work here ({error})")),
-        (Err(error), ..) => (LogIo::Pwrite, format!("io_uring is refused here ({error})")),
+        (Err(error), ..) => (LogIo::Pwrite, format!("io_uring is not available here ({error})")),
     }
 }
 

@@ -79,7 +79,7 @@ impl Note {
     }
 
     fn lacks(&self, name: &str) -> StorageError {
-        damaged(self.path.clone(), &format!("this file has no valid value of \"{name}\""))
+        damaged(self.path.clone(), &format!("this file has no valid value for \"{name}\""))
     }
 }
 
@@ -108,7 +108,7 @@ mod tests {
         assert_eq!((note.required("one", number).unwrap(), note.optional::<u8>("three", number).unwrap()), (1, None));
         for name in ["two", "three"] {
             let refused = note.required::<u8>(name, number).unwrap_err().to_string();
-            assert!(refused.contains(&format!("no valid value of \"{name}\"")), "{refused}");
+            assert!(refused.contains(&format!("no valid value for \"{name}\"")), "{refused}");
         }
         let path = dir.path().join("note");
         let good = fs::read(&path).unwrap();

@@ -1,8 +1,8 @@
-//! Tells whether a path still leads to the directory that was opened. A disk that is mounted over a directory
-//! hides it: its files live on, but a new file under that path lands on the other disk.
+//! Checks whether a path still refers to the directory that was opened. A disk that is mounted over a directory hides
+//! it: its files live on, but a new file under that path lands on the other disk.
 //!
-//! The directory stays open. Otherwise overlayfs and FUSE may give it another number once the kernel has forgotten it, and
-//! other file systems may give its number to a new directory.
+//! The directory stays open. Otherwise overlayfs and FUSE may give it another inode number once the kernel has evicted
+//! it, and other file systems may give its inode number to a new directory.
 //!
 //! **Not here**: what a server does then.
 
@@ -46,13 +46,13 @@ impl OpenedDir {
         let number = |data: Metadata| (data.dev(), data.ino());
         let is = match fs::metadata(&self.path).map(number) {
             Ok(now) if self.dir.metadata().is_ok_and(|opened| number(opened) == now) => return Ok(()),
-            Ok(_) => "is another directory than when the server started",
-            Err(error) if error.kind() == ErrorKind::NotFound => "directory is gone",
+            Ok(_) => "is no longer the directory that the server opened at startup",
+            Err(error) if error.kind() == ErrorKind::NotFound => "directory no longer exists",
             Err(error) => return Err(StorageError::io("read the metadata of", &self.path)(error)),
         };
         let why = format!(
-            "this {is}; was a disk mounted over it? Its files are below that disk: unmount it, or stop the server and move \
-             them there"
+            "this {is}; was a disk mounted over it? If so, the mount hides its files: unmount the disk, or stop the \
+             server and move the files onto it"
         );
         Err(StorageError::Refused { path: self.path.clone(), why })
     }

@@ -1,7 +1,8 @@
-//! Keeps background work to a number of bytes per second, so that it does not hold up the writes of the log.
+//! Rate-limits background I/O so that it does not delay log writes.
 //!
-//! While snapshots of a million nodes follow each other on the log's disk, the p99.9 of commits is 1.4 ms at 64 MiB/s, and 2.3 ms
-//! at full speed. It is 0.84 ms without snapshots. The price: a snapshot takes longer, so a restart after a crash replays more.
+//! With back-to-back snapshots of a million nodes on the log's disk, the p99.9 of commits is 1.4 ms at 64 MiB/s, and
+//! 2.3 ms at full speed. It is 0.84 ms without snapshots. The price: a snapshot takes longer, so a restart after a
+//! crash replays more.
 
 #![expect(clippy::disallowed_methods, reason = "a rate needs a clock")]
 

@@ -1,4 +1,4 @@
-//! Frees the room of large files piece by piece, to avoid stalls.
+//! Frees the space of large files incrementally, to avoid stalls.
 //!
 //! A file system mounted with `discard` tells the device about every block that it frees, and the writes of the log
 //! wait for that (`docs/design.md`).

@@ -4,8 +4,8 @@
 //! synced. A crash at any moment leaves either the old or the new contents under the name. When the call
 //! returns, the new contents are durable.
 //!
-//! That needs room for a second file. A file that must change even on a full disk has a *spare*, `….spare`: a second file
-//! that is already there. The two are written in turn ([`replace_in_turn`]).
+//! That needs free space for a second file. A file that must change even on a full disk has a *spare*, `….spare`: a
+//! second file that is already there. The two are written alternately ([`replace_in_turn`]).
 
 use super::files::Files;
 use crate::error::StorageError;

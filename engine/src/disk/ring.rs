@@ -295,7 +295,7 @@ impl Ring {
             if result >= 0 && !synced {
                 if result as usize != write.data.len() {
                     // There was no room for the rest (write(2)).
-                    let why = format!("{result} of {} bytes were written", write.data.len());
+                    let why = format!("short write: {result} of {} bytes were written", write.data.len());
                     let error = io::Error::new(io::ErrorKind::StorageFull, why);
                     self.finish(at, Err(error), took);
                 } else if matches!(self.sync, LogSync::Fdatasync | LogSync::Fsync) {

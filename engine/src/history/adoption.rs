@@ -94,7 +94,7 @@ pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<
     }
     match empty {
         Some(path) => {
-            removal::cut(files, &path, FIRST_BATCH.into()).map_err(StorageError::io("cut off the segment", &path))?
+            removal::cut(files, &path, FIRST_BATCH.into()).map_err(StorageError::io("truncate the segment", &path))?
         }
         // All of them were damaged. Beside a snapshot, a log without segments counts as missing, which costs the vote.
         None => make_empty(files, log)?,

@@ -1,12 +1,13 @@
-//! Checks at a start that log and snapshots belong together, and that neither is missing.
+//! Checks at startup that log and snapshots belong together, and that neither is missing.
 //!
-//! One of them may be missing or belong to another server, for example because a disk is not mounted. A server
-//! that started then would lack acknowledged writes, so it refuses to start. That also holds for a member of an
-//! ensemble: it would replace data that is only out of sight.
+//! One of them may be missing or belong to another server, for example because a disk is not mounted. A server that
+//! started then would lack acknowledged writes, so it refuses to start. That also holds for a member of an ensemble: it
+//! would replace data that is only temporarily inaccessible.
 //!
 //! **Invariant**: nothing is written here.
 //!
-//! **Not here**: what follows ([`super::History::open`]); whether the log has its end ([`super::History::restore`]).
+//! **Not here**: what follows ([`super::History::open`]); whether the end of the log is missing
+//! ([`super::History::restore`]).
 
 use super::identity::Identity;
 use super::known_end::KnownEnd;
@@ -60,8 +61,8 @@ pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Re
     let refused = |damage: StorageError| match damage {
         StorageError::Corrupt { file, why, .. } => {
             let why = format!(
-                "{why}, and there is no copy of it. It only says which data and log belong together. If {} and {} do, delete it \
-                 and start again",
+                "{why}, and there is no copy of it. The file only records which data and log directories belong \
+                 together. If {} and {} belong together, delete the file and restart the server",
                 data_dir.display(),
                 log_dir.display()
             );
@@ -96,7 +97,7 @@ pub(super) fn find_missing(layout: &DataLayout, found: Found) -> Result<Option<M
         (Some(_), None) if !is_alone && layout.are_set_aside()? => Ok(None),
         (Some(own), None) => missing(&layout.log_home, without_log(layout, own)?, Some(own)),
         (Some(one), Some(other)) if one != other => {
-            let why = format!("the log here does not belong to {data}; were disks swapped?");
+            let why = format!("the log in this directory does not belong to {data}; were disks swapped?");
             missing(&layout.log_home, why, None)
         }
         (Some(own), Some(_)) if !is_there(&layout.log_dir())? && !layout.are_set_aside()? => {
@@ -106,7 +107,9 @@ pub(super) fn find_missing(layout: &DataLayout, found: Found) -> Result<Option<M
             missing(&layout.log_home, without_log(layout, own)?, Some(own))
         }
         (None, Some(own)) if has_segments(&layout.log_dir())? && !is_there(&layout.snapshot_dir())? => {
-            let why = format!("the snapshots are missing here that belong to the log in {log}; is their disk mounted?");
+            let why = format!(
+                "the snapshots are missing from this directory, but their log is in {log}; is their disk mounted?"
+            );
             // The epochs are missing too, and with them a member's promises. So only a standalone server may
             // accept this loss.
             missing(&layout.data_dir, why, is_alone.then_some(own))
@@ -121,8 +124,8 @@ pub(super) fn without_log(layout: &DataLayout, own: Identity) -> Result<String, 
     let known = KnownEnd::read(&layout.data_dir)?.filter(|known| known.history == own);
     let until = known.map_or(String::new(), |known| format!(", up to {} or later", known.logged));
     Ok(format!(
-        "the log is missing here that belongs to {} and has all writes acknowledged{since}{until}; is its disk mounted, or \
-         the directory {LOG_DIR} in another place?",
+        "the log is missing from this directory. It belongs to {} and holds all writes acknowledged{since}{until}; is \
+         its disk mounted, or was the directory {LOG_DIR} moved?",
         layout.data_dir.display()
     ))
 }

@@ -7,15 +7,15 @@
 //! start after a crash between them.)
 //!
 //! A member must be able to promise an epoch when its data disk is full: otherwise it could not take part in an
-//! election, although its log has room. So the file has a spare ([`crate::disk::replace_file`]).
+//! election, although its log disk has free space. So the file has a spare ([`crate::disk::replace_file`]).
 //!
-//! The file also says whether this member has lost its history, because its log was damaged and set aside. Such
-//! a member no longer knows what it has acknowledged. It must not vote or count for a quorum until it has taken
-//! over a leader's history. And it says whether the history is a leader's snapshot that was not completed.
+//! The file also says whether this member has lost its history, because its log was corrupt and set aside. Such a
+//! member no longer knows what it has acknowledged. It must not vote or count for a quorum until it has taken over a
+//! leader's history. And it says whether the history is a leader's snapshot that was not completed.
 //!
-//! Promises belong to one member, so the file names it. If the log is on another disk, a copy of the file is
-//! there. Each file counts its changes, and the newer one counts. So a member whose data directory is an old
-//! copy still knows its promises. If one of the files is damaged, the other one counts.
+//! Promises belong to one member, so the file names it. If the log is on another disk, a copy of the file is there.
+//! Each file has a change counter, and the newer file wins. So a member whose data directory is an old copy still knows
+//! its promises. If one of the files is corrupt, the other one is used.
 //!
 //! **Invariants**: neither number ever decreases; `current` ≤ `accepted`; a change is durable when the call
 //! returns; a copy has the newest promise, or it is deleted.
@@ -113,7 +113,8 @@ impl Epochs {
         // is the last step.
         if last.epoch() > record.accepted {
             let why = format!(
-                "it says that this server promised epoch {}, but the log holds transaction {last} of a later epoch",
+                "it records that this server accepted epoch {}, but the log holds transaction {last} from a later \
+                 epoch",
                 record.accepted
             );
             return Err(StorageError::Corrupt { file: dir.join(FILE), offset: 0, why });
@@ -131,10 +132,10 @@ impl Epochs {
             }
             Both { damage, own, .. } => {
                 if let Some(damage) = damage {
-                    tracing::warn!("{damage}; it is written again from its copy beside the log");
+                    tracing::warn!("{damage}; restoring it from its copy in the log directory");
                 } else if own.is_some() {
                     tracing::warn!(
-                        "{}: this file is older than its copy beside the log, which counts",
+                        "{}: this file is older than its copy in the log directory; using the copy",
                         epochs.path().display()
                     );
                 }
@@ -168,8 +169,9 @@ impl Epochs {
         let file = dir.join(FILE);
         let copy = (copy_dir != dir).then(|| format!(" and {}", copy_dir.join(FILE).display()));
         let why = format!(
-            "this is the data of server {owner}, but myid says that this is server {me}. Members have the same data, but each \
-             has promised its own votes. If this server never had data of its own, delete {}{} to let it start with this copy",
+            "this is the data of server {owner}, but myid says that this is server {me}. Members replicate the same \
+             tree, but each has its own election state. If this server never had data of its own, delete {}{} to let \
+             it start with this copy",
             file.display(),
             copy.unwrap_or_default()
         );
@@ -205,7 +207,7 @@ impl Epochs {
         if self.record.member.is_none()
             && let Err(error) = self.replace(Record { member: Some(me), ..self.record })
         {
-            tracing::warn!("it is not recorded that this is the data of server {me}: {error}");
+            tracing::warn!("cannot record that this is the data of server {me}: {error}");
         }
     }
 
@@ -271,7 +273,7 @@ impl Epochs {
     pub fn keep(&self) {
         // A full disk is tried again with the next call.
         if matches!(self.path().try_exists(), Ok(false)) && self.store().is_ok() {
-            tracing::warn!("{} was deleted by another program; it is written again", self.path().display());
+            tracing::warn!("{} was deleted by another program; recreating it", self.path().display());
         }
     }
 
@@ -306,7 +308,7 @@ impl Epochs {
         if let Some(copy_dir) = &self.copy_dir
             && let Err(error) = Note::write_in_turn(&*self.files, copy_dir, FILE, &self.record.lines())
         {
-            tracing::warn!("the copy of {} is not up to date: {error}", self.path().display());
+            tracing::warn!("cannot update the copy of {}: {error}", self.path().display());
             let _ = self.files.remove(&copy_dir.join(FILE)).and_then(|()| self.files.sync_dir(copy_dir));
         }
     }

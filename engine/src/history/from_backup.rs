@@ -1,7 +1,7 @@
-//! A note that a history was restored from a backup, and where it ended then. A member that gets such a history alone takes the
-//! present data of the others again, and says so.
+//! A marker file that records that the data was restored from a backup, and its last zxid at that time. If only one
+//! member is restored, it resynchronizes to the current data of the others and logs that.
 //!
-//! The note is a help: servers ignore a damaged one.
+//! The marker is advisory: servers ignore a corrupt one.
 //!
 //! **Not here**: restoring (`corral-tool restore`).
 

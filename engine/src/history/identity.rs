@@ -1,5 +1,5 @@
-//! Tells which history a directory belongs to. Each history has a random number, which is stored in the
-//! directory of the log, in that of its segments, and in that of the snapshots.
+//! Identifies the directories that belong together. A server's data has a random number as its identity, which is
+//! stored in the directory of the log, in that of its segments, and in that of the snapshots.
 //!
 //! A disk that is not mounted looks like an empty directory. Two swapped disks look like the server's own. The
 //! number reveals both: it is written before anything is acknowledged, so a directory without it, or with

@@ -1,12 +1,12 @@
-//! Remembers beside the snapshots how far the log has reached. A log that ends earlier after a restart is an
-//! older copy, or has lost its end.
+//! Records a high-water mark of the log next to the snapshots. A log that ends earlier after a restart is an older
+//! copy, or has lost its end.
 //!
-//! The note is written now and then, not for each transaction: a missed case is better than a slow write. It
-//! never names a transaction that is not durable in the log, so a power loss causes no false alarm.
+//! The mark is written periodically, not for each transaction: a missed case is better than a slow write. It never
+//! names a transaction that is not durable in the log, so a power loss causes no false alarm.
 //!
-//! **Invariant**: before a history is truncated or replaced, its note is deleted ([`KnownEnd::forget`]).
+//! **Invariant**: before the log is truncated or replaced, the mark is deleted ([`KnownEnd::forget`]).
 //!
-//! **Not here**: when the note is written, and what a server does with a log that is too short.
+//! **Not here**: when the mark is written, and what a server does with a log that is too short.
 
 use crate::disk::files::Files;
 use crate::disk::note::Note;
@@ -44,7 +44,7 @@ impl KnownEnd {
         };
         match read() {
             Err(error @ StorageError::Corrupt { .. }) => {
-                tracing::warn!("{error}. This file is only a help, and is ignored");
+                tracing::warn!("{error}. This file is only advisory and is ignored");
                 Ok(None)
             }
             known => known,

@@ -1,4 +1,4 @@
-//! Where a server keeps its history, and whom the history belongs to.
+//! The directories in which a server keeps its log and snapshots, and the member that owns them.
 //!
 //! **Not here**: whether everything is in its place ([`super::directory_check`]).
 

@@ -1,7 +1,7 @@
-//! Notes in the lock file of a data directory where the server has its log. Other programs that read the data find the
-//! log by it, and cannot take an older copy for it.
+//! Records the location of the log in the lock file of the data directory. Other programs that read the data use it to
+//! find the log, so they cannot mistake an older copy for it.
 //!
-//! The note is a help: it need not survive a power loss, and servers ignore it.
+//! The record is advisory: it need not survive a power loss, and servers ignore it.
 //!
 //! **Not here**: locking ([`FILE`] is locked by the server); whether a log belongs to the directory ([`crate::history::identity`]).
 

@@ -1,5 +1,6 @@
-//! The history of one member: everything that it keeps on its disks. [`History`] opens it, says whether it is whole, and
-//! changes it as a whole. Server and simulator start with [`History::open`]. Tools, which change nothing, use [`History::read`].
+//! The history of one member: everything that it keeps on its disks. [`History`] opens it, checks that it is complete,
+//! and changes it as a whole. Server and simulator start with [`History::open`]. Tools, which change nothing, use
+//! [`History::read`].
 //!
 //! | where | what |
 //! |---|---|
@@ -11,7 +12,7 @@
 //! | `dataDir/corral-restored` | that all this comes from a backup ([`from_backup`]) |
 //! | `corral.lock` | where the log is ([`log_location`]) |
 //!
-//! **Invariants**: a start changes nothing as long as a part is missing; before a history becomes shorter, the note of its
+//! **Invariants**: startup changes nothing as long as a part is missing; before a history becomes shorter, its recorded
 //! end is deleted.
 //!
 //! **Not here**: when a member does all this; locks and threads (the server).
@@ -99,8 +100,8 @@ impl History {
         let found = directory_check::identities(&layout.data_dir, &layout.log_home, &layout.log_dir())?;
         if let Some(old) = directory_check::left_behind(&layout, found.0)? {
             let why = format!(
-                "the log of this server is still in {}, where it was before dataLogDir was set. Nothing was changed. Move it and \
-                 start again: mv {} {}",
+                "the log of this server is still in {}, where it was before dataLogDir was set. Nothing was changed. \
+                 Move the log and restart the server: mv {} {}",
                 layout.data_dir.display(),
                 old.display(),
                 layout.log_home.display()
@@ -110,13 +111,13 @@ impl History {
         let (log_dir, snapshot_dir) = (layout.log_dir(), layout.snapshot_dir());
         let own = match directory_check::find_missing(&layout, found)? {
             Some(Missing { dir, why, lost }) if lost.is_some() && layout.accept_loss == lost => {
-                tracing::error!("{}: {why} It is accepted as lost (log.acceptLoss)", dir.display());
+                tracing::error!("{}: {why} Starting anyway, because log.acceptLoss accepts the loss", dir.display());
                 layout.renounce_vote(&files)?;
                 None
             }
             Some(Missing { dir, why, lost }) => {
                 let way_out = match lost {
-                    Some(lost) => format!("To start without it and lose it for good, set log.acceptLoss={lost}"),
+                    Some(lost) => format!("To start anyway and lose that data permanently, set log.acceptLoss={lost}"),
                     None => "To start empty, move both directories away".to_owned(),
                 };
                 return Err(StorageError::Refused { path: dir, why: format!("{why} Nothing was changed. {way_out}") });
@@ -129,7 +130,7 @@ impl History {
                 // The segments were deleted, or the disk of the log is missing.
                 if layout.member.is_some() && directory_check::is_without_log(&layout)? && !layout.are_set_aside()? {
                     tracing::error!(
-                        "{}: {} This server does not vote until it has a leader's history",
+                        "{}: {} This server does not vote until it has synchronized with a leader",
                         log_dir.display(),
                         directory_check::without_log(&layout, own)?
                     );
@@ -175,8 +176,8 @@ impl History {
                 let what = damage.to_string();
                 let aside = set_aside::damaged(&self.files, &self.layout, damage)?;
                 tracing::error!(
-                    "{what}. The log is set aside as {}; read it with `corral-tool log`. This server does not vote until \
-                     it gets the history from a leader, which needs a quorum of the other members",
+                    "{what}. The log is set aside as {}; read it with `corral-tool log`. This server does not vote \
+                     until it has synchronized with a leader, which requires a quorum of the other members",
                     aside.display()
                 );
                 self.open_again()?;
@@ -190,7 +191,7 @@ impl History {
         let (snapshots, log) = (self.layout.snapshot_dir(), self.layout.log_dir());
         if let Some(zxid) = adoption::finish(&*self.files, &snapshots, &log)? {
             Probe::SnapshotInstallResumed.hit();
-            tracing::info!("finished replacing the history by the leader's snapshot of {zxid}");
+            tracing::info!("finished the interrupted installation of the leader's snapshot of {zxid}");
         }
         // A killed process may have named its last snapshot without syncing the directory. The log is about to continue from
         // that snapshot, and retention to delete what it covers, so a power loss must not undo the rename.
@@ -214,8 +215,8 @@ impl History {
             return KnownEnd::forget(&*self.files, &layout.data_dir);
         }
         let why = format!(
-            "the log ends with transaction {}, but it had all up to {} before. Either this is an older copy, or its end was \
-             lost, with the writes acknowledged after {}",
+            "the log ends with transaction {}, but it previously reached {}. Either this is an older copy, or its end \
+             was lost, including the writes acknowledged after {}",
             recovered.last, known.logged, recovered.last
         );
         let log_dir = layout.log_dir();
@@ -224,14 +225,14 @@ impl History {
             return Err(StorageError::Corrupt { file: end, offset: recovered.end.offset.into(), why });
         }
         if layout.accept_loss == Some(self.identity) {
-            tracing::error!("{}: {why}. This is accepted (log.acceptLoss)", log_dir.display());
+            tracing::error!("{}: {why}. Starting anyway, because log.acceptLoss accepts the loss", log_dir.display());
             renew(&*self.files, layout, self.next_identity)?;
             self.identity = self.next_identity;
             return Ok(());
         }
         let why = format!(
-            "{why}. Nothing was changed. Put the newest log back. To start with this one and lose the rest for good, set \
-             log.acceptLoss={}",
+            "{why}. Nothing was changed. Restore the newest log. To start with this one and lose the later writes \
+             permanently, set log.acceptLoss={}",
             self.identity
         );
         Err(StorageError::Refused { path: log_dir, why })
@@ -298,7 +299,7 @@ impl History {
             let file = dir.join(identity::FILE);
             // An error here, such as a full disk, is tried again with the next check.
             if matches!(file.try_exists(), Ok(false)) && self.identity.write(&*self.files, dir).is_ok() {
-                tracing::warn!("{} was deleted by another program; it is written again", file.display());
+                tracing::warn!("{} was deleted by another program; recreating it", file.display());
             }
         }
     }
@@ -336,7 +337,7 @@ impl History {
     fn open_again(&mut self) -> Result<(), StorageError> {
         let log_dir = self.layout.log_dir();
         if let Err(error) = self.identity.write(&*self.files, &log_dir) {
-            tracing::warn!("{}: {error}; it is tried again", log_dir.display());
+            tracing::warn!("{}: {error}; will retry", log_dir.display());
         }
         self.log = OpenedDir::new(&log_dir)?;
         self.snapshots = SnapshotDir::new(&self.layout.data_dir, &self.layout.snapshot_dir())?;
@@ -360,8 +361,8 @@ fn mend_identity(files: &dyn Files, layout: &DataLayout, own: Identity) {
             let file = dir.join(identity::FILE);
             match found {
                 // Who moves the log to another disk does not move this file.
-                Ok(_) => tracing::info!("{} was missing; it is written again from its copy", file.display()),
-                Err(_) => tracing::warn!("{} was damaged; it is written again from its copy", file.display()),
+                Ok(_) => tracing::info!("{} was missing; restoring it from its copy", file.display()),
+                Err(_) => tracing::warn!("{} was corrupt; restoring it from its copy", file.display()),
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Restores the tree at a start: loads the newest valid snapshot and replays the log after it.
+//! Restores the tree at startup: loads the newest valid snapshot and replays the log after it.
 //!
-//! 1. Read the newest snapshot. If it is damaged, try the one before it, and so on. Only a *damaged* snapshot
+//! 1. Read the newest snapshot. If it is corrupt, try the one before it, and so on. Only a *corrupt* snapshot
 //!    is skipped. One that cannot be read, or that a newer version wrote, is an error.
 //! 2. Replay the log after the zxid in the snapshot's name. The log must reach back that far: a gap between
 //!    snapshot and log is an error.
@@ -8,7 +8,7 @@
 //!    of transactions up to there. The log must also not end before the zxid in the snapshot's name, unless it
 //!    is empty: otherwise its end is missing.
 //! 4. A snapshot starts only when the log holds everything up to the zxid in its name. So a restore that ends
-//!    before the newest name, even that of a damaged snapshot, has lost something.
+//!    before the newest name, even that of a corrupt snapshot, has lost something.
 //!
 //! **Invariant**: nothing is written or deleted here.
 //!
@@ -110,8 +110,8 @@ pub fn restore(
     if recovered.log_last > Zxid::ZERO && is_before(recovered.log_last, from) {
         let end = recovered.used.last().map_or_else(|| log.to_owned(), |(path, _)| path.clone());
         let why = format!(
-            "the log ends with transaction {}, but a snapshot holds all up to {from}: the end of the log is missing, with all writes \
-             acknowledged after that snapshot",
+            "the log ends with transaction {}, but a snapshot covers transactions up to {from}: the end of the log is \
+             missing, including all writes acknowledged after that snapshot",
             recovered.log_last
         );
         return Err(StorageError::Corrupt { file: end, offset: recovered.end.offset.into(), why });
@@ -119,7 +119,7 @@ pub fn restore(
     for damage in &unusable {
         if snapshot::start(&damage.file).is_some_and(|start| is_before(recovered.last, start)) {
             let last = recovered.last;
-            let why = format!("{}, and without this snapshot the history ends with transaction {last}", damage.why);
+            let why = format!("{}, and without this snapshot the data ends with transaction {last}", damage.why);
             return Err(Damage { why, ..damage.clone() }.into());
         }
     }
@@ -131,7 +131,7 @@ pub fn restore(
 fn without_snapshots(newest: &Damage, count: usize, error: StorageError) -> StorageError {
     let StorageError::Corrupt { file, why, .. } = error else { return error };
     let all =
-        if count == 1 { "the only snapshot".to_owned() } else { format!("the newest of {count} damaged snapshots") };
+        if count == 1 { "the only snapshot".to_owned() } else { format!("the newest of {count} corrupt snapshots") };
     let why = format!("{}. This is {all}, and the log alone is not enough ({}: {why})", newest.why, file.display());
     Damage { why, ..newest.clone() }.into()
 }
@@ -170,7 +170,7 @@ fn replay(log: &Path, tree: &mut Tree, mut progress: impl FnMut(u64)) -> Result<
             recovered
         };
         let reader = std::thread::Builder::new().name("replay".to_owned()).spawn_scoped(scope, read);
-        let reader = reader.map_err(StorageError::io("start the thread that reads", log))?;
+        let reader = reader.map_err(StorageError::io("start the reader thread for", log))?;
         let mut replayed = 0;
         let mut kept: VecDeque<TxnChunk> = VecDeque::new();
         for piece in pieces {

@@ -1,16 +1,16 @@
-//! Checks the files of a history while they are in use. A disk may lose or change data that nobody reads until a
-//! restart needs it.
+//! Scrubbing: verifies the log and the snapshots while they are in use. A disk may lose or change data that nobody
+//! reads until a restart needs it.
 //!
 //! A running server knows exactly which part of each segment is durable ([`crate::txnlog::Log::durable_parts`]). So
-//! there is no torn tail to tell from damage: everything in that part must be valid. Files may be deleted or reused
-//! during the check. A file that no longer has its name is not judged.
+//! there is no torn tail to distinguish from corruption: everything in that part must be valid. Files may be deleted or
+//! reused during the check. A file that no longer has its name is not reported.
 //!
-//! A bad block that the device or the file system reports counts like wrong data.
+//! A bad block that the device or the file system reports counts as corruption.
 //!
-//! **Invariant**: nothing is changed here, except that a damaged file gets a second name under which it is kept
+//! **Invariant**: nothing is changed here, except that a corrupt file gets a hard link under which it is kept
 //! ([`crate::disk::damaged_files`]).
 //!
-//! **Not here**: when files are checked, and how damaged ones are replaced (the server).
+//! **Not here**: when files are checked, and how corrupt ones are replaced (the server).
 
 use crate::disk::cold_read::{ColdFile, Series};
 use crate::disk::damaged_files;
@@ -82,7 +82,7 @@ pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Resul
         Ok(()) => return Ok(None),
         Err(StorageError::Corrupt { file, offset, why }) => Damage { file, offset, why },
         Err(StorageError::Io { source, .. }) if is_bad_medium(&source) => {
-            Damage { file: path.to_owned(), offset: file.offset(), why: format!("this cannot be read: {source}") }
+            Damage { file: path.to_owned(), offset: file.offset(), why: format!("read error: {source}") }
         }
         Err(error) => return Err(error),
     };
@@ -118,7 +118,7 @@ fn check_segment(part: &DurablePart, file: &mut impl Read) -> Result<(), Storage
     fill(&mut bytes, 0)?;
     let SegmentHeader { number, salt, block, .. } = SegmentHeader::parse(&bytes).map_err(|why| corrupt(0, &why))?;
     if number != part.number {
-        return Err(corrupt(0, "this is another segment than its name says"));
+        return Err(corrupt(0, "the segment header does not match the file name"));
     }
     let (mut at, mut before) = (FIRST_BATCH, None);
     while at < part.end {

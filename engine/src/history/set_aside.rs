@@ -1,8 +1,8 @@
-//! Keeps a history that this member must not use any more, under names that no server reads: because it is damaged, or because
-//! a leader replaces it.
+//! Quarantines a log and snapshots that this member must no longer use, because they are corrupt or a leader replaces
+//! them. They are kept under names that no server reads.
 //!
-//! **Invariant**: before a history loses its place, the epochs say that it is lost. A crash in between leaves a member that
-//! does not vote.
+//! **Invariant**: before the data is moved aside, the epochs file records that the history is lost. A crash in between
+//! leaves a member that does not vote.
 //!
 //! **Not here**: when this is right (the callers).
 

@@ -1,7 +1,6 @@
-//! Looks after the snapshot directory while the server runs. Its disk may be full, read-only or broken, another
-//! disk may be mounted over it, and other programs may delete files there. Nothing of that stops writes,
-//! because the log has everything. But the server says what is wrong, and takes no snapshot that a restart
-//! would not find.
+//! Monitors the snapshot directory while the server runs. Its disk may be full, read-only or broken, another disk may
+//! be mounted over it, and other programs may delete files there. None of that stops writes, because the log has
+//! everything. But the server logs the problem, and takes no snapshot that a restart would not find.
 //!
 //! **Not here**: when a snapshot is taken, and retries after a failure.
 
@@ -56,7 +55,7 @@ impl SnapshotDir {
         if self.data.check().is_ok() && matches!(path.try_exists(), Ok(false)) {
             match make_dir(files, &path).and_then(|()| OpenedDir::new(&path)) {
                 Ok(made) => {
-                    tracing::error!("{} was deleted; it is made again, without the snapshots", path.display());
+                    tracing::error!("{} was deleted; recreating it, but the snapshots in it are lost", path.display());
                     self.snapshots = made;
                 }
                 Err(error) => return self.report(&error),
@@ -75,7 +74,7 @@ impl SnapshotDir {
 
     fn report(&mut self, error: &StorageError) -> bool {
         if !std::mem::replace(&mut self.is_reported, true) {
-            tracing::error!("{error}. Writes go on, but no snapshots are taken, so the log grows");
+            tracing::error!("{error}. Writes continue, but no snapshots are taken, so the log grows");
         }
         false
     }

@@ -1,9 +1,10 @@
-//! A history as other programs read it, also while its server runs: where its files are, and whether they are whole.
+//! Read-only access to a server's log and snapshots for other programs, even while the server runs: locates the files
+//! and checks that they are complete.
 //!
 //! An older copy of the log, or the log of another server, looks like the right one. What tells them apart:
 //!
-//! - the identity of the history, which is read as a start reads it (`directory_check`);
-//! - the place that the server has noted ([`super::log_location`]);
+//! - the identity of the history, which is read as at startup (`directory_check`);
+//! - the log location that the server has recorded ([`super::log_location`]);
 //! - a transaction that the log had reached before ([`super::known_end`]), and the names of the snapshots.
 //!
 //! **Invariant**: the server's files are only read.
@@ -56,16 +57,16 @@ impl History {
         let home = named.or(noted.as_deref()).unwrap_or(data);
         let log = match log_in(home) {
             Err(StorageError::Refused { .. }) if named.is_none() => {
-                return refuse(home, "the log of this server is not here; name its dataLogDir with --log-dir");
+                return refuse(home, "the log of this server is not here; specify its dataLogDir with --log-dir");
             }
             found => found?,
         };
         let (identity, theirs) = identities(data, &log)?;
         if identity.is_some() {
             if theirs != identity {
-                let why = if theirs.is_some() { "does not belong to" } else { "does not say that it belongs to" };
+                let why = if theirs.is_some() { "does not belong to" } else { "is not marked as belonging to" };
                 let data = data.display();
-                return refuse(&log, &format!("this log {why} {data}; name the server's dataLogDir with --log-dir"));
+                return refuse(&log, &format!("this log {why} {data}; specify the server's dataLogDir with --log-dir"));
             }
             // The noted place may be that of another server if the directory was copied or is mounted elsewhere.
             let right = noted.and_then(|noted| log_in(&noted).ok());
@@ -73,8 +74,10 @@ impl History {
                 && identities(data, &right)?.1 == identity
             {
                 let right = right.display();
-                let why =
-                    format!("this is a copy of the log; the server writes to {right}, so name that with --log-dir");
+                let why = format!(
+                    "this is a copy of the log; the server writes to {right}, so specify that directory with \
+                         --log-dir"
+                );
                 return refuse(&log, &why);
             }
         }
@@ -148,8 +151,8 @@ impl StoredHistory {
             return Ok(None);
         }
         Ok(Some(format!(
-            "the log in {} ends with transaction {last}, but the server has logged {reached}: this is an older copy of the log, \
-             or its end is damaged",
+            "the log in {} ends with transaction {last}, but the server has logged {reached}: this is an older copy \
+             of the log, or its end is corrupt",
             self.log.display()
         )))
     }
@@ -173,7 +176,7 @@ pub fn find_log(path: &Path) -> Result<PathBuf, StorageError> {
 fn log_in(path: &Path) -> Result<PathBuf, StorageError> {
     match fs::metadata(path) {
         Ok(meta) if meta.is_dir() => {}
-        Ok(_) => return refuse(path, "this is a file; name its directory"),
+        Ok(_) => return refuse(path, "this is a file; specify its directory"),
         Err(error) if error.kind() == ErrorKind::NotFound => return refuse(path, "no such directory"),
         Err(error) => return Err(StorageError::io("read", path)(error)),
     }
@@ -190,7 +193,8 @@ fn log_in(path: &Path) -> Result<PathBuf, StorageError> {
     }
     refuse(
         path,
-        "there is no log here: neither segments (log-…) nor a corral-log directory; if the server has a dataLogDir, name that",
+        "there is no log here: neither segments (log-…) nor a corral-log directory; if the server has a dataLogDir, \
+         specify that directory",
     )
 }
 

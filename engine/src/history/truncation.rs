@@ -103,7 +103,7 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
     });
     let refuse = |path: PathBuf, why: String| {
         Probe::TruncationRefused.hit();
-        StorageError::Refused { path, why: format!("the history cannot be truncated to {upto}: {why}") }
+        StorageError::Refused { path, why: format!("the log cannot be truncated to {upto}: {why}") }
     };
     let recovered = followed.map_err(|error| match error {
         StorageError::Corrupt { file, why, .. } => refuse(file, why),
@@ -112,7 +112,7 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
     let end = cut.as_ref().and_then(TruncatedBatch::last).map_or(base, |last| last.max(base));
     let drops_anything = beyond > 0 || !dropped.is_empty();
     if drops_anything && !reaches(end, upto, beyond > 0) && !mutation::is_on(Mutation::TruncationNeedsNoProof) {
-        return Err(refuse(snapshots.to_owned(), format!("what would remain ends with transaction {end}")));
+        return Err(refuse(snapshots.to_owned(), format!("the remaining data would end with transaction {end}")));
     }
     // An earlier attempt may have ended before its deletions were durable.
     sync_dir(&*options.files, snapshots)?;

@@ -77,7 +77,7 @@ pub fn read(
         std::thread::Builder::new()
             .name("replay".to_owned())
             .spawn_scoped(scope, move || source.check_all(header, crc, &ahead))
-            .map_err(StorageError::io("start the thread that reads", path))?;
+            .map_err(StorageError::io("start the reader thread for", path))?;
         let mut state = Contents { header, acls: Vec::new(), blocks: 0, nodes: 0, raw_bytes: 0 };
         loop {
             let block = checked.recv().expect("the last message is an error or the footer")?;
@@ -247,10 +247,10 @@ impl<R: Read> Source<R> {
             Compression::Lz4 => lz4_flex::block::decompress(&stored, len).map_err(|why| self.corrupt(begins, why))?,
         };
         if payload.len() != len {
-            return Err(self.corrupt(begins, "a block does not have the size in its header"));
+            return Err(self.corrupt(begins, "the size of a block does not match its header"));
         }
         if block.kind == Kind::Footer && self.at != self.size {
-            return Err(self.corrupt(self.at, "something follows the footer"));
+            return Err(self.corrupt(self.at, "unexpected data follows the footer"));
         }
         Ok(Block { begins, ends: self.at, kind: block.kind, count: block.count, payload })
     }

@@ -1,4 +1,4 @@
-//! Tests of snapshots: written, read back, truncated and damaged.
+//! Tests of snapshots: written, read back, truncated and corrupted.
 
 use super::format::{BLOCK_BYTES, BLOCK_BYTES_MAX, BlockHeader, Compression, Kind};
 use super::writer::{SnapshotOptions, take, write_when_durable};

@@ -1,10 +1,10 @@
 //! Visits the children of a node one by one, while transactions are applied in between.
 //!
 //! Children are a list, and new ones are put in front. The walk remembers the children that it has passed. If the last
-//! one is deleted, it goes on behind the one before. So it never starts again, however many children are deleted.
+//! one is deleted, it resumes after the previous one. So it never starts again, however many children are deleted.
 //!
 //! **Invariants**: a child that exists during the whole walk is visited once. One that is created meanwhile may be
-//! visited. No step takes time for all children.
+//! visited. No step takes time proportional to the number of children.
 
 use super::{NodeId, Tree};
 use corral_proto::Zxid;

@@ -98,10 +98,7 @@ pub struct Difference {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Difference { zxid, here, leaders } = self;
-        write!(
-            f,
-            "after transaction {zxid} the digest of this tree is {here}, but that of the leader's tree is {leaders}"
-        )
+        write!(f, "after transaction {zxid} the digest of this tree is {here}, but the leader's digest is {leaders}")
     }
 }
 

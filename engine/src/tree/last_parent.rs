@@ -1,10 +1,11 @@
-//! The parent of the node that was changed last. The search for a path below it begins there, and not at the root.
+//! A one-entry lookup cache that holds the parent of the most recently changed node. The lookup of a path below it
+//! starts there instead of at the root.
 //!
 //! Locks, queues and registries change siblings one after the other, and each write looks for its node twice: when it is
 //! checked, and when it is applied.
 //!
-//! **Invariant**: the path is that of the node. Nodes do not move, and one with children is not removed, so only its own
-//! removal ends that.
+//! **Invariant**: the cached path is the path of the cached node. Nodes do not move, and one with children is not
+//! removed, so only its own removal invalidates the entry.
 //!
 //! **Not here**: the search ([`super::Tree::find`]).
 

@@ -1,10 +1,10 @@
-//! Prepares the next segment before it is needed. Segments are ordered from a [`SegmentMaker`], which has a thread of
+//! Prepares the next segment before it is needed. Segments are requested from a [`SegmentMaker`], which has a thread of
 //! its own or is stepped by a simulation.
 //!
-//! The log tells how much of the segment in use it has used. The maker fills the next one as far as that makes it due,
-//! and deletes old files in between.
+//! The log reports how much of the active segment it has used. The maker zero-fills the next one in proportion, and
+//! deletes old files in between.
 //!
-//! **Invariants**: one segment is ordered at a time; a failed order is retried.
+//! **Invariants**: one segment is requested at a time; a failed request is retried.
 //!
 //! **Not here**: how a segment is created ([`super::segment_factory`]), how much of it is due
 //! ([`super::preparation`]), when one is needed ([`super::log`]).
@@ -211,7 +211,7 @@ impl SegmentAllocator {
         let (mut supply, maker) = SegmentAllocator::new(size, next);
         let work = move || maker.run(factory, &wake);
         let thread = std::thread::Builder::new().name("prealloc".to_owned()).spawn(work);
-        supply.thread = Some(thread.map_err(StorageError::io("start the thread that prepares segments in", dir))?);
+        supply.thread = Some(thread.map_err(StorageError::io("start the segment preallocation thread for", dir))?);
         Ok(supply)
     }
 

@@ -14,7 +14,7 @@
 //!   ([`BatchHeader::prev`]).
 //!
 //! A batch also says how much of the log was durable when it was submitted ([`BatchHeader::durable`]). This
-//! tells a torn tail from damage.
+//! distinguishes a torn tail from corruption.
 //!
 //! **Invariants**: all numbers are big-endian, as in jute; parsing never panics; parsing a batch never allocates.
 

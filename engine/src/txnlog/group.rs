@@ -1,9 +1,9 @@
 //! Group commit: collects transactions in an open batch, and decides when the batch is sealed.
 //!
-//! While a write is in flight, new transactions join the open batch. When the disk may take another write, the
-//! batch is sealed and handed over. Usually there is no timer: waiting for more transactions was measured to add its
-//! own length to the latency and to gain nothing. An optional delay exists only so that the benchmark can show
-//! this. A virtual machine whose host takes processor time away is the exception ([`super::distance`]).
+//! While a write is in flight, new transactions join the open batch. When the disk may take another write, the batch is
+//! sealed and handed over. Usually there is no timer: waiting for more transactions was measured to add its own length
+//! to the latency and to gain nothing. An optional delay exists only so that the benchmark can show this. Write pacing
+//! under CPU steal is the exception ([`super::distance`]).
 //!
 //! A transaction is encoded once, here, in its final form and place. From then on its bytes are only sliced. Others can
 //! have the slices before the batch goes to the disk, even before it is sealed ([`GroupCommit::cut`]).

@@ -1,19 +1,20 @@
 //! Reads transactions from a log that is in use. The reader runs on another thread than the one that appends, or in
 //! another process.
 //!
-//! The reader begins with the last segment that starts early enough and follows the chain batch by batch, as
-//! recovery does, until the caller stops. Meanwhile new batches are appended, and the oldest segments may be
-//! deleted. A segment that is already open can still be read. One that disappears before it is opened is an
-//! error of this reader only. A segment that is reused meanwhile has a new salt, so nothing in it is valid for
-//! the reader. That looks like the end of the log, or like damage, and is an error, too.
+//! The reader begins with the last segment that starts early enough and follows the chain batch by batch, as recovery
+//! does, until the caller stops. Meanwhile new batches are appended, and the oldest segments may be deleted. A segment
+//! that is already open can still be read. One that disappears before it is opened is an error of this reader only. A
+//! segment that is reused meanwhile has a new salt, so nothing in it is valid for the reader. That looks like the end
+//! of the log, or like corruption, and is an error, too.
 //!
-//! Where no batch follows, the reader says why ([`Stop`]). It looks behind that place for batches that were submitted
-//! when more was durable, as recovery does. But it looks only at the next [`AHEAD`] bytes of each segment, because a log
-//! in use ends in many megabytes that are not written yet. So a caller that knows how far the log is durable must compare.
+//! Where no batch follows, the reader says why ([`Stop`]). It scans beyond that offset for batches that were submitted
+//! when more was durable, as recovery does. But it looks only at the next [`AHEAD`] bytes of each segment, because a
+//! log in use ends in many megabytes that are not written yet. So a caller that knows how far the log is durable must
+//! compare.
 //!
-//! **Invariants**: transactions are returned without a gap, or the reader fails; nothing is written; memory is bounded by
-//! one batch, and open files by [`OPEN_MAX`]. Kernel read-ahead is off for the segment that is still being written,
-//! because the log writes past the page cache.
+//! **Invariants**: transactions are returned without a gap, or the reader fails; nothing is written; memory is bounded
+//! by one batch, and open files by [`OPEN_MAX`]. Kernel read-ahead is off for the segment that is still being written,
+//! because the log writes with direct I/O.
 //!
 //! **Not here**: whether an unfinished batch may be left out ([`super::recovery`]); the users of this reader.
 
@@ -214,7 +215,7 @@ impl LiveLogReader {
     fn check_not_reused(&self, index: usize) -> Result<(), StorageError> {
         for segment in self.segments[index..].iter().take(2) {
             if segment.is_reused()? {
-                let why = "the server has deleted this segment while it was read".to_owned();
+                let why = "the server deleted this segment while it was being read".to_owned();
                 return Err(StorageError::Refused { path: segment.path().to_owned(), why });
             }
         }
@@ -406,7 +407,7 @@ mod tests {
             }
             let error = reader.next_batch(|_| ()).unwrap_err();
             assert!(
-                matches!(&error, StorageError::Refused { why, .. } if why.contains("while it was read")),
+                matches!(&error, StorageError::Refused { why, .. } if why.contains("while it was being read")),
                 "{error}"
             );
             assert_eq!(reader.last(), Zxid(2));

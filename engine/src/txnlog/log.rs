@@ -4,14 +4,14 @@
 //! [`Log::complete`] to collect what the disk has completed. Up to `log.pipelineDepth` writes are in flight.
 //! They may complete in any order, but [`Durable`] only moves when all earlier writes are done.
 //!
-//! When a part of the log on the disk is damaged, the owner takes a snapshot and then does without that part. The
-//! snapshot alone is not enough: the damaged segment may still be written to, and a log must not end before its
-//! newest snapshot. So the log first continues in a new segment, which begins with a mark ([`Log::renew`]). Once
-//! the snapshot is durable, everything before the mark can go ([`Log::release`]).
+//! When a part of the log on the disk is corrupt, the owner takes a snapshot and then discards that part. The snapshot
+//! alone is not enough: the corrupt segment may still be written to, and a log must not end before its newest snapshot.
+//! So the log first continues in a new segment, which begins with a mark ([`Log::renew`]). Once the snapshot is
+//! durable, everything before the mark can go ([`Log::release`]).
 //!
-//! A write to a prepared segment needs no room, except where the file system copies on write, or shares the blocks with a
-//! copy. If the disk is full then, the write waits and is repeated as a whole. That is safe because all its bytes are still
-//! in memory, so nothing depends on what the page cache has kept of them.
+//! A write to a preallocated segment needs no free space, except where the file system copies on write, or shares the
+//! blocks with a copy. If the disk is full then, the write waits and is repeated as a whole. That is safe because all
+//! its bytes are still in memory, so nothing depends on what the page cache has kept of them.
 //!
 //! **Invariants**: a batch's position and predecessor are fixed when it is submitted; [`Durable`] values are
 //! created only here, only from completed writes, and never decrease; after the first write that failed for another

@@ -3,9 +3,9 @@
 //! - [`mod@format`]: the bytes of a segment header, a batch and a record, and the checksums that tie them
 //!   together.
 //! - [`group`]: the open batch, and when it is sealed.
-//! - `distance`: how far apart writes begin when the host of a virtual machine takes processor time away.
+//! - `distance`: write pacing, the minimum interval between writes under CPU steal.
 //! - [`segment`]: the names of segment files, and how a file is reused or closed.
-//! - [`allocator`]: orders the next segment before it is needed, from a thread of its own.
+//! - [`allocator`]: preallocates the next segment before it is needed, from a thread of its own.
 //! - [`segment_factory`]: creates, reuses and deletes segments in steps that are safe against a power loss between any
 //!   two.
 //! - [`log`]: writes batches to the disk in order, and says what is durable.
@@ -13,7 +13,7 @@
 //! - [`reach`]: how far back a learner can be sent the log instead of a snapshot.
 //! - [`reader`]: reads one segment back.
 //! - [`chain`]: finds the next batch, in the same segment or a later one.
-//! - [`recovery`]: finds the end of the log, and tells a torn tail from damage.
+//! - [`recovery`]: finds the end of the log, and distinguishes a torn tail from corruption.
 //! - [`live_reader`]: reads transactions from a log that is in use.
 //!
 //! `engine/README.md` describes the format byte by byte, and what the log assumes of the disk.

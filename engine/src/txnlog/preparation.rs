@@ -1,17 +1,17 @@
-//! Fills the next segment with zeros, in step with the log.
+//! Zero-fills the next segment at a rate that follows the log's write rate.
 //!
-//! The zeros go to the disk that commits wait for. A flush takes everything that was written since the last one, so a
-//! commit waits for the zeros before it, too. Therefore the next segment is filled in small pieces, twice as fast as
-//! the log fills the one in use. If the load rises, the pace rises with it, and a log at rest costs nothing. When the disk
-//! can hardly follow, the pieces become large, because these take less of its time. A piece begins when the log has no write
-//! in flight, if there is such a moment. With `corral-bench load --connections 4 --rate 2000`, p99 is 0.4 ms. It was 0.7 ms when
-//! pieces began at any time, and 3.6 ms with pieces of 1 MiB.
+//! Zero-filling competes with commits for the same disk. A flush covers everything that was written since the last one,
+//! so a commit also waits for any zero-fill writes before it. Therefore the next segment is filled in small pieces, at
+//! twice the log's write rate. If the load rises, the pace rises with it, and an idle log costs nothing. When the disk
+//! can barely keep up, the pieces become large, because these take less of its time. A piece begins when the log has no
+//! write in flight, if there is such a moment. With `corral-bench load --connections 4 --rate 2000`, p99 is 0.4 ms. It
+//! is 0.7 ms if pieces begin at any time, and 3.6 ms with pieces of 1 MiB.
 //!
-//! The members of an ensemble log the same data, so their segments fill up at the same time. Each preparation begins
-//! a random part of a segment later, so that its syncs and renames fall into different moments.
+//! The members of an ensemble log the same data, so their segments fill up at the same time. Each preparation begins a
+//! random part of a segment later, so that its syncs and renames do not coincide with those of the others.
 //!
-//! **Invariants**: the pace follows from what the log has used, and from no clock; a segment is complete before the
-//! one in use is full, unless the disk is too slow.
+//! **Invariants**: the pace depends only on how much the log has used, never on a clock; a segment is complete before
+//! the one in use is full, unless the disk is too slow.
 //!
 //! **Not here**: names, headers and syncs ([`super::segment_factory`]); when the log reports what it has used
 //! ([`super::allocator`]).

@@ -1,10 +1,10 @@
-//! How far back the log reaches for a learner that may be sent so many bytes of it, instead of a snapshot.
+//! Computes how far back a learner can be synchronized from the log, instead of a snapshot, within a given byte budget.
 //!
-//! The log notes now and then how many bytes of transactions came before. The difference to all bytes is what a learner
-//! would be sent. Padding does not count: a write of 200 bytes takes a block of 4 KiB on the disk, but not on the way to a
-//! learner.
+//! The log periodically records the cumulative size of its transactions. The difference from the current total is what
+//! a learner would be sent. Padding does not count: a write of 200 bytes takes a block of 4 KiB on the disk, but not on
+//! the wire.
 //!
-//! **Invariant**: there are notes only for the newest [`REACH_MAX`] bytes.
+//! **Invariant**: samples are kept only for the newest [`REACH_MAX`] bytes.
 //!
 //! **Not here**: reading the log ([`super::live_reader`]); how much a learner may be sent (the server).
 

@@ -1,10 +1,9 @@
 //! Reads one segment back: its header, the batch at an offset, and batch headers anywhere in it.
 //!
-//! There are two kinds of readers. Recovery must not guess: a segment with a damaged header is refused, and a
-//! batch is either whole or absent. Tools that examine a broken log ([`OpenSegment::open_unchecked`],
-//! [`PartialBatch`]) want everything that is provably original. If batches are valid with a salt, that salt is
-//! right, whatever else is wrong with the header. A record with a valid checksum is good even if the next one
-//! is damaged.
+//! There are two kinds of readers. Recovery must not guess: a segment with a corrupt header is refused, and a batch is
+//! either whole or absent. Tools that examine a broken log ([`OpenSegment::open_unchecked`], [`PartialBatch`]) want
+//! everything that is provably original. If batches are valid with a salt, that salt is right, whatever else is wrong
+//! with the header. A record with a valid checksum is good even if the next one is corrupt.
 //!
 //! **Invariants**: nothing is written here; files are opened read-only; no read goes beyond the end of the
 //! file; no length is trusted before its checksum is verified; a file that loses its name while it is opened is reported as missing, never

@@ -1,20 +1,20 @@
-//! Finds the end of the log, and tells a torn tail from damage.
+//! Finds the end of the log, and distinguishes a torn tail from corruption.
 //!
 //! Batches form a chain: each names the position where the one before it ended. Recovery follows the chain
 //! through the segments and returns every transaction. Where the chain stops there are two cases:
 //!
 //! - **a torn tail**: every readable batch further on, if there is any, was submitted when nothing beyond this
 //!   point was durable. These batches were never acknowledged and are ignored.
-//! - **damage**: a batch further on says that the log was durable beyond this point when it was submitted. So
-//!   acknowledged transactions in between cannot be read. Recovery reports the place and changes nothing.
+//! - **corruption**: a batch further on says that the log was durable beyond this point when it was submitted. So
+//!   acknowledged transactions in between cannot be read. Recovery reports the position and changes nothing.
 //!
-//! Damage does not matter where a snapshot holds every transaction of the damaged batches. Recovery then goes on
-//! with the first batch behind them, and reports the damage in [`Recovered::covered`].
+//! Corruption does not matter where a snapshot holds every transaction of the corrupt batches. Recovery then continues
+//! with the first batch after them, and reports the corruption in [`Recovered::covered`].
 //!
-//! A segment that went through a crash is closed ([`super::segment`]) and never appended to again. The next
-//! batch goes to a new segment and links back to the recovered end. So leftovers behind that end never become
-//! part of the chain, however often the server restarts. For the same reason, recovering twice, or crashing in
-//! between, gives the same result.
+//! A segment that went through a crash is closed ([`super::segment`]) and never appended to again. The next batch goes
+//! to a new segment and links back to the recovered end. So leftovers beyond that end never become part of the chain,
+//! however often the server restarts. For the same reason, recovering twice, or crashing in between, gives the same
+//! result.
 //!
 //! **Invariants**: zxids grow along the chain; nothing is written here; memory is bounded by one batch for each thread
 //! that opens segments, and a batch by its segment; only a few files are open at a time, however many segments there are.
@@ -164,7 +164,7 @@ pub(crate) fn follow(
             continue;
         }
         if last.max(from) == Zxid::ZERO && firsts.iter().flatten().next().is_some_and(|it| it.prev_last > from) {
-            why = "the log does not reach back to its beginning, and there is no snapshot";
+            why = "the beginning of the log is missing, and there is no snapshot";
         }
         return Err(StorageError::Corrupt {
             file: broken.path().to_owned(),
@@ -241,7 +241,7 @@ fn open_all(dir: &Path) -> Result<Opened, StorageError> {
             std::thread::Builder::new().spawn_scoped(scope, move || open_part(begin, part, newest))
         };
         let others = begins.map(start).collect::<Result<Vec<_>, _>>();
-        let others = others.map_err(StorageError::io("start a thread that reads", dir))?;
+        let others = others.map_err(StorageError::io("start a reader thread for", dir))?;
         let first = open_part(0, &found[..found.len().min(share)], newest);
         let others = others.into_iter().map(|part| part.join().expect("it does not panic"));
         [first].into_iter().chain(others).collect::<Result<Vec<_>, _>>()

@@ -1,23 +1,23 @@
 //! Segment files: their names, and how a file is created, reused and closed.
 //!
-//! A segment is filled with zeros and synced before it gets its name. Later appends then change no metadata and
-//! meet no unwritten extents. Measured, this halves the latency of a durable write, while `fallocate` alone
-//! makes it worse (`docs/design.md`). The header, with a new random salt, is durable before the name.
+//! A segment is zero-filled and synced before it gets its name. Later appends then change no metadata and meet no
+//! unwritten extents. Measured, this halves the latency of a durable write, while `fallocate` alone makes it worse
+//! (`docs/design.md`). The header, with a new random salt, is durable before the name.
 //!
 //! A segment that is no longer needed becomes a spare. It keeps its blocks and loses its name. Before it is
 //! named again it gets a new header with another salt. All checksums cover the salt, so the old contents are
 //! not valid any more.
 //!
-//! After a restart, the last segment of the previous run is closed: it gets a name that says where it ends, and
-//! the room behind that end is freed. So a restart costs a few blocks. Nothing behind the end in the name is
-//! part of the log.
+//! After a restart, the last segment of the previous run is closed: it gets a name that says where it ends, and the
+//! space beyond that end is freed. So a restart costs a few blocks. Nothing beyond the end in the name is part of the
+//! log.
 //!
 //! **Invariants**: a file named `log-…` has a durable header, and otherwise holds zeros or batches; names
 //! survive a crash (the directory is synced after every rename); a file that a crash left without its name is
 //! overwritten or deleted.
 //!
-//! **Not here**: the contents of a segment ([`super::format`]), the steps that create one
-//! ([`super::segment_factory`]), and when one is ordered ([`super::allocator`]).
+//! **Not here**: the contents of a segment ([`super::format`]), the steps that create one ([`super::segment_factory`]),
+//! and when one is requested ([`super::allocator`]).
 
 use super::format::SegmentHeader;
 use crate::error::StorageError;

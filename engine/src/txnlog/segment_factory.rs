@@ -252,7 +252,7 @@ impl SegmentFactory {
             match shrinking.step(&*self.files) {
                 Ok(true) => self.shrinking = Some(shrinking),
                 Ok(false) => {}
-                Err(error) => tracing::warn!("cannot free room in {}: {error}", self.dir.display()),
+                Err(error) => tracing::warn!("cannot free disk space in {}: {error}", self.dir.display()),
             }
             return true;
         }

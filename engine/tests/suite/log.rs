@@ -1,8 +1,8 @@
 //! A restart finds every record that the log reported durable: in every mode, with records of every size, after
 //! many restarts.
 //!
-//! **Not here**: torn tails and damage (`log_damage.rs`). Several writes in flight, lost writes, failed writes
-//! and the model test (`log_pipeline.rs`).
+//! **Not here**: torn tails and corruption (`log_damage.rs`). Several writes in flight, lost writes, failed writes and
+//! the model test (`log_pipeline.rs`).
 
 use crate::common::*;
 use corral_engine::StorageError;

@@ -1,9 +1,9 @@
-//! Torn tails and damage: recovery drops a torn last batch, and reports everything else that it cannot read as
-//! damage.
+//! Torn tails and corruption: recovery drops a torn last batch, and reports everything else that it cannot read as
+//! corruption.
 //!
 //! The logs in these tests have one write in flight at a time, so each batch says that all earlier batches were
-//! durable. Therefore only damage in the last batch can stay unnoticed: it looks like a write that was torn
-//! before it was acknowledged.
+//! durable. Therefore only corruption in the last batch can stay unnoticed: it looks like a write that was torn before
+//! it was acknowledged.
 //!
 //! **Not here**: several writes in flight (`log_pipeline.rs`).
 

@@ -1,8 +1,8 @@
 //! How a server restores its tree from its directories: which snapshot it uses, which part of the log it needs,
 //! and when it must refuse to serve.
 //!
-//! The tests create real snapshots and logs with the production code. Then they remove or damage files, as a
-//! disk or an operator might.
+//! The tests create real snapshots and logs with the production code. Then they remove or corrupt files, as a disk or
+//! an operator might.
 
 use crate::common::{LogRun, mode, snapshots_in, tempdir};
 use corral_engine::disk::device::Device;
@@ -172,7 +172,7 @@ fn zookeeper_2325_snapshots_that_are_gone_are_not_replaced_by_an_empty_tree() {
     fs::remove_file(&store.segments()[0]).unwrap();
     assert_eq!(store.restore().unwrap().tree.last_applied(), Zxid(20), "the log reaches back to the snapshot");
     fs::remove_file(snapshot).unwrap();
-    refused(store.restore(), &["does not reach back to its beginning", "there is no snapshot"]);
+    refused(store.restore(), &["the beginning of the log is missing", "there is no snapshot"]);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn a_restore_that_ends_before_a_damaged_snapshot_is_refused() {
     store.segments().iter().for_each(|path| fs::remove_file(path).unwrap());
     refused(
         store.restore(),
-        &["snapshot-0000000000000007", "without this snapshot the history ends with transaction 0x0"],
+        &["snapshot-0000000000000007", "without this snapshot the data ends with transaction 0x0"],
     );
 }
 

@@ -1,6 +1,6 @@
-//! Sets a history aside, because it is damaged or because the leader does not know it, and cuts the power at
-//! every single step. Afterwards every file must still exist, under its old or its new name, and the member
-//! must know that it has lost its history.
+//! Sets a history aside, because it is corrupt or because the leader does not know it, and cuts the power at every
+//! single step. Afterwards every file must still exist, under its old or its new name, and the member must know that it
+//! has lost its history.
 
 use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, real};

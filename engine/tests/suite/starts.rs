@@ -1,4 +1,5 @@
-//! Starts of a member whose disks are not as it left them: it begins with everything, or refuses and changes nothing.
+//! Startup of a member whose disks changed while it was down: it either starts with all its data, or refuses to start
+//! and changes nothing.
 //!
 //! **Not here**: whole servers (`server/tests/suite/missing_disks.rs`); any sequence of such starts (the simulator).
 
@@ -143,7 +144,7 @@ fn the_log_after_a_lost_history_can_be_moved_to_another_disk_too() {
     epochs.take_over(epochs.accepted()).unwrap();
     let new = DataLayout { log_home: old.data_dir.clone(), ..old.clone() };
     let refused = start(real(), new.clone()).unwrap_err().to_string();
-    assert!(refused.contains("or the directory corral-log in another place?"), "{refused}");
+    assert!(refused.contains("or was the directory corral-log moved?"), "{refused}");
     fs::rename(old.log_dir(), new.log_dir()).unwrap();
     assert_eq!(start(real(), new.clone()).unwrap().0, Zxid(3));
     fs::create_dir(home.path().join("third")).unwrap();

@@ -1,5 +1,5 @@
-//! Histories are cut back again and again, in the middle of batches, segments and lives. The remaining history
-//! must be exact. Txns that were cut off must never come back, not even through a snapshot.
+//! Histories are truncated repeatedly, in the middle of batches, segments and lives. The remaining history must be
+//! exact. Txns that were dropped must never come back, not even through a snapshot.
 
 use crate::common::{
     LogRun, assert_same, contents, copy, is_closed_as_empty, mode, read_back_after, snapshots_in, tempdir,

@@ -1,7 +1,7 @@
 //! The login of a client with SASL: between the handshake and its first request.
 //!
-//! **Invariants**: nothing else is sent until the login is over; the numbers of its packets are its own, so the first request
-//! has number 1.
+//! **Invariants**: nothing else is sent until the login is over; its packets are numbered separately, so the first
+//! request has xid 1.
 //!
 //! **Not here**: what the tokens mean ([`crate::sasl`]).
 
@@ -44,7 +44,10 @@ impl PendingLogin {
         let header = ReplyHeader::decode(&mut d).map_err(|why| invalid_reply(address, why))?;
         if header.error != 0 {
             let name = error_name(header.error);
-            let why = format!("the server refuses it: {name} ({}); its log can say why", header.error);
+            let why = format!(
+                "the server rejected the login: {name} ({}); see the server's log for the reason",
+                header.error
+            );
             return Err(ClientError::Login { address, why });
         }
         let Response::Sasl(token) =
@@ -54,7 +57,7 @@ impl PendingLogin {
         };
         match token {
             None if !self.initiator.is_done() => {
-                let why = "the server does not use SASL, or has refused it and goes on without";
+                let why = "the server does not use SASL, or rejected the login and continues without authentication";
                 Err(ClientError::Login { address, why: why.to_owned() })
             }
             None => Ok(true),
@@ -121,7 +124,8 @@ mod tests {
             "{error}"
         );
         let error = begin(&mut out).take(&reply(-115, None), &mut out).unwrap_err();
-        let refused = "127.0.0.1:2181: cannot log in: the server refuses it: AuthFailed (-115); its log can say why";
+        let refused = "127.0.0.1:2181: cannot log in: the server rejected the login: AuthFailed (-115); see the \
+                       server's log for the reason";
         assert_eq!(error.to_string(), refused);
     }
 }

@@ -1,13 +1,14 @@
-//! What a Kerberos principal is called in access control lists: `security.auth_to_local` and its relatives.
+//! Maps a Kerberos principal to its name in ACLs, according to `security.auth_to_local` and related settings.
 //!
-//! A principal `service/host@REALM` gets a short name from the first rule that fits. Then host and realm are put behind it
-//! again, unless the settings remove them. The rules are those of Java's `KerberosName`, which has them from Hadoop:
+//! A principal `service/host@REALM` gets a short name from the first rule that matches. Then host and realm are
+//! appended again, unless the settings remove them. The rules are those of Java's `KerberosName`, which has them from
+//! Hadoop:
 //!
 //! - `DEFAULT` takes the first part if the realm is the default one;
 //! - `RULE:[n:format](regex)s/from/to/g` is for principals with `n` parts. In `format`, `$0` is the realm and `$1` the first part.
 //!   The expression must match the whole result, which is then changed as the program sed does. All but the brackets may be missing.
 //!
-//! **Not here**: who has proved to have a principal.
+//! **Not here**: authenticating the principal.
 
 use regex_lite::{Captures, Regex};
 
@@ -156,7 +157,8 @@ fn pieces(text: &str, max: usize) -> Result<Vec<Piece>, String> {
             '$' => {
                 let digits: String = std::iter::from_fn(|| rest.next_if(char::is_ascii_digit)).collect();
                 let number = digits.parse().ok().filter(|number| *number <= max);
-                let number = number.ok_or_else(|| format!("${digits} stands for nothing, the last one is ${max}"))?;
+                let number =
+                    number.ok_or_else(|| format!("${digits} is out of range; the highest reference is ${max}"))?;
                 pieces.extend([Piece::Text(std::mem::take(&mut plain)), Piece::Numbered(number)]);
             }
             _ => plain.push(c),
@@ -221,7 +223,7 @@ mod tests {
     fn what_is_no_rule_is_named() {
         for (rules, why) in [
             ("DEFAULT RULE:[1]", "\"RULE:[1]\" does not begin with a rule"),
-            ("RULE:[1:$2]", "\"RULE:[1:$2]\": $2 stands for nothing, the last one is $1"),
+            ("RULE:[1:$2]", "\"RULE:[1:$2]\": $2 is out of range; the highest reference is $1"),
             ("RULE:[1:$1](a(?=b)", "\"RULE:[1:$1](a(?=b)\": the expression"),
         ] {
             let error = NameRules::parse(rules).unwrap_err();

@@ -66,7 +66,7 @@ pub fn directives(token: &[u8]) -> Result<Vec<Directive>, &'static str> {
         let (value, after) = value(rest[end + 1..].trim_ascii_start())?;
         rest = after.trim_ascii_start();
         if !rest.is_empty() && rest[0] != b',' {
-            return Err("there is no comma behind a value");
+            return Err("missing comma after a value");
         }
         found.push(Directive { name, value });
     }
@@ -83,9 +83,9 @@ fn value(text: &[u8]) -> Result<(Vec<u8>, &[u8]), &'static str> {
     loop {
         match bytes.next() {
             Some(b'"') => return Ok((value, bytes.as_slice())),
-            Some(b'\\') => value.push(*bytes.next().ok_or("a quoted value has no end")?),
+            Some(b'\\') => value.push(*bytes.next().ok_or("unterminated quoted value")?),
             Some(byte) => value.push(*byte),
-            None => return Err("a quoted value has no end"),
+            None => return Err("unterminated quoted value"),
         }
     }
 }
@@ -98,7 +98,7 @@ impl Directives {
         if token.len() > max {
             return Err(Refused::new(format!("a token of {} bytes is too long for DIGEST-MD5", token.len())));
         }
-        let all = directives(token).map_err(|why| Refused::new(format!("no token of DIGEST-MD5: {why}")))?;
+        let all = directives(token).map_err(|why| Refused::new(format!("invalid DIGEST-MD5 token: {why}")))?;
         Ok(Directives(all))
     }
 
@@ -106,12 +106,12 @@ impl Directives {
     fn get(&self, name: &str) -> Result<Option<&[u8]>, Refused> {
         let mut all = self.0.iter().filter(|directive| directive.name == name);
         let first = all.next().map(|directive| &*directive.value);
-        if all.next().is_some() { Err(Refused::new(format!("{name} is there twice"))) } else { Ok(first) }
+        if all.next().is_some() { Err(Refused::new(format!("{name} appears twice"))) } else { Ok(first) }
     }
 
     /// The value of a directive that must be there once.
     fn need(&self, name: &str) -> Result<&[u8], Refused> {
-        self.get(name)?.ok_or_else(|| Refused::new(format!("no token of DIGEST-MD5: {name} is missing")))
+        self.get(name)?.ok_or_else(|| Refused::new(format!("invalid DIGEST-MD5 token: {name} is missing")))
     }
 }
 
@@ -236,7 +236,7 @@ impl Acceptor {
                 self.phase = Phase::Done;
                 Ok(done)
             }
-            Phase::Done | Phase::Failed => Err(Refused::new("it goes on although its login is over")),
+            Phase::Done | Phase::Failed => Err(Refused::new("it sent a token after authentication had finished")),
         }
     }
 
@@ -246,7 +246,7 @@ impl Acceptor {
         let is_utf_8 = match given.get("charset")? {
             None => false,
             Some(charset) if charset.eq_ignore_ascii_case(b"utf-8") => true,
-            Some(_) => return Err(Refused::new("it uses another charset than utf-8")),
+            Some(_) => return Err(Refused::new("it uses a charset other than utf-8")),
         };
         let user = match (given.need("username")?, is_utf_8) {
             (bytes, true) => String::from_utf8_lossy(bytes).into_owned(),
@@ -258,11 +258,11 @@ impl Acceptor {
         }
         for (name, wanted) in [("realm", realm.as_bytes()), ("nonce", self.nonce.as_bytes()), ("nc", FIRST)] {
             if given.need(name)? != wanted {
-                return Err(Refused::new(format!("its {name} is not that of the challenge")));
+                return Err(Refused::new(format!("its {name} does not match the challenge")));
             }
         }
         if given.get("qop")?.is_some_and(|qop| qop != b"auth") {
-            return Err(Refused::new("it wants encryption by SASL, which does not exist here; use TLS"));
+            return Err(Refused::new("it requires SASL encryption, which is not supported; use TLS"));
         }
         let known = self.users.secrets.get(&user);
         let exchange = Exchange {
@@ -345,7 +345,9 @@ impl Initiator {
                 self.phase = Phase::Done;
                 Ok(None)
             }
-            Phase::Done | Phase::Failed => Err(Refused::new("the server goes on although the login is over")),
+            Phase::Done | Phase::Failed => {
+                Err(Refused::new("the server sent a token after authentication had finished"))
+            }
         }
     }
 
@@ -357,11 +359,11 @@ impl Initiator {
         let given = Directives::parse(challenge, CHALLENGE_MAX)?;
         let nonce = given.need("nonce")?;
         if given.need("algorithm")? != b"md5-sess" {
-            return Err(Refused::new("the server uses another algorithm than md5-sess"));
+            return Err(Refused::new("the server uses an algorithm other than md5-sess"));
         }
         if given.get("qop")?.is_some_and(|all| !all.split(|byte| *byte == b',').any(|qop| qop.trim_ascii() == b"auth"))
         {
-            return Err(Refused::new("the server wants encryption by SASL, which does not exist here; use TLS"));
+            return Err(Refused::new("the server requires SASL encryption, which is not supported; use TLS"));
         }
         let User { names: Names { protocol, realm }, name, password } = &self.user;
         // A server may offer several realms. The first one is its own.

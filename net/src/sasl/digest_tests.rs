@@ -107,10 +107,10 @@ fn wrong_passwords_and_unknown_users_are_refused_alike() {
         ("realm=\"zk-sasl-md5\"", "realm=\"x\"", "its realm is not"),
         ("zookeeper/", "ldap/", "its digest-uri is not zookeeper/zk-sasl-md5"),
         ("qop=auth", "qop=auth-conf", "use TLS"),
-        ("charset=utf-8", "charset=latin", "another charset"),
-        ("qop=auth", "nc=00000001", "nc is there twice"),
+        ("charset=utf-8", "charset=latin", "a charset other than"),
+        ("qop=auth", "nc=00000001", "nc appears twice"),
         ("username=\"bob\",", "", "username is missing"),
-        ("username=\"bob\"", "username=\"bob", "no comma behind a value"),
+        ("username=\"bob\"", "username=\"bob", "missing comma after a value"),
     ] {
         assert!(refused(from, to).contains(why), "{}", refused(from, to));
     }
@@ -132,9 +132,9 @@ fn directives_may_have_quotes_and_spaces() {
     for (text, why) in [
         ("a", "a name has no value"),
         ("=1", "a value has no name"),
-        ("a=\"1", "a quoted value has no end"),
-        ("a=\"1\\", "a quoted value has no end"),
-        ("a=1 b=2", "there is no comma behind a value"),
+        ("a=\"1", "unterminated quoted value"),
+        ("a=\"1\\", "unterminated quoted value"),
+        ("a=1 b=2", "missing comma after a value"),
     ] {
         assert_eq!(all(text), Err(why), "{text}");
     }

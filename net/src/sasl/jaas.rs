@@ -7,8 +7,8 @@
 //! };
 //! ```
 //!
-//! What Java refuses is refused here, and with more words: an unquoted path is a comment there, and an unquoted `12ab` a
-//! number.
+//! Input that Java rejects is rejected here too, with a more detailed error: Java reads an unquoted path as a comment,
+//! and an unquoted `12ab` as a number.
 //!
 //! **Invariants**: no I/O, the path is used only for messages; a message names the line and never shows a value.
 //!
@@ -84,31 +84,31 @@ impl Parser<'_> {
             let name = match self.tokens.token()? {
                 Token::End => return Ok(sections),
                 Token::Text(name) => name,
-                Token::Mark(mark) => return Err(format!("{mark:?} where the name of a section belongs")),
+                Token::Mark(mark) => return Err(format!("expected a section name, found {mark:?}")),
             };
             let place = format!("{path}:{}: section {name}", self.tokens.line);
-            self.mark('{', "behind the name of a section")?;
+            self.mark('{', "after the section name")?;
             let mut modules = Vec::new();
             while let Some(class) = self.text_or('}', "a login module")? {
                 modules.push(self.module(class)?);
             }
-            self.mark(';', "behind the } of a section")?;
+            self.mark(';', "after the section's closing }")?;
             if sections.contains_key(&name) {
-                return Err(format!("there are two sections {name}"));
+                return Err(format!("duplicate section {name}"));
             }
             sections.insert(name, Login::new(place, modules));
         }
     }
 
     fn module(&mut self, class: String) -> Result<Module, String> {
-        let flag = self.text("required or another flag behind the login module")?;
+        let flag = self.text("a flag such as required after the login module")?;
         if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) {
-            return Err(format!("no flag behind the login module; allowed: {}", FLAGS.join(", ")));
+            return Err(format!("no valid flag after the login module; allowed: {}", FLAGS.join(", ")));
         }
         let mut options = BTreeMap::new();
-        while let Some(name) = self.text_or(';', "an option, or ; behind the last one")? {
-            self.mark('=', "behind the name of an option")?;
-            let value = self.text("the value of an option, and a path needs double quotes")?;
+        while let Some(name) = self.text_or(';', "an option, or ; after the last one")? {
+            self.mark('=', "after the option name")?;
+            let value = self.text("an option value (a path needs double quotes)")?;
             let value = expand(&value, self.property).map_err(|why| format!("option {name:?}: {why}"))?;
             options.insert(name, value);
         }
@@ -116,13 +116,13 @@ impl Parser<'_> {
     }
 
     fn mark(&mut self, mark: char, place: &str) -> Result<(), String> {
-        if self.tokens.token()? == Token::Mark(mark) { Ok(()) } else { Err(format!("there is no {mark} {place}")) }
+        if self.tokens.token()? == Token::Mark(mark) { Ok(()) } else { Err(format!("expected {mark} {place}")) }
     }
 
     fn text(&mut self, what: &str) -> Result<String, String> {
         match self.tokens.token()? {
             Token::Text(text) => Ok(text),
-            _ => Err(format!("there must be {what}")),
+            _ => Err(format!("expected {what}")),
         }
     }
 
@@ -131,7 +131,7 @@ impl Parser<'_> {
         match self.tokens.token()? {
             Token::Text(text) => Ok(Some(text)),
             Token::Mark(found) if found == mark => Ok(None),
-            _ => Err(format!("there must be {what}")),
+            _ => Err(format!("expected {what}")),
         }
     }
 }
@@ -163,14 +163,14 @@ impl Tokens<'_> {
                 }
                 '"' => return self.quoted().map(Token::Text),
                 '0'..='9' | '.' | '-' => {
-                    return Err(format!("a word cannot begin with {c:?}: put it into double quotes"));
+                    return Err(format!("a word cannot begin with {c:?}: put it in double quotes"));
                 }
                 _ if is_word(c) => {
                     return Ok(Token::Text(std::iter::from_fn(|| self.rest.next_if(|c| is_word(*c))).collect()));
                 }
                 '#' => return Err("comments begin with //, not with #".into()),
-                '\'' => return Err("texts need double quotes, not single ones".into()),
-                ',' => return Err("there are no commas between options".into()),
+                '\'' => return Err("strings need double quotes, not single quotes".into()),
+                ',' => return Err("options must not be separated by commas".into()),
                 _ => return Err(format!("{c:?} must be in double quotes")),
             }
         }
@@ -191,18 +191,18 @@ impl Tokens<'_> {
             }
             last = c;
         }
-        Err(format!("the comment that begins in line {begun} has no end"))
+        Err(format!("the comment that begins on line {begun} is not terminated"))
     }
 
     fn quoted(&mut self) -> Result<String, String> {
         self.take();
         let mut text = String::new();
         loop {
-            let c = self.rest.next_if(|c| *c != '\n').ok_or("a text in double quotes must end on its line")?;
+            let c = self.rest.next_if(|c| *c != '\n').ok_or("a quoted string must end on the same line")?;
             match c {
                 '"' => return Ok(text),
                 '\\' => {
-                    let c = self.rest.next_if(|c| *c != '\n').ok_or("a text in double quotes must end on its line")?;
+                    let c = self.rest.next_if(|c| *c != '\n').ok_or("a quoted string must end on the same line")?;
                     text.push(self.escaped(c));
                 }
                 _ => text.push(c),
@@ -246,7 +246,7 @@ fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Stri
             name if name.starts_with('{') => expanded.extend(["${", &after[..=end]]),
             name => match property(name).filter(|value| !value.is_empty()) {
                 Some(value) => expanded.push_str(&value),
-                None => return Err(format!("the Java property {name:?} is not known here: write its value")),
+                None => return Err(format!("the Java property {name:?} is not defined; write its value instead")),
             },
         }
         rest = &after[end + 1..];
@@ -305,29 +305,26 @@ mod tests {
     #[test]
     fn what_java_refuses_is_explained() {
         for (text, why) in [
-            ("S { a.B required x=1234; };", "1: a word cannot begin with '1': put it into double quotes"),
-            (
-                "S {\n a.B required x=/etc/zk;\n};",
-                "3: there must be the value of an option, and a path needs double quotes",
-            ),
-            ("S { a.B required x='a'; };", "1: texts need double quotes, not single ones"),
-            ("S { a.B required x=a, y=b; };", "1: there are no commas between options"),
+            ("S { a.B required x=1234; };", "1: a word cannot begin with '1': put it in double quotes"),
+            ("S {\n a.B required x=/etc/zk;\n};", "3: expected an option value (a path needs double quotes)"),
+            ("S { a.B required x='a'; };", "1: strings need double quotes, not single quotes"),
+            ("S { a.B required x=a, y=b; };", "1: options must not be separated by commas"),
             ("# comment", "1: comments begin with //, not with #"),
-            ("S { a.B required x=a };", "1: there must be an option, or ; behind the last one"),
-            ("S { a.B required x=a; }", "1: there is no ; behind the } of a section"),
+            ("S { a.B required x=a };", "1: expected an option, or ; after the last one"),
+            ("S { a.B required x=a; }", "1: expected ; after the section's closing }"),
             (
                 "S { a.B x=a; };",
-                "1: no flag behind the login module; allowed: required, requisite, sufficient, optional",
+                "1: no valid flag after the login module; allowed: required, requisite, sufficient, optional",
             ),
-            ("S { a.B required x=\"a\n\"; };", "1: a text in double quotes must end on its line"),
+            ("S { a.B required x=\"a\n\"; };", "1: a quoted string must end on the same line"),
             (
                 "S { a.B required x=\"${home}\"; };",
-                "1: option \"x\": the Java property \"home\" is not known here: write its value",
+                "1: option \"x\": the Java property \"home\" is not defined; write its value instead",
             ),
-            ("S { };\nS { };", "2: there are two sections S"),
-            ("\n/* a\n", "3: the comment that begins in line 2 has no end"),
+            ("S { };\nS { };", "2: duplicate section S"),
+            ("\n/* a\n", "3: the comment that begins on line 2 is not terminated"),
             ("S { a.B required x=a@b; };", "1: '@' must be in double quotes"),
-            ("{", "1: '{' where the name of a section belongs"),
+            ("{", "1: expected a section name, found '{'"),
         ] {
             assert_eq!(parse(text).unwrap_err(), format!("jaas.conf:{why}"), "{text}");
         }

@@ -55,7 +55,7 @@ impl Login {
 
     /// A warning if the section has passwords that nobody can use.
     pub fn idle_users(&self) -> Option<String> {
-        let why = "its users with passwords cannot log in, because it asks for Kerberos; leave one of the two out";
+        let why = "its password users cannot log in, because it also configures Kerberos; remove one of the two";
         (self.is_kerberos() == Ok(true) && self.users().next().is_some()).then(|| self.error(why).0)
     }
 

@@ -1,4 +1,4 @@
-//! SASL: how a client, or another member, proves with a password or a Kerberos ticket who it is.
+//! SASL authentication of clients and other members, with a password or a Kerberos ticket.
 //!
 //! A [`Jaas`] file has a section for each role of a process, a [`Login`]. At the start it becomes [`Acceptors`] or
 //! [`Initiators`]. These have what all connections share. Each connection then has an [`Acceptor`] or an [`Initiator`] of its

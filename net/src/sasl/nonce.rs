@@ -1,4 +1,4 @@
-//! Random numbers that are used once.
+//! Generates random nonces.
 //!
 //! **Not here**: their use. The exchange itself gets them passed in.
 

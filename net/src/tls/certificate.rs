@@ -1,4 +1,4 @@
-//! What this crate wants to know of an X.509 certificate.
+//! Parses the fields of an X.509 certificate that this crate needs.
 //!
 //! **Invariant**: any bytes can be given to [`Certificate::parse`].
 //!

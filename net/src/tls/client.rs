@@ -1,6 +1,6 @@
-//! The TLS settings of a client, and what they become.
+//! The TLS settings of a client, and the TLS configuration built from them.
 //!
-//! **Not here**: connecting (`crate::client`), how certificates are judged (`trust`).
+//! **Not here**: connecting (`crate::client`), how certificates are validated (`trust`).
 
 use super::TlsError;
 use super::offer::Offer;

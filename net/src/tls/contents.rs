@@ -25,7 +25,7 @@ pub(super) enum Unreadable {
 
 impl Unreadable {
     pub(super) fn damaged() -> Unreadable {
-        Unreadable::Other("it is damaged or not complete".into())
+        Unreadable::Other("it is corrupt or truncated".into())
     }
 }
 

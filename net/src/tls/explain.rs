@@ -15,7 +15,7 @@ pub(super) fn explain(error: &Error) -> String {
             | InvalidMessage::InvalidEmptyPayload,
         ) => "it does not speak TLS",
         Error::NoCertificatesPresented => {
-            "it has no certificate to show; give it a key store, or set ssl.clientAuth=want"
+            "it presented no certificate; give it a key store, or set ssl.clientAuth=want"
         }
         Error::InvalidCertificate(CertificateError::Other(rejection)) => return rejection.to_string(),
         Error::PeerIncompatible(
@@ -33,7 +33,9 @@ pub(super) fn explain(error: &Error) -> String {
         | Error::AlertReceived(AlertDescription::ProtocolVersion) => {
             "there is no common TLS version; allow TLSv1.2 and TLSv1.3 on both sides (ssl.enabledProtocols)"
         }
-        Error::AlertReceived(AlertDescription::CertificateRequired) => "it wants a certificate; set a key store",
+        Error::AlertReceived(AlertDescription::CertificateRequired) => {
+            "it requires a client certificate; configure a key store"
+        }
         Error::AlertReceived(
             AlertDescription::BadCertificate
             | AlertDescription::CertificateUnknown
@@ -43,7 +45,7 @@ pub(super) fn explain(error: &Error) -> String {
             | AlertDescription::UnsupportedCertificate
             | AlertDescription::AccessDenied
             | AlertDescription::DecryptError,
-        ) => return format!("it does not accept this side's certificate ({error}); see its trust store"),
+        ) => return format!("it does not accept this side's certificate ({error}); check its trust store"),
         other => return other.to_string(),
     };
     text.into()

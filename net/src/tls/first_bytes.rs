@@ -1,4 +1,4 @@
-//! Tells connections with TLS from others, on a port that takes both.
+//! Distinguishes TLS from plaintext connections on a port that accepts both (port unification).
 
 /// Returns whether these first bytes begin a TLS record. `None` if there are too few to tell.
 pub fn begins_tls(bytes: &[u8]) -> Option<bool> {

@@ -1,4 +1,4 @@
-//! Names in certificates: for which hosts one is, and the hosts of an ensemble.
+//! Hostname verification: the hosts for which a certificate is valid, and the hosts of an ensemble.
 //!
 //! **Not here**: whether a certificate is trusted (`trust`).
 

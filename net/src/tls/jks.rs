@@ -38,7 +38,7 @@ pub(super) fn read(file: &[u8], password: Option<&str>) -> Result<Contents, Unre
                 let password = password.as_ref().ok_or(Unreadable::Password)?;
                 let key = open_key(fields.sized()?, password).ok_or_else(|| {
                     let why =
-                        "the key has another password than the store; give it the same one with `keytool -keypasswd`";
+                        "the key password differs from the store password; make them equal with `keytool -keypasswd`";
                     Unreadable::Other(why.into())
                 })?;
                 contents.keys.push(PrivatePkcs8KeyDer::from(key).into());

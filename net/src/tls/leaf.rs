@@ -1,4 +1,5 @@
-//! Lets the path validator, webpki, judge the leaf certificates that Java takes and that it would refuse or check too little.
+//! Lets the path validator, webpki, handle leaf certificates that Java accepts but that webpki would reject or not
+//! check strictly enough.
 //!
 //! The validator gets a *normalized* copy of the leaf:
 //!

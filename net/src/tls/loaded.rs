@@ -1,4 +1,5 @@
-//! Settings that name files, and what becomes of them. A running server loads them again when the files have changed.
+//! TLS settings that name files, and the configuration loaded from them. A running server reloads them when the files
+//! change.
 //!
 //! **Not here**: when that happens (the caller).
 
@@ -73,7 +74,7 @@ impl<C> Loaded<C> {
             || hosts.iter().any(|host| is_for(old_certificate, host));
         let why = match (&self.trusted, &old.trusted) {
             (Err(why), Ok(())) => why.clone(),
-            _ if !shares_a_host => format!("is for none of the old one's hosts ({})", old_hosts.join(", ")),
+            _ if !shares_a_host => format!("matches none of the old certificate's hosts ({})", old_hosts.join(", ")),
             _ => return Ok(()),
         };
         let subject = &self.subject;

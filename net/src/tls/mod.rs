@@ -1,7 +1,7 @@
-//! TLS: key and trust stores as people have them, settings of servers and clients, and the encrypted stream.
+//! TLS: key and trust stores in the common formats, settings of servers and clients, and the encrypted stream.
 //!
-//! Encryption is a property of a stream ([`Stream`]) and nothing above it knows of it. Who the other side is
-//! follows from the certificate that it has shown ([`Stream::certificate`]).
+//! Encryption is a property of a stream ([`Stream`]) and nothing above it knows of it. The peer's identity comes from
+//! the certificate that it presented ([`Stream::certificate`]).
 //!
 //! **Not here**: sockets, when to connect or to accept, what a certificate allows.
 

@@ -1,7 +1,7 @@
 //! Finds the private key in a store, and the certificates to present with it.
 //!
-//! **Invariants**: the first certificate belongs to the key, and each one is followed by that of its issuer if
-//! the store has it; all are within their dates.
+//! **Invariants**: the first certificate belongs to the key, and each one is followed by that of its issuer if the
+//! store has it; all are within their validity periods.
 
 use super::certificate::{Certificate, PublicKey, date};
 use super::contents::Contents;
@@ -85,7 +85,7 @@ pub(super) fn last_second(chain: &[Certificate]) -> i64 {
 fn check_dates(chain: &[Certificate], now: i64) -> Result<(), String> {
     for Certificate { subject, not_before, not_after, .. } in dated(chain) {
         if now > *not_after {
-            return Err(format!("the certificate of {subject} has expired on {}; renew it", date(*not_after)));
+            return Err(format!("the certificate of {subject} expired on {}; renew it", date(*not_after)));
         }
         if now < *not_before {
             let day = date(*not_before);

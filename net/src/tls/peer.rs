@@ -1,10 +1,11 @@
-//! The TLS settings of a server for connections with other servers and with operators, and what they become.
+//! The TLS settings of a server for connections with other servers and with operators, and the TLS configurations built
+//! from them.
 //!
-//! One key store serves all of them: a member shows the same certificate when it connects and when it accepts.
+//! One key store serves all of them: a member presents the same certificate when it connects and when it accepts.
 //!
 //! **Invariant**: [`PeerOptions::load`] returns everything, after a handshake with itself, or an error.
 //!
-//! **Not here**: TLS for clients (`server`), how certificates are judged (`trust`).
+//! **Not here**: TLS for clients (`server`), how certificates are validated (`trust`).
 
 use super::certificate::Certificate;
 use super::client::client_config;

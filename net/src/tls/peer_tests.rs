@@ -35,8 +35,8 @@ fn members_check_each_others_hosts() {
     assert!(error.contains("zk1.example.com") && error.contains("ssl.quorum.hostnameVerification=false"), "{error}");
     let other = &["zk1.example.com"][..];
     let error = dial(&member(LOCAL), &member(other), "localhost").unwrap_err();
-    let expected = "its certificate is for none of the members' hosts; add its host to it, or set \
-                    ssl.quorum.clientHostnameVerification=false";
+    let expected = "its certificate matches none of the members' hosts; add its host to it, or set \
+         ssl.quorum.clientHostnameVerification=false";
     assert!(error.starts_with(expected), "{error}");
     let careless = PeerOptions { checks_name: false, hosts: None, ..member(other) };
     assert_eq!(dial(&careless, &careless, "zk1.example.com"), Ok(()));
@@ -60,7 +60,7 @@ fn strangers_are_refused() {
     let (stranger, member) = (member("bob.pem", LOCAL), member("ann.pem", LOCAL));
     for (from, to) in [(&stranger, &member), (&member, &stranger)] {
         let error = dial(from, to, "localhost").unwrap_err();
-        assert!(error.starts_with("its certificate is signed by nobody in the trust store"), "{error}");
+        assert!(error.starts_with("its certificate is not signed by any CA in the trust store"), "{error}");
     }
 }
 
@@ -78,8 +78,8 @@ fn a_certificate_that_the_others_would_reject_is_not_loaded() {
     only_ecdsa.offer.set_suites("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256");
     for (options, own, expected) in [
         (member("ann.pem", LOCAL), "zk1.example.com", "set ssl.quorum.hostnameVerification=false"),
-        (member("bob.pem", LOCAL), "localhost", "is signed by nobody in the trust store"),
-        (member("self-signed-ca.pem", LOCAL), "localhost", "is signed by nobody in the trust store"),
+        (member("bob.pem", LOCAL), "localhost", "is not signed by any CA in the trust store"),
+        (member("self-signed-ca.pem", LOCAL), "localhost", "is not signed by any CA in the trust store"),
         (PeerOptions { revoked: Some(store("revoked.pem")), ..member("ann.pem", LOCAL) }, "localhost", "is revoked"),
         (only_ecdsa, "localhost", "leave ssl.quorum.ciphersuites unset"),
     ] {

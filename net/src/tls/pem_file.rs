@@ -1,4 +1,4 @@
-//! Reads PEM files: certificates, private keys in all usual forms, and lists of revoked certificates.
+//! Reads PEM files: certificates, private keys in all usual forms, and certificate revocation lists (CRLs).
 //!
 //! **Invariant**: a file that was written only in part is an error, not a shorter list.
 
@@ -43,7 +43,7 @@ pub(super) fn read_revoked(file: &[u8]) -> Result<Vec<CertificateRevocationListD
 }
 
 fn parts(file: &[u8]) -> Result<Vec<Pem>, Unreadable> {
-    let parts = pem::parse_many(file).map_err(|error| Unreadable::Other(format!("it is damaged: {error}")))?;
+    let parts = pem::parse_many(file).map_err(|error| Unreadable::Other(format!("it is corrupt: {error}")))?;
     // The parser ends at a part without an end.
     let begun = file.windows(BEGIN.len()).filter(|bytes| *bytes == BEGIN).count();
     if parts.len() == begun { Ok(parts) } else { Err(Unreadable::damaged()) }

@@ -65,7 +65,8 @@ pub(super) fn connect(
     let (near, far) = End::pair();
     let (server, mut client) = (server.with_clock(Arc::new(FixedTime(now))), client.clone());
     client.time_provider = Arc::new(FixedTime(now));
-    let name = ServerName::try_from(host.to_owned()).map_err(|_| format!("{host:?} is no name for a certificate"))?;
+    let name = ServerName::try_from(host.to_owned())
+        .map_err(|_| format!("{host:?} is not a valid host name for a certificate"))?;
     let mut server = Stream::server(near, server).map_err(|error| error.to_string())?;
     let mut client = Stream::client(far, Arc::new(client), name, false).map_err(|error| error.to_string())?;
     for _ in 0..ROUNDS_MAX {
@@ -81,7 +82,7 @@ pub(super) fn connect(
             return Ok((server, client));
         }
     }
-    Err("the handshake does not end".into())
+    Err("the handshake did not complete".into())
 }
 
 /// Bytes on the way from one end to the other.

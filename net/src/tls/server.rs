@@ -1,8 +1,8 @@
-//! The TLS settings of a server that accepts clients, and what they become.
+//! The TLS settings of a server that accepts clients, and the TLS configuration built from them.
 //!
 //! **Invariant**: [`ServerOptions::load`] returns everything, after a handshake with itself, or an error.
 //!
-//! **Not here**: how certificates are judged (`trust`), when files are read again (the caller).
+//! **Not here**: how certificates are validated (`trust`), when files are read again (the caller).
 
 use super::loaded::{Loaded, Stores};
 use super::offer::Offer;

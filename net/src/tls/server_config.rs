@@ -1,4 +1,4 @@
-//! What the TLS library needs to accept connections.
+//! The server-side configuration of the TLS library.
 //!
 //! Of the key exchange groups that a client offers, the library's server chooses P-384 or P-521, whatever either side prefers. That
 //! takes most of the time of a handshake, and one more round trip. So only a client that has nothing else is offered these.

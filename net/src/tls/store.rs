@@ -82,7 +82,7 @@ impl StoreFile {
         let file = self.bytes()?;
         let lists = if is_pem(&file) { pem_file::read_revoked(&file) } else { Ok(vec![file.into()]) };
         match lists {
-            Ok(lists) if lists.is_empty() => Err(self.error("it has no list of revoked certificates (X509 CRL)")),
+            Ok(lists) if lists.is_empty() => Err(self.error("it contains no certificate revocation list (X509 CRL)")),
             lists => lists.map_err(|why| self.unreadable(why)),
         }
     }
@@ -95,10 +95,10 @@ impl StoreFile {
                 self.error(format!("it needs a password; set {prefix}password or {prefix}passwordPath"))
             }
             (Unreadable::Password, Password::Text(_)) => {
-                self.error(format!("it has another password than {prefix}password says"))
+                self.error(format!("the password in {prefix}password is incorrect"))
             }
             (Unreadable::Password, Password::File(path)) => {
-                self.error(format!("it has another password than {} says ({prefix}passwordPath)", path.display()))
+                self.error(format!("the password in {} ({prefix}passwordPath) is incorrect", path.display()))
             }
         }
     }
@@ -140,7 +140,7 @@ fn unknown(file: &[u8]) -> Unreadable {
     let why = match file {
         [] => "it is empty",
         _ if file.starts_with(&JCEKS_MAGIC) => {
-            "it has the format JCEKS; convert it with `keytool -importkeystore -deststoretype PKCS12`"
+            "the JCEKS format is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`"
         }
         _ => "it is neither PEM nor PKCS12 nor JKS",
     };

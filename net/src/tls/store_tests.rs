@@ -58,8 +58,7 @@ fn a_wrong_or_missing_password_is_named_with_its_setting() {
         let mut store = store(name);
         let file = store.path.display().to_string();
         store.password = Password::Text("wrong".into());
-        let expected =
-            format!("ssl.keyStore.location: {file}: it has another password than ssl.keyStore.password says");
+        let expected = format!("ssl.keyStore.location: {file}: the password in ssl.keyStore.password is incorrect");
         assert_eq!(store.read().unwrap_err().to_string(), expected);
         store.password = Password::None;
         let error = store.read().unwrap_err().to_string();
@@ -118,9 +117,9 @@ fn other_files_are_errors_with_a_reason() {
     let dir = std::env::temp_dir().join(format!("corral-store-{}", std::process::id()));
     for (bytes, expected) in [
         (&b""[..], "it is empty"),
-        (b"\xce\xce\xce\xce\0\0\0\x02", "it has the format JCEKS; convert it with"),
+        (b"\xce\xce\xce\xce\0\0\0\x02", "the JCEKS format is not supported; convert it with"),
         (b"hello", "it is neither PEM nor PKCS12 nor JKS"),
-        (b"-----BEGIN CERTIFICATE-----\nAAAA\n", "it is damaged or not complete"),
+        (b"-----BEGIN CERTIFICATE-----\nAAAA\n", "it is corrupt or truncated"),
         (b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "a certificate in it cannot be read"),
         (
             b"-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAAAA\n-----END RSA PRIVATE KEY-----\n",
@@ -141,7 +140,7 @@ fn a_certificate_outside_its_dates_is_an_error() {
     let loaded = options.load(NOW).unwrap();
     assert_eq!((loaded.subject.as_str(), loaded.not_after), ("CN=bob,O=Example,C=DE", bob().not_after));
     let error = options.load(bob().not_after + 1).unwrap_err().to_string();
-    assert!(error.ends_with("the certificate of CN=bob,O=Example,C=DE has expired on 2027-01-20; renew it"), "{error}");
+    assert!(error.ends_with("the certificate of CN=bob,O=Example,C=DE expired on 2027-01-20; renew it"), "{error}");
     let error = options.load(bob().not_before - 1).unwrap_err().to_string();
     assert!(error.contains("is not valid before 2026-12-21"), "{error}");
     options.key_store = store("ca.pem");

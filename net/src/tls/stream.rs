@@ -1,9 +1,9 @@
-//! A stream that may be encrypted. Those who use it do not know which.
+//! A stream that may be encrypted. Callers use it in the same way in both cases.
 //!
-//! It behaves like a socket, with or without blocking. A short read has emptied the socket. Written bytes count
-//! as written when the kernel has them, encrypted. Until then the caller keeps them, and passes them again.
-//! So nothing waits here for an event that nobody expects, and whoever bounds the bytes that a slow client has
-//! not taken yet need not look in here.
+//! It behaves like a socket, with or without blocking. A short read has emptied the socket. Written bytes count as
+//! written when the kernel has them, encrypted. Until then the caller keeps them, and passes them again. So nothing
+//! waits here for an event that nobody expects, and the code that limits a slow client's unsent bytes need not account
+//! for this layer.
 //!
 //! **Invariants**: a plain stream has no state of its own, and its calls go straight to the socket; nothing is
 //! read or written in plain text on an encrypted stream; memory is bounded by what the TLS library buffers, which
@@ -243,10 +243,8 @@ impl<T: Read + Write> Secure<T> {
         }
         if size == 0 && is_new {
             let why = match self.connection {
-                Connection::Client(_) => {
-                    "it has closed the connection during the TLS handshake; is this its port for TLS?"
-                }
-                Connection::Server(_) => "it has closed the connection during the TLS handshake",
+                Connection::Client(_) => "it closed the connection during the TLS handshake; is this its TLS port?",
+                Connection::Server(_) => "it closed the connection during the TLS handshake",
             };
             return Err(io::Error::new(ErrorKind::InvalidData, why));
         }
@@ -342,7 +340,8 @@ impl<T: Read + Write> Secure<T> {
         if self.owed == 0 {
             if self.encrypted >= TLS12_BYTES_MAX && self.connection.protocol_version() == Some(ProtocolVersion::TLSv1_2)
             {
-                let why = "it has carried 2 PiB, which is the limit for one key of TLS 1.2; TLS 1.3 has no such limit";
+                let why = "the connection has carried 2 PiB, which is the limit for one TLS 1.2 key; TLS 1.3 has \
+                           no such limit";
                 return Err(io::Error::new(ErrorKind::InvalidData, why));
             }
             self.owed = encrypt(self)?;

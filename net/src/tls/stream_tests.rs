@@ -197,7 +197,7 @@ fn a_server_without_tls_is_named_as_the_reason() {
     assert_eq!(kind(client.write(b"ruok")), ErrorKind::WouldBlock);
     far.close();
     let error = client.read(&mut [0; 10]).unwrap_err().to_string();
-    assert_eq!(error, "it has closed the connection during the TLS handshake; is this its port for TLS?");
+    assert_eq!(error, "it closed the connection during the TLS handshake; is this its TLS port?");
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn tls_12_is_limited_by_its_bytes_and_says_so() {
     assert_eq!(suite.common.confidentiality_limit, 1 << 46);
     secure(&mut server).encrypted = TLS12_BYTES_MAX - 2;
     assert_eq!(server.write(b"ab").unwrap(), 2);
-    assert!(server.write(b"c").unwrap_err().to_string().contains("the limit for one key of TLS 1.2"));
+    assert!(server.write(b"c").unwrap_err().to_string().contains("the limit for one TLS 1.2 key"));
 }
 
 #[test]

@@ -96,9 +96,7 @@ impl Trust {
         warnings: &mut Vec<String>,
     ) -> Result<Trust, TlsError> {
         if certificates.is_empty() {
-            return Err(
-                store.error("it has no certificate; a trust store holds the certificates of those who are trusted")
-            );
+            return Err(store.error("it has no certificate; a trust store holds the trusted CA or peer certificates"));
         }
         let revoked = match lists {
             Some(file) => Revocations::new(&file.read_revoked()?, &certificates).map_err(|why| file.error(why))?,
@@ -151,7 +149,7 @@ impl Trust {
     ) -> Result<(), String> {
         let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         if seconds > certificate.not_after {
-            return Err(format!("has expired on {}; renew it", date(certificate.not_after)));
+            return Err(format!("expired on {}; renew it", date(certificate.not_after)));
         }
         if seconds < certificate.not_before {
             return Err(format!("is not valid before {}; check both clocks", date(certificate.not_before)));
@@ -182,12 +180,12 @@ impl Trust {
         let issuers = path.intermediate_certificates().map(|issuer| Certificate::parse(&issuer.der()));
         let issuers: Vec<Certificate> = issuers.collect::<Option<_>>().ok_or(unreadable)?;
         if let Some(ca) = issuers.iter().find(|ca| !ca.usage.signs_certificates) {
-            return Err(format!("is below the CA {}, whose keyUsage lacks keyCertSign; reissue that CA", ca.subject));
+            return Err(format!("chains to the CA {}, whose keyUsage lacks keyCertSign; reissue that CA", ca.subject));
         }
         match [leaf].into_iter().chain(&issuers).position(|it| self.revoked.contains(it)) {
             None => Ok(()),
             Some(0) => Err("is revoked".into()),
-            Some(nth) => Err(format!("is below the CA {}, which is revoked", issuers[nth - 1].subject)),
+            Some(nth) => Err(format!("chains to the CA {}, which is revoked", issuers[nth - 1].subject)),
         }
     }
 
@@ -230,22 +228,25 @@ fn revoked_among(certificates: &[Certificate], revoked: &Revocations) -> Vec<boo
 fn explain(error: &webpki::Error) -> String {
     use webpki::Error;
     let text = match error {
-        Error::UnknownIssuer => "is signed by nobody in the trust store; add its CA there, or the certificate itself",
+        Error::UnknownIssuer => {
+            "is not signed by any CA in the trust store; add its CA there, or the certificate itself"
+        }
         Error::InvalidSignatureForPublicKey => {
-            "has a signature that the CA with its issuer's name does not confirm; add the right CA to the trust store, and check \
-             that an RSA key has at least 2048 bits"
+            "has a signature that does not verify against the trusted CA with its issuer's name; add the right CA to \
+             the trust store, and check that an RSA key has at least 2048 bits"
         }
         Error::CertExpired { .. } | Error::CertNotValidYet { .. } => {
-            "is below an intermediate CA that is outside its dates; renew that CA"
+            "chains to an intermediate CA that is expired or not yet valid; renew that CA"
         }
         Error::NameConstraintViolation | Error::MalformedDnsIdentifier => {
             "has a name that the name constraints of its CA do not permit; only constraints on DNS names and IP addresses can be met"
         }
         Error::EndEntityUsedAsCa | Error::PathLenConstraintViolated => {
-            "is signed by a certificate that may not be its CA; check the basicConstraints of its issuers"
+            "is signed by a certificate that is not allowed to act as its CA; check the basicConstraints of its \
+             issuers"
         }
         Error::EmptyEkuExtension => {
-            "is below a CA whose extendedKeyUsage excludes this use; reissue it from another CA"
+            "chains to a CA whose extendedKeyUsage excludes this use; reissue it from another CA"
         }
         Error::UnsupportedSignatureAlgorithmContext(_) | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
             return format!("is signed with an algorithm that is not supported; {ALGORITHMS}");

@@ -36,7 +36,7 @@ fn a_certificate_in_the_trust_store_is_trusted_whatever_it_says_of_itself() {
         }
         // It does not vouch for others, even if the same CA has signed them.
         let error = greet(&options(name), Some("carol.pem")).unwrap_err();
-        assert!(error.starts_with("its certificate is signed by nobody in the trust store"), "{error}");
+        assert!(error.starts_with("its certificate is not signed by any CA in the trust store"), "{error}");
     }
 }
 
@@ -44,7 +44,7 @@ fn a_certificate_in_the_trust_store_is_trusted_whatever_it_says_of_itself() {
 fn client_auth_decides_about_clients_without_a_certificate() {
     let mut options = options("lab-ca.pem");
     let error = greet(&options, None).unwrap_err();
-    assert!(error.starts_with("it has no certificate to show"), "{error}");
+    assert!(error.starts_with("it presented no certificate"), "{error}");
     options.client_auth = ClientAuth::Want;
     assert_eq!(greet(&options, None), Ok(None));
     assert_eq!(greet(&options, Some("ann.pem")), Ok(Some("CN=ann,O=Lab".into())));
@@ -98,7 +98,7 @@ fn a_client_checks_who_the_server_is() {
     any_name.checks_name = false;
     assert_eq!(greet(any_name, "example.com"), Ok(()));
     let error = greet(options("lab-ca.pem"), "localhost").unwrap_err();
-    assert!(error.starts_with("its certificate is signed by nobody in the trust store"), "{error}");
+    assert!(error.starts_with("its certificate is not signed by any CA in the trust store"), "{error}");
 }
 
 #[test]

@@ -1,10 +1,10 @@
-//! What the TLS library asks about the other side's certificate: whether it is trusted, whether it is for the right host, and
-//! whether the other side has its private key.
+//! The certificate verifiers that the TLS library calls to check the peer's certificate: whether it is trusted, whether
+//! it is for the right host, and whether the other side has its private key.
 //!
 //! **Invariants**: the signature of the handshake is checked in every case, so a certificate without its private key is worth
 //! nothing; a rejection names the certificate's subject and issuer.
 //!
-//! **Not here**: who is trusted (`trust`), for which hosts a certificate is (`hosts`).
+//! **Not here**: who is trusted (`trust`), hostname matching (`hosts`).
 
 use super::certificate::Certificate;
 use super::hosts::{Hosts, is_for};
@@ -51,7 +51,7 @@ fn check_signature(
     judge(shown, |certificate| {
         let leaf = Leaf::new(certificate, false).ok_or("is not valid DER")?;
         check(message, &leaf.normalized, signed, &provider().signature_verification_algorithms)
-            .map_err(|_| format!("has a key that does not confirm the handshake; {ALGORITHMS}"))
+            .map_err(|_| format!("has a key that does not verify the handshake signature; {ALGORITHMS}"))
     })
 }
 
@@ -117,7 +117,7 @@ impl ClientCertVerifier for Clients {
             self.trust.verify(certificate, intermediates, Purpose::Client, self.hosts.is_some(), now)?;
             if self.hosts.as_ref().is_some_and(|hosts| !hosts.has_one_with(certificate)) {
                 let advice = "add its host to it, or set ssl.quorum.clientHostnameVerification=false";
-                return Err(format!("is for none of the members' hosts; {advice}"));
+                return Err(format!("matches none of the members' hosts; {advice}"));
             }
             Ok(ClientCertVerified::assertion())
         })

@@ -1,18 +1,19 @@
-//! A trial of the log's disk: in which durable mode does it take small writes fastest?
+//! A short benchmark (*trial*) of the log's disk, which finds the durable I/O mode with the lowest latency for small
+//! writes.
 //!
-//! Some drives need several times as long for a write that is durable when it ends (`dsync`) as for a write and a flush. With
-//! others it is the reverse. No fact about a drive says which kind it is, only a measurement.
+//! Some drives need several times as long for a synchronous write (`dsync`) as for a write and a flush. With others it
+//! is the reverse. No reported property of a drive predicts this, so it has to be measured.
 //!
-//! The server tries the disk of a new log once, and keeps the times in a small file beside the log. They count as long as the log
-//! is on the same device.
+//! The server measures the disk of a new log once and caches the latencies in a small file next to the log. They stay
+//! valid as long as the log is on the same device.
 //!
 //! ```text
 //! writes ─ times ─ the fastest mode
 //!            └──── the file
 //! ```
 //!
-//! **Invariants**: a file that is missing, damaged or of another version only means that the disk is tried again. Nothing else
-//! is left of a trial.
+//! **Invariants**: a file that is missing, corrupt or of another version only causes the disk to be measured again. A
+//! trial leaves no other files behind.
 //!
 //! **Not here**: which modes work at all, and what is configured ([`super::WriteMode`]).
 

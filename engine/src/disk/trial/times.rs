@@ -1,7 +1,7 @@
 //! Compares the modes in which the log can be written: times writes in all of them, and says which mode is clearly the fastest.
 //!
-//! The modes take turns, so that other programs disturb all of them alike. A round counts with the median of its writes,
-//! because one stall says nothing about a mode.
+//! The modes are interleaved, so that noise from other programs affects them equally. Each round contributes its median
+//! latency, because one stall says nothing about a mode.
 //!
 //! **Invariants**: no clock and no file. The same times always give the same answer. The first of [`MODES`] stays unless
 //! another one is clearly faster.

@@ -1,4 +1,4 @@
-//! The packets in which members prove with SASL who they are, on a new connection. They have no length in front.
+//! The SASL packets with which members authenticate each other on a new connection. They have no length prefix.
 //!
 //! **Not here**: the tokens in them, and who is accepted.
 

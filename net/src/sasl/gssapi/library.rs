@@ -1,9 +1,10 @@
 //! The calls of the Kerberos library (GSSAPI, RFC 2744) that SASL needs, behind safe types.
 //!
-//! The library is loaded when a configuration asks for it, so the programs neither need it to be built nor to start. It is
-//! never unloaded, because it keeps threads' data.
+//! The library is loaded when a configuration asks for it, so the programs neither need it to be built nor to start. It
+//! is never unloaded, because it keeps thread-local data.
 //!
-//! **Invariants**: whatever the library returns is released once; its output is copied before; an error is its own text.
+//! **Invariants**: whatever the library returns is released once; its output is copied before that; errors carry the
+//! library's own text.
 //!
 //! **Not here**: what the tokens mean ([`super`]).
 
@@ -217,7 +218,7 @@ impl Library {
         accepts: bool,
         store: &[(&str, &str)],
     ) -> Result<Credentials, String> {
-        let text = |text: &str| CString::new(text).map_err(|_| "there is a zero byte in an option".to_owned());
+        let text = |text: &str| CString::new(text).map_err(|_| "an option contains a NUL byte".to_owned());
         let texts =
             store.iter().map(|(key, value)| Ok((text(key)?, text(value)?))).collect::<Result<Vec<_>, String>>()?;
         let entries: Vec<StoreEntry> =

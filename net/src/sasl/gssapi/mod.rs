@@ -1,4 +1,4 @@
-//! GSSAPI (RFC 4752): a client proves with a Kerberos ticket who it is. Encryption by SASL is not offered, that is what TLS is for.
+//! GSSAPI (RFC 4752): a client authenticates with a Kerberos ticket. SASL encryption is not offered; use TLS instead.
 //!
 //! | who | token |
 //! |---|---|
@@ -9,7 +9,7 @@
 //!
 //! The signature of the server proves that it has the key to the ticket, so our own clients do not ask for the other proof.
 //!
-//! **Invariant**: what the other side says counts only with a right signature.
+//! **Invariant**: the peer's messages are accepted only with a valid signature.
 //!
 //! **Not here**: tickets, keys and clocks, which are the library's ([`library`]).
 
@@ -124,19 +124,21 @@ impl Acceptor {
         let phase = std::mem::replace(&mut self.phase, Phase::Failed);
         let (next, step) = match phase {
             Phase::Tickets if token.is_empty() => {
-                return Err(Refused::new("it has sent no Kerberos ticket; with a password it cannot log in here"));
+                return Err(Refused::new("it sent no Kerberos ticket; password authentication is not enabled here"));
             }
             Phase::Tickets => self.take_ticket(token)?,
             Phase::Proved => self.offer()?,
             Phase::Agreeing => {
                 let choice = self.context.verify(token).map_err(Refused::new)?;
                 if choice.len() < CHOICE.len() || choice[0] != CHOICE[0] {
-                    return Err(Refused::new("it wants encryption by SASL, which does not exist here; use TLS"));
+                    return Err(Refused::new("it requires SASL encryption, which is not supported; use TLS"));
                 }
-                let name = self.client.take().ok_or_else(|| Refused::new("its ticket has no name"))?;
+                let name = self.client.take().ok_or_else(|| Refused::new("its ticket has no principal name"))?;
                 (Phase::Done, Step::Done { reply: None, name })
             }
-            Phase::Done | Phase::Failed => return Err(Refused::new("it goes on although its login is over")),
+            Phase::Done | Phase::Failed => {
+                return Err(Refused::new("it sent a token after authentication had finished"));
+            }
         };
         self.phase = next;
         Ok(step)
@@ -250,19 +252,17 @@ impl Initiator {
         match std::mem::replace(&mut self.phase, Phase::Failed) {
             Phase::Tickets => self.initiate(token).map(Some),
             Phase::Agreeing => {
-                let failed = |why: String| Refused::new(format!("the server has not proved who it is: {why}"));
+                let failed = |why: String| Refused::new(format!("cannot verify the server's identity: {why}"));
                 let offer = self.context.verify(token).map_err(failed)?;
                 if offer.len() != OFFER.len() || offer[0] & CHOICE[0] == 0 {
-                    return Err(Refused::new(
-                        "the server wants encryption by SASL, which does not exist here; use TLS",
-                    ));
+                    return Err(Refused::new("the server requires SASL encryption, which is not supported; use TLS"));
                 }
                 let choice = self.context.sign(&CHOICE).map_err(failed)?;
                 self.phase = Phase::Done;
                 Ok(Some(choice))
             }
             Phase::Proved | Phase::Done | Phase::Failed => {
-                Err(Refused::new("the server goes on although the login is over"))
+                Err(Refused::new("the server sent a token after authentication had finished"))
             }
         }
     }
