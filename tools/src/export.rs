@@ -45,7 +45,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     [from].into_iter().chain(logs).try_for_each(|old| refuse_inside(to, old))?;
     if Base::list(from).is_ok_and(|bases| !bases.is_empty()) {
         let from = from.display();
-        let why = format!("{from}: this is a backup; export what `corral-tool restore {from} COPY` makes of it");
+        let why = format!("{from}: this is a backup; run `corral-tool restore {from} COPY` first, and export the copy");
         return Err(Failure::Usage(why));
     }
     let files = History::read(from, logs.as_deref()).map_err(Failure::of_argument)?;
@@ -57,9 +57,11 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
         )));
     };
     let restored = restore::restore(&files.snapshots, &files.log, 0, |_| ())?;
-    restored.unusable.iter().for_each(|damage| notes(&format!("{damage}; the snapshot before it is used")));
+    restored.unusable.iter().for_each(|damage| notes(&format!("{damage}; falling back to the previous snapshot")));
     if let Some(why) = files.missing(restored.recovered.last, restored.recovered.log_last)? {
-        return Err(Failure::Failed(format!("{why}; if the server has another dataLogDir, name it with --log-dir")));
+        return Err(Failure::Failed(format!(
+            "{why}; if the server has a separate dataLogDir, specify it with --log-dir"
+        )));
     }
     let (tree, last) = (&restored.tree, restored.tree.last_applied());
 
@@ -68,7 +70,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     make_dir(&RealFiles, &unfinished)?;
     let promised = files.promised()?;
     if files.is_given_up() || promised.is_some_and(|promised| promised.current < last.epoch()) {
-        let why = "this member has not finished taking over its leader's history; export another one";
+        let why = "this member has not finished synchronizing with its leader; export another member";
         return Err(Failure::Failed(format!("{}: {why}", from.display())));
     }
     if let Some(Promised { accepted, current, .. }) = promised {

@@ -1,6 +1,6 @@
 //! Errors of the tools. A tool that fails prints one line on stderr and returns an exit code for scripts.
 //!
-//! Exit codes: 0 success, 1 damage or failure, 2 wrong input. If the reader of the output closes the pipe
+//! Exit codes: 0 success, 1 corruption or failure, 2 invalid input. If the reader of the output closes the pipe
 //! (`| head`), that is not a failure.
 
 use corral_engine::StorageError;

@@ -1,7 +1,7 @@
 //! `corral-tool`: reads the files that a server left on its disks, without a server. It also starts local
 //! ensembles and runs the simulator.
 //!
-//! Exit codes: 0 success, 1 damage or failure, 2 wrong input. An error is one line on stderr.
+//! Exit codes: 0 success, 1 corruption or failure, 2 invalid input. An error is one line on stderr.
 
 use clap::{Parser, Subcommand};
 use corral_engine::disk::metered::Metered;
@@ -14,7 +14,7 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: Metered = Metered;
 
-/// Back up, restore and move a server's data, look into its files, or run and simulate ensembles
+/// Back up, restore, migrate and inspect a server's data, or run and simulate ensembles
 #[derive(Debug, Parser)]
 #[command(name = "corral-tool", version)]
 struct Cli {
@@ -24,13 +24,13 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Tool {
-    /// Copy the history of a running or stopped server; later runs copy only what is new
+    /// Back up a running or stopped server; later runs are incremental
     Backup(backup::Options),
-    /// Run an ensemble on this machine, or restart the members of any ensemble one after the other
+    /// Run an ensemble on this machine, or perform a rolling restart of any ensemble
     Ensemble(ensemble::Options),
-    /// Write the data of a stopped server for Apache ZooKeeper
+    /// Export the data of a stopped server in Apache ZooKeeper's format
     Export(export::Options),
-    /// Turn the data of a stopped Apache ZooKeeper server into that of a new server
+    /// Import the data of a stopped Apache ZooKeeper server into a new data directory
     Import(import::Options),
     /// Show how 2PC, 3PC, Paxos, Raft and ZAB work, how they fail, and what they cost
     #[command(subcommand)]
@@ -42,7 +42,7 @@ enum Tool {
     /// Print the licences of all linked libraries, for packages
     #[command(hide = true)]
     Notices(notices::Options),
-    /// Make the data of a new server from a backup, as it was at any moment
+    /// Restore a backup to a point in time
     Restore(backup::restore::Options),
     /// Simulate ensembles with random faults, and check every step
     Sim(sim::Options),

@@ -1,4 +1,4 @@
-//! Directories that appear whole or not at all: [`NewDir`], and the data of a new server ([`NewServer`]).
+//! Directories that are created atomically: [`NewDir`], and the data of a new server ([`NewServer`]).
 //!
 //! A server starts only if its log is there and belongs to its data ([`corral_engine::history::identity`]). So the
 //! identities are written first, and the directory of the log gets its name last. After a crash in between, a
@@ -130,7 +130,7 @@ impl NewServer {
             let last = self.tree.last_applied();
             let Some(zxid) = last.next() else {
                 let dir = self.dirs[0].path.display();
-                return Err(Failure::Failed(format!("{dir}: {last} is the last transaction that its epoch can have")));
+                return Err(Failure::Failed(format!("{dir}: {last} is the highest possible zxid of its epoch")));
             };
             let header = TxnHeader { session, cxid: Xid(0), zxid, time_ms: now_ms() };
             self.apply(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: TIMEOUT_MS }, digest: None })?;

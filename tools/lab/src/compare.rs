@@ -1,7 +1,7 @@
-//! `corral-tool lab compare`: what one decision costs in each protocol, counted, and measured on a disk.
+//! `corral-tool lab compare`: counts the messages and flushes of one decision in each protocol, and measures it on a disk.
 //!
-//! The protocols are measured in alternating rounds, and the medians are shown. So work of others on the same machine
-//! does not hit a single protocol.
+//! The protocols are measured in alternating rounds and the medians are shown, so that background load on the machine does not
+//! affect just one protocol.
 //!
 //! **Not here**: how it is counted (`count`) and measured (`real`).
 
@@ -20,18 +20,18 @@ use std::time::Duration;
 /// Options of `corral-tool lab compare`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct CompareOptions {
-    /// Measure on the disk of this directory; without it, only count
+    /// Benchmark the disk that holds this directory; without it, only count messages and flushes
     pub dir: Option<PathBuf>,
     /// Number of members: 3, 5, 7 or 9
     #[arg(long, default_value_t = 3, value_parser = members)]
     pub members: u8,
-    /// How long to measure latency, and then throughput, of each protocol in each of 3 rounds, in ms
+    /// Duration of each latency and throughput measurement, in ms; every protocol is measured in 3 rounds
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(10..=600_000))]
     pub time: u64,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
-    /// Write the table to this file, as a page
+    /// Write the table to this file as HTML
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 }
@@ -68,7 +68,8 @@ pub fn run(options: &CompareOptions, out: &mut dyn std::io::Write) -> Result<(),
     let table = table(&rows, options.dir.is_some());
     let about = match &options.dir {
         Some(dir) => format!(
-            "Latency with one request in flight, writes/s with {OUTSTANDING}. {} logs in {}, group commit, no network.",
+            "Latency is measured with one request in flight, and writes/s with {OUTSTANDING}. The {} logs are in {} \
+             and use group commit. No network is involved.",
             options.members,
             dir.display()
         ),
@@ -79,7 +80,7 @@ pub fn run(options: &CompareOptions, out: &mut dyn std::io::Write) -> Result<(),
         false => write!(out, "{}\n{about}\n", columns(&table))?,
     }
     if let Some(file) = &options.html {
-        let title = format!("What one decision costs with {} members", options.members);
+        let title = format!("Cost of one decision with {} members", options.members);
         write_file(file, &page::document(&title, &html! { h1 { (title) } (page::table(&table)) p { (about) } }))?;
     }
     Ok(())

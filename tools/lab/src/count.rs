@@ -1,9 +1,9 @@
-//! Counts what one decision costs: messages, and the delays and flushes that follow each other before the client has
-//! its answer.
+//! Counts the cost of one decision: its messages, and the message delays and flushes on the critical path to the client's
+//! reply.
 //!
-//! In this simulation a message takes a second and a flush a millisecond, and nobody sends heartbeats meanwhile. So
-//! the time until the answer reads as a number: 2,001 ms are two delays and one flush. If several ways lead to the
-//! answer at the same time, the one with the most delays counts.
+//! In this simulation a message takes one second, a flush takes one millisecond, and no heartbeats are sent. The latency
+//! therefore encodes both counts: 2,001 ms means two delays and one flush. If several paths complete at the same time, the one
+//! with the most delays counts.
 //!
 //! **Not here**: real times (`real`).
 

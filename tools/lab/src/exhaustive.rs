@@ -1,8 +1,8 @@
-//! Model checking: every order of messages, flushes, crashes and time-outs in small clusters.
+//! Model checking: explores every interleaving of messages, flushes, crashes and timeouts in small clusters.
 //!
-//! A message may arrive at any time, or never, so loss and reordering need no steps of their own. Any member may run
-//! out of patience at any time. In a *synchronous* scope, time passes only when nothing is in flight, and for all
-//! members at once: then silence means that a member is dead. This is what 3PC needs.
+//! A message may arrive at any time, or never, so loss and reordering need no steps of their own. Any member may time out at
+//! any moment. In a *synchronous* scope, time advances only when nothing is in flight, and for all members at once, so a
+//! timeout proves that a member has crashed. 3PC depends on this assumption.
 //!
 //! With `CORRAL_EXHAUSTIVE=1` in the environment, larger scopes are checked too. Each check prints its number of states:
 //!
@@ -291,7 +291,7 @@ where
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("the laws are kept", |_, state: &State<P>| state.history.is_sound()),
+            Property::always("the safety properties hold", |_, state: &State<P>| state.history.is_sound()),
             Property::sometimes("a write is committed", |_, state: &State<P>| state.history.committed() > 0),
         ]
     }
@@ -321,7 +321,7 @@ where
     P::Record: Send + Sync + 'static,
 {
     println!("{name}: {} states", checker.unique_state_count());
-    let Some(path) = checker.discovery("the laws are kept") else {
+    let Some(path) = checker.discovery("the safety properties hold") else {
         assert!(checker.is_done(), "{name}: not all states were visited");
         assert!(checker.discovery("a write is committed").is_some(), "{name}: nothing is ever committed");
         return None;

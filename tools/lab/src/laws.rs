@@ -1,6 +1,6 @@
-//! What every protocol promises to its clients, checked while it runs.
+//! The safety properties that every protocol guarantees to its clients, checked while it runs.
 //!
-//! **Not here**: whether a protocol makes progress. That depends on who is alive, so each scenario says it.
+//! **Not here**: liveness. It depends on which members are up, so each scenario states its own expectation.
 
 use crate::member::{Answer, Decision, Id, Write};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +58,7 @@ impl History {
         }
         let Decision::Commit(write) = decision else { return };
         if !self.asked.contains(&write) {
-            self.fail(Law::Validity, || format!("{by} commits {write}, for which nobody asked"));
+            self.fail(Law::Validity, || format!("{by} commits {write}, which no client requested"));
         }
         let (known, members) = self.slots.entry(write).or_insert((slot, BTreeSet::new()));
         members.insert(by);

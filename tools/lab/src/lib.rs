@@ -1,15 +1,15 @@
 //! The protocol laboratory: two-phase commit, three-phase commit, Paxos, Raft and ZAB side by side.
 //!
-//! It answers three questions: what does each protocol promise, how does it fail, and what does it cost on this disk.
+//! It shows what each protocol guarantees, how it fails, and what it costs on a given disk.
 //!
-//! - [`member`] is what all protocols look like from outside. [`laws`] is what they promise.
-//! - [`two_phase`] (with its [`registers`]), [`three_phase`], [`paxos`] and [`raft`] are written to be read.
-//!   [`zab`] is the code of Corral's server.
+//! - [`member`] is the interface that all protocols implement. [`laws`] has the safety properties that they guarantee.
+//! - [`two_phase`] (with its [`registers`]), [`three_phase`], [`paxos`] and [`raft`] are written for readability. [`zab`] runs
+//!   the code of Corral's server.
 //! - [`simulation`] runs any of them on a simulated network and disk, and [`real`] on a real disk.
-//! - [`scenario`] has the stories with faults, which [`run`] plays and [`diagram`] and [`page`] draw.
-//! - [`count`] counts what a decision costs. [`compare`] adds what it takes on a real disk.
+//! - [`scenario`] defines the fault scenarios, which [`run`] executes and [`diagram`] and [`page`] draw.
+//! - [`count`] counts the messages and flushes of a decision. [`compare`] adds measurements on a real disk.
 //!
-//! **Not here**: a replacement for any of these protocols in production. Logs and histories only grow.
+//! **Not here**: production implementations of these protocols. Logs and histories are never compacted.
 
 pub mod laws;
 pub mod member;
@@ -46,9 +46,9 @@ use std::io;
 /// The command of `corral-tool lab`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Command {
-    /// Play a scenario, draw it, and say what was promised and what was kept
+    /// Simulate a scenario, draw it, and report which safety properties held
     Run(run::RunOptions),
-    /// Count what a decision costs, and measure it on a disk
+    /// Count the messages and flushes per decision, and measure latency and throughput on a disk
     Compare(compare::CompareOptions),
 }
 

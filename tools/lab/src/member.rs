@@ -1,4 +1,4 @@
-//! One member of an ensemble as its surroundings see it, whatever protocol it runs.
+//! The interface between one member of an ensemble and its environment, which is the same for every protocol.
 //!
 //! A member takes four kinds of [`Input`]: a client's request, a message, "the log is durable up to here", and a
 //! tick of the clock. It gives four kinds of [`Output`]: send, append, commit, reply. It does no I/O of its own, so

@@ -1,4 +1,4 @@
-//! The pages of `--html`: one file without scripts that loads nothing.
+//! The output of `--html`: one self-contained file without scripts.
 //!
 //! **Invariants**: all text goes through `maud`, which escapes it. The same run gives the same bytes.
 //!

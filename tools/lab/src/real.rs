@@ -2,7 +2,7 @@
 //!
 //! Each member has two threads: one runs the protocol, one writes the log. While a flush is in progress, records
 //! collect, and the next flush writes them together (group commit). Messages between members go over queues in memory,
-//! so the figures show the disk and the protocol, not a network. All logs are in the same directory.
+//! so the results reflect the disk and the protocol, not a network. All logs are in the same directory.
 //!
 //! **Not here**: restarts. They are simulated (`simulation`).
 
@@ -216,7 +216,7 @@ impl<M> Load<'_, M> {
                 }
                 Ok(News::LogIsOpen) => {}
                 Ok(News::Failed(why)) => return Err(why),
-                Err(_) => return Err(format!("no answer for {} s", ANSWER_MAX.as_secs())),
+                Err(_) => return Err(format!("no reply within {} s", ANSWER_MAX.as_secs())),
             }
         }
         Ok((latencies, begin.elapsed().as_secs_f64()))

@@ -1,4 +1,4 @@
-//! `corral-tool lab run`: plays a scenario and prints what happened, what was promised, and what was kept.
+//! `corral-tool lab run`: runs a scenario, and prints its events and whether each guarantee held.
 //!
 //! **Not here**: the scenarios.
 
@@ -19,19 +19,19 @@ pub struct RunOptions {
     /// The protocol
     #[arg(value_enum)]
     pub protocol: Name,
-    /// The scenario; an unknown name lists those of the protocol
+    /// The scenario to run; an unknown name lists the protocol's scenarios
     #[arg(long, default_value = "none")]
     pub scenario: String,
     /// Number of members: 3, 5, 7 or 9
     #[arg(long, default_value_t = 3, value_parser = members)]
     pub members: u8,
-    /// 0 makes all messages and flushes take equally long; other seeds vary them
+    /// Random seed: with 0, message delays and flush times are constant; other seeds vary them
     #[arg(long, default_value_t = 0)]
     pub seed: u64,
     /// In the scenario "partition": when the member is cut off, in ms after the request
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(..=10_000))]
     pub at: u64,
-    /// Write the diagram to this file, as a page with a picture
+    /// Write the diagram to this file as HTML
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 }
@@ -40,7 +40,7 @@ pub struct RunOptions {
 pub(crate) fn members(text: &str) -> Result<u8, String> {
     let odd = text.parse().ok().filter(|number| [3, 5, 7, 9].contains(number));
     odd.ok_or_else(|| {
-        "write 3, 5, 7 or 9: an even number survives no more failures, and one member needs no protocol".into()
+        "use 3, 5, 7 or 9: an even number adds no fault tolerance, and one member needs no protocol".into()
     })
 }
 
@@ -86,17 +86,17 @@ pub(crate) fn write_file(file: &PathBuf, text: &str) -> Result<(), Failure> {
 
 /// What was promised, and what became of it.
 fn verdict<P: Subject>(run: &Simulation<P>) -> Vec<Vec<String>> {
-    let mut rows = vec![["", "promised", "in this run"].map(str::to_owned).to_vec()];
+    let mut rows = vec![["", "guaranteed", "in this run"].map(str::to_owned).to_vec()];
     for law in Law::ALL {
         let promised = if law == Law::Agreement { P::AGREES } else { "always" };
-        let kept = run.history.broken(law).map_or("kept".to_owned(), |how| format!("broken: {how}"));
+        let kept = run.history.broken(law).map_or("holds".to_owned(), |how| format!("violated: {how}"));
         rows.push(vec![law.to_string(), promised.to_owned(), kept]);
     }
     let answers: Vec<String> = run.requests.iter().map(|(write, times)| answer(run, *write, *times)).collect();
     rows.push(vec!["progress".to_owned(), P::GOES_ON.to_owned(), answers.join("; ")]);
     let locks = run.locks.iter().map(|locked| match locked.upto {
         Some(upto) => format!("{} for {} ms", locked.member, upto - locked.from),
-        None => format!("{} still", locked.member),
+        None => format!("{} (still held)", locked.member),
     });
     let locks: Vec<String> = locks.collect();
     if !locks.is_empty() {
@@ -113,7 +113,7 @@ fn answer<P: Subject>(run: &Simulation<P>, write: Write, (asked, answered): (u64
             let what = if answer == Answer::Committed { "committed" } else { "aborted" };
             format!("{write} {what} after {} ms", answered - asked)
         }
-        _ => format!("{write} without an answer"),
+        _ => format!("{write} got no reply"),
     }
 }
 

@@ -1,7 +1,7 @@
-//! The protocols by name, what each promises, and the scenarios that show it.
+//! The protocols by name, their guarantees, and the scenarios that demonstrate them.
 //!
-//! A scenario is a function that asks for writes and causes faults. With seed 0 it always runs in the same way; with
-//! other seeds the delays vary, and the faults still happen at the same point of the protocol.
+//! A scenario is a function that submits writes and injects faults. With seed 0 the delays are constant. With other seeds they
+//! vary, and the faults still happen at the same point of the protocol.
 //!
 //! **Not here**: the simulated network and disks, the output.
 
@@ -99,7 +99,7 @@ impl Subject for TwoPhase {
             no_fault(),
             Scenario {
                 name: "coordinator-dies-after-prepare",
-                about: "The coordinator dies when all have voted yes, and comes back after a second.",
+                about: "The coordinator crashes after all members have voted yes, and restarts a second later.",
                 play: |run, _| coordinator_dies(run, "VOTE yes"),
             },
             partition(),
@@ -109,7 +109,7 @@ impl Subject for TwoPhase {
 }
 
 impl Subject for ThreePhase {
-    const AGREES: &'static str = "while no live member is taken for dead";
+    const AGREES: &'static str = "while no live member is suspected dead";
     const GOES_ON: &'static str = "while one member stays up";
 
     fn scenarios() -> Vec<Scenario<ThreePhase>> {
@@ -117,12 +117,12 @@ impl Subject for ThreePhase {
             no_fault(),
             Scenario {
                 name: "coordinator-dies-after-prepare",
-                about: "The coordinator dies when all have voted yes, and comes back after a second.",
+                about: "The coordinator crashes after all members have voted yes, and restarts a second later.",
                 play: |run, _| coordinator_dies(run, "VOTE yes"),
             },
             Scenario {
                 name: "coordinator-dies-after-pre-commit",
-                about: "The coordinator dies when it has sent the pre-commit, and comes back after a second.",
+                about: "The coordinator crashes after sending the pre-commit, and restarts a second later.",
                 play: |run, _| coordinator_dies(run, "PRE-COMMIT"),
             },
             partition(),
@@ -140,8 +140,8 @@ impl Subject for Paxos {
             no_fault(),
             Scenario {
                 name: "duelling-proposers",
-                about: "1 and 2 cannot reach each other, so both propose, and overtake each other at 3. Then they are \
-                        connected, and one of them stops.",
+                about: "Members 1 and 2 cannot reach each other, so both propose and preempt each other at member 3. \
+                        Once they are reconnected, one of them stops proposing.",
                 play: |run, _| duelling_proposers(run),
             },
             leader_isolated(),
@@ -242,7 +242,8 @@ fn slow_disk<P: Protocol>() -> Scenario<P> {
 fn leader_isolated<P: Protocol>() -> Scenario<P> {
     Scenario {
         name: "leader-isolated",
-        about: "x=1 is committed. The leader is cut off and asked for x=2. The others go on. Then it is back.",
+        about: "x=1 is committed. The leader is partitioned away and receives a request for x=2. The others continue \
+                without it. Then the partition heals.",
         play: |run, _| {
             let old = write_one(run);
             run.skip_prologue();
@@ -261,8 +262,8 @@ fn leader_isolated<P: Protocol>() -> Scenario<P> {
 fn longer_log<P: Protocol>() -> Scenario<P> {
     Scenario {
         name: "longer-log",
-        about: "x=1 is committed. The leader logs three more writes that reach nobody, and dies. The others elect \
-                a new one. Then the old one is back, with the longest log.",
+        about: "x=1 is committed. The leader logs three more writes that reach no other member, and crashes. The \
+                others elect a new leader. Then the old one restarts with the longest log.",
         play: |run, _| {
             let old = write_one(run);
             run.skip_prologue();

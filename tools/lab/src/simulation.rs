@@ -240,7 +240,7 @@ impl<P: Protocol> Simulation<P> {
 
     /// The member starts again with its log.
     pub fn restart(&mut self, id: Id) {
-        self.note(id, "starts again", Some(true));
+        self.note(id, "restarts", Some(true));
         self.start(id);
     }
 
@@ -259,7 +259,7 @@ impl<P: Protocol> Simulation<P> {
     /// Messages of one member no longer reach the other.
     pub fn silence(&mut self, from: Id, to: Id) {
         self.cuts.insert((from, to));
-        self.note(from, &format!("can no longer be heard by {to}"), None);
+        self.note(from, &format!("can no longer send to {to}"), None);
     }
 
     /// All members can reach each other again.

@@ -1,4 +1,4 @@
-//! The classics of each protocol as tests, random runs with faults, and the counted costs.
+//! Tests of each protocol's textbook scenarios, of random runs with fault injection, and of the counted costs.
 //!
 //! `CORRAL_LAB_SEEDS=10000 cargo test --release -p corral-lab seeds` runs more seeds.
 //!

@@ -50,10 +50,10 @@ fn a_run_is_drawn_as_text_and_as_a_page() {
     let (dir, same) = (temp_dir(), ["run", "3pc", "--scenario", "partition"]);
     let file = dir.path().join("run.html");
     let text = lab(&[&same[..], &["--html", file.to_str().unwrap()]].concat()).unwrap();
-    assert!(text.contains("PRE-COMMIT x=1 (lost)") && text.contains("broken: 1 commits x=1, 3 aborts x=1"));
+    assert!(text.contains("PRE-COMMIT x=1 (lost)") && text.contains("violated: 1 commits x=1, 3 aborts x=1"));
     assert_eq!(lab(&same).unwrap(), text, "a seed gives the same run each time");
     let page = std::fs::read_to_string(file).unwrap();
-    assert!(page.contains("</line>") && page.contains("broken: 1 commits x=1") && !page.contains("<script"));
+    assert!(page.contains("</line>") && page.contains("violated: 1 commits x=1") && !page.contains("<script"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The journal of a run: one line per event, for people.
+//! The journal of a run: one human-readable line per event.
 //!
 //! The journal is thread-local, so that the panic hook can read it. The hook runs in the thread that
 //! panicked, and has no other access to the run.

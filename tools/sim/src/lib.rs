@@ -3,9 +3,9 @@
 //!
 //! Every core of every member runs the production state machine (`corral_server::machine`), with the engine's
 //! log, snapshots and recovery, the codecs of packets, records and frames, and the workers that serve
-//! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to
-//! R6 (listed in `client` and `history`) and the properties of ZAB. It also checks that no reply waits for
-//! nothing but a timer, that no core spins, that no member serves stale data, and that load alone closes no link.
+//! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to R6 (listed in
+//! `client` and `history`) and the properties of ZAB. It also checks that a ready reply is never delayed until a timer fires,
+//! that no core spins, that no member serves stale data, and that load alone closes no link.
 //!
 //! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
 //! - [`aim`]: crashes that wait for a state change. [`enumeration`]: every crash during one synchronization.

@@ -1,12 +1,12 @@
 //! The simulated network: streams between members, partitions and delays.
 //!
 //! A wire has two ends, which members read and write like a socket. Each direction is a lane, with bytes in
-//! transit and bytes that have arrived. A lane has limited room, keeps its order, takes time, and stalls
+//! transit and bytes that have arrived. A lane has limited capacity, preserves order, adds latency, and stalls
 //! while a partition separates its ends.
 //!
-//! When one end closes, the other end reads everything that was sent before, and then the end of the stream.
-//! If it writes meanwhile, the connection is reset, and it reads only a part. When the process at one end dies, the other end reads only a part of that. During a partition, or if the whole member
-//! has lost power, it learns of neither, and only a timeout helps.
+//! When one end closes, the other end reads everything that was sent before, and then the end of the stream. If it writes
+//! meanwhile, the connection is reset, and it reads only a part. It also reads only a part when the process at the first end
+//! dies. During a partition, or if the whole member has lost power, it notices neither event and must rely on a timeout.
 //!
 //! **Not here**: when anything arrives ([`super::world`]), and what it means.
 

@@ -10,8 +10,8 @@
 //! - bursts of large writes from all clients at once;
 //! - disks that are slow, full, or hang;
 //! - starts with a disk that is missing, swapped, read-only or new, that refuses a call, or that loses power;
-//! - a member that loses its history: a bit flips in its log, its disk or that of its log is replaced by an empty one, or its
-//!   log by an older copy;
+//! - a member that loses its data: a bit flips in its log, its data disk or log disk is replaced by an empty one, or its log is
+//!   replaced by an older copy;
 //! - a flipped bit in a file of a running member;
 //! - an observer whose tree is wrong after a restart, and any member whose tree does not match the digest in its history;
 //! - wall clocks that differ, and jump forwards and backwards.
@@ -19,9 +19,9 @@
 //! Each seed enables a random subset of these kinds, because some faults mask others: a member that is killed all the time
 //! never fills a queue. In some runs, one server with data grows into the ensemble.
 //!
-//! The clocks for time-outs always run at different speeds. A plan never contains a disk that loses synced
-//! data, two members without their history at the same time, flipped bits in the last batches of a log (nobody can
-//! tell that from a torn tail), or bytes that change on the wire.
+//! The clocks for timeouts always run at different speeds. A plan never contains a disk that loses synced data, two members
+//! without their data at the same time, flipped bits in the last batches of a log (which are indistinguishable from a torn
+//! tail), or bytes that change on the wire.
 //!
 //! **Invariant**: a run depends only on its plan and on the program.
 //!

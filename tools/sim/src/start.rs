@@ -1,13 +1,12 @@
-//! What can be wrong with a member's disks when it starts, and what its start must do then: have everything that was durable,
-//! or refuse and change nothing.
+//! Disk faults at a member's startup. The server must either recover everything that was durable, or refuse to start and change
+//! nothing.
 //!
-//! The operator is part of this: who moves the log to another disk, or mounts the missing one, does it as the message of the
-//! server says.
+//! The operator is simulated too, and follows the server's error message to move the log to another disk or mount a missing
+//! one.
 //!
-//! **Invariant**: afterwards the disks are sound again, and the next start must have everything.
+//! **Invariant**: afterwards the disks are healthy again, and the next start must recover everything.
 //!
-//! **Not here**: which start has which trouble ([`super::plan`]); a history that is lost or damaged
-//! (`member`).
+//! **Not here**: which start has which fault ([`super::plan`]); lost or corrupt data (`member`).
 
 use super::plan::{Refusal, StartFault};
 use corral_engine::StorageError;

@@ -1,4 +1,4 @@
-//! What waits for a member's thread for votes.
+//! The pending input of a member's election thread, which exchanges votes.
 //!
 //! **Not here**: what the thread does with it (`world/votes.rs`).
 

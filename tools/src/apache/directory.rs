@@ -70,7 +70,7 @@ impl Directory {
         if snapshots.is_empty() && logs.is_empty() {
             let what = match [SNAPSHOT_DIR, LOG_DIR].iter().any(|name| dir.join(name).is_dir()) {
                 true => "this is the data of a Corral server, which needs no import",
-                false => "there are no files of Apache ZooKeeper here (snapshot.… and log.…)",
+                false => "no Apache ZooKeeper files (snapshot.… or log.…) were found here",
             };
             return Err(Failure::Usage(format!("{}: {what}", dir.display())));
         }
@@ -82,7 +82,7 @@ impl Directory {
             let path = dir.join(name);
             let Some(text) = read(&path)? else { return Ok(None) };
             let number = text.lines().next().and_then(|line| line.trim().parse().ok());
-            let why = "this is not an epoch; delete the file, and the epoch of the last transaction counts";
+            let why = "the file does not contain a valid epoch; delete it to use the epoch of the last transaction";
             number.map(Some).ok_or_else(|| Failure::Failed(format!("{}: {why}", path.display())))
         };
         let epochs = EpochFiles {

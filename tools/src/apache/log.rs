@@ -1,10 +1,10 @@
 //! Reads the transaction logs of an Apache server.
 //!
-//! A file has a header, then records, then zeros. Each record has a checksum, a length, the transaction, and the
-//! byte `B`. Apache's own reader takes some damage for the end of a file and drops what follows. Here it is the
-//! end only if no whole record follows: then a crash has cut off the last write.
+//! A file has a header, then records, then zero padding. Each record has a checksum, a length, the transaction, and the byte
+//! `B`. Apache's own reader treats some kinds of corruption as the end of the file and drops what follows. Here an invalid
+//! record is the end only if no valid record follows it, in which case it is a torn write.
 //!
-//! Nothing in the files says which file follows which. So a missing file shows only as a gap between zxids.
+//! The files do not refer to each other, so a missing file shows only as a gap between zxids.
 
 use super::failure;
 use crate::failure::Failure;
@@ -52,7 +52,7 @@ pub fn replay(
         let mut bytes = Vec::new();
         while log.next(&mut bytes, notes).map_err(failure)? {
             let entry = TxnEntry::decode(&bytes).map_err(|error| {
-                let why = format!("the transaction before this place cannot be read: {error}");
+                let why = format!("the transaction before this offset cannot be read: {error}");
                 failure(StorageError::Corrupt { file: path.clone(), offset: log.at, why })
             })?;
             let zxid = entry.header.zxid;
@@ -103,12 +103,12 @@ impl<'a> LogFile<'a> {
         let Err(why) = read.map_err(io)? else { return Ok(true) };
         if let Some(next) = self.find_record().map_err(io)? {
             let why =
-                format!("{}, but a whole transaction follows at offset {next}", why.unwrap_or("the log ends here"));
+                format!("{}, but a valid transaction follows at offset {next}", why.unwrap_or("the log ends here"));
             return Err(StorageError::Corrupt { file: self.path.to_owned(), offset: self.at, why });
         }
         if let Some(why) = why {
             let (path, at) = (self.path.display(), self.at);
-            notes(&format!("{path} offset {at}: {why}: a crash has cut off the last write here; it is left out"));
+            notes(&format!("{path} offset {at}: {why}: the last write was torn by a crash and is ignored"));
         }
         Ok(false)
     }
@@ -121,7 +121,7 @@ impl<'a> LogFile<'a> {
         let mut header = [0; HEADER as usize];
         self.reader.read_exact(&mut header)?;
         if !header.starts_with(MAGIC) {
-            return Ok(Some(Some("the file does not begin as a log")));
+            return Ok(Some(Some("the file has no valid log header")));
         }
         self.at = HEADER;
         Ok(None)
@@ -134,7 +134,7 @@ impl<'a> LogFile<'a> {
             return Ok(Err(None));
         }
         if left <= HEAD as u64 {
-            return Ok(Err(Some("the file ends in a record")));
+            return Ok(Err(Some("the file ends in the middle of a record")));
         }
         let mut head = [0; HEAD];
         self.reader.read_exact(&mut head)?;

@@ -21,7 +21,7 @@ use corral_engine::StorageError;
 pub fn failure(error: StorageError) -> Failure {
     match error {
         StorageError::Corrupt { file, offset, why } => Failure::Failed(format!(
-            "{} is damaged at offset {offset}: {why}; use the data of another member, or a copy",
+            "{} is corrupt at offset {offset}: {why}; use the data of another member, or a copy",
             file.display()
         )),
         error => error.into(),

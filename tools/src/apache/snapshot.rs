@@ -93,7 +93,7 @@ fn parse(path: &Path, start: Zxid, last: impl Fn(Option<Zxid>) -> Zxid) -> Resul
     let mut source = Source { reader, bytes: Vec::new(), at: 0, offset: 0, sum: FileSum::default() };
     let mut parse = || -> io::Result<_> {
         if source.take(HEADER.len())?.is_none_or(|header| header[..8] != HEADER[..8]) {
-            return Err(invalid("the file does not begin as a snapshot"));
+            return Err(invalid("the file has no valid snapshot header"));
         }
         let mut nodes = SnapshotDecoder::new(start, PIECE_MAX, 0);
         loop {
@@ -197,7 +197,7 @@ impl<R: Read> Read for Snappy<R> {
             let mut header = [0; 16];
             self.file.read_exact(&mut header)?;
             if !header.starts_with(b"\x82SNAPPY\0") {
-                return Err(invalid("the file does not begin as a snappy stream"));
+                return Err(invalid("the file has no valid Snappy header"));
             }
         }
         while self.at == self.block.len() {

@@ -1,11 +1,11 @@
-//! The parts of a backup. A *base* is a directory with one snapshot and the log after it, without a gap. Its name
-//! has a number that grows with each base, and the transaction at which the snapshot begins. Bases of earlier versions have
-//! no such number, and come before all others.
+//! The parts of a backup. A *base* (base backup) is a directory with one snapshot and the contiguous log after it. Its name has
+//! a sequence number and the zxid at which the snapshot begins. Bases written by earlier versions have no sequence number, and
+//! sort before all others.
 //!
-//! The number says which base is the newest. The transactions do not: a server that was put back to an older copy uses
-//! the same ones again, for another history.
+//! The sequence number identifies the newest base. Zxids cannot, because a server that was restored from an older copy reuses
+//! them for different transactions.
 //!
-//! **Invariant**: a base appears with its snapshot and the log that completes it, or not at all.
+//! **Invariant**: a base appears atomically, with its snapshot and the log that completes it.
 
 use crate::failure::Failure;
 use corral_engine::StorageError;

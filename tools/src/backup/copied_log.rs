@@ -1,8 +1,8 @@
 //! The log of a base: closed segments, to which later runs append.
 //!
-//! A server never appends to a closed segment, because writes of a process that was killed may still land there. Here
-//! every write is synced, read back, and only then made a part of the log: the segment gets a name with its new end. So a
-//! run that breaks off leaves the log as it was, with bytes behind its end that the next run overwrites.
+//! A server never appends to a closed segment, because writes of a killed process may still land there. Here every write is
+//! synced, read back, and only then added to the log, by renaming the segment to record its new end. An interrupted run
+//! therefore leaves the log as it was, with trailing bytes that the next run overwrites.
 //!
 //! **Invariants**: a run reads, writes and syncs only the last segment and new ones, whatever the size of the log; nothing
 //! before the end of a segment is written again.
@@ -207,7 +207,7 @@ impl CopiedLog {
         let Some(fresh) = tail.fresh.take() else { return Ok(()) };
         RealFiles.sync(&fresh.file).map_err(StorageError::io("sync", &tail.path))?;
         if read_back(&tail.path, fresh.begin, self.end.offset)? != fresh.crc {
-            let why = "what was copied reads back differently; check the disk";
+            let why = "the copy differs from the original when read back; check the disk";
             return Err(Failure::Failed(format!("{}: {why}", tail.path.display())));
         }
         let named = self.dir.join(segment::closed_name(tail.header.number, self.end.offset));

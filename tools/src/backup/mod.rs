@@ -1,17 +1,17 @@
-//! `corral-tool backup`: copies the history of a server, which may be running, into another directory.
+//! `corral-tool backup`: copies the log and snapshots of a server, which may be running, into another directory.
 //!
-//! The first run copies the newest snapshot and the log after it: a [base](base). Later runs add the new part of
-//! the log to it. If the server has deleted that part already, or dropped what the backup ends with, a new base
-//! begins. So a backup can have gaps between its bases. A run succeeds only if it ends with everything that the server had
-//! made durable when it began.
+//! The first run copies the newest snapshot and the log after it: a [base](base). Later runs are incremental and append the new
+//! part of the log. If the server has already deleted that part, or has truncated the transactions that the backup ends with, a
+//! new base is started. A backup can therefore have gaps between its bases. A run succeeds only if it has copied everything
+//! that was durable on the server when the run began.
 //!
 //! - [`base`] finds the parts of a backup.
-//! - `source` reads the server's history, and knows where it must end.
+//! - `source` reads the server's data, and knows where it must end.
 //! - [`copied_log`] is the log of a base.
-//! - [`restore`] makes a new server from it, as it was at a moment that `moment` finds.
+//! - [`restore`] restores a backup to the point in time that `moment` finds.
 //!
-//! **Invariants**: the server's files are only read. Files are copied, never linked: a link would share damage. A
-//! copied snapshot is checked completely, and copied transactions are read back.
+//! **Invariants**: the server's files are only read. Files are copied, never linked, because a link would share any corruption.
+//! A copied snapshot is verified completely, and copied transactions are read back.
 
 pub mod base;
 pub mod copied_log;
@@ -41,7 +41,7 @@ pub struct Options {
     /// The server's dataDir; the server may be running
     #[arg(value_name = "CORRAL_DIR")]
     from: PathBuf,
-    /// The directory of the backup: a new one, or that of earlier backups of the same server
+    /// The backup directory: either a new one, or one with earlier backups of the same server
     #[arg(value_name = "BACKUP")]
     to: PathBuf,
     /// The server's dataLogDir, if it has one
@@ -58,7 +58,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     [from].into_iter().chain(logs).try_for_each(|old| refuse_inside(to, old))?;
     let files = History::read(from, logs.as_deref()).map_err(Failure::of_argument)?;
     let Some(identity) = files.identity else {
-        let why = "this data is from an earlier version; start the server with the present one first";
+        let why = "this data was written by an earlier version; start the current version of the server on it first";
         return Err(Failure::Usage(format!("{}: {why}", from.display())));
     };
     refuse_inside(to, &files.log)?;
@@ -66,7 +66,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     let _lock = claim(to, identity)?;
     let newest = Base::list(to)?.into_iter().next();
     if let Some(why) = newest.as_ref().map(Base::missing_snapshot).transpose()?.flatten() {
-        notes(&format!("{why}: a new base begins"));
+        notes(&format!("{why}; starting a new base backup"));
     } else if let Some(base) = &newest {
         let start = base.start()?;
         match CopiedLog::open(&base.log(), start) {
@@ -80,16 +80,19 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
                         return Ok(());
                     }
                     End::Gone => {
-                        notes("the server no longer has the transactions after the last backup: a new base begins");
+                        notes(
+                            "the server no longer has the transactions after the last backup; starting a new base \
+                             backup",
+                        );
                     }
                     End::Lacks(why) if source.has_snapshot_after(last)? => {
-                        notes(&format!("{why}. The server has a later snapshot: a new base begins"));
+                        notes(&format!("{why}. The server has a later snapshot; starting a new base backup"));
                     }
                     End::Lacks(why) => return Err(incomplete(&base.dir, last, &why)),
                 }
             }
             Err(StorageError::Corrupt { file, offset, why }) => {
-                notes(&format!("{}: a new base begins", Damage { file, offset, why }));
+                notes(&format!("{}; starting a new base backup", Damage { file, offset, why }));
             }
             Err(error) => return Err(error.into()),
         }
@@ -105,7 +108,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
 }
 
 fn incomplete(base: &Path, last: Zxid, why: &str) -> Failure {
-    Failure::Failed(format!("{}: the copy ends with transaction {last} and is not complete: {why}", base.display()))
+    Failure::Failed(format!("{}: the copy ends with transaction {last} and is incomplete: {why}", base.display()))
 }
 
 /// Creates the backup's directory, or checks that it belongs to the server. Returns a lock on it.
@@ -123,7 +126,7 @@ fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
             identity.write(&RealFiles, to)?;
         }
         Some(other) if other != identity => {
-            let why = "has backups of another server; name another directory";
+            let why = "contains backups of another server; specify a different directory";
             return Err(Failure::Usage(format!("{} {why}", to.display())));
         }
         Some(_) => {}
@@ -134,7 +137,7 @@ fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            let why = "another backup is running, or a restore; try again when it has ended";
+            let why = "another backup or restore is running; try again when it has finished";
             Err(Failure::Failed(format!("{}: {why}", to.display())))
         }
         Err(TryLockError::Error(error)) => Err(StorageError::io("lock", &path)(error).into()),

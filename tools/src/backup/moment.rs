@@ -1,12 +1,13 @@
-//! Finds what `corral-tool restore` is asked for: the base that has it, and the last transaction.
+//! Resolves the target of `corral-tool restore` to a base and the last transaction to restore.
 //!
-//! A transaction has the time of the server that ordered it. Members lead in turn, and clocks are set right, so these times may
-//! go back. Then several transactions can be the last one before the same moment. The rule is: **a restore ends with the last
-//! transaction that has the wanted time or an earlier one.** All after it are later. The others are named, so that people can
-//! choose.
+//! A transaction's timestamp comes from the leader that ordered it. Leaders change and clocks are adjusted, so timestamps can
+//! go backwards, and the log can pass the target time more than once. The rule is: **a restore ends with the last transaction
+//! whose timestamp is at or before the target.** All transactions after it have later timestamps. The other candidates are
+//! reported, so that the operator can choose one of them.
 //!
-//! Bases follow each other, with gaps. But a server that was put back to an older copy gave up a part of its history, and the
-//! next base repeats transactions of the one before it. Then the earlier base counts for the moments at which it went on.
+//! Bases are consecutive, possibly with gaps. But a server that was restored from an older copy has abandoned part of its
+//! history, and the next base reuses zxids of the previous one. The earlier base is then used for the times that the abandoned
+//! part covers.
 //!
 //! **Invariant**: the backup is only read.
 
@@ -79,7 +80,7 @@ fn find_zxid(bases: Vec<Base>, zxid: Option<Zxid>) -> Result<Result<Found, Strin
             _ if upto <= last => Ok(Found { base, tree, upto, others: Vec::new() }),
             None => Err(format!("the backup ends with transaction {last}")),
             Some(next) => {
-                Err(format!("nothing was copied between transactions {last} and {next}; choose one of these"))
+                Err(format!("the backup has a gap between transactions {last} and {next}; choose one of these"))
             }
         });
     }
@@ -96,7 +97,7 @@ fn find_time(bases: Vec<Base>, time_ms: i64, notes: &mut dyn FnMut(&str)) -> Res
             is_other_history = match last(&base) {
                 Ok(last) => last > next.0,
                 Err(error) => {
-                    notes(&format!("{error}; this part of the backup is left out"));
+                    notes(&format!("{error}; skipping this part of the backup"));
                     continue;
                 }
             };
@@ -107,7 +108,7 @@ fn find_time(bases: Vec<Base>, time_ms: i64, notes: &mut dyn FnMut(&str)) -> Res
         }
         let scan = match Scan::of(&base, time_ms) {
             Err(error) if found.is_some() => {
-                notes(&format!("{error}; this part of the backup is left out"));
+                notes(&format!("{error}; skipping this part of the backup"));
                 continue;
             }
             scan => scan?,
@@ -120,8 +121,8 @@ fn find_time(bases: Vec<Base>, time_ms: i64, notes: &mut dyn FnMut(&str)) -> Res
             None => {
                 if let Some((next, next_ms)) = begins.filter(|_| upto == scan.last) {
                     return Ok(Err(format!(
-                        "nothing was copied between transactions {upto}, of {}, and {next}, of {}; choose one of these with \
-                         --zxid",
+                        "the backup has a gap between transactions {upto} ({}) and {next} ({}); choose one of these \
+                         with --zxid",
                         format_ms(passed_ms),
                         format_ms(next_ms)
                     )));

@@ -1,5 +1,4 @@
-//! `corral-tool restore`: makes the data of a new server from a backup, as it was at any moment that the backup
-//! has.
+//! `corral-tool restore`: restores a backup into a new data directory, to any point in time that the backup covers.
 //!
 //! **Invariants**: the backup is only read. The new server has exactly the transactions up to the chosen one.
 //!
@@ -20,22 +19,22 @@ use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// The backup, the new server, and the moment.
+/// Options of `corral-tool restore`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// The directory of the backup
+    /// The backup directory
     #[arg(value_name = "BACKUP")]
     from: PathBuf,
     /// The dataDir of the new server, which must be empty or not exist yet
     #[arg(value_name = "NEW_DIR")]
     to: PathBuf,
-    /// The new server's dataLogDir, if it gets one
+    /// The new server's dataLogDir, if it is separate from the dataDir
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
     /// The last transaction to restore (0x… or decimal); default: the last one of the backup
     #[arg(long, value_name = "ZXID", value_parser = zxid)]
     zxid: Option<Zxid>,
-    /// Restore everything up to the last transaction with this time or an earlier one (ISO 8601, in UTC if it has no offset,
+    /// Restore up to the last transaction at or before this time (ISO 8601, in UTC if it has no offset,
     /// or ms since 1970)
     #[arg(long, value_name = "TIME", value_parser = parse_ms, conflicts_with = "zxid")]
     time: Option<i64>,
@@ -52,10 +51,10 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     let wanted = time.map(Wanted::At).or(zxid.map(Wanted::Upto)).unwrap_or(Wanted::Newest);
     let Found { base, tree, upto, others } = find(from, wanted, notes)?;
     if !others.is_empty() {
-        let others = others.iter().map(|(zxid, time_ms)| format!("{zxid} (of {})", format_ms(*time_ms)));
+        let others = others.iter().map(|(zxid, time_ms)| format!("{zxid} ({})", format_ms(*time_ms)));
         notes(&format!(
-            "the servers' clocks went back, so that time came several times. This is the last one. The others ended with {}; to \
-             restore one of these, use --zxid",
+            "the servers' clocks went backwards, so this time occurs more than once in the log. The last occurrence \
+             is used. The earlier ones end with {}; use --zxid to restore one of them",
             others.collect::<Vec<_>>().join(", ")
         ));
     }
@@ -70,7 +69,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     done?;
     server.tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
     if let Some(difference) = server.tree.difference() {
-        notes(&format!("{difference}: some data was damaged before or after it was copied"));
+        notes(&format!("{difference}: some data was corrupted before or after it was copied"));
     }
     let tree = server.finish(None, None)?;
     let (nodes, sessions) = (counted(tree.len() as u64, "node"), counted(tree.sessions().len() as u64, "session"));
@@ -81,9 +80,9 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     writeln!(out, "{}: {nodes} and {sessions}, up to transaction {last}{time}", to.display())?;
     if last.epoch() > 0 {
         notes(&format!(
-            "this is the data of an ensemble. A member that gets it alone takes over the present data of the others again. To \
-             restore the ensemble, stop all members, move their data away, and for each one run `corral-tool restore {} NEW_DIR \
-             --zxid {last}`",
+            "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \
+             of the others. To restore the ensemble, stop all members, move their data away, and for each one run \
+             `corral-tool restore {} NEW_DIR --zxid {last}`",
             from.display()
         ));
     }
@@ -96,7 +95,7 @@ fn share(backup: &Path, notes: &mut dyn FnMut(&str)) -> Result<Option<File>, Fai
     let Ok(file) = File::open(&path) else { return Ok(None) };
     match file.try_lock_shared() {
         Err(TryLockError::WouldBlock) => {
-            notes(&format!("{}: a backup is running; the restore begins after it", backup.display()));
+            notes(&format!("{}: a backup is running; waiting for it to finish", backup.display()));
             file.lock_shared().map_err(StorageError::io("lock", &path))?;
         }
         // A medium that cannot be locked is not written to either.

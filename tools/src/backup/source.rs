@@ -1,7 +1,7 @@
-//! Reads the history of a server that may be running, up to everything that was durable when the reading began.
+//! Reads the log and snapshots of a possibly running server, up to everything that was durable when the read began.
 //!
-//! A log that stops is not complete for that reason. So each reading ends with one of three answers ([`End`]), and what was
-//! read is compared with what the server is known to have logged ([`StoredHistory::missing`]).
+//! Reaching the end of the readable log does not prove that the copy is complete. Each read therefore ends with one of three
+//! outcomes ([`End`]), and is compared with what the server is known to have logged ([`StoredHistory::missing`]).
 //!
 //! **Invariant**: the server's files are only read.
 //!
@@ -139,7 +139,10 @@ impl Source {
             }
         }
         let log = self.files.log.display();
-        Err(Failure::Failed(format!("{log}: the log does not continue any whole snapshot, or is deleted too quickly")))
+        Err(Failure::Failed(format!(
+            "{log}: the log does not continue from any intact snapshot, or the server purges it faster than it can \
+             be copied"
+        )))
     }
 
     /// Returns the transaction of the snapshot, the last one, and what is missing after it. `None` if the server deleted
@@ -160,7 +163,7 @@ impl Source {
                 }
                 Err(error) if is_gone(&error) => return Ok(None),
                 Err(StorageError::Corrupt { offset, why, .. }) => {
-                    notes(&format!("{} is damaged at offset {offset}: {why}; it is left out", path.display()));
+                    notes(&format!("{} is corrupt at offset {offset}: {why}; skipping it", path.display()));
                     fs::remove_file(&copy).map_err(StorageError::io("delete", &copy))?;
                 }
                 Err(error) => return Err(error.into()),
@@ -228,14 +231,15 @@ impl Source {
         // A member says so before it gives anything up.
         if self.files.is_given_up() {
             return Err(Failure::Failed(format!(
-                "{}: this member has given up its history, and does not have its leader's yet; back up another one",
+                "{}: this member has discarded its data and has not yet synchronized with the leader; back up \
+                 another member",
                 self.files.log.display()
             )));
         }
         reader.batch_position().into_iter().for_each(|place| base.note_place_in_log(place));
         let missing = self.files.missing(from, reader.last())?;
         Ok(missing.map_or(End::Complete, |why| {
-            End::Lacks(format!("{why}; if the server has another dataLogDir, name it with --log-dir"))
+            End::Lacks(format!("{why}; if the server has a separate dataLogDir, specify it with --log-dir"))
         }))
     }
 
@@ -254,8 +258,8 @@ impl Source {
 
 fn unreadable(stop: &Stop) -> End {
     End::Lacks(format!(
-        "{stop}; if the server runs, it has the rest in memory: have it take a snapshot (/commands/snapshot?streaming=false on \
-         its admin port), and run this again"
+        "{stop}; if the server is running, it still has the rest in memory: make it take a snapshot \
+         (/commands/snapshot?streaming=false on its admin port), and run this again"
     ))
 }
 

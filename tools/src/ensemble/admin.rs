@@ -1,6 +1,7 @@
-//! The way to the admin server of a member, which closes client connections on request (`shed_connections`).
+//! A client for a member's admin server, which closes client connections on request (`shed_connections`).
 //!
-//! Corral's admin server listens only on its own host by default. So the way may be a command, like ssh's `ProxyCommand`.
+//! Corral's admin server listens only on localhost by default, so the connection can go through a command, like ssh's
+//! `ProxyCommand`.
 //!
 //! **Not here**: which member closes how many ([`super::spread`]).
 
@@ -62,8 +63,8 @@ fn closed(response: &str) -> Result<u64, String> {
     let fields: Value = serde_json::from_str(body).unwrap_or_default();
     match (fields["connections_shed"].as_u64(), fields["error"].as_str()) {
         (Some(closed), None) => Ok(closed),
-        (_, Some(error)) => Err(format!("closes no connections: {error}")),
-        (None, None) => Err(format!("closes no connections: {}", head.lines().next().unwrap_or("no answer"))),
+        (_, Some(error)) => Err(format!("did not close any connections: {error}")),
+        (None, None) => Err(format!("did not close any connections: {}", head.lines().next().unwrap_or("no answer"))),
     }
 }
 
@@ -98,7 +99,7 @@ fn over_command(command: &str, request: &str, patience: Duration) -> Result<Stri
         let status = child.wait()?;
         match response {
             Ok(response) if response.is_empty() => {
-                Err(std::io::Error::other(format!("its command ended with {status}")))
+                Err(std::io::Error::other(format!("the proxy command ended with {status}")))
             }
             other => other,
         }
@@ -116,7 +117,7 @@ impl Read for Patient {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         let timeout = Timespec::try_from(self.patience).unwrap_or_default();
         match poll(&mut [PollFd::new(&self.output, PollFlags::IN)], Some(&timeout))? {
-            0 => Err(std::io::Error::new(ErrorKind::TimedOut, format!("nothing came in {:?}", self.patience))),
+            0 => Err(std::io::Error::new(ErrorKind::TimedOut, format!("timed out after {:?}", self.patience))),
             _ => self.output.read(out),
         }
     }
@@ -139,12 +140,12 @@ mod tests {
         let answer = |body: &str| format!("read -r line; printf 'HTTP/1.1 200 OK\\r\\n\\r\\n%s' '{body}'");
         assert_eq!(shed(&answer(r#"{"connections_shed": 7, "error": null}"#)), Ok(7));
         let refused = shed(&answer(r#"{"command": "shed_connections", "error": "Not authorized"}"#));
-        assert_eq!(refused, Err("closes no connections: Not authorized".to_owned()));
+        assert_eq!(refused, Err("did not close any connections: Not authorized".to_owned()));
         // Apache's servers before 3.10.
         let refused = shed("read -r line; printf 'HTTP/1.1 405 Method Not Allowed\\r\\n\\r\\n'");
-        assert_eq!(refused, Err("closes no connections: HTTP/1.1 405 Method Not Allowed".to_owned()));
+        assert_eq!(refused, Err("did not close any connections: HTTP/1.1 405 Method Not Allowed".to_owned()));
         assert!(shed("exit 7").unwrap_err().contains("admin server that does not answer"));
         let silent = admin("exec sleep 1000").shed(33, Duration::from_millis(1));
-        assert_eq!(silent, Err("has an admin server that does not answer: nothing came in 1ms".to_owned()));
+        assert_eq!(silent, Err("has an admin server that does not answer: timed out after 1ms".to_owned()));
     }
 }

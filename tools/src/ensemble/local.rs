@@ -157,7 +157,7 @@ pub(super) fn server_program(given: Option<&Path>) -> Result<PathBuf, Failure> {
     let beside = || std::env::current_exe().ok().map(|tool| tool.with_file_name("corral-server"));
     given.map(Path::to_owned).or_else(beside).filter(|server| server.exists()).ok_or_else(|| {
         Failure::Usage(
-            "cannot find the server program: build corral-server next to this tool, or give its path with --server"
+            "cannot find the server binary: build corral-server next to this tool, or give its path with --server"
                 .to_owned(),
         )
     })
@@ -206,7 +206,7 @@ impl Target for Local {
             let said = String::from_utf8_lossy(&check.stdout);
             let why = said.lines().find_map(|line| line.strip_prefix("error: "));
             let why = why.map_or_else(|| check.status.to_string(), str::to_owned);
-            return Err(format!("would not start again: {} refuses its configuration: {why}", self.server.display()));
+            return Err(format!("would not start again: {} rejects its configuration: {why}", self.server.display()));
         }
         self.member.signal(Signal::TERM).map_err(|error| error.to_string())?;
         self.is_stopping = true;
@@ -215,7 +215,7 @@ impl Target for Local {
 
     fn proceed(&mut self) -> Result<Option<String>, String> {
         match (self.member.pid(), self.is_stopping) {
-            (Some(_), true) => Ok(Some("has not ended since its SIGTERM".to_owned())),
+            (Some(_), true) => Ok(Some("has not exited after SIGTERM".to_owned())),
             (None, true) => {
                 self.is_stopping = false;
                 self.member.launch(&self.server).map(|()| None).map_err(|error| error.to_string())

@@ -1,5 +1,5 @@
-//! `corral-tool ensemble`: runs several servers on this machine, to try out an ensemble and its failures, and restarts the
-//! members of any ensemble one after the other.
+//! `corral-tool ensemble`: runs several servers on this machine, to try out an ensemble and its failures, and performs a
+//! rolling restart of any ensemble.
 //!
 //! All state of an ensemble on this machine is in one directory: for each member its configuration, data, server log and
 //! process id. A member counts as running if the process with that id was started with that configuration.
@@ -41,14 +41,14 @@ enum Action {
     /// Start the members that are not running, and wait until they serve; the first start creates the
     /// ensemble
     Start(Start),
-    /// Stop members (SIGTERM), and wait until their processes have ended
+    /// Stop members (SIGTERM), and wait until their processes have exited
     Stop(Which),
     /// Kill members without a clean shutdown (SIGKILL)
     Kill(Which),
-    /// Restart one member after the other, the leader last, each when the one before is back; then spread the clients over the
-    /// members again
+    /// Perform a rolling restart, leader last, waiting for each member to rejoin; then rebalance the clients across the
+    /// members
     Roll(Roll),
-    /// Spread the clients over the members: those with many close connections, and the clients go on elsewhere with their
+    /// Rebalance clients: members with too many close some connections, and those clients reconnect elsewhere and keep their
     /// sessions
     Spread(Spread),
     /// Show the address, process id, role and newest zxid of each member
@@ -72,7 +72,7 @@ struct Start {
     /// A setting for the configuration file of every member of a new ensemble; may be repeated
     #[arg(short = 'o', long = "option", value_name = "KEY=VALUE")]
     options: Vec<String>,
-    /// The server program [default: the corral-server next to this tool]
+    /// The server binary [default: the corral-server next to this tool]
     #[arg(long, value_name = "FILE")]
     server: Option<PathBuf>,
 }
@@ -90,7 +90,7 @@ struct Which {
 struct Roll {
     #[command(flatten)]
     place: Place,
-    /// Only these members, by their numbers or as in --hosts [default: all]
+    /// Only these members, given by id or by their address in --hosts [default: all]
     #[arg(value_name = "MEMBER")]
     members: Vec<String>,
     /// The client addresses of all members, if they are not on this machine
@@ -98,19 +98,19 @@ struct Roll {
     hosts: Vec<Host>,
     #[command(flatten)]
     client: ClientOptions,
-    /// The command that restarts a member of --hosts, for `sh -c`. {host} and {port} in it stand for the member's address
+    /// The command that restarts a member of --hosts, run with `sh -c`. {host} and {port} are replaced by the member's address
     #[arg(long, value_name = "COMMAND", requires = "hosts")]
     restart: Option<String>,
-    /// The server program [default: the corral-server next to this tool]
+    /// The server binary [default: the corral-server next to this tool]
     #[arg(long, value_name = "FILE")]
     server: Option<PathBuf>,
-    /// How long a member may take to come back
+    /// How long to wait for a restarted member to rejoin
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     timeout: Duration,
-    /// Check the ensemble and print the order, and restart nothing
+    /// Check the ensemble and print the restart order, without restarting anything
     #[arg(long)]
     dry_run: bool,
-    /// Leave the clients where they are after the restarts. The member that was restarted last has none then
+    /// Do not rebalance the clients afterwards, which leaves the last restarted member without any
     #[arg(long)]
     no_spread: bool,
     #[command(flatten)]
@@ -137,10 +137,10 @@ struct AdminOptions {
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     admin_port: u16,
     /// A command that connects its standard input and output with the admin server of a member of --hosts, for example 'ssh -W
-    /// localhost:8080 {host}'. By default, that server listens only on its own host
+    /// localhost:8080 {host}'. By default, the admin server listens only on localhost
     #[arg(long, value_name = "COMMAND", requires = "hosts", conflicts_with = "admin_port")]
     admin_via: Option<String>,
-    /// An identity with all permissions on the node /, if not everybody has them
+    /// Credentials with all permissions on the root node, if its ACL does not grant them to everyone
     #[arg(long, value_name = "USER:PASSWORD")]
     auth: Option<String>,
 }
@@ -157,7 +157,7 @@ impl AdminOptions {
         let hosts: Vec<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
         match (&self.admin_via, &hosts[..]) {
             (None, [_, ..]) => format!(
-                "if it listens only on its own host, use `corral-tool ensemble spread --hosts {}{} --admin-via 'ssh -W \
+                "if it listens only on localhost, use `corral-tool ensemble spread --hosts {}{} --admin-via 'ssh -W \
                  localhost:{} {{host}}'`",
                 hosts.join(","),
                 client
@@ -231,8 +231,8 @@ fn refuse_other(start: &Start, members: &[Member]) -> Result<(), Failure> {
     let Some(option) = other.into_iter().flatten().next() else { return Ok(()) };
     let (dir, count) = (start.place.dir.display(), members.len());
     Err(Failure::Usage(format!(
-        "{option} is for a new ensemble, but {dir} has one already, with {count} members from port {port} on; name another directory \
-         with --dir, or edit the files zoo.cfg there"
+        "{option} applies only to a new ensemble, but {dir} already has one, with {count} members starting at port \
+         {port}; choose another directory with --dir, or edit the members' zoo.cfg files"
     )))
 }
 
@@ -276,7 +276,7 @@ fn signal_members(which: &Which, signal: Signal, out: &mut dyn Write) -> Result<
     while let Some(member) = doomed.iter().find(|member| member.pid().is_some()) {
         if Instant::now() > late {
             return Err(Failure::Failed(format!(
-                "member {} is still running after 30 s; end it with `corral-tool ensemble kill`",
+                "member {} is still running after 30 s; kill it with `corral-tool ensemble kill`",
                 member.id
             )));
         }
@@ -288,7 +288,7 @@ fn signal_members(which: &Which, signal: Signal, out: &mut dyn Write) -> Result<
 /// How the members of `--hosts` are asked. Members on this machine have a port without TLS.
 fn security(hosts: &[Host], client: &ClientOptions) -> Result<ClientSecurity, Failure> {
     if hosts.is_empty() && client.client_configuration.is_some() {
-        return Err(Failure::Usage("--client-configuration goes with --hosts only".to_owned()));
+        return Err(Failure::Usage("--client-configuration requires --hosts".to_owned()));
     }
     client.security().map_err(Failure::Usage)
 }
@@ -301,7 +301,7 @@ fn remotes(
     admin: &AdminPlace,
 ) -> Result<Vec<Box<dyn Target>>, Failure> {
     if let Some((_, twice)) = hosts.iter().enumerate().find(|(place, host)| hosts[..*place].contains(host)) {
-        return Err(Failure::Usage(format!("--hosts names {} twice", twice.name)));
+        return Err(Failure::Usage(format!("--hosts lists {} twice", twice.name)));
     }
     Ok(hosts
         .iter()
@@ -343,7 +343,7 @@ fn spread(options: &Spread, out: &mut dyn Write) -> Result<(), Failure> {
         hosts => remotes(hosts, &security, "", &admin)?,
     };
     roll::look(&all).map_err(|roll::Lack { member, what }| {
-        Failure::Failed(format!("the clients stay where they are, because member {} {what}", all[member].name()))
+        Failure::Failed(format!("the clients were not rebalanced, because member {} {what}", all[member].name()))
     })?;
     spread::spread(&all, None, &options.admin.todo(&options.hosts, &options.client), out)
 }
@@ -385,7 +385,7 @@ mod tests {
         }
         for words in [["--port", "2181"], ["--servers", "5"], ["--option", "tickTime=2000"]] {
             let refused = refuse_other(&parse(&words), &all).unwrap_err().to_string();
-            assert!(refused.starts_with(words[0]) && refused.contains("3 members from port 2191 on"), "{refused}");
+            assert!(refused.starts_with(words[0]) && refused.contains("3 members starting at port 2191"), "{refused}");
         }
         std::fs::write(dir.path().join("2/server.log"), "one\ncorral-server: the address is in use\n\n").unwrap();
         let why = all[1].why_stopped();

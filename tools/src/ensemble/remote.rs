@@ -1,7 +1,7 @@
-//! Members on other hosts, which a command of the operator restarts.
+//! Members on other hosts, which are restarted by a command that the operator supplies.
 //!
-//! **Invariants**: what is inserted into the command stays text, because no character of a [`Host`] means anything to a shell,
-//! neither in quotes nor outside. No command outlives its [`Remote`].
+//! **Invariants**: substitution into the command cannot inject shell syntax, because a [`Host`] contains no character that is
+//! special to a shell, quoted or not. No command outlives its [`Remote`].
 //!
 //! **Not here**: what is restarted when ([`super::roll`]).
 
@@ -93,7 +93,7 @@ impl Remote {
     fn first<T>(&self, mut each: impl FnMut(&Endpoint) -> Result<T, String>) -> Result<T, String> {
         let endpoints = endpoints(&self.host.name, &self.security);
         let mut last = Err("has no address".to_owned());
-        for endpoint in endpoints.map_err(|error: ClientError| format!("cannot be asked: {error}"))? {
+        for endpoint in endpoints.map_err(|error: ClientError| format!("cannot be queried: {error}"))? {
             last = each(&endpoint);
             if last.is_ok() {
                 break;
@@ -121,7 +121,7 @@ impl Target for Remote {
         let way = match &self.admin.via {
             Some(command) => Way::Command(self.host.insert_into(command)),
             None => {
-                let addresses = resolve(&self.host.name).map_err(|error| format!("cannot be asked: {error}"))?;
+                let addresses = resolve(&self.host.name).map_err(|error| format!("cannot be queried: {error}"))?;
                 let admin = |address: SocketAddr| SocketAddr::new(address.ip(), self.admin.port);
                 Way::Direct(addresses.into_iter().map(admin).collect())
             }
@@ -142,8 +142,10 @@ impl Target for Remote {
             self.old = None;
         }
         if let Some(child) = &mut self.running {
-            let ended = child.try_wait().map_err(|error| format!("has a restart command that is lost: {error}"))?;
-            let Some(status) = ended else { return Ok(Some("has a restart command that still runs".to_owned())) };
+            let ended = child
+                .try_wait()
+                .map_err(|error| format!("has a restart command whose status cannot be read: {error}"))?;
+            let Some(status) = ended else { return Ok(Some("has a restart command that is still running".to_owned())) };
             // Its process id may belong to another process from now on.
             self.running = None;
             if !status.success() {
@@ -192,7 +194,7 @@ impl Witness {
     fn new(address: SocketAddr) -> Result<Witness, String> {
         let connected = TcpStream::connect_timeout(&address, ANSWER);
         let stream = connected.and_then(|stream| stream.set_nonblocking(true).map(|()| stream));
-        let stream = stream.map_err(|error| format!("takes no connections at {address}: {error}"))?;
+        let stream = stream.map_err(|error| format!("does not accept connections at {address}: {error}"))?;
         Ok(Witness { address, stream, since: Instant::now() })
     }
 

@@ -1,7 +1,7 @@
-//! `corral-tool ensemble roll`: restarts members one after the other, the leader last.
+//! `corral-tool ensemble roll`: a rolling restart, with the leader last.
 //!
-//! **Invariants**: no restart begins unless all members serve and the leader counts them as synchronized, as far as it says so.
-//! A member whose restart has begun is waited for, also if nobody reads the output any more.
+//! **Invariants**: no restart begins unless all members are serving and the leader, if it reports this, counts them as
+//! synchronized. Once a member's restart has begun, the tool waits for it, even if the tool's output has been closed.
 //!
 //! **Not here**: how a member is restarted ([`Target`]).
 
@@ -77,8 +77,8 @@ pub(super) fn roll(
 ) -> Result<Option<Vec<u64>>, Failure> {
     let mut now = look(members).map_err(|Lack { member, what }| {
         Failure::Failed(format!(
-            "nothing was restarted, because member {} {what}; bring the ensemble in order first: a restart could cost \
-             the quorum",
+            "nothing was restarted, because member {} {what}; fix this first, because a restart could cause a loss \
+             of quorum",
             members[member].name()
         ))
     })?;
@@ -94,14 +94,14 @@ pub(super) fn roll(
     if !now.counts.are_known() {
         let leader = members[now.leader].name();
         let text = format!(
-            "member {leader} leads and does not say which members are synchronized, because `mntr` is not in its \
-             4lw.commands.whitelist: each member counts as back when it serves"
+            "the leader, member {leader}, does not report which members are synchronized, because `mntr` is not in \
+             its 4lw.commands.whitelist; a member is assumed to have rejoined once it serves clients"
         );
         say(out, &text)?;
     }
     let voters = now.views.iter().filter(|view| view.mode != "observer").count() as u64;
     if now.counts.voters.unwrap_or(voters) < 3 {
-        say(out, "fewer than three members vote, so nobody serves while one of them restarts")?;
+        say(out, "the ensemble has fewer than three voters, so it is unavailable while one of them restarts")?;
     }
     let (began, count) = (Instant::now(), chosen.len());
     while !chosen.is_empty() {
@@ -113,7 +113,7 @@ pub(super) fn roll(
             let others: Vec<&str> = chosen.iter().map(|member| members[*member].name()).collect();
             let others = match &others[..] {
                 [] => "it was the last one".to_owned(),
-                others => format!("not touched: {}", others.join(", ")),
+                others => format!("not restarted: {}", others.join(", ")),
             };
             Failure::Failed(format!("{why}; {others}"))
         })?;
@@ -143,7 +143,7 @@ pub(super) fn look(members: &[Box<dyn Target>]) -> Result<Complete, Lack> {
     let mut leaders = (0..views.len()).filter(|member| views[*member].mode == "leader");
     let leader = leaders.next().ok_or_else(|| Lack {
         member: 0,
-        what: "serves under a leader that is not among the named members".to_owned(),
+        what: "serves under a leader that is not among the listed members".to_owned(),
     })?;
     if let Some(member) = leaders.next() {
         return Err(Lack { member, what: format!("leads, and so does member {}", members[leader].name()) });

@@ -1,9 +1,9 @@
-//! Spreads the clients over the members again. After a rolling restart, the member that was restarted last has none.
+//! Rebalances clients across the members. After a rolling restart, the member that was restarted last has none.
 //!
-//! Members with many clients close connections, and the clients go to other members with their sessions. A client chooses its
-//! next member by itself, usually at random. So members close more than they have too many, and the result is looked at.
+//! Members with too many clients close connections, and those clients move their sessions to other members. A client chooses
+//! its next member itself, usually at random, so members close more than their excess, and the result is checked afterwards.
 //!
-//! **Invariant**: nothing is closed while a member does not serve.
+//! **Invariant**: no connection is closed while any member is not serving.
 //!
 //! **Not here**: how a member closes connections ([`super::admin`]).
 
@@ -61,11 +61,11 @@ pub(super) fn spread(
         text += &format!("{} before the restarts, ", listed(before));
     }
     if clients(&now) != clients(&first) {
-        text += &format!("{} before they were spread, ", listed(&clients(&first)));
+        text += &format!("{} before rebalancing, ", listed(&clients(&first)));
     }
     say(out, &format!("{text}{} now", listed(&clients(&now))))?;
     match problem {
-        Some(why) => say(out, &format!("the clients are not spread, because {why}; {todo}")),
+        Some(why) => say(out, &format!("the clients were not rebalanced, because {why}; {todo}")),
         None => Ok(()),
     }
 }

@@ -1,7 +1,7 @@
-//! What a member says about itself over the four-letter words `srvr` and `mntr`.
+//! A member's status, as reported by the four-letter words `srvr` and `mntr`.
 //!
-//! `srvr` is always allowed. `mntr` is in the whitelist of few servers, so nothing here depends on it: what it would say is
-//! `None` then. Apache's older releases lack some of its lines.
+//! `srvr` is always allowed. Few servers whitelist `mntr`, so nothing here depends on it: without it, its values are `None`.
+//! Apache's older releases lack some of its lines.
 //!
 //! **Not here**: what follows from it ([`super::roll`]).
 
@@ -47,7 +47,7 @@ impl View {
             _ => return Err(format!("does not serve writes: its mode is {mode}")),
         }
         let digits = zxid.trim_start_matches("0x");
-        let zxid = u64::from_str_radix(digits, 16).map_err(|_| format!("says that its zxid is {zxid:?}"))?;
+        let zxid = u64::from_str_radix(digits, 16).map_err(|_| format!("reports an invalid zxid: {zxid:?}"))?;
         let clients = answer.lines().find_map(|line| line.strip_prefix("Connections: ")?.parse().ok());
         // The connection over which it was asked is one of them.
         Ok(View { mode: mode.to_owned(), zxid, clients: clients.unwrap_or(0u64).saturating_sub(1) })

@@ -1,14 +1,14 @@
 //! Imports a snapshot without the log after it.
 //!
-//! Apache's servers take snapshots while clients write, and only the log makes these exact. Without it, a snapshot may hold
-//! parts of later transactions. Two things tell ([`Worth`]):
+//! Apache's snapshots are fuzzy: they are taken while clients write, and only the log makes them consistent. Without it, a
+//! snapshot may hold parts of later transactions. There are two ways to check this ([`Worth`]):
 //!
-//! - The digest at the end of the file is that of the server's tree. If the tree here has the same one, it is exact. 3.4 and
-//!   3.5 write none.
-//! - A node shows the transactions that changed it. The file's name says where the snapshot began.
+//! - The digest at the end of the file is that of the server's tree. If the loaded tree has the same digest, it is exact.
+//!   Versions 3.4 and 3.5 write no digest.
+//! - Each node records the zxids that changed it, and the file name has the zxid at which the snapshot began.
 //!
-//! An exact snapshot may still lack what its server wrote later. So a directory needs its log, unless `corral-tool export` has
-//! written it, or the user accepts the loss with `--without-log`.
+//! Even an exact snapshot lacks the server's later writes. A directory therefore needs its log, unless `corral-tool export`
+//! wrote it, or the user accepts the loss with `--without-log`.
 
 use super::{Options, finish, newest};
 use crate::apache;
@@ -49,11 +49,12 @@ impl Worth {
         match self {
             Worth::Exact(digest) => same_digest(digest),
             Worth::Unproved => {
-                "ZooKeeper computed no digest, so nothing shows whether clients wrote while the snapshot was taken"
+                "ZooKeeper computed no digest, so it is unknown whether clients wrote while the snapshot was taken"
                     .to_owned()
             }
             Worth::Partial => {
-                "clients wrote while the snapshot was taken, so it has only parts of their last transactions".to_owned()
+                "clients wrote while the snapshot was taken, so it contains only parts of the latest transactions"
+                    .to_owned()
             }
         }
     }
@@ -70,19 +71,19 @@ pub(super) fn import_file(options: &Options) -> Result<(Tree, String), Failure> 
     let refuse = |why: &str| Err(Failure::Usage(format!("{}: {why}", from.display())));
     if options.log_dir.is_some() {
         return refuse(
-            "this is a single snapshot, which needs no log; name the server's dataDir to import its log, too",
+            "this is a single snapshot, which needs no log; specify the server's dataDir to import its log, too",
         );
     }
     if is_log(from)? {
-        return refuse("this is a transaction log; name the directory that has it");
+        return refuse("this is a transaction log; specify the directory that contains it");
     }
     let named = from.file_name().and_then(|name| snapshot_zxid(name.to_str()?));
     let image = snapshot::read_alone(from, named).map_err(apache::failure)?;
     let says_last = image.digest.is_some_and(|(zxid, _)| zxid > Zxid::ZERO);
     if named.is_none() && !says_last && image.tree.last_applied() > Zxid::ZERO {
         return refuse(
-            "neither the file nor its name says which transaction is its last one; name it snapshot.N, where N is that zxid in \
-             hexadecimal digits",
+            "the snapshot's last zxid cannot be determined from its contents or its name; name it snapshot.N, where \
+             N is that zxid in hexadecimal",
         );
     }
     let worth = Worth::of(&image, named);
@@ -107,8 +108,8 @@ pub(super) fn import_newest(
     };
     if let Some((named, _)) = source.snapshots.first().filter(|_| !is_complete && !options.without_log) {
         return Err(Failure::Usage(format!(
-            "{}: there are snapshots but no log; name the server's dataLogDir with --log-dir. If the log is lost, --without-log \
-             imports the newest snapshot, without the writes after {named}",
+            "{}: there are snapshots but no log; specify the server's dataLogDir with --log-dir. If the log is lost, \
+             --without-log imports the newest snapshot, without the writes after {named}",
             source.path.display()
         )));
     }

@@ -2,13 +2,13 @@
 //!
 //! | the files are | the new server has |
 //! |---|---|
-//! | snapshots, and the log after the newest whole one | both, as after a start of Apache's server |
+//! | snapshots, and the log after the newest intact one | both, as after a start of Apache's server |
 //! | a log from the server's first transaction on, and no snapshot yet | the whole log |
 //! | a single snapshot, or one whose log is lost | the snapshot (`alone`) |
 //!
 //! **Invariants**: Apache's files are only read. The new server has the same nodes, access control lists,
-//! sessions, epochs and last transaction. If the files have a digest of the tree, the new tree has the same one. What is
-//! missing, or cannot be proved, is said.
+//! sessions, epochs and last transaction. If the files have a digest of the tree, the new tree has the same one. Anything that
+//! is missing or cannot be verified is reported.
 
 mod alone;
 
@@ -38,10 +38,10 @@ pub struct Options {
     /// The ZooKeeper server's dataLogDir, if it has one
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
-    /// The new server's dataLogDir, if it gets one
+    /// The new server's dataLogDir, if it is separate from the dataDir
     #[arg(long, value_name = "DIR")]
     corral_log_dir: Option<PathBuf>,
-    /// Import the newest snapshot although the log after it is lost, and with it the writes since then
+    /// Import the newest snapshot even though the log after it is missing; all later writes are lost
     #[arg(long, conflicts_with = "log_dir")]
     without_log: bool,
 }
@@ -95,8 +95,8 @@ fn import_with_log(
     })?;
     if beginning.as_ref().is_some_and(|beginning| beginning.is_missing(&server.tree, &progress)) {
         return Err(Failure::Usage(format!(
-            "{place}: there is no snapshot here, and the log does not begin with the server's first transaction; name the \
-             server's dataDir, and its dataLogDir with --log-dir"
+            "{place}: there is no snapshot here, and the log does not begin with the server's first transaction; \
+             specify the server's dataDir, and its dataLogDir with --log-dir"
         )));
     }
     check(&server.tree, &progress, image.digest.map(|(zxid, _)| zxid)).map_err(|why| {
@@ -104,7 +104,7 @@ fn import_with_log(
             true => String::new(),
             false => format!(", or with --without-log only the newest snapshot, up to {start}"),
         };
-        Failure::Failed(format!("{place}: {why}. Nothing was imported: take the data of another member{other}"))
+        Failure::Failed(format!("{place}: {why}. Nothing was imported: import the data of another member{other}"))
     })?;
     let tree = finish(server, source, notes)?;
     let digest = match progress.digest {
@@ -123,8 +123,9 @@ fn finish(server: NewServer, source: &Directory, notes: &mut dyn FnMut(&str)) ->
     let epochs = source.epochs.of(last);
     if let Some((_, current)) = epochs.filter(|(_, current)| *current < last.epoch()) {
         notes(&format!(
-            "{}: currentEpoch is {current}, but the log has transactions of epoch {}. With that, ZooKeeper does not start: the \
-             server had stopped before it had all of its leader's history. Another member may have more",
+            "{}: currentEpoch is {current}, but the log has transactions of epoch {}. ZooKeeper refuses to start in \
+             this state: the server stopped before it had finished synchronizing with its leader. Another member may \
+             have more recent data",
             source.path.display(),
             last.epoch()
         ));
@@ -143,7 +144,7 @@ fn newest(
         match read(path, *start) {
             Ok(image) => return Ok((*start, image)),
             Err(error @ StorageError::Corrupt { .. }) => {
-                notes(&format!("{} is damaged; the snapshot before it is tried", path.display()));
+                notes(&format!("{} is corrupt; trying the previous snapshot", path.display()));
                 damage.get_or_insert(apache::failure(error));
             }
             Err(error) => return Err(error.into()),

@@ -1,9 +1,8 @@
 //! `corral-tool log dump`: prints transactions, one per line.
 //!
-//! For a directory it prints what recovery would replay: the chain of batches up to its end. If the chain
-//! ends at damage, the dump reports this at the end and exits with 1. For single segment files it prints
-//! every readable transaction, also after a broken place. Some of these may never have been acknowledged;
-//! only the other segments could tell.
+//! For a directory it prints what recovery would replay: the chain of batches up to its end. If the chain ends at corruption,
+//! the dump reports this last and exits with 1. For single segment files it prints every readable transaction, even after a
+//! corrupt region. Some of these may never have been acknowledged, which only the other segments could show.
 //!
 //! **Invariants**: a dump prints while it reads, and stops reading when the reader of its output is gone.
 
@@ -43,7 +42,7 @@ pub struct Options {
     /// Print only this kind of transaction, and multis that contain it
     #[arg(long, value_name = "OP")]
     op: Vec<Op>,
-    /// Print only transactions with a path that begins like this, also inside a multi
+    /// Print only transactions whose path has this prefix, including those inside a multi
     #[arg(long, value_name = "PREFIX")]
     path: Vec<String>,
     /// Print one JSON object per line
@@ -62,7 +61,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     match &options.paths[..] {
         [dir] if dir.is_dir() => chain(&source::open_all(&source::log_dir(dir)?)?, options, out, notes),
         paths if paths.len() > 1 && paths.iter().any(|path| path.is_dir()) => {
-            Err(Failure::Usage("name one directory or several segment files, not both".to_owned()))
+            Err(Failure::Usage("specify one directory or several segment files, not both".to_owned()))
         }
         paths => {
             let segments = paths.iter().map(|path| source::open_file(path)).collect::<Result<Vec<_>, _>>()?;
@@ -103,14 +102,14 @@ fn chain(
         if let Some(why) = claim {
             damage.get_or_insert(format!("{why}; the last transaction before it is {last}"));
         } else if let Some(place) = trailing {
-            notes(&format!("torn tail: {place}: an unacknowledged write was cut off here; it is left out"));
+            notes(&format!("torn tail: {place}: skipping an incomplete write that was never acknowledged"));
         }
         break;
     }
     out.flush()?;
     match damage {
         None => Ok(()),
-        Some(why) => Err(Failure::Failed(format!("the log is damaged: {why}; `corral-tool log verify` shows details"))),
+        Some(why) => Err(Failure::Failed(format!("the log is corrupt: {why}; `corral-tool log verify` shows details"))),
     }
 }
 
@@ -154,7 +153,7 @@ fn follow(
         Some(flaw) => {
             out.flush()?;
             Err(Failure::Failed(format!(
-                "the log is damaged: batch at {}, offset {}: {}; `corral-tool log verify` shows details",
+                "the log is corrupt: batch at {}, offset {}: {}; `corral-tool log verify` shows details",
                 found.at, flaw.offset, flaw.why
             )))
         }
@@ -175,7 +174,7 @@ fn beyond(walk: &Walk<'_>, last: Zxid) -> Result<(Option<String>, Option<String>
         }
         if segment.open.closed_at().is_some_and(|end| end > from) {
             let why = format!(
-                "nothing can be read at {} offset {from}, but the name says that data there was durable",
+                "nothing can be read at {} offset {from}, but the file name shows that data there was durable",
                 segment.name()
             );
             return Ok((Some(why), None));
@@ -190,13 +189,13 @@ fn beyond(walk: &Walk<'_>, last: Zxid) -> Result<(Option<String>, Option<String>
 fn scan(segment: &Segment, options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let name = file_name(segment.open.path());
     if let Some(why) = &segment.wrong {
-        notes(&format!("{name}: {why}; the dump has what can be read"));
+        notes(&format!("{name}: {why}; dumping the readable part"));
     }
     let mut scan = Scan::new(segment);
     let mut last = Zxid::ZERO;
     while let Some(found) = scan.next_batch()? {
         if let Some((at, why)) = scan.skipped {
-            notes(&format!("{name} offset {at}: {why}; the dump goes on at offset {}", found.at.offset));
+            notes(&format!("{name} offset {at}: {why}; the dump continues at offset {}", found.at.offset));
         }
         batch(&name, &found, options, out, notes)?;
         last = found.header.last.max(last);

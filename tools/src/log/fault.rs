@@ -1,6 +1,6 @@
-//! Describes damage in a log: what is wrong, where, and which transactions are lost.
+//! Describes corruption in a log: what is wrong, where, and which transactions are lost.
 //!
-//! **Not here**: how damage is told from a torn tail ([`super::survey`]).
+//! **Not here**: how corruption is distinguished from a torn tail ([`super::survey`]).
 
 use super::piece::Piece;
 use super::source::Segment;
@@ -111,7 +111,7 @@ pub fn locate_gap(segments: &[Segment], end: Position, next: &Piece) -> Result<(
 /// One line: the file, the offset, what is wrong, and the lost transactions.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "damage: {} offset {}", self.file.display(), self.offset)?;
+        write!(f, "corruption: {} offset {}", self.file.display(), self.offset)?;
         match self.lost {
             Lost::Header { .. } => {}
             Lost::Between { after: Zxid::ZERO, .. }
@@ -142,7 +142,7 @@ impl fmt::Display for Lost {
                 } else {
                     write!(f, "all transactions from there up to {upto} lost")?;
                 }
-                f.write_str(if all { "" } else { "; the last of them were perhaps never acknowledged" })
+                f.write_str(if all { "" } else { "; the last of them may never have been acknowledged" })
             }
             Lost::End { .. } => f.write_str("all transactions from there on lost"),
             Lost::Within { first, last, count, readable, .. } => {

@@ -2,9 +2,9 @@
 //!
 //! The states of a segment:
 //!
-//! - **whole**: part of the history;
-//! - **torn tail**: part of the history, followed by an unacknowledged write that a crash left over;
-//! - **damaged**: acknowledged data in it cannot be read;
+//! - **intact**: part of the valid log;
+//! - **torn tail**: part of the valid log, followed by an unacknowledged write that a crash left behind;
+//! - **corrupt**: acknowledged data in it cannot be read;
 //! - **empty**: prepared, but not used yet;
 //! - **unused**: written to, but nothing in it was acknowledged.
 
@@ -103,12 +103,12 @@ fn state(segment: &Segment, tally: &SegmentStats, survey: &Survey) -> &'static s
     let left_over = tally.trailing || survey.leftovers.iter().any(here);
     let in_history = survey.history.iter().any(here);
     if survey.faults.iter().any(|fault| fault.file == segment.open.path()) {
-        "damaged"
+        "corrupt"
     } else if left_over {
         if in_history { "torn tail" } else { "unused" }
     } else if tally.batches == 0 {
         "empty"
     } else {
-        "whole"
+        "intact"
     }
 }

@@ -1,17 +1,14 @@
-//! `corral-tool log`: shows what a transaction log holds, checks it, and saves what is readable of a damaged
-//! one.
+//! `corral-tool log`: inspects and verifies a transaction log, and salvages the readable part of a corrupt one.
 //!
 //! - [`source`] finds the directory and the files of a log.
 //! - [`walk`] reads batches: along the chain, as recovery does, or every readable batch of one segment.
-//! - [`survey`] judges a whole log: its history, the leftovers of a crash, and damage. It divides the log
-//!   into [`piece`]s.
-//! - [`fault`] describes damage and the transactions lost to it.
+//! - [`survey`] classifies a whole log into valid batches, crash leftovers and corruption. It divides the log into [`piece`]s.
+//! - [`fault`] describes corruption and the transactions lost to it.
 //! - [`transaction`] formats one transaction as text and as JSON.
 //! - [`ls`], [`dump`], [`verify`] and [`repair`] are the commands; [`writer`] writes the new log of a repair.
 //!
-//! **Invariants**: an existing log is only opened for reading, so its server may be running (`repair` writes
-//! elsewhere). A write in progress may look torn, but is not reported as damage: damage must look the same in
-//! two surveys.
+//! **Invariants**: an existing log is only opened for reading, so its server may be running (`repair` writes elsewhere). A
+//! write in progress may look torn, but is not reported as corruption: corruption must look the same in two surveys.
 //!
 //! **Not here**: snapshots; the files of Apache ZooKeeper.
 
@@ -47,8 +44,8 @@ enum Command {
     Ls(Dir),
     /// Print transactions, one per line
     Dump(Box<dump::Options>),
-    /// Check a whole log as a starting server does, and list every problem; exits with 1 if the log is
-    /// damaged
+    /// Verify a whole log as a server does at startup, and list every problem; exits with 1 if the log is
+    /// corrupt
     Verify(verify::Options),
     /// Write the readable transactions into a new log; the original stays unchanged
     Repair(repair::Options),

@@ -1,7 +1,7 @@
 //! Pieces of a log: ranges of batches that follow each other, and single broken batches. [`super::survey`]
 //! divides a log into pieces before it decides which parts to trust.
 //!
-//! **Not here**: which pieces are history ([`super::survey`]).
+//! **Not here**: which pieces belong to the valid log ([`super::survey`]).
 
 use corral_engine::txnlog::Position;
 use corral_engine::txnlog::chain::BatchRef;

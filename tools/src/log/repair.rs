@@ -1,9 +1,9 @@
 //! `corral-tool log repair`: writes the readable transactions of a log into a new log.
 //!
-//! Without `--salvage` the new log ends where the damage begins, so it holds a state that the server really
-//! had. With `--salvage` it also has the readable history after the damage. The transactions in between are
-//! then missing, and later ones that build on them may have no effect. Either way, unacknowledged writes that
-//! a crash left over are not copied; a server ignores them as well.
+//! Without `--salvage` the new log ends where the corruption begins, so it holds a state that the server really had. With
+//! `--salvage` it also has the readable transactions after the corruption. Those in between are then missing, and later ones
+//! that depend on them may have no effect. Either way, unacknowledged writes that a crash left behind are not copied; a server
+//! ignores them as well.
 //!
 //! **Invariants**: the original is only opened for reading; every dropped transaction is reported; the new
 //! log has been read back.
@@ -34,7 +34,7 @@ pub struct Options {
     /// Copy only what a server needs if its snapshot holds everything up to this zxid
     #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
     after: Option<Zxid>,
-    /// Also keep readable transactions after the damage, although those in between are missing
+    /// Also keep readable transactions after the corruption, even though those in between are missing
     #[arg(long)]
     salvage: bool,
 }
@@ -102,7 +102,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         writeln!(out, "{fault}")?;
     }
     for piece in &survey.leftovers {
-        writeln!(out, "left out: {}", verify::left_over(piece))?;
+        writeln!(out, "skipped: {}", verify::left_over(piece))?;
     }
     for line in &dropped.lines {
         writeln!(out, "dropped: {line}")?;
@@ -110,7 +110,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     if dropped.readable.count > 0 {
         writeln!(
             out,
-            "not taken: {} after the damage, though readable ({}); --salvage keeps them",
+            "not copied: {} after the corruption, although readable ({}); --salvage keeps them",
             counted(dropped.readable.count, "transaction"),
             dropped.readable.words()
         )?;
@@ -120,17 +120,18 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         writeln!(out, "changed: {rewritten} had extra bytes at the end, which are not copied")?;
     }
     if survey.faults.is_empty() {
-        writeln!(out, "nothing is damaged; the new log is a copy")?;
+        writeln!(out, "no corruption was found; the new log is a copy")?;
     }
     if cut {
         let last = written.last.max(survey.begin.after);
-        writeln!(out, "snapshots that hold transactions after {last} do not fit the new log: move them away, too")?;
+        writeln!(out, "snapshots that hold transactions after {last} do not match the new log: move them away, too")?;
     }
     let range = first.map_or(String::new(), |first| format!(" {}", range(first, written.last)));
     let (count, to) = (counted(written.records, "transaction"), options.to.display());
     writeln!(
         out,
-        "wrote {count}{range} to {to} and checked them; to use the new log, stop the server, move {} away and put {to} in its place",
+        "wrote {count}{range} to {to} and verified them; to use the new log, stop the server, move {} away and put \
+         {to} in its place",
         dir.display()
     )?;
     Ok(())
@@ -144,7 +145,9 @@ pub(crate) fn refuse_inside(to: &Path, dir: &Path) -> Result<(), Failure> {
         if let Ok(real) = fs::canonicalize(&above) {
             return if real.starts_with(&dir) {
                 let (to, dir) = (to.display(), dir.display());
-                Err(Failure::Usage(format!("{to} is inside {dir}, which must not be touched; name another directory")))
+                Err(Failure::Usage(format!(
+                    "{to} is inside {dir}, which must not be modified; specify another directory"
+                )))
             } else {
                 Ok(())
             };

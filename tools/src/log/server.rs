@@ -1,8 +1,8 @@
-//! What the other files of a server say about its log: which gaps a snapshot covers, and where the log must end.
+//! Checks a log against the server's other files: which gaps a snapshot covers, and where the log must end.
 //!
 //! **Invariant**: a snapshot covers a gap only after it was read completely.
 //!
-//! **Not here**: the judgement of the log by itself ([`super::survey`]).
+//! **Not here**: checking the log in isolation ([`super::survey`]).
 
 use super::fault::{Fault, Lost};
 use super::source::Segment;
@@ -47,7 +47,7 @@ pub(super) fn survey(
     };
     writeln!(
         out,
-        "gap: old segments are missing, but {} has their transactions; only the log after it counts",
+        "gap: old segments are missing, but {} has their transactions; only the log after it is needed",
         path.display()
     )?;
     let (segments, survey) = Survey::of(dir, Some(*start))?;

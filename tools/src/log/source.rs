@@ -1,6 +1,6 @@
 //! Finds the log that the user named: a directory of segments, a server's data directory, or single segment files.
 //!
-//! A segment with a damaged header is opened too, so that the tools can show what is left.
+//! A segment with a corrupt header is opened too, so that the tools can show what is left.
 
 use crate::failure::Failure;
 use corral_engine::history::find_log;
@@ -108,8 +108,8 @@ pub fn needed_after(segments: &[Segment], after: Zxid) -> Result<usize, Failure>
         (None, Some(first)) => {
             let dir = segments[0].open.path().parent().unwrap_or(Path::new("."));
             Err(Failure::Failed(format!(
-                "{}: the log begins after transaction {first}: the transactions after {after} and up to there are missing. Only a \
-                 snapshot of {first} or later can replace them",
+                "{}: the log begins after transaction {first}: the transactions after {after} up to that one are \
+                 missing. Only a snapshot of {first} or later can replace them",
                 dir.display()
             )))
         }

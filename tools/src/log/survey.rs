@@ -1,7 +1,7 @@
-//! Judges a whole log: which batches are history, which ones a crash left over, and what is damaged.
+//! Classifies a whole log: which batches are valid (its *history*), which ones a crash left behind, and what is corrupt.
 //!
-//! Recovery stops at the first batch that it cannot follow, and says whether that place is a torn tail or
-//! damage. The survey also reads what comes after that place. It reaches the same verdict in three steps:
+//! Recovery stops at the first batch that it cannot follow, and reports either a torn tail or corruption at that position. The
+//! survey also reads what comes after it. It reaches the same verdict in three steps:
 //!
 //! 1. *Pieces.* Find every batch with a valid header. Whole batches that follow each other form one piece.
 //!    This includes batches from before and after a restart, because the first batch after a restart names

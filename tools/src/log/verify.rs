@@ -1,4 +1,4 @@
-//! `corral-tool log verify`: checks whether a log is whole. The verdict comes from recovery itself, the
+//! `corral-tool log verify`: checks whether a log is intact. The verdict comes from recovery itself, the
 //! details from the [`Survey`].
 //!
 //! **Invariants**: the exit code is 0 if and only if a server would start with this log.
@@ -26,7 +26,7 @@ pub struct Options {
     /// The directory with the segments, or the server's dataDir or dataLogDir
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Judge the log as a server does whose snapshot holds everything up to this zxid
+    /// Verify the log for a server whose snapshot holds everything up to this zxid
     #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
     after: Option<Zxid>,
 }
@@ -52,8 +52,8 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
             (Err(StorageError::Corrupt { file, offset, why }), false) => {
                 damaged(&dir, &segments, &survey, out)?;
                 return Err(Failure::Failed(format!(
-                    "{} is damaged, and a server that needs this part of it refuses to start: {} offset {offset}: {why}; \
-                     `corral-tool log repair` writes the readable transactions into a new log",
+                    "{} is corrupt, and a server that needs this part of it will refuse to start: {} offset \
+                     {offset}: {why}; `corral-tool log repair` writes the readable transactions into a new log",
                     dir.display(),
                     file_name(&file)
                 )));
@@ -99,14 +99,14 @@ fn fine(
     {
         writeln!(
             out,
-            "torn tail: {} offset {offset}: after transaction {} an unacknowledged write was cut off; a server \
-             ignores it",
+            "torn tail: {} offset {offset}: after transaction {} there is an incomplete write that was never \
+             acknowledged; a server ignores it",
             file.display(),
             recovered.last
         )?;
     }
     let records = counted(recovered.records, "transaction");
-    writeln!(out, "fine: a server recovers {records} up to {}", recovered.last)?;
+    writeln!(out, "ok: a server recovers {records} up to {}", recovered.last)?;
     Ok(())
 }
 

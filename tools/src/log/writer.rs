@@ -70,7 +70,7 @@ pub fn prepare(dir: &Path) -> Result<(), Failure> {
     match fs::read_dir(dir) {
         Ok(mut entries) => match entries.next() {
             None => Ok(()),
-            Some(_) => Err(Failure::Usage(format!("{} is not empty; name a new directory", dir.display()))),
+            Some(_) => Err(Failure::Usage(format!("{} is not empty; specify a new directory", dir.display()))),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => {
             fs::create_dir_all(dir).map_err(|error| failed("create the directory", error))?;
@@ -78,7 +78,7 @@ pub fn prepare(dir: &Path) -> Result<(), Failure> {
             parent.map_or(Ok(()), |parent| Ok(sync_dir(&RealFiles, &parent)?))
         }
         Err(error) if error.kind() == ErrorKind::NotADirectory => {
-            Err(Failure::Usage(format!("{} is a file; name a new directory", dir.display())))
+            Err(Failure::Usage(format!("{} is a file; specify a new directory", dir.display())))
         }
         Err(error) => Err(failed("read", error)),
     }

@@ -1,9 +1,9 @@
-//! `corral-tool migrate`: looks at a running ensemble of Apache ZooKeeper from outside, and says what would not work with
+//! `corral-tool migrate`: inspects a running Apache ZooKeeper ensemble over the network, and reports what would not work with
 //! Corral or needs a change.
 //!
-//! **Invariant**: only reads. Its one write is the session that it opens and closes.
+//! **Invariant**: it only reads. Its one write is the session that it opens and closes.
 //!
-//! **Not here**: the replacement itself, which is one server after the other by hand.
+//! **Not here**: the migration itself, in which the operator replaces one server at a time.
 
 mod acls;
 mod rules;
@@ -23,7 +23,7 @@ use server::{PATIENCE, ServerView};
 use std::io::Write;
 use std::path::PathBuf;
 
-/// What to look at.
+/// Options of `corral-tool migrate`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
     /// The client addresses of the ensemble's servers
@@ -37,7 +37,7 @@ pub struct Options {
     /// The port of the admin servers [default: 8080, if the server there has the same client port]
     #[arg(long, value_name = "PORT")]
     admin_port: Option<u16>,
-    /// A user who may read nodes that not everybody may read
+    /// Credentials for reading nodes that are not world-readable
     #[arg(long, value_name = "USER:PASSWORD")]
     auth: Option<String>,
     /// Check the access control lists of at most this many nodes
@@ -74,7 +74,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
             Err(error) => {
                 let action = match &security.tls {
                     Some(_) => "start it, or correct the address",
-                    None => "start it, or correct the address; a port for TLS needs --client-configuration",
+                    None => "start it, or correct the address; a TLS port needs --client-configuration",
                 };
                 found.push(Finding::new(Weight::Blocks, error.to_string(), action));
             }
@@ -100,7 +100,10 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let in_the_way = found.iter().filter(|finding| finding.weight < Weight::Note).count();
     match in_the_way {
         0 => Ok(()),
-        count => Err(Failure::Failed(format!("{} in the way of Corral", counted(count as u64, "finding")))),
+        count => Err(Failure::Failed(format!(
+            "{} must be resolved before migrating to Corral",
+            counted(count as u64, "finding")
+        ))),
     }
 }
 
@@ -125,7 +128,7 @@ fn look_at_tree(server: &Endpoint, options: &Options) -> Result<(String, Vec<Fin
 fn missing(members: &str, named: usize) -> Option<Finding> {
     let all = members.lines().filter(|line| line.starts_with("server.")).count();
     let what = format!("the ensemble has {all} members, and only {named} were checked");
-    (named > 0 && all > named).then(|| Finding::new(Weight::Note, what, "name all of them"))
+    (named > 0 && all > named).then(|| Finding::new(Weight::Note, what, "list all of them"))
 }
 
 fn print(servers: &[ServerView], found: &[Finding], out: &mut dyn Write) -> Result<(), Failure> {
@@ -141,7 +144,7 @@ fn print(servers: &[ServerView], found: &[Finding], out: &mut dyn Write) -> Resu
         writeln!(out)?;
     }
     if found.is_empty() {
-        writeln!(out, "nothing is in the way of Corral")?;
+        writeln!(out, "nothing blocks a migration to Corral")?;
         return Ok(());
     }
     let mut rows = vec![["", "SERVER", "FINDING"].map(str::to_owned)];

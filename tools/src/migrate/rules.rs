@@ -1,4 +1,4 @@
-//! Turns what the servers say into findings: what does not work with Corral, and what to do about it.
+//! Turns the servers' status and configuration into findings: what does not work with Corral, and what to do about it.
 //!
 //! The rules for settings are the server's own ([`corral_server::config`]).
 
@@ -58,11 +58,11 @@ pub(super) fn of_server(server: &ServerView, members: &str, has_file: bool) -> V
     let mut numbers = server.version().split('.').map(|number| number.parse::<u32>().unwrap_or(0));
     let release = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
     if release < TESTED && release.0 > 0 {
-        let what = format!("runs {}; members are replaced one by one only since 3.8", server.version());
+        let what = format!("runs {}; a rolling migration requires 3.8 or later", server.version());
         found.push(Finding::new(
             Weight::Blocks,
             what,
-            "update ZooKeeper first, or stop it and use `corral-tool import`",
+            "upgrade ZooKeeper first, or stop it and use `corral-tool import`",
         ));
     }
     for name in ["digest_mismatches_count", "unrecoverable_error_count"] {
@@ -82,7 +82,7 @@ pub(super) fn of_server(server: &ServerView, members: &str, has_file: bool) -> V
         Some(text) => found.extend(of_config(Path::new("zoo.cfg"), text, server, members)),
         None if has_file || server.mode().is_none() => {}
         None => {
-            let action = "name its file with --config, or the port of its admin server with --admin-port";
+            let action = "specify its file with --config, or the port of its admin server with --admin-port";
             found.push(Finding::new(Weight::Change, "its configuration is not known", action));
         }
     }
@@ -119,7 +119,8 @@ fn of_settings(
             && default != setting.value
         {
             let what = format!(
-                "{key} is set on the command line of Java; Corral finds it only in java.env, zookeeper-env.sh or their variables"
+                "{key} is set on the Java command line; Corral finds it only in java.env, zookeeper-env.sh or their \
+                 variables"
             );
             found.push(Finding::new(Weight::Change, what, format!("add {key}={} to zoo.cfg", setting.shown())));
         }
@@ -143,7 +144,7 @@ fn of_settings(
     };
     if !is_set("admin.serverAddress", None) && !is_set("admin.enableServer", Some("false")) {
         let what = "the admin server of Corral listens on 127.0.0.1 only, not on all addresses";
-        let action = "add admin.serverAddress=0.0.0.0 to zoo.cfg if others read it";
+        let action = "add admin.serverAddress=0.0.0.0 to zoo.cfg if other hosts need access";
         found.push(Finding::new(Weight::Note, what, action));
     }
     found.extend(local_sessions(&mut settings));
@@ -175,7 +176,7 @@ fn local_sessions(settings: &mut Vec<Setting>) -> Option<Finding> {
     settings.retain(|setting| setting.key != KEY);
     let what =
         format!("{place}: while a Corral server leads, writes of local sessions fail: the leader does not know them");
-    let action = "set it to false on all members, and restart them one after the other, before the first is replaced";
+    let action = "set it to false on all members, and perform a rolling restart before replacing the first one";
     Some(Finding::new(Weight::Blocks, what, action))
 }
 
@@ -207,8 +208,8 @@ fn problem(error: &ConfigError) -> Finding {
     match error {
         ConfigError::Refused { origin, key, reason, allowed } => {
             let action = match allowed {
-                Some(value) => format!("do without it: {key}={value}"),
-                None => "do without it: remove the key".to_owned(),
+                Some(value) => format!("disable it: {key}={value}"),
+                None => "disable it by removing the key".to_owned(),
             };
             Finding::new(Weight::Blocks, format!("{}: {reason}", place(origin, key)), action)
         }
@@ -229,17 +230,18 @@ pub(super) fn of_acls(survey: &AclSurvey) -> Vec<Finding> {
     let mut found = Vec::new();
     for (scheme, (count, path)) in &survey.unknown {
         let nodes = counted(*count as u64, "node");
-        let what = format!("{scheme} identities, which Corral does not have, have rights on {nodes}: {path:?}, …");
-        found.push(Finding::new(Weight::Blocks, what, "give these rights to digest or ip identities (setAcl)"));
+        let what =
+            format!("{scheme} identities, which Corral does not support, have permissions on {nodes}: {path:?}, …");
+        found.push(Finding::new(Weight::Blocks, what, "grant these permissions to digest or ip identities (setAcl)"));
     }
     let (count, path) = &survey.unreadable;
     if *count > 0 {
         let nodes = counted(*count as u64, "node");
-        let what = format!("the rights on {nodes} cannot be read: {path:?}, …");
-        found.push(Finding::new(Weight::Note, what, "name a user who may see it, with --auth USER:PASSWORD"));
+        let what = format!("the ACL of {nodes} cannot be read: {path:?}, …");
+        found.push(Finding::new(Weight::Note, what, "specify a user with read permission using --auth USER:PASSWORD"));
     }
     if survey.has_more {
-        let what = format!("only the first {} were checked for rights", counted(survey.seen as u64, "node"));
+        let what = format!("the ACL check covered only the first {}", counted(survey.seen as u64, "node"));
         found.push(Finding::new(Weight::Note, what, "check more with --nodes"));
     }
     found

@@ -1,5 +1,5 @@
-//! What a running server says about itself: over the four-letter words, of which most servers answer only `srvr`, and
-//! over the admin server, which is on by default and also shows the configuration.
+//! Queries a running server through the four-letter words, of which most servers allow only `srvr`, and through the admin
+//! server, which is enabled by default and also shows the configuration.
 
 use corral_net::ClientSecurity;
 use corral_net::Endpoint;

@@ -15,7 +15,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "addauth",
         usage: "scheme auth",
-        about: "Prove an identity to the server, for example: addauth digest user:password",
+        about: "Authenticate the session, for example: addauth digest user:password",
         flags: &[],
         words: 1..=2,
         run: Some(add_auth),
@@ -23,7 +23,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "whoami",
         usage: "",
-        about: "List the identities that the server knows of this session",
+        about: "List the authenticated identities of this session",
         flags: &[],
         words: 0..=0,
         run: Some(who_am_i),
@@ -39,7 +39,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "setAcl",
         usage: "[-s] [-v version] [-R] path acl",
-        about: "Replace the access control list of a node; example: world:anyone:r,auth::cdrwa; -R: also below it",
+        about: "Replace the access control list of a node; example: world:anyone:r,auth::cdrwa; -R: recursively",
         flags: &["s", "v:", "R"],
         words: 2..=2,
         run: Some(set_acl),
@@ -88,7 +88,9 @@ fn set_acl(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), E
     })?;
     match first {
         None => Ok(()),
-        Some(error) => Err(Error::failed(format!("{refused} nodes keep their old list. The first: {error}"))),
+        Some(error) => {
+            Err(Error::failed(format!("the ACL of {refused} nodes was not changed. The first error: {error}")))
+        }
     }
 }
 

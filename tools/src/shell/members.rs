@@ -15,7 +15,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "config",
         usage: "[-c] [-w] [-s]",
-        about: "Print the members of the ensemble; -c: only their addresses for clients; -w: watch them; -s: metadata",
+        about: "Print the members of the ensemble; -c: only their client addresses; -w: watch them; -s: metadata",
         flags: &["c", "w", "s"],
         words: 0..=0,
         run: Some(config),

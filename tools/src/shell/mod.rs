@@ -48,7 +48,7 @@ const OWN: &[Command] = &[
     own("close", "", "End the session", 0..=0),
     own("history", "", "Print the last commands with their numbers", 0..=0),
     own("redo", "cmdno", "Repeat the command with this number", 1..=1),
-    own("printwatches", "[on|off]", "Print watch events, or not", 0..=1),
+    own("printwatches", "[on|off]", "Turn the printing of watch events on or off", 0..=1),
     own("version", "", "Print the version of this program", 0..=0),
     own("help", "[command]", "List all commands, or explain one", 0..=1),
     own("quit", "", "End the session and the shell", 0..=0),
@@ -272,7 +272,7 @@ impl Shell {
             }
             Some("on") => self.prints_watches.store(true, Ordering::Relaxed),
             Some("off") => self.prints_watches.store(false, Ordering::Relaxed),
-            Some(other) => return Err(Error::usage(format!("printwatches {other}: write on or off"))),
+            Some(other) => return Err(Error::usage(format!("printwatches {other}: expected on or off"))),
         }
         Ok(())
     }

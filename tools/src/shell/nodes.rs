@@ -68,7 +68,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "deleteall",
         usage: "path [-b batch size]",
-        about: "Delete a node and all nodes below it; -b: how many in one transaction",
+        about: "Delete a node and all nodes below it; -b: number of nodes per transaction",
         flags: &["b:"],
         words: 1..=1,
         run: Some(delete_all),
@@ -84,7 +84,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "getEphemerals",
         usage: "[path]",
-        about: "List the ephemeral nodes of this session whose paths start with this one",
+        about: "List the ephemeral nodes of this session whose paths have this prefix",
         flags: &[],
         words: 0..=1,
         run: Some(ephemerals),
@@ -151,13 +151,13 @@ fn create(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Er
     let [is_sequential, is_ephemeral, is_container] = ["s", "e", "c"].map(|flag| arguments.has(flag));
     let ttl_ms = arguments.number::<i64>("t")?;
     if u8::from(is_ephemeral) + u8::from(is_container) + u8::from(ttl_ms.is_some()) > 1 {
-        return Err(Error::usage("-e, -c and -t exclude each other"));
+        return Err(Error::usage("-e, -c and -t are mutually exclusive"));
     }
     if is_container && is_sequential {
         return Err(Error::usage("a container cannot be sequential"));
     }
     if ttl_ms.is_some_and(|ttl_ms| SessionId::ttl(ttl_ms).is_none()) {
-        return Err(Error::usage("-t: the time to live is between 1 and 1099511627775 ms"));
+        return Err(Error::usage("-t: the time to live must be between 1 and 1099511627775 ms"));
     }
     // See `CreateMode::from_flags`.
     let flags = match (ttl_ms, is_container) {

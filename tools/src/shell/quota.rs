@@ -1,5 +1,5 @@
-//! Commands for quotas. A quota is a pair of nodes below `/zookeeper/quota` and the path: limits and current numbers.
-//! The server counts and, with `enforceQuota`, refuses.
+//! Commands for quotas. A quota is a pair of nodes under `/zookeeper/quota` plus the path: one has the limits, the other the
+//! current usage. The server tracks the usage and, with `enforceQuota`, rejects writes that exceed a hard limit.
 
 use super::command::Command;
 use super::error::Error;
@@ -17,7 +17,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "setquota",
         usage: "-n|-b|-N|-B val path",
-        about: "Limit the nodes (-n) or bytes (-b) of a node and all below it; -N, -B: the server refuses more",
+        about: "Limit the nodes (-n) or bytes (-b) of a subtree; -N, -B: hard limits, which the server enforces",
         flags: &["n:", "b:", "N:", "B:"],
         words: 1..=1,
         run: Some(set_quota),
@@ -25,7 +25,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "listquota",
         usage: "path",
-        about: "Print the quota of a node and the current numbers",
+        about: "Print the quota of a node and its current usage",
         flags: &[],
         words: 1..=1,
         run: Some(list_quota),
@@ -52,7 +52,7 @@ fn limit<'a>(quota: &'a mut QuotaNumbers, flag: &str) -> &'a mut i64 {
 /// The node with the quota of `path`.
 fn quota_node(remote: &Remote, path: &str) -> Result<String, Error> {
     if remote.has_root() {
-        return Err(Error::usage("quotas are not below the path behind -server: connect without it"));
+        return Err(Error::usage("quotas cannot be managed under a chroot; connect without a path in -server"));
     }
     if path == "/" { Err(Error::usage("/ cannot have a quota")) } else { Ok(format!("{ROOT}{path}")) }
 }

@@ -1,4 +1,4 @@
-//! Commands for watches that stay after an event.
+//! Commands for persistent watches, which remain set after they fire.
 
 use super::command::Command;
 use super::error::Error;
@@ -21,7 +21,8 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "removewatches",
         usage: "path [-c|-d|-p|-r|-a] [-l]",
-        about: "Remove the watches on a node; for children, data, persistent, recursive, all; -l: also without a server",
+        about: "Remove the watches on a node; for children, data, persistent, recursive, all; -l: even if \
+                disconnected",
         flags: &["c", "d", "p", "r", "a", "l"],
         words: 1..=1,
         run: Some(remove_watches),
@@ -32,7 +33,7 @@ fn add_watch(remote: &Remote, arguments: &Arguments, _: &Output) -> Result<(), E
     let mode = match arguments.value("m").map(str::to_ascii_uppercase).as_deref() {
         None | Some("PERSISTENT_RECURSIVE") => AddWatchMode::Recursive,
         Some("PERSISTENT") => AddWatchMode::Persistent,
-        Some(_) => return Err(Error::usage("-m: the mode is PERSISTENT or PERSISTENT_RECURSIVE")),
+        Some(_) => return Err(Error::usage("-m: the mode must be PERSISTENT or PERSISTENT_RECURSIVE")),
     };
     remote.add_watch(&arguments.words[0], mode)
 }

@@ -188,11 +188,11 @@ fn told(counts: &Counts) -> String {
     let (time, silence) = (counts.time.as_secs_f64(), counts.longest_commit_gap.as_secs_f64());
     let (leader, back) = (counts.longest_election.as_secs_f64(), counts.longest_return.as_secs_f64());
     format!(
-        "{steps} steps, {time:.1} s of simulated time, {commits} commits in {epochs} epochs (longest gap {silence:.1} s), \
-         {answers} replies; {faults} faults, \
-         {deaths} deaths, {aimed_crashes} aimed crashes, {lost_histories} histories lost, {rotten_files} files damaged while in use ({repairs} repaired), \
-         {truncations} truncations, {snapshots} snapshots and {stretches} logs sent; after the last fault a leader within {leader:.2} s, all members \
-         within {back:.2} s; nothing violated"
+        "{steps} steps, {time:.1} s of simulated time, {commits} commits in {epochs} epochs (longest gap \
+         {silence:.1} s), {answers} replies; {faults} faults, {deaths} crashes, {aimed_crashes} aimed crashes, \
+         {lost_histories} histories lost, {rotten_files} files corrupted while in use ({repairs} repaired), \
+         {truncations} truncations, {snapshots} snapshots and {stretches} logs sent; after the last fault a leader \
+         within {leader:.2} s, all members within {back:.2} s; nothing violated"
     )
 }
 

@@ -1,7 +1,7 @@
 //! `corral-tool snapshot dump`: prints sessions and nodes, one per line, in the order of the file.
 //!
 //! **Invariants**: a dump prints while it reads, and stops reading when the reader of its output is gone. If
-//! it then finds damage, it says that the output is incomplete.
+//! it then finds corruption, it reports that the output is incomplete.
 
 use super::node::View;
 use super::source;

@@ -41,7 +41,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
                 let range = format!("{}..{}", footer.start, footer.end);
                 writeln!(
                     out,
-                    "{name:<26} {:>12} {:>10} {sessions:>9} {range:<25} {:<6} {:<25} whole",
+                    "{name:<26} {:>12} {:>10} {sessions:>9} {range:<25} {:<6} {:<25} intact",
                     summary.file_bytes,
                     footer.nodes,
                     header.compression.name(),
@@ -53,7 +53,8 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
                 let dash = "-";
                 writeln!(
                     out,
-                    "{name:<26} {size:>12} {dash:>10} {dash:>9} {dash:<25} {dash:<6} {dash:<25} damaged at {offset}: {why}"
+                    "{name:<26} {size:>12} {dash:>10} {dash:>9} {dash:<25} {dash:<6} {dash:<25} corrupt at {offset}: \
+                     {why}"
                 )?;
             }
             Err(error) => return Err(error.into()),

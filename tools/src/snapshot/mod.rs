@@ -39,7 +39,7 @@ enum Command {
     Ls(ls::Options),
     /// Print the sessions and nodes of a snapshot, one per line
     Dump(dump::Options),
-    /// Check snapshots from the first byte to the last; exits with 1 if one is damaged
+    /// Verify the entire contents of snapshots; exits with 1 if one is corrupt
     Verify(verify::Options),
     /// Print the number of nodes and bytes of each subtree, and the largest nodes
     Stat(stat::Options),

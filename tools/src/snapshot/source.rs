@@ -41,10 +41,10 @@ pub fn file(path: &Path) -> Result<PathBuf, Failure> {
     let mut magic = [0; 8];
     match file.read_exact(&mut magic) {
         Err(error) if error.kind() == ErrorKind::IsADirectory => {
-            Err(told("this is a directory; name a snapshot in it"))
+            Err(told("this is a directory; specify a snapshot in it"))
         }
         Ok(()) if magic.starts_with(APACHE) => {
-            Err(told("this is a snapshot of Apache ZooKeeper; `corral-tool import` makes the data of a server from it"))
+            Err(told("this is an Apache ZooKeeper snapshot; convert it with `corral-tool import`"))
         }
         Ok(()) if &magic == b"CORRALSN" => Ok(path.to_owned()),
         _ => Err(told("this is not a Corral snapshot")),
@@ -63,6 +63,6 @@ fn unseen(path: &Path, error: &std::io::Error) -> Failure {
 pub fn fuzzy(summary: &Summary) -> Option<String> {
     let (start, end) = (summary.footer.start, summary.footer.end);
     (start < end).then(|| {
-        format!("fuzzy: transactions after {start} up to {end} are only partly in it until the log is replayed")
+        format!("fuzzy: transactions after {start} up to {end} are only partly included until the log is replayed")
     })
 }

@@ -1,4 +1,4 @@
-//! `corral-tool snapshot verify`: checks whether snapshots are whole and whether a server could start with
+//! `corral-tool snapshot verify`: checks whether snapshots are intact and whether a server could start with
 //! them.
 //!
 //! **Invariants**: the verdict on a file comes from the server's own code ([`load`]). With `--log`, so does
@@ -63,7 +63,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         _ if bad == all => {
             let which = if all == 1 { "it" } else { "any of them" };
             Err(Failure::Failed(format!(
-                "no server can start with {which}; take another copy, or `corral-tool restore`"
+                "no server can start with {which}; use another copy, or restore a backup with `corral-tool restore`"
             )))
         }
         _ => Err(Failure::Failed(format!(
@@ -76,7 +76,7 @@ fn check(path: &Path, log: Option<&Path>) -> Result<String, StorageError> {
     let (mut tree, summary) = load(path, 0, |_| ())?;
     let footer = summary.footer;
     let mut text = format!(
-        "whole: {} nodes, {} sessions, {} blocks, {} bytes, transactions up to {}",
+        "intact: {} nodes, {} sessions, {} blocks, {} bytes, transactions up to {}",
         footer.nodes,
         tree.sessions().len(),
         summary.blocks,

@@ -4,7 +4,7 @@
 //! A [`Life`] lasts from the start of a process to its death. The next life restores what is on the disk. The
 //! simulator compares that with what must be there ([`Member::begin`]).
 //!
-//! **Not here**: how the simulator serves the machines ([`super::world`]); how the disk of a member is damaged (`damage`);
+//! **Not here**: how the simulator drives the state machines ([`super::world`]); how a member's disk is corrupted (`damage`);
 //! what a restart must find (`model`).
 
 mod damage;

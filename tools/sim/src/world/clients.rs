@@ -1,5 +1,5 @@
 //! The connections of clients. One core of a server serves each connection. It reads as much as it wants, and
-//! sends no more than the client's side has room for.
+//! sends no more than the client's receive buffer can hold.
 
 use super::super::client::Phase;
 use super::super::member::ProcessState;

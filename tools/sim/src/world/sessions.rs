@@ -1,7 +1,7 @@
-//! Checks that a session lives on as long as its client is heard.
+//! Checks that a session does not expire while its client's requests or pings reach a server.
 //!
-//! A leader hears the clients of a learner only through that learner. So this can be demanded for the leader's own clients
-//! at any time, and for the others if everything has worked during the last time-out.
+//! A leader learns about the activity of a learner's clients only through that learner. So the check always applies to the
+//! leader's own clients, but to the others only if there was no fault during the last session timeout.
 //!
 //! **Not here**: ephemeral nodes (`client`, `faults`).
 

@@ -1,7 +1,7 @@
 //! Shuts a member down gracefully, as SIGTERM does, while one of its clients does not read.
 //!
-//! **Invariants** that are checked: a member that is shutting down lets no session expire, because it no longer hears its
-//! clients; it leaves no gap among the segments of its log.
+//! **Invariants** that are checked: a member that is shutting down expires no session, because it no longer receives its
+//! clients' pings; it leaves no gap among the segments of its log.
 //!
 //! **Not here**: the shutdown itself (`corral_server::machine`), and crashes (`faults`).
 

@@ -1,4 +1,4 @@
-//! The thread for votes of each member. It runs the production state machine (`corral_server::machine::VoteConns`) over
+//! The election thread of each member. It runs the production state machine (`corral_server::machine::VoteConns`) over
 //! simulated connections.
 //!
 //! **Not here**: the contents of votes; when anything arrives (`links`).

@@ -1,4 +1,4 @@
-//! What the shell tells its user without being asked: changes of watched nodes and of the session.
+//! Asynchronous notifications that the shell prints: watch events and changes of the session's state.
 
 use serde_json::{Value, json};
 use std::fmt;
@@ -40,7 +40,7 @@ impl fmt::Display for Event {
             Event::Watch { kind, path, zxid } => {
                 write!(f, "WatchedEvent state:SyncConnected type:{kind} path:{path} zxid: {zxid}")
             }
-            Event::Lost(count) => write!(f, "{count} events came too fast and are not shown"),
+            Event::Lost(count) => write!(f, "{count} events were dropped because they arrived too quickly"),
         }
     }
 }
