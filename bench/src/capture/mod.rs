@@ -39,44 +39,46 @@ use tap::Book;
 /// Records what clients ask of a service.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-Connect the clients to the address of --listen instead of the servers. Everything is forwarded unchanged, \
-four-letter words too. The file has the kind, time and path of each request and the size of its value. It never has \
-values, identities or passwords.
+Point the clients at the --listen address instead of the servers. All traffic is forwarded unchanged, including \
+four-letter words. The file records the type, time, path and value size of each request. It never contains values, \
+identities or passwords.
 
-An interrupt (Ctrl-C) or --duration ends the capture. The clients then lose their connections, and continue their \
-sessions at the servers if they know them.
+Ctrl-C or --duration ends the capture. The clients then lose their connections, and resume their sessions directly \
+on the servers if they know the addresses.
 
-With --client-configuration, the servers see the certificate of that file, and not those of the clients. So whoever \
-reaches the address of --listen has its rights. Without it, connections with TLS are forwarded, and not recorded.")]
+With --client-configuration, the servers see the certificate from that file instead of the clients' certificates, so \
+anyone who can reach the --listen address has its permissions. Without it, TLS connections are forwarded but not \
+recorded.")]
 pub(crate) struct CaptureOptions {
-    /// Servers, `host[:port],…`; connections are forwarded to them in turn
+    /// Servers, `host[:port],…`; connections are forwarded to them round-robin
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true, value_parser = parse_host)]
     pub to: Vec<String>,
 
-    /// Address and port for the clients
+    /// Address and port on which to listen for clients
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:2182")]
     pub listen: SocketAddr,
 
     #[command(flatten)]
     pub client: ClientOptions,
 
-    /// The clients connect with TLS, too. They see the certificate of --client-configuration, and need one that its trust
-    /// store accepts
+    /// Use TLS for the client connections too. Clients are shown the certificate of --client-configuration, and must
+    /// present one that its trust store accepts
     #[arg(long, requires = "client_configuration")]
     pub secure_clients: bool,
 
     /// The file to write. It must not exist
     pub file: PathBuf,
 
-    /// Write a hash instead of each name in a path. The key is random and not kept, so nobody can test guesses
+    /// Replace each path component with a keyed hash. The key is random and is discarded, so guessed names cannot be
+    /// checked
     #[arg(long)]
     pub hash_paths: bool,
 
-    /// End after this time
+    /// Stop after this time
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub duration: Option<Duration>,
 
-    /// Size in MiB at which the file ends. The clients are served on
+    /// Maximum file size in MiB. When it is reached, recording stops and forwarding continues
     #[arg(long, value_name = "MIB", default_value = "256", value_parser = parse_count::<1_000_000>)]
     pub max_size: usize,
 }
@@ -114,7 +116,7 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     let log = Log::create(&options.file, (options.max_size as u64) << 20)?;
     let mut key = options.hash_paths.then_some([0; 32]);
     if let Some(key) = &mut key {
-        OsRng.try_fill_bytes(key).map_err(|error| format!("cannot make a key for the hashes: {error}"))?;
+        OsRng.try_fill_bytes(key).map_err(|error| format!("cannot generate a key for the path hashes: {error}"))?;
     }
     let book = Book { log, key, numbers: BTreeMap::new(), sessions: 0, unreadable: 0, kept: 0 };
     let failed = |error| format!("cannot wait for connections: {error}");
@@ -127,7 +129,7 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     let mut lines = format!("{file} has {} records of {sessions} sessions\n", grouped(written.records as f64, 0));
     for (count, what) in [
         (written.missing, "records are missing, because the disk was too slow"),
-        (unreadable, "connections could not be read, and were forwarded only (TLS?)"),
+        (unreadable, "connections could not be decoded and were forwarded without recording (they may use TLS)"),
     ] {
         if count > 0 {
             lines += &format!("{count} {what}\n");

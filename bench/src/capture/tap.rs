@@ -1,4 +1,4 @@
-//! Reads along on one connection, and records what the client asks for.
+//! Decodes the traffic of one connection, and records the client's requests.
 //!
 //! The replies are read for two reasons: a session is known by the id that the server grants, and only the server
 //! knows the names of sequential nodes.

@@ -45,7 +45,7 @@ const ROUNDS: u64 = 3;
 pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String> {
     let stop = interrupt::listen(Second::HasNoEffect)?;
     if IS_DEBUG {
-        say("WARNING: this is a debug build, its figures are meaningless (use cargo build --release)");
+        say("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
     options.note().into_iter().for_each(|note| say(&note));
     let output = Output::open(options.json.as_deref())?;
@@ -102,6 +102,6 @@ fn beside_snapshots(server: &Config, stop: &AtomicBool) -> Result<(f64, Option<f
     let measured = (0..ROUNDS).try_for_each(|round| rounds.add(&server.log_dir, round, stop));
     writer.stop()?;
     measured?;
-    let (floor, _) = rounds.floor().ok_or("no commit was measured beside the snapshots")?;
+    let (floor, _) = rounds.floor().ok_or("no commit was measured while snapshots were being written")?;
     Ok((floor.p50_us, floor.p99_us))
 }

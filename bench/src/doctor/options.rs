@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 /// Finds out what makes a server's commits slow or unsafe on this machine, and what to do about it.
 #[derive(Clone, Debug, Args)]
 #[command(
-    after_help = "Exit code: 0 if it finds nothing that matters, 1 if it finds something or cannot measure, 2 for \
-                        invalid options. It writes to new directories inside DIR, for about ten seconds, and removes \
-                        them. Run it as the server runs: as the same user, in the same container."
+    after_help = "Exit codes: 0 if there are no serious findings, 1 if there are or the measurement fails, 2 for \
+                        invalid options. The command writes to new directories inside DIR for about ten seconds, and \
+                        then removes them. Run it as the same user and in the same container as the server."
 )]
 pub(crate) struct DoctorOptions {
-    /// The directory of the server's log and, if that is another one, the directory of its snapshots
+    /// The server's log directory, followed by its snapshot directory if that is different
     #[arg(value_name = "DIR", conflicts_with = "config")]
     pub dirs: Vec<PathBuf>,
 
-    /// Take the directories and the settings of the log from a server's configuration file
+    /// Read the directories and the log settings from a server's configuration file
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
@@ -36,7 +36,7 @@ impl DoctorOptions {
         let set = |key: &str, dir: &Path| format!("{key}={}", dir.display());
         let settings = match &self.dirs[..] {
             [] if self.config.is_none() => {
-                return Err("name the directories of a server, or its configuration file with --config".into());
+                return Err("specify the directories of a server, or its configuration file with --config".into());
             }
             [] => vec![],
             [both] => vec![set("dataDir", both)],
@@ -57,7 +57,7 @@ impl DoctorOptions {
         let [log, snapshots] = &self.dirs[..] else { return None };
         let (log, snapshots) = (log.display(), snapshots.display());
         Some(format!(
-            "examines one server with its log in {log} and its snapshots in {snapshots}. To find the better one of two disks: \
+            "checking one server with its log in {log} and its snapshots in {snapshots}. To compare two disks, run: \
              corral-bench disks --log-dir {log} --log-dir {snapshots} --log-io auto --log-sync auto"
         ))
     }
@@ -67,7 +67,7 @@ fn check_dir(dir: &Path) -> Result<(), String> {
     match dir.metadata() {
         Ok(found) if found.is_dir() => {}
         Ok(_) => return Err(format!("{} is not a directory", dir.display())),
-        Err(error) => return Err(format!("cannot look at {}: {error}", dir.display())),
+        Err(error) => return Err(format!("cannot access {}: {error}", dir.display())),
     }
     // Rights alone do not say whether a file system can be written to.
     tempfile::tempdir_in(dir).map(drop).map_err(|error| format!("cannot write to {}: {error}", dir.display()))
@@ -112,7 +112,7 @@ mod tests {
         for (arguments, words) in [
             (&[][..], "--config"),
             (&[log, data, log], "at most two directories"),
-            (&["/no/such/dir"], "cannot look at /no/such/dir"),
+            (&["/no/such/dir"], "cannot access /no/such/dir"),
             (&[log, file], "is not a directory"),
             (&["/proc"], "cannot write to /proc"),
             (&["--config", "/no/zoo.cfg"], "/no/zoo.cfg"),

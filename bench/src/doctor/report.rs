@@ -48,7 +48,11 @@ impl Report {
     pub(crate) fn table(&self) -> String {
         let mut out = String::new();
         if self.environment.build_profile == "debug" {
-            line(&mut out, "WARNING", "this is a debug build, its figures are meaningless: use cargo build --release");
+            line(
+                &mut out,
+                "WARNING",
+                "this is a debug build, so the results are meaningless: use cargo build --release",
+            );
         }
         put_storage(&mut out, "log", &self.log);
         match &self.snapshots {
@@ -67,13 +71,13 @@ impl Report {
         let mut cores = format!("{} x {}", self.environment.cores, text(&cpu.model));
         if let Some(machine) = &cpu.virtual_machine {
             let stolen = cpu.stolen_percent.unwrap_or(0.0);
-            write!(cores, ", virtual machine ({machine}), {stolen} % stolen").expect("a string grows");
+            write!(cores, ", virtual machine ({machine}), {stolen} % CPU steal").expect("a string grows");
         }
         if let Some(governor) = &cpu.governor {
             write!(cores, ", frequency governor {governor}").expect("a string grows");
         }
         if let Some(state) = cpu.deepest_sleep() {
-            write!(cores, ", {} us to wake up", state.wake_us).expect("a string grows");
+            write!(cores, ", wake-up latency {} us", state.wake_us).expect("a string grows");
         }
         line(out, "cores", &cores);
         let swap = match (system.swap_mib, system.swap_used_mib) {
@@ -91,9 +95,8 @@ impl Report {
         line(out, "limits", &format!("{cores}{memory}{files}"));
         let waited = system.waited_percent;
         if let (Some(cpu), Some(disk), Some(memory)) = (waited.cpu, waited.disk, waited.memory) {
-            let text = format!(
-                "waits in the last 10 s: {cpu:.0} % for a core, {disk:.0} % for a disk, {memory:.0} % for memory"
-            );
+            let text =
+                format!("pressure stalls in the last 10 s: CPU {cpu:.0} %, I/O {disk:.0} %, memory {memory:.0} %");
             line(out, "load", &text);
         }
     }
@@ -107,8 +110,8 @@ impl Report {
         let rows = [
             ("write, not durable", checkup.write_us, String::new()),
             ("flush of the disk's cache", checkup.flush_us, String::new()),
-            ("commit", Some(floor.p50_us), format!("{}{}, repeats {low:.1}-{high:.1}", floor.mode, p99(floor.p99_us))),
-            ("  as the server writes its log", own_mode.map(|own| own.p50_us), log_mode.clone()),
+            ("commit", Some(floor.p50_us), format!("{}{}, range {low:.1}-{high:.1}", floor.mode, p99(floor.p99_us))),
+            ("  in the server's I/O mode", own_mode.map(|own| own.p50_us), log_mode.clone()),
             ("  after a pause of 0.12 s", checkup.after_pause_us, String::new()),
             (
                 "  while snapshots are written",
@@ -123,7 +126,7 @@ impl Report {
         }
         if checkup.is_disturbed() {
             out.push_str(
-                "  The repeats differ much, because something else uses the machine. So the costs are rough.\n",
+                "  The results vary widely because of other load on the machine, so the costs are approximate.\n",
             );
         }
     }
@@ -171,7 +174,7 @@ fn put_storage(out: &mut String, name: &str, storage: &Storage) {
         parts.extend(write_cache.as_ref().map(|cache| format!("write cache: {cache}")));
         parts.extend(fua.map(|fua| if fua { "FUA" } else { "no FUA" }.to_owned()));
         parts.extend(scheduler.as_ref().map(|scheduler| format!("scheduler {scheduler}")));
-        parts.extend(settings.queue_requests.map(|requests| format!("queue of {requests}")));
+        parts.extend(settings.queue_requests.map(|requests| format!("queue depth {requests}")));
         line(out, "", &format!("{}: {}", partition.as_ref().unwrap_or(name), parts.join(", ")));
     }
 }
@@ -206,7 +209,7 @@ mod tests {
         for part in [
             "snapshots  in the same directory\n",
             "kernel     Linux ",
-            "  commit                              100.0  uring-direct/dsync, p99 200.0, repeats 98.0-104.0\n",
+            "  commit                              100.0  uring-direct/dsync, p99 200.0, range 98.0-104.0\n",
             "    after a pause of 0.12 s           130.0\n",
             "    while snapshots are written       180.0  p99 900.0\n",
             "LOSS              no-barriers: it has none\n                  data is lost\n                  -> mount again\n",
@@ -215,7 +218,7 @@ mod tests {
         ] {
             assert!(table.contains(part), "{part} is not in\n{table}");
         }
-        assert!(!table.contains("as the server writes"), "its mode is the best one:\n{table}");
+        assert!(!table.contains("in the server's I/O mode"), "its mode is the best one:\n{table}");
     }
 
     #[test]

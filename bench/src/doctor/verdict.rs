@@ -80,7 +80,7 @@ fn free_flush(volatile_cache: &Finding) -> Finding {
         "free-flush",
         format!("{}, but flushing it takes no time", volatile_cache.what),
         "if the device ignores flushes, a power loss deletes acknowledged writes",
-        "look for power-loss protection in the data sheet of the disk, or ask who runs the virtual machine",
+        "check the disk's data sheet for power-loss protection, or ask the provider of the virtual machine",
     )
 }
 
@@ -114,7 +114,7 @@ fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<
         return Some(
             slow(
                 "slow-log-mode",
-                format!("the log is written in the mode {}, and {best} is faster here", measured.log_mode),
+                format!("the log uses the I/O mode {}, but {best} is faster here", measured.log_mode),
                 "each commit takes longer",
                 remedy.unwrap_or_default(),
             )
@@ -126,7 +126,7 @@ fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<
         slow(
             "buffered-log",
             format!("the log is written through the page cache: {}", mode.why),
-            "the core that writes waits for the disk, and does nothing else meanwhile",
+            "the core thread that writes the log blocks until the disk has finished",
             "use a file system with direct I/O for the log, such as ext4 or XFS",
         )
     })
@@ -139,9 +139,9 @@ fn slow_after_pause(measured: &Measured, known: &[Finding]) -> Option<Finding> {
     (!is_explained).then(|| {
         slow(
             "slow-after-pause",
-            "after a pause of a tenth of a second, a commit takes more than twice as long",
-            "the disk, the cores or the hypervisor fall asleep",
-            "look for power saving in the settings of the machine and, if it is virtual, of its host",
+            "after 0.1 s of idle time, a commit takes more than twice as long",
+            "the disk, the CPUs or the hypervisor enter a sleep state",
+            "check the power-saving settings of the machine and, if it is virtual, of its host",
         )
         .costing(cost)
     })
@@ -149,13 +149,13 @@ fn slow_after_pause(measured: &Measured, known: &[Finding]) -> Option<Finding> {
 
 fn disturbed(measured: &Measured, others: &OtherWriters) -> Option<Finding> {
     (others.writes > QUIET_WRITES).then(|| {
-        let who = others.biggest.as_ref().map_or(String::new(), |who| format!(", most of all {who}"));
+        let who = others.biggest.as_ref().map_or(String::new(), |who| format!(", mostly from {who}"));
         let (writes, kib) = (others.writes, others.bytes >> 10);
         slow(
             "other-writers",
             format!("other processes write to the log's disk: {writes} writes and {kib} KiB per second{who}"),
             "commits wait in the same queue, and each flush writes their data too",
-            "give the log a disk of its own",
+            "give the log a dedicated disk",
         )
         .costing(measured.disturbance_us())
     })
@@ -166,9 +166,10 @@ fn growing_file(measured: &Measured) -> Option<Finding> {
     (!measured.is_noise(cost)).then(|| {
         note(
             "growing-file",
-            "a commit to a growing file takes longer than one to blocks that were written before",
+            "appending to a growing file is slower than overwriting preallocated, zero-filled blocks",
             "each commit also writes the metadata of the file system",
-            "nothing for corral-server, which prepares its log; for other programs, fill the file with zeros first",
+            "no action is needed for corral-server, which preallocates its log; for other programs, zero-fill the \
+             file first",
         )
         .costing(cost)
     })
@@ -303,7 +304,7 @@ pub(crate) mod tests {
         ];
         assert_eq!(costs(&found), expected);
         assert!(
-            found[1].what.ends_with("500 writes and 1024 KiB per second, most of all cat (7)"),
+            found[1].what.ends_with("500 writes and 1024 KiB per second, mostly from cat (7)"),
             "{}",
             found[1].what
         );

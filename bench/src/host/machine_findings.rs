@@ -59,8 +59,8 @@ fn cores(cpu: &Cpu) -> Vec<Finding> {
     if let Some((name, value)) = setting.filter(|(_, value)| *value != "performance") {
         let finding = slow(
             "slow-frequency",
-            format!("the cores save power: the {name} is {value}"),
-            "a core that was idle begins at a low frequency, and a commit finds it idle",
+            format!("CPU power saving is enabled: the {name} is {value}"),
+            "an idle core resumes at a low frequency, and commits usually find it idle",
             "cpupower frequency-set --governor performance",
         );
         found.push(finding.slows(Part::WakeUp));
@@ -68,8 +68,11 @@ fn cores(cpu: &Cpu) -> Vec<Finding> {
     if let Some(state) = cpu.deepest_sleep().filter(|state| state.wake_us >= WAKE_US) {
         let finding = slow(
             "deep-sleep",
-            format!("an idle core may sleep so deeply ({}) that it needs {} us to wake up", state.name, state.wake_us),
-            "it wakes up for each request, and again when the disk has written",
+            format!(
+                "idle cores may enter a deep sleep state ({}) with a wake-up latency of {} us",
+                state.name, state.wake_us
+            ),
+            "a core has to wake up for each request, and again when the disk write completes",
             format!("cpupower idle-set --disable-by-latency {WAKE_US}"),
         );
         found.push(finding.slows(Part::WakeUp));
@@ -77,8 +80,8 @@ fn cores(cpu: &Cpu) -> Vec<Finding> {
     if let Some(percent) = cpu.stolen_percent.filter(|percent| *percent >= STOLEN_PERCENT) {
         found.push(slow(
             "stolen-time",
-            format!("the hypervisor took {percent} % of the cores' time for other machines"),
-            "a commit waits until the core is back, often for milliseconds",
+            format!("CPU steal is {percent} %: the hypervisor gave that share of the CPU time to other guests"),
+            "a commit stalls until the virtual CPU runs again, often for milliseconds",
             "use a machine with dedicated cores",
         ));
     }
@@ -92,7 +95,7 @@ fn other_node(cpu: &Cpu, log: &Storage) -> Option<Finding> {
     Some(note(
         "numa",
         format!("{disk} belongs to NUMA node {node}, with the cores {cores}"),
-        "a server on the cores of another node reaches the disk, and is woken by it, a little later",
+        "a server on another node has slightly higher latency for disk requests and their completions",
         format!("run the server with numactl --cpunodebind={node} --membind={node}, and set cpu.pin to some of them"),
     ))
 }
@@ -101,11 +104,12 @@ fn limits(cgroup: &Cgroup, log: &Storage) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(cores) = cgroup.cpu_cores {
         let throttled = cgroup.throttled_percent.filter(|percent| *percent > 0.0);
-        let throttled = throttled.map_or(String::new(), |percent| format!(", and had to wait in {percent} % of them"));
+        let throttled =
+            throttled.map_or(String::new(), |percent| format!(", and was throttled in {percent} % of the periods"));
         found.push(slow(
             "cpu-quota",
-            format!("this container or service may use {cores} cores in each period{throttled}"),
-            "when this time is used up, everything stops until the next period begins, up to 100 ms later",
+            format!("this container or service has a CPU quota of {cores} cores{throttled}"),
+            "when the quota is used up, all threads are throttled until the next period, for up to 100 ms",
             "remove the limit (Kubernetes limits.cpu, docker --cpus, systemd CPUQuota) and reserve whole cores",
         ));
     }
@@ -113,7 +117,7 @@ fn limits(cgroup: &Cgroup, log: &Storage) -> Vec<Finding> {
     for line in cgroup.io.iter().filter(|line| line.split(' ').next().is_some_and(|one| numbers.contains(&one))) {
         found.push(slow(
             "io-limit",
-            format!("this container or service may use the log's disk only up to a limit ({line})"),
+            format!("this container or service has an I/O limit on the log's disk ({line})"),
             "commits above the limit are delayed",
             "remove the limit (io.max or blkio.throttle.*, docker --device-write-iops, systemd IOWriteIOPSMax)",
         ));
@@ -127,7 +131,7 @@ fn system(system: &System) -> Vec<Finding> {
         found.push(slow(
             "no-io-uring",
             format!("io_uring does not work: {why}"),
-            "the server writes its log with blocking calls through the page cache, and its core waits meanwhile",
+            "the server writes its log through the page cache with blocking calls, which stall its core thread",
             remedy,
         ));
     }
@@ -135,12 +139,13 @@ fn system(system: &System) -> Vec<Finding> {
         let has_tsc = system.clock_sources.as_ref().is_some_and(|all| all.split(' ').any(|one| one == "tsc"));
         found.push(slow(
             "slow-clock",
-            format!("the clock is {clock}"),
-            "the server reads the clock several times for each write, and this one needs a microsecond or more",
+            format!("the clock source is {clock}"),
+            "the server reads the clock several times per write, and each read of this source takes a microsecond \
+             or more",
             if has_tsc {
                 "echo tsc > /sys/devices/system/clocksource/clocksource0/current_clocksource"
             } else {
-                "find out why the kernel does not trust the processor's clock: dmesg | grep -i tsc"
+                "find out why the kernel does not use the TSC: dmesg | grep -i tsc"
             },
         ));
     }
@@ -155,8 +160,8 @@ fn system(system: &System) -> Vec<Finding> {
     if system.huge_pages.as_deref() == Some("always") {
         found.push(note(
             "huge-pages",
-            "every program gets huge pages without asking",
-            "the kernel may stop the server for a moment to make room for one",
+            "transparent huge pages are enabled for all processes",
+            "the kernel may stall the server while it compacts memory for a huge page",
             "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled",
         ));
     }
@@ -176,9 +181,9 @@ fn network(cards: &[NetworkCard]) -> Vec<Finding> {
     let finding = |NetworkCard { name, receive_delay_us: us, .. }: &NetworkCard| {
         note(
             "network-delay",
-            format!("{name} may hold received packets back for {us} us"),
-            "with several servers, a write waits for that up to four times: as a request, a proposal, its acknowledgement and a reply",
-            format!("ethtool -C {name} rx-usecs 0; under high load this takes more of the cores' time"),
+            format!("{name} may delay received packets by {us} us (interrupt coalescing)"),
+            "in an ensemble, a write is delayed up to four times: as request, proposal, acknowledgement and reply",
+            format!("ethtool -C {name} rx-usecs 0; this costs more CPU time under high load"),
         )
     };
     cards.iter().filter(is_late).map(finding).collect()
@@ -196,7 +201,7 @@ pub(crate) fn load(system: &System) -> Vec<Finding> {
         let percent = percent.filter(|percent| *percent > normal)?;
         Some(slow(
             id,
-            format!("processes waited for {what} in {percent:.0} % of the last ten seconds"),
+            format!("processes waited for {what} during {percent:.0} % of the last ten seconds"),
             "a commit waits in the same queue",
             remedy,
         ))

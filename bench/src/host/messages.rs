@@ -1,5 +1,5 @@
-//! The facts about a host on which the time of its messages to other hosts depends: sleep states and power settings of its
-//! cores, their time limits, and network cards that hold packets back. A host can tell them to another one.
+//! The host settings that affect network latency: CPU sleep states, power settings and quotas, and the interrupt coalescing of
+//! network cards. A host can send them to another host.
 //!
 //! **Invariant**: texts from another host are shown without control characters.
 //!

@@ -1,5 +1,4 @@
-//! What a machine says about itself: the facts that decide how long a commit takes, and those among them that are
-//! wrong.
+//! Collects the properties of a machine that determine commit latency, and reports the problematic ones as findings.
 //!
 //! ```text
 //! root ─┬─ cpu, cgroup, system, network ── machine_findings ─┐

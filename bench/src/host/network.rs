@@ -1,5 +1,5 @@
-//! The network cards, as far as they hold received packets back. A card may collect packets for some time before it
-//! interrupts a core. The kernel tells that time only over netlink, as `ethtool -c` shows it.
+//! Reads the interrupt coalescing settings of the network cards. A card may collect received packets for some time before it
+//! raises an interrupt. The kernel reports that time only over netlink, as shown by `ethtool -c`.
 //!
 //! **Invariants**: nothing is changed, and nothing leaves this host. What the kernel does not tell is left out.
 //!

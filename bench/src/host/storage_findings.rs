@@ -1,4 +1,4 @@
-//! What is wrong with the place of a server's files: mount options, free space, volumes, and disks.
+//! Findings about the storage under a server's files: mount options, free space, volumes, and disks.
 //!
 //! **Invariants**: no I/O. An unknown fact is no finding. A finding names the device and not the directory, so that
 //! two directories on one device have equal findings.
@@ -27,7 +27,7 @@ pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
         if says_volatile && disk.write_cache.as_deref() == Some("write through") {
             found.push(loss(
                 "ignored-cache",
-                format!("{name} has a volatile write cache, but somebody told the kernel that it has none"),
+                format!("{name} has a volatile write cache, but the kernel is configured to treat it as write-through"),
                 "the kernel never flushes the cache: a power loss deletes acknowledged writes",
                 format!("echo write back > /sys/block/{name}/queue/write_cache"),
             ));
@@ -35,7 +35,7 @@ pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
         if let Some(raid) = settings.raid.as_ref().filter(|raid| raid.missing > 0) {
             found.push(loss(
                 "degraded-raid",
-                format!("{name} runs without {} of its {} disks", raid.missing, raid.disks),
+                format!("{name} is missing {} of its {} disks", raid.missing, raid.disks),
                 "if one more disk fails, the data may be lost",
                 format!("find the missing disk with mdadm --detail /dev/{name}, and replace it"),
             ));
@@ -46,16 +46,16 @@ pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
         found.push(slow(
             "little-space",
             format!("{device} has only {} MiB free", space.free_bytes >> 20),
-            "when there is no room for the next part of the log, all writes wait",
+            "if there is no free space for the next log segment, all writes block",
             "delete files, or use a larger disk",
         ));
     }
     if let Some(files) = storage.space.and_then(|space| space.free_files).filter(|files| *files < FREE_FILES) {
         found.push(slow(
             "few-inodes",
-            format!("the file system on {device} has room for only {files} more files"),
-            "when the next part of the log cannot be made, all writes wait",
-            "delete files, or make the file system again with more inodes",
+            format!("the file system on {device} has only {files} free inodes"),
+            "if the next log segment cannot be created, all writes block",
+            "delete files, or recreate the file system with more inodes",
         ));
     }
     found
@@ -83,7 +83,7 @@ fn mounted_unsafely(storage: &Storage) -> Vec<Finding> {
     if kind == "overlay" {
         found.push(loss(
             "container-layer",
-            format!("{} is in the changeable layer of a container or live system", system.dir),
+            format!("{} is in the writable layer of a container or live system", system.dir),
             "the data is deleted together with the container",
             "mount a volume there",
         ));
@@ -92,7 +92,7 @@ fn mounted_unsafely(storage: &Storage) -> Vec<Finding> {
         found.push(loss(
             "no-journal",
             format!("the {kind} file system on {device} has no journal"),
-            "a crash can damage it, and the files in it",
+            "a crash can corrupt the file system and its files",
             format!("unmount it and run tune2fs -O has_journal {device}"),
         ));
     }
@@ -114,7 +114,7 @@ pub(crate) fn latency(storage: &Storage, is_virtual: bool) -> Vec<Finding> {
         slow(
             "rotating-disk",
             format!("{} is a rotating disk", device.name),
-            "a commit waits until the disk has turned to its place, up to 8 ms",
+            "each commit incurs rotational latency of up to 8 ms",
             "put the log on an SSD with power-loss protection",
         )
     });
@@ -128,7 +128,7 @@ pub(crate) fn shared(log: &Storage, snapshots: &Storage) -> Option<Finding> {
         "shared-disk",
         format!("log and snapshots are on one disk ({disk})"),
         "while a snapshot is written, commits wait behind its writes, and each flush writes some of it too",
-        "put the log on a disk of its own, and set dataLogDir to it",
+        "put the log on a dedicated disk, and point dataLogDir at it",
     );
     Some(finding.slows(Part::Snapshot))
 }
@@ -142,8 +142,8 @@ fn mounted_slowly(storage: &Storage) -> Vec<Finding> {
     if system.is_served() {
         found.push(slow(
             "served-file-system",
-            format!("{} is on {kind}: another program or host writes to the disk", system.dir),
-            "it decides how long a write takes, and when it is durable",
+            format!("{} is on {kind}: another process or host writes to the disk", system.dir),
+            "that process or host determines write latency and durability",
             "put the log on a local disk",
         ));
     }
@@ -151,7 +151,7 @@ fn mounted_slowly(storage: &Storage) -> Vec<Finding> {
         found.push(slow(
             "journaled-data",
             format!("{device} is mounted with data=journal"),
-            "each commit goes through the page cache, and twice to the disk",
+            "each commit goes through the page cache and is written to the disk twice",
             without("data=journal"),
         ));
     }
@@ -168,15 +168,15 @@ fn mounted_slowly(storage: &Storage) -> Vec<Finding> {
             "mounted-discard",
             format!("{device} is mounted with discard"),
             "when files are deleted, commits wait behind the discards of their blocks",
-            format!("{}; run fstrim at quiet times instead", without("discard")),
+            format!("{}; run fstrim during off-peak hours instead", without("discard")),
         );
         found.push(finding.slows(Part::Snapshot));
     }
     if storage.copies_on_write {
         found.push(slow(
             "copy-on-write",
-            format!("{device} has {kind}, which writes new data always to new blocks"),
-            "each commit also writes the metadata that says where the new blocks are, and none has room on a full disk",
+            format!("{device} uses {kind}, a copy-on-write file system"),
+            "each commit also writes allocation metadata, and no commit can succeed on a full disk",
             "use ext4 or XFS for the log",
         ));
     }
@@ -193,7 +193,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             found.push(slow(
                 "parity-raid",
                 format!("{name} is a {level}"),
-                "each commit first reads old data and parity, and then writes both",
+                "each commit needs a read-modify-write of data and parity",
                 "put the log on a mirror (RAID 1 or 10)",
             ));
         }
@@ -202,15 +202,15 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
                 "busy-raid",
                 format!("{name} is busy with a {action}"),
                 "commits share the disks with it",
-                format!("wait for its end, or slow it down: echo 10000 > /sys/block/{name}/md/sync_speed_max"),
+                format!("wait for it to finish, or throttle it: echo 10000 > /sys/block/{name}/md/sync_speed_max"),
             ));
         }
         if raid.bitmap.as_ref().is_some_and(|place| place != "none") {
             found.push(note(
                 "raid-bitmap",
                 format!("{name} has a write-intent bitmap"),
-                "after some quiet seconds, a commit first writes the bitmap and waits for it",
-                format!("mdadm --grow --bitmap=none /dev/{name}; after a crash the whole RAID is then compared"),
+                "after a few idle seconds, a commit must first wait for a bitmap update",
+                format!("mdadm --grow --bitmap=none /dev/{name}; a crash then requires a full resync"),
             ));
         }
     }
@@ -219,14 +219,14 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
         found.push(note(
             "encrypted",
             format!("{name} is encrypted"),
-            "by default, other threads encrypt each write, and it waits for them",
+            "by default, each write waits for kernel worker threads to encrypt it",
             format!("cryptsetup refresh --perf-no_write_workqueue --perf-no_read_workqueue {volume}"),
         ));
     }
     if settings.volume.as_ref().is_some_and(|uuid| uuid.ends_with("-tpool")) {
         found.push(slow(
             "thin-volume",
-            format!("the volume is thin: its blocks come from the pool {name} when they are first written"),
+            format!("the volume is thin-provisioned: its blocks are allocated from the pool {name} on first write"),
             "a commit to new blocks also writes the metadata of the pool",
             "use an ordinary logical volume for the log",
         ));
@@ -242,8 +242,8 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
     if let Some(file) = &device.file {
         found.push(slow(
             "loop-device",
-            format!("{name} is not a disk but the file {file}"),
-            "each write passes two file systems",
+            format!("{name} is a loop device backed by the file {file}"),
+            "each write passes through two file systems",
             "use a partition or a logical volume",
         ));
     }
@@ -259,7 +259,7 @@ fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             slow(
                 "volatile-cache",
                 format!("{name} has a volatile write cache, and no power-loss protection is known"),
-                "each commit waits until the cache is flushed; durable here means what the device says",
+                "each commit waits for a cache flush, and durability depends on the device honouring it",
                 "use a disk with power-loss protection: it needs no flush",
             )
             .slows(Part::Flush),
@@ -271,26 +271,27 @@ fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
         found.push(slow(
             "misaligned-partition",
             format!("{partition} begins at byte {start}, which is not a multiple of {block}"),
-            "a block of the log touches two blocks of the disk, which must read both before it writes",
-            "make the partition again, beginning at a multiple of 1 MiB",
+            "each log block spans two disk blocks, which forces a read-modify-write of both",
+            "recreate the partition, aligned to a multiple of 1 MiB",
         ));
     }
     if let Some(scheduler @ ("bfq" | "cfq")) = device.scheduler.as_deref() {
         found.push(slow(
             "fair-scheduler",
             format!("{name} has the I/O scheduler {scheduler}"),
-            "it holds writes back to be fair to other processes",
+            "it delays writes to share the disk fairly among processes",
             format!("echo none > /sys/block/{name}/queue/scheduler"),
         ));
     }
     if let Some(tolerance) = settings.sleep_tolerance_us.as_ref().filter(|tolerance| *tolerance != "0") {
-        let tolerance = tolerance.parse::<u64>().map_or(String::new(), |us| format!(" for up to {} ms", us / 1000));
+        let tolerance =
+            tolerance.parse::<u64>().map_or(String::new(), |us| format!(", which may take up to {} ms", us / 1000));
         found.push(
             slow(
                 "disk-sleep",
-                format!("{name} may sleep when it is idle, and then wake up{tolerance}"),
-                "the first commit after a pause waits for it",
-                "start the kernel with nvme_core.default_ps_max_latency_us=0",
+                format!("{name} may enter a sleep state when idle and must then wake up{tolerance}"),
+                "the first commit after an idle period waits for the wake-up",
+                "boot the kernel with nvme_core.default_ps_max_latency_us=0",
             )
             .slows(Part::WakeUp),
         );
@@ -301,7 +302,7 @@ fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             slow(
                 "link-sleep",
                 format!("the link to {name} may sleep when it is idle ({policy})"),
-                "the first commit after a pause waits for it",
+                "the first commit after an idle period waits for the wake-up",
                 "for each host: echo max_performance > /sys/class/scsi_host/HOST/link_power_management_policy",
             )
             .slows(Part::WakeUp),

@@ -105,10 +105,10 @@ fn who_refuses(root: &Root, error: &io::Error) -> Refusal {
             (format!("the sysctl kernel.io_uring_disabled is {value}"), "sysctl kernel.io_uring_disabled=0")
         }
         (ErrorKind::PermissionDenied | ErrorKind::Unsupported, None) if is_filtered => (
-            "a seccomp filter forbids it, as containers have by default".into(),
+            "a seccomp filter blocks it, which is the default in containers".into(),
             "allow io_uring_setup, io_uring_enter and io_uring_register in the container's seccomp profile",
         ),
-        (ErrorKind::Unsupported, _) => ("the kernel does not have it".into(), NEWER),
+        (ErrorKind::Unsupported, _) => ("the kernel does not support it".into(), NEWER),
         (ErrorKind::InvalidInput, _) => ("the kernel is too old".into(), NEWER),
         _ => (error.to_string(), NEWER),
     };
@@ -134,7 +134,7 @@ mod tests {
         let refused = |kind: ErrorKind| System::read(&root, Err(kind.into())).io_uring_refused.unwrap().why;
         fs::create_dir_all(dir.path().join("proc/self")).unwrap();
         fs::create_dir_all(dir.path().join("proc/sys/kernel")).unwrap();
-        assert!(refused(ErrorKind::Unsupported).contains("does not have it"));
+        assert!(refused(ErrorKind::Unsupported).contains("does not support it"));
         fs::write(dir.path().join("proc/self/status"), "Name:\tx\nSeccomp:\t2\n").unwrap();
         assert!(refused(ErrorKind::PermissionDenied).contains("seccomp"));
         assert!(refused(ErrorKind::InvalidInput).contains("too old"));

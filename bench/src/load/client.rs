@@ -175,7 +175,7 @@ impl Client {
             })?;
             let address = connection.address();
             if let Some((xid, expected)) = out_of_order {
-                let why = format!("xid {xid} came where {expected:?} was to come");
+                let why = format!("received xid {xid}, expected {expected:?}");
                 return Err(ClientError::Protocol { address, why });
             }
             if let Some(header) = refused {

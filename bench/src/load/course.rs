@@ -1,4 +1,4 @@
-//! The main thread's part of a load: it follows the load threads, and passes on what each interval brings.
+//! Collects the time series of a run on the main thread: it monitors the load threads and passes on each interval's results.
 //!
 //! **Not here**: the counters of the whole load ([`super::measure`]).
 

@@ -1,11 +1,10 @@
-//! What happens inside the servers during a run: very slow writes, starts, and with `--events` also snapshots, new log
-//! segments and elections.
+//! Server events during a run: very slow writes, restarts, and with `--events` also snapshots, segment rollovers and elections.
 //!
-//! For those, a server is asked for `mntr` at the end of each interval. So they are known to within one interval. Slow
-//! writes have the time at which they were answered, by the server's clock.
+//! For the latter, each server is polled with `mntr` at the end of every interval, so their times are accurate to one interval.
+//! Slow writes carry the time of their reply, by the server's clock.
 //!
-//! **Invariant**: only differences between two replies are events. A server that does not tell its counters has
-//! none.
+//! **Invariant**: an event is always a difference between two replies. A server that does not report its counters has no
+//! events.
 
 use super::observe::{Server, ask};
 use super::slow_writes::SlowWrite;

@@ -1,4 +1,4 @@
-//! The course of a run: its phases, and what happened in each interval of `--interval`.
+//! The time series of a run: its phases, and the results of each `--interval`.
 //!
 //! Each load thread records its own intervals with an [`IntervalRecorder`]. The main thread merges them with
 //! [`Merger`] while the load runs, for the live line, the JSON and the interval log.

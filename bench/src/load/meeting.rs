@@ -1,4 +1,4 @@
-//! Several load generators share one load. They meet below a node of any ensemble that speaks the ZooKeeper protocol.
+//! Coordinates several load generators that share one load, through a node of any ensemble that speaks the ZooKeeper protocol.
 //!
 //! Each worker has a [`Claim`] there. Below its own node it publishes texts under keys, and the others wait for them.
 //! So each key is also a barrier:
@@ -93,12 +93,12 @@ impl<'a> Meeting<'a> {
                 return Ok(found);
             }
             if found.len() > count {
-                return Err(format!("{} workers came instead of {count}: {}", found.len(), names()));
+                return Err(format!("{} workers joined instead of {count}: {}", found.len(), names()));
             }
             if begin.elapsed() >= patience {
                 let came = found.len();
                 return Err(format!(
-                    "only {came} of {count} workers came within {patience:?} (--join-within): {}",
+                    "only {came} of {count} workers joined within {patience:?} (--join-within): {}",
                     names()
                 ));
             }
@@ -141,7 +141,7 @@ impl<'a> Meeting<'a> {
         self.publish("ready", "")?;
         match self.missing(&self.read_all("ready")?) {
             None => Ok(()),
-            Some(names) => Err(format!("the load was cancelled, because a worker has ended: {names}")),
+            Some(names) => Err(format!("the load was cancelled because a worker exited: {names}")),
         }
     }
 
@@ -155,7 +155,7 @@ impl<'a> Meeting<'a> {
         self.pause(Duration::ZERO)?;
         self.publish("result", result)?;
         let results = self.read_all("result")?;
-        let missing = self.missing(&results).map(|names| format!("some workers ended without a result: {names}"));
+        let missing = self.missing(&results).map(|names| format!("some workers exited without a result: {names}"));
         Ok((merge(&results.into_iter().flatten().collect::<Vec<_>>())?, missing))
     }
 
@@ -249,7 +249,7 @@ impl<'a> Meeting<'a> {
 }
 
 fn cannot(error: &SetupError) -> String {
-    format!("cannot meet the other workers: {error}")
+    format!("cannot coordinate with the other workers: {error}")
 }
 
 /// Everything that must be the same for all workers.

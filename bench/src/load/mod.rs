@@ -11,7 +11,7 @@
 //!                              └ measure   the result ──────────────┘
 //! ```
 //!
-//! **Not here**: what the figures mean ([`report`]).
+//! **Not here**: interpreting the results ([`report`]).
 
 pub(crate) mod answer_gaps;
 pub(crate) mod budget;
@@ -83,10 +83,10 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     let second = if options.run.hosts.is_empty() { Second::HasNoEffect } else { Second::EndsTheProcess };
     let stop = interrupt::listen(second)?;
     if options.run.hosts.is_empty() {
-        say("this loads a server of its own, which ends with the run; name yours with --hosts");
+        say("testing a temporary embedded server; to test your own servers, use --hosts");
     }
     if IS_DEBUG {
-        say("WARNING: this is a debug build, its figures are meaningless (use cargo build --release)");
+        say("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
     if let Some(pid) = options.run.server_pid.iter().find(|pid| observe::cpu_time(**pid).is_none()) {
         return Err(format!("there is no process {pid} (--server-pid)"));
@@ -198,7 +198,7 @@ fn with_servers<T>(
         (None, _) => server.address().into(),
         (Some(tls), Some(address)) => Endpoint::with_tls(address, "localhost", &tls)?,
         (Some(_), None) => {
-            return Err("the server that is started has no port for TLS: add -o secureClientPort=0".into());
+            return Err("the embedded server has no TLS port: add -o secureClientPort=0".into());
         }
     }];
     let names = vec![hosts[0].address.to_string()];
@@ -238,7 +238,7 @@ fn clean(options: &LoadOptions, stop: &AtomicBool) -> Result<(), String> {
         lines += &format!("removed {} of {}: {nodes} nodes\n", run.path, run.owner);
     });
     if lines.is_empty() && cleaned.is_ok() {
-        lines = format!("no ended run has left nodes below {root}\n");
+        lines = format!("no finished run has left nodes below {root}\n");
     }
     output::print(&lines)?;
     cleaned.map_err(|error| format!("cannot remove everything below {root}: {error}"))
@@ -310,7 +310,7 @@ fn make_room(options: &LoadOptions) -> Result<(), String> {
     let (possible, why) = if by_files <= by_ports {
         (by_files, format!("this process may open {limit} files (ulimit -Hn)"))
     } else {
-        (by_ports, format!("there are {ports} local ports for each server (net.ipv4.ip_local_port_range)"))
+        (by_ports, format!("only {ports} local ports are available per server (net.ipv4.ip_local_port_range)"))
     };
     if options.connections.div_ceil(options.workers.unwrap_or(1)) as u64 > possible {
         return Err(format!("only {possible} connections are possible, because {why}"));

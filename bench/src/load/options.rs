@@ -23,16 +23,16 @@ const INTERVALS_SHARED: u32 = 1000;
 /// Puts a server under load and measures it.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-Durations have a unit: 500ms, 10s, 1m30s, 2h. Latency counts from the moment when a request was due. With --rate \
-that is its planned arrival, however late it is sent.
+Durations need a unit: 500ms, 10s, 1m30s, 2h. Latency is measured from the time a request was due. With --rate that \
+is its scheduled time, even if it is sent later, which avoids coordinated omission.
 
 Exit codes:
-  0    the figures can be used
+  0    the results are valid
   1    nothing was measured
   2    invalid options
-  3    NOT VALID: the load generator was the limit, the asked rate was missed, or a worker is missing
-  4    FAILED: no replies for a long time, or more errors than successes; with --sweep, no rate had a p99 within the bound
-  130  interrupted; the report covers the time until then")]
+  3    NOT VALID: the load generator was the bottleneck, the target rate was missed, or a worker is missing
+  4    FAILED: no replies for a long time, or more errors than successes; with --sweep, no rate met the p99 limit
+  130  interrupted; the report covers the time up to the interrupt")]
 pub(crate) struct LoadOptions {
     /// Operations: set, get, mixed (get and set), multi (several sets as one transaction), list (the children of
     /// a node), create, sequential, ephemeral (create and delete), or watch (one connection creates nodes, and
@@ -40,7 +40,7 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_enum, default_value = "set", hide_possible_values = true)]
     pub workload: Mix,
 
-    /// Share of reads in the mixed workload, from 0 to 1 [default: 0.8]
+    /// Fraction of reads in the mixed workload, from 0 to 1 [default: 0.8]
     #[arg(long, value_name = "PART", value_parser = parse_ratio)]
     pub read_ratio: Option<f64>,
 
@@ -48,7 +48,7 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "N", value_parser = parse_count::<10_000>)]
     pub multi_size: Option<usize>,
 
-    /// Connections, each with its own session
+    /// Number of connections, each with its own session
     #[arg(long, value_name = "N", default_value = "16", value_parser = parse_count::<100_000>)]
     pub connections: usize,
 
@@ -57,8 +57,8 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "N", value_parser = parse_count::<1_000_000>)]
     pub outstanding: Option<usize>,
 
-    /// Open loop: start this number of requests per second, over all connections. Without this option the
-    /// loop is closed: the next request starts when an earlier one is answered
+    /// Run an open loop at this total rate, in requests per second. Without this option the loop is closed: each reply
+    /// triggers the next request
     #[arg(long, value_name = "PER_SECOND", value_parser = parse_rate)]
     pub rate: Option<f64>,
 
@@ -66,12 +66,12 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_enum, hide_possible_values = true)]
     pub arrivals: Option<Arrivals>,
 
-    /// Search the highest rate that the servers sustain with the latency that --p99 allows. Each step of the
-    /// search is a load of --duration; --rate is the first one [default: 1000]
+    /// Search for the highest rate that the servers sustain within the --p99 limit. Each step runs for --duration; the
+    /// first step uses --rate [default: 1000]
     #[arg(long, requires = "p99", conflicts_with_all = ["hgrm", "hlog"])]
     pub sweep: bool,
 
-    /// With --sweep: the latency that 99 % of the requests must not exceed
+    /// With --sweep: the limit for the p99 latency
     #[arg(long, value_name = "TIME", requires = "sweep", value_parser = parse_duration)]
     pub p99: Option<Duration>,
 
@@ -83,7 +83,7 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
     pub warmup: Duration,
 
-    /// Bytes of a value: a number, a range, or several of them with their shares: 100:9,1000-4000:1
+    /// Value size in bytes: a number, a range, or a weighted list such as 100:9,1000-4000:1
     #[arg(long, value_name = "BYTES", default_value = "100")]
     pub value_size: ValueSizes,
 
@@ -96,27 +96,26 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_enum, default_value = "uniform", hide_possible_values = true)]
     pub distribution: KeyChoice,
 
-    /// Authenticate the clients with the scheme digest. Then only they may read and change the nodes of the
-    /// run
+    /// Authenticate the clients with the digest scheme, and restrict access to the run's nodes to that identity
     #[arg(long, value_name = "USER:PASSWORD", value_parser = parse_auth)]
     pub auth: Option<String>,
 
-    /// Remove the nodes that ended runs have left below --root, and run no load
+    /// Remove the nodes that finished runs left below --root, without running a load
     #[arg(long, requires = "hosts")]
     pub clean: bool,
 
-    /// Share the load among this number of load generators, on one or several hosts. Start the same command for each.
-    /// They meet at the servers of --coordinate, begin together, and each reports the result of all
+    /// Split the load among this many load generators, on one or more hosts. Run the same command for each. They
+    /// synchronize through the servers of --coordinate and start together, and each reports the combined result
     #[arg(long, value_name = "N", requires = "hosts", requires = "coordinate", conflicts_with_all = ["sweep", "clean", "hlog"],
         value_parser = parse_count::<1000>)]
     pub workers: Option<usize>,
 
-    /// With --workers: the servers of an ensemble at which the workers meet, `host[:port],…`. It can be the one that is
-    /// measured
+    /// With --workers: the ensemble through which the workers coordinate, `host[:port],…`. It can be the ensemble under
+    /// test
     #[arg(long, value_name = "HOSTS", requires = "workers", value_delimiter = ',', value_parser = parse_host)]
     pub coordinate: Vec<String>,
 
-    /// With --workers: how long to wait until all of them are there
+    /// With --workers: how long to wait for all workers to join
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     pub join_within: Duration,
 
@@ -155,16 +154,16 @@ pub(crate) struct RunOptions {
     #[arg(long, value_name = "N", value_parser = parse_count::<1024>)]
     pub threads: Option<usize>,
 
-    /// Session timeout to ask for
+    /// Session timeout to request
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub session_timeout: Duration,
 
-    /// Length of the intervals for which the live line and the JSON have figures
+    /// Sampling interval for the progress line and the time series in the JSON
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
     pub interval: Duration,
 
-    /// Ask the servers after each interval for snapshots, new log segments and elections, and report them. This
-    /// disturbs them a little
+    /// Poll the servers after each interval for snapshots, segment rollovers and elections, and report them. Polling
+    /// adds a little load
     #[arg(long)]
     pub events: bool,
 
@@ -186,7 +185,7 @@ pub(crate) struct RunOptions {
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
 
-    /// Also write the report to this file as a page with charts
+    /// Also write the report to this file as an HTML page with charts
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 
@@ -215,10 +214,10 @@ impl LoadOptions {
     /// Checks the options that clap cannot check: combinations and zero durations.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.read_ratio.is_some() && self.workload != Mix::Mixed {
-            return Err("--read-ratio goes with --workload mixed only".into());
+            return Err("--read-ratio requires --workload mixed".into());
         }
         if self.multi_size.is_some() && self.workload != Mix::Multi {
-            return Err("--multi-size goes with --workload multi only".into());
+            return Err("--multi-size requires --workload multi".into());
         }
         if self.workload == Mix::Watch && self.connections < 2 {
             return Err("--workload watch needs at least two connections: one creates nodes, the others watch".into());
@@ -230,7 +229,9 @@ impl LoadOptions {
             return Err("--duration must be greater than 0".into());
         }
         if self.workers.is_some_and(|workers| workers > self.connections) {
-            return Err("--workers cannot be more than --connections, which they share".into());
+            return Err(
+                "--workers cannot exceed --connections, because the connections are split among the workers".into()
+            );
         }
         // Each worker passes the latencies of its intervals on to the others.
         if self.workers.is_some() && self.duration > self.run.interval * INTERVALS_SHARED {
@@ -307,7 +308,7 @@ fn parse_root(text: &str) -> Result<String, String> {
     let wrong = |why: &str| Err(format!("a path {why}"));
     let Some(rest) = text.strip_prefix('/') else { return wrong("must start with /") };
     if rest.is_empty() {
-        return wrong("below / is needed, so that the run touches only its own nodes");
+        return wrong("below / is required, so that the run touches only its own nodes");
     }
     if rest.split('/').any(|name| matches!(name, "" | "." | "..")) || rest.contains('\0') {
         return wrong("must not have empty, . or .. parts");

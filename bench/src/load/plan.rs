@@ -22,7 +22,7 @@ const SECOND_NS: f64 = 1e9;
 /// The distribution of the arrivals in an open loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Arrivals {
-    /// At equal distances, over all connections together.
+    /// Evenly spaced, across all connections.
     Constant,
     /// Independent of each other, as the requests of many users: gaps are exponentially distributed.
     Poisson,

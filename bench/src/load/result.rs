@@ -27,7 +27,7 @@ fn line(value: &impl serde::Serialize) -> String {
 
 /// Adds the counters of each result to `tally`, and returns the course of all together.
 pub(crate) fn merge(results: &[String], tally: &mut Tally, window: Window) -> Result<Vec<Moment>, String> {
-    let strange = |error: serde_json::Error| format!("the result of a worker cannot be read: {error}");
+    let strange = |error: serde_json::Error| format!("cannot parse the result of a worker: {error}");
     let window = Window { begin: 0, from: 0, end: window.end - window.from };
     let mut texts: Vec<_> = results.iter().map(|text| text.lines()).collect();
     for text in &mut texts {

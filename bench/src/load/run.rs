@@ -78,7 +78,7 @@ impl Run<'_> {
     pub(crate) fn with_nodes<T>(&self, body: impl FnOnce(&Prepared<'_>) -> Result<T, String>) -> Result<T, String> {
         let options = self.options;
         if let Some(meeting) = self.meeting.filter(|meeting| meeting.index() > 0) {
-            let nodes = meeting.read(0, "nodes")?.ok_or("the worker that makes the nodes has ended")?;
+            let nodes = meeting.read(0, "nodes")?.ok_or("the worker that creates the nodes has exited")?;
             let workload = Arc::new(Workload::new(options.shape(), &nodes));
             return body(&Prepared { run: self, workload, machine: self.machine() });
         }
@@ -88,7 +88,7 @@ impl Run<'_> {
             self.name_leftovers();
         }
         let workload = Arc::new(Workload::new(options.shape(), &claim.path()));
-        self.progress.phase("setup", format!("making {} nodes below {}", workload.keys(), workload.root()));
+        self.progress.phase("setup", format!("creating {} nodes below {}", workload.keys(), workload.root()));
         let done = create_nodes(self.hosts, &workload, options.connections, self.stop)
             .map_err(|error| cannot(&error))
             .and_then(|()| self.meeting.map_or(Ok(()), |meeting| meeting.publish("nodes", workload.root())))
@@ -222,7 +222,7 @@ impl Prepared<'_> {
             let mut sum = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
             match meeting.add_up(&result::text(&tally, &texts), |results| result::merge(results, &mut sum, window)) {
                 Ok((all, missing)) => (tally, moments, incomplete) = (sum, all, missing),
-                Err(why) => incomplete = Some(format!("the figures are those of this worker only: {why}")),
+                Err(why) => incomplete = Some(format!("the results cover only this worker: {why}")),
             }
         }
         tally.missing_events((options.connections - self.workload.senders(options.connections)) as u64);

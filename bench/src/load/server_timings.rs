@@ -132,7 +132,7 @@ impl ServerTimings {
         }
         row("sum of the means", ["100.0", &format!("{whole:.2}"), "", "", "", ""]);
         if !self.other.is_empty() {
-            row("\nits disk", ["count", "mean", "p50", "p99", "p99.9", "max"]);
+            row("\ndisk I/O", ["count", "mean", "p50", "p99", "p99.9", "max"]);
         }
         for it in &self.other {
             let [mean, p50, p99, p99_9, max] = cells(it);

@@ -1,11 +1,11 @@
 //! Counts the separate stalls behind the slowest requests.
 //!
-//! While a disk or a server stalls, every request waits that is due meanwhile. With an open loop, one stall of 89 ms can
-//! be the whole slowest hundredth of a run. So a percentile can rest on many requests and still on one event, which the next
-//! run may not have.
+//! While a disk or a server stalls, every request that falls due has to wait. In an open loop, a single stall of 89 ms can
+//! account for the slowest 1 % of a run. A percentile can therefore be based on many requests but only one event, which may not
+//! recur in the next run.
 //!
-//! The longest wait of each short slot of time is kept. The longest of all stands for a stall, and covers every
-//! other one at about the same time. The longest of the rest stands for the next stall, and so on.
+//! The longest latency in each short time slot is kept. The longest of all represents one stall and absorbs the others that
+//! overlap it in time. The longest remaining one represents the next stall, and so on.
 //!
 //! **Invariants**: recording does not allocate. The memory has a bound, however long the run is. No wait counts for two
 //! stalls.

@@ -1,6 +1,6 @@
-//! The way to the witness, for the writer and for the check after a power cut.
+//! The connection to the witness, used by the writer and by the verification after a power cut.
 //!
-//! **Invariant**: no call waits for a silent witness without a limit.
+//! **Invariant**: every call to the witness has a timeout.
 //!
 //! **Not here**: the messages ([`super::wire`]), the witness itself ([`super::witness`]).
 
@@ -34,7 +34,7 @@ impl Link {
         if noted == (Noted { run, ..Noted::default() }) {
             Ok(link)
         } else {
-            Err(link.failed("it has not begun new notes"))
+            Err(link.failed("it did not start recording the new run"))
         }
     }
 
@@ -44,8 +44,9 @@ impl Link {
     }
 
     fn open(witness: &str, kind: Kind, run: RunId) -> Result<(Link, Noted), String> {
-        let failed = |error: io::Error| format!("cannot reach the witness at {witness}: {error}; does it run there?");
-        let mut refused = io::Error::other("the name has no address");
+        let failed =
+            |error: io::Error| format!("cannot reach the witness at {witness}: {error}; check that it is running");
+        let mut refused = io::Error::other("the host name resolves to no address");
         for address in witness.to_socket_addrs().map_err(failed)? {
             match TcpStream::connect_timeout(&address, CONNECT) {
                 Ok(stream) => {
@@ -66,7 +67,7 @@ impl Link {
     }
 
     fn failed(&self, why: impl std::fmt::Display) -> String {
-        format!("the witness at {} is gone: {why}", self.witness)
+        format!("lost the witness at {}: {why}", self.witness)
     }
 
     fn send(&mut self, kind: Kind, writes: Acknowledged) -> Result<(), String> {
@@ -83,7 +84,7 @@ impl Link {
     pub(super) fn wait(&mut self) -> Result<Noted, String> {
         match self.incoming.newest(&mut self.stream) {
             Ok(Some(Message { kind: Kind::Noted, run, writes })) => Ok(Noted { run, writes }),
-            Ok(Some(_)) => Err(self.failed("another program answers there")),
+            Ok(Some(_)) => Err(self.failed("another program is listening on that port")),
             Ok(None) => Err(self.failed("it has closed the connection")),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 Err(self.failed(format!("it has not answered for {} s", PATIENCE.as_secs())))

@@ -1,8 +1,8 @@
-//! `corral-bench powercut`: finds out whether a disk keeps what it has acknowledged when the power is cut. No measurement can
-//! see that.
+//! `corral-bench powercut`: tests whether a disk keeps acknowledged writes through a power loss. Latency measurements cannot
+//! show that.
 //!
-//! A writer fills blocks in a directory. A witness on another machine notes each write that the disk has acknowledged. The
-//! user pulls the plug. After the restart, the blocks are compared with the notes.
+//! A writer fills blocks in a directory. A witness on another machine records, in its *notes*, each write that the disk has
+//! acknowledged. The user cuts the power. After the reboot, the blocks are compared with the notes.
 //!
 //! ```text
 //! run ─┬─ writer ─ blocks, place         witness ─ notes
@@ -46,7 +46,7 @@ pub(crate) fn run(options: &PowercutOptions) -> Result<u8, String> {
             let stop = interrupt::listen(Second::EndsTheProcess)?;
             let load = Load { mode: options.mode, depth: options.depth, bytes: options.size << 20 };
             let noted = run::write(dir, witness, load, &stop)?;
-            say(&format!("ended after {noted} noted writes, without a power cut; the files are removed"));
+            say(&format!("stopped after {noted} recorded writes without a power cut; the files have been removed"));
             Ok(0)
         }
         Part::Verify { dir, notes } => {
@@ -58,9 +58,8 @@ pub(crate) fn run(options: &PowercutOptions) -> Result<u8, String> {
             };
             let verdict = verify(&place, &run, noted)?;
             if run.is_of_this_boot() {
-                say(
-                    "WARNING: this machine has not been started again since the run, so this says nothing about the disk",
-                );
+                say("WARNING: this machine has not been rebooted since the run, so the result says nothing about \
+                     the disk");
             }
             print(&verdict.text(&run.mode))?;
             // Without this mark, a new run refuses to begin, and says why.
@@ -75,7 +74,8 @@ fn verify(place: &Place, run: &Run, noted: Noted) -> Result<Verdict, String> {
     let name = place.path().display();
     if noted.run != run.run {
         return Err(format!(
-            "the witness has notes of run {}, but {name} has run {}. Name the right directory, and the witness of that run",
+            "the witness has notes of run {}, but {name} contains run {}; specify the directory and the witness of \
+             the same run",
             noted.run, run.run
         ));
     }
@@ -83,7 +83,10 @@ fn verify(place: &Place, run: &Run, noted: Noted) -> Result<Verdict, String> {
     place.look(run, |block, found| check.add(block, found))?;
     let verdict = check.verdict();
     if verdict.checked == 0 {
-        return Err(format!("the witness has noted no write of run {}; start again, and pull the plug later", run.run));
+        return Err(format!(
+            "the witness has recorded no write of run {}; start again, and cut the power later",
+            run.run
+        ));
     }
     Ok(verdict)
 }

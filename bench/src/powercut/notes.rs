@@ -59,7 +59,9 @@ fn newest(file: &File, path: &Path) -> Result<(u64, Noted), String> {
         file.read_exact_at(&mut page, at).ok().and_then(|()| decode(&page))
     });
     let newest = pages.into_iter().flatten().max_by_key(|(number, _)| *number);
-    newest.ok_or_else(|| format!("{} has no notes of `corral-bench powercut`; name another file", path.display()))
+    newest.ok_or_else(|| {
+        format!("{} is not a notes file of `corral-bench powercut`; specify another file", path.display())
+    })
 }
 
 fn encode(number: u64, Noted { run, writes }: Noted) -> [u8; LEN + 4] {
@@ -90,7 +92,7 @@ impl Notes {
         let opened = File::options().read(true).write(true).create(true).truncate(false).open(path);
         let file = opened.map_err(failed)?;
         file.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => format!("another witness uses {}; name another file", path.display()),
+            TryLockError::WouldBlock => format!("another witness is using {}; specify another file", path.display()),
             TryLockError::Error(error) => failed(error),
         })?;
         let is_new = file.metadata().map_err(failed)?.len() == 0;
@@ -148,7 +150,7 @@ mod tests {
         }
         for other in [&b"my file"[..], &[0; 8192]] {
             fs::write(&path, other).unwrap();
-            assert!(read(&path).unwrap_err().contains("name another file") && Notes::open(&path).is_err());
+            assert!(read(&path).unwrap_err().contains("specify another file") && Notes::open(&path).is_err());
             assert_eq!(fs::read(&path).unwrap(), other, "it stays as it is");
         }
     }

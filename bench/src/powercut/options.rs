@@ -13,34 +13,35 @@ use std::path::{Path, PathBuf};
 #[command(after_help = "\
 1. On another machine:    corral-bench powercut --listen 0.0.0.0:7000 --notes FILE
 2. On the tested machine: corral-bench powercut DIR --witness HOST:7000
-3. Pull the plug of the tested machine. A restart by software proves nothing.
-4. When it runs again:    corral-bench powercut DIR --verify --witness HOST:7000
+3. Cut the power of the tested machine. A software reboot proves nothing.
+4. After it has booted:   corral-bench powercut DIR --verify --witness HOST:7000
 
-Exit codes: 0 if everything that was acknowledged is there, 1 if something is lost, 2 if nothing could be found out.")]
+Exit codes: 0 if all acknowledged writes survived, 1 if any were lost, 2 if there is no verdict.")]
 pub(crate) struct PowercutOptions {
     /// A directory on the disk to test
     #[arg(value_name = "DIR", required_unless_present = "listen")]
     dir: Option<PathBuf>,
 
-    /// The witness on another machine, which notes what the disk has acknowledged
+    /// The witness on another machine, which records the writes that the disk has acknowledged
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     witness: Option<String>,
 
-    /// Be the witness, at this address
+    /// Run as the witness, listening on this address
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address, requires = "notes",
         conflicts_with_all = ["dir", "witness", "verify"])]
     listen: Option<String>,
 
-    /// With --listen: the file for the notes. With --verify: a copy of that file, if the witness cannot be reached
+    /// With --listen: the file in which acknowledged writes are recorded. With --verify: a copy of that file, if the
+    /// witness is unreachable
     #[arg(long, value_name = "FILE", conflicts_with = "witness")]
     notes: Option<PathBuf>,
 
-    /// After the power cut: compare the disk with the notes
+    /// After the power cut: check the disk against the writes that the witness recorded
     #[arg(long)]
     verify: bool,
 
-    /// How to write, such as uring-direct/dsync or pwrite/fdatasync. With pwrite/none, a real power cut must lose something
-    /// [default: as a server would]
+    /// I/O mode, such as uring-direct/dsync or pwrite/fdatasync. With pwrite/none, a real power cut must lose some
+    /// writes [default: the mode that a server would choose]
     #[arg(long, value_name = "IO/SYNC", value_parser = parse_mode, conflicts_with_all = ["listen", "verify"])]
     pub(super) mode: Option<Mode>,
 
@@ -48,7 +49,7 @@ pub(crate) struct PowercutOptions {
     #[arg(long, value_name = "N", default_value = "4", value_parser = parse_count::<32>)]
     pub(super) depth: usize,
 
-    /// Size of the files in MiB. The newest writes that fit into them can be checked
+    /// Size of the files in MiB. Only the most recent writes that fit in them can be verified
     #[arg(long, value_name = "MIB", default_value = "64", value_parser = parse_size)]
     pub(super) size: u64,
 }
@@ -86,9 +87,9 @@ impl PowercutOptions {
             (Some(dir), _, _, Some(notes)) if self.verify => Ok(Part::Verify { dir, notes: Source::File(notes) }),
             (Some(dir), _, Some(witness), _) => Ok(Part::Write { dir, witness }),
             _ if self.verify => {
-                Err("name the witness with --witness HOST:PORT, or its notes with --notes FILE".to_owned())
+                Err("specify the witness with --witness HOST:PORT, or its notes file with --notes FILE".to_owned())
             }
-            _ => Err("name a witness on another machine with --witness HOST:PORT".to_owned()),
+            _ => Err("specify a witness on another machine with --witness HOST:PORT".to_owned()),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The files are made like segments of a server's log: filled with zeros and synced, so that a write changes nothing but its
 //! blocks. The description is written last. So a run that has one is complete.
 //!
-//! **Invariant**: what a power cut may have left is not overwritten before somebody has looked at it.
+//! **Invariant**: the state left by a power cut is not overwritten before it has been verified.
 //!
 //! **Not here**: what must be in the blocks ([`super::verdict`]).
 
@@ -91,8 +91,8 @@ impl Place {
         let name = self.0.display();
         if self.0.join(DESCRIPTION).exists() && !self.0.join(CHECKED).exists() {
             return Err(format!(
-                "{name} has a run that did not end by itself. If the power was cut, look at it first with --verify; otherwise \
-                 delete the directory"
+                "{name} contains a run that did not finish. If the power was cut, check it first with --verify; \
+                 otherwise delete the directory"
             ));
         }
         match fs::remove_dir_all(&self.0) {
@@ -119,7 +119,7 @@ impl Place {
         };
         let make = |at| {
             let path = self.file(at);
-            fill(&path).map_err(|error| format!("cannot make {}: {error}", path.display()))
+            fill(&path).map_err(|error| format!("cannot create {}: {error}", path.display()))
         };
         let made = (0..FILES).map(make).collect::<Result<_, _>>()?;
         let description = serde_json::to_vec_pretty(run).expect("a description is JSON");
@@ -136,16 +136,19 @@ impl Place {
         let name = path.display();
         let text = fs::read(&path).map_err(|error| match error.kind() {
             ErrorKind::NotFound => {
-                format!("{name} does not exist: name the directory that the run had, with its disk mounted")
+                format!("{name} does not exist: specify the directory of the run, and check that its disk is mounted")
             }
             _ => format!("cannot read {name}: {error}"),
         })?;
-        let run: Run = serde_json::from_slice(&text).map_err(|error| format!("{name} is damaged: {error}"))?;
+        let run: Run = serde_json::from_slice(&text).map_err(|error| format!("{name} is corrupt: {error}"))?;
         if run.version != VERSION {
-            return Err(format!("{name} has version {}, and this program knows version {VERSION}", run.version));
+            return Err(format!(
+                "{name} has format version {}, but this program supports version {VERSION}",
+                run.version
+            ));
         }
         if run.blocks == 0 || !run.blocks.is_multiple_of(FILES) {
-            return Err(format!("{name} is damaged: {} blocks", run.blocks));
+            return Err(format!("{name} is corrupt: invalid block count {}", run.blocks));
         }
         Ok(run)
     }
@@ -196,7 +199,7 @@ mod tests {
     fn each_write_has_its_place_and_is_found_there() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (place, run) = (Place::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20));
-        assert!(place.run().unwrap_err().contains("name the directory that the run had"));
+        assert!(place.run().unwrap_err().contains("specify the directory of the run"));
         place.clear(&RealFiles).unwrap();
         let files = place.make(&RealFiles, &run, &mode()).unwrap();
         assert_eq!((place.run().unwrap(), run.blocks, run.is_of_this_boot()), (run.clone(), 256, true));
@@ -226,7 +229,7 @@ mod tests {
         place.clear(&RealFiles).unwrap();
         assert!(place.run().is_err());
         fs::write(place.path().join(DESCRIPTION), "{}").unwrap();
-        assert!(place.run().unwrap_err().contains("is damaged"));
+        assert!(place.run().unwrap_err().contains("is corrupt"));
         place.remove();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }

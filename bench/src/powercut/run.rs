@@ -50,7 +50,7 @@ fn write_in(place: &Place, dir: &Path, witness: &str, load: Load, stop: &AtomicB
     let trial = || Trial::find(dir, place.path());
     let mode = WriteMode::choose_fastest(place.path(), io, sync, Some(BlockSize::MAX), trial)?;
     if let Some(why) = Durability::of(dir).why_lost(mode.sync) {
-        say(&format!("WARNING: {why}, so a power cut may lose something"));
+        say(&format!("WARNING: {why}, so a power cut may lose writes"));
     }
     let run = Run::new(RunId(SmallRng::from_os_rng().random()), &mode, load.bytes);
     let files = place.make(&RealFiles, &run, &mode)?;
@@ -77,8 +77,8 @@ fn write_in(place: &Place, dir: &Path, witness: &str, load: Load, stop: &AtomicB
         if noted >= READY && !is_ready {
             is_ready = true;
             say(&format!(
-                "the witness has noted {noted} writes. Pull the plug at any time, and then run: corral-bench powercut {} \
-                 --verify --witness {witness}",
+                "the witness has recorded {noted} writes. Pull the plug at any time, and then run: corral-bench \
+                 powercut {} --verify --witness {witness}",
                 dir.display()
             ));
         }

@@ -1,4 +1,4 @@
-//! Cuts the power of simulated disks: one that keeps its word, and others that lie.
+//! Cuts the power of simulated disks: one that keeps acknowledged writes, and others that lose them.
 
 use super::notes::Noted;
 use super::place::{Place, Run};
@@ -72,5 +72,5 @@ fn notes_of_another_run_are_no_verdict() {
     place.make(&corral_engine::disk::files::RealFiles, &run, &mode).unwrap();
     let noted = |run| Noted { run: RunId(run), ..Noted::default() };
     assert!(verify(&place, &run, noted(2)).unwrap_err().contains("has notes of run 0000000000000002"));
-    assert!(verify(&place, &run, noted(1)).unwrap_err().contains("has noted no write"));
+    assert!(verify(&place, &run, noted(1)).unwrap_err().contains("has recorded no write"));
 }

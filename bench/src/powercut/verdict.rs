@@ -1,10 +1,11 @@
 //! Compares what the witness has noted with what is on the disk after a power cut.
 //!
-//! The writes go round in their files, so a block shows only the last write to it. A write is *checked* if the witness has noted
-//! it, and no later one to the same block can have begun: then it must be there. An unfinished write may have left anything.
+//! The files are written as a ring, so a block holds only the last write to it. A write is *checked* if the witness has
+//! recorded it and no later write to the same block can have started: it must then be on the disk. An unfinished write may have
+//! left anything.
 //!
-//! A lost write is *out of order* if one is there that began after the lost one was acknowledged. Then the disk has not only
-//! forgotten its last moments, but left a hole before them.
+//! A lost write is *out of order* if a write that started after its acknowledgement has survived. The disk has then lost not
+//! only its most recent writes, but has left a hole before surviving ones.
 //!
 //! **Invariant**: no I/O. Notes from outside may have any numbers.
 //!
@@ -95,22 +96,22 @@ impl Verdict {
     /// The lines for the user, the verdict first. `mode` is how the run has written.
     pub(super) fn text(&self, mode: &str) -> String {
         let Verdict { noted, checked, gone, torn, disordered, first } = self;
-        let part = if checked < noted { format!("; the last ones of {noted}") } else { String::new() };
+        let part = if checked < noted { format!("; the most recent of {noted}") } else { String::new() };
         let Some(first) = first else {
             return format!(
-                "KEPT    {checked} of {checked} acknowledged writes are there ({mode}{part})\n        \
-                 One power cut proves little: cut the power several times\n"
+                "KEPT    {checked} of {checked} acknowledged writes survived ({mode}{part})\n        \
+                 One power cut proves little: repeat the test several times\n"
             );
         };
         let why = match mode.ends_with("/none") {
-            true => "nothing else was to be expected without a sync: this power cut was a real one",
+            true => "this is to be expected without a sync, and confirms that the power cut was real",
             false => {
-                "something below the program acknowledges writes before they are durable. A server here loses data"
+                "the storage stack acknowledges writes before they are durable. A server on this disk can lose data"
             }
         };
         format!(
-            "LOST    {} of {checked} acknowledged writes: {gone} are gone, {torn} are torn, {disordered} of these are out of order \
-             ({mode}{part})\n        The first lost one is number {first}: {why}\n",
+            "LOST    {} of {checked} acknowledged writes: {gone} are missing, {torn} are torn, {disordered} of these \
+             are out of order ({mode}{part})\n        The first lost write is number {first}: {why}\n",
             gone + torn
         )
     }
@@ -159,12 +160,14 @@ mod tests {
         });
         assert_eq!((hole.gone, hole.torn, hole.disordered, hole.first), (1, 2, 2, Some(8000)));
         let text = hole.text("uring-direct/dsync");
-        assert!(text.starts_with("LOST    3 of 3072 acknowledged writes: 1 are gone, 2 are torn, 2 of"), "{text}");
-        assert!(text.contains("(uring-direct/dsync; the last ones of 9000)"), "{text}");
+        assert!(text.starts_with("LOST    3 of 3072 acknowledged writes: 1 are missing, 2 are torn, 2 of"), "{text}");
+        assert!(text.contains("(uring-direct/dsync; the most recent of 9000)"), "{text}");
         assert!(
-            verdict(9, |_| None).text("pwrite/dsync").contains("9 of 9 acknowledged writes are there (pwrite/dsync)")
+            verdict(9, |_| None).text("pwrite/dsync").contains("9 of 9 acknowledged writes survived (pwrite/dsync)")
         );
-        assert!(text.contains("A server here loses data") && hole.text("pwrite/none").contains("to be expected"));
+        assert!(
+            text.contains("A server on this disk can lose data") && hole.text("pwrite/none").contains("to be expected")
+        );
     }
 
     #[test]

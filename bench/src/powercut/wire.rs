@@ -61,12 +61,12 @@ impl Message {
         let [version, kind] = [8, 12].map(|at| u32::from_be_bytes(word(bytes, at)));
         let [run, low, above] = [16, 24, 32].map(|at| u64::from_be_bytes(word(bytes, at)));
         if bytes[..8] != MAGIC {
-            return Err("this is not `corral-bench powercut`".to_owned());
+            return Err("the peer is not `corral-bench powercut`".to_owned());
         }
         if version != VERSION {
             return Err(format!(
-                "the other side has version {version} of the messages, and this one has {VERSION}; use the same corral-bench on \
-                 both machines"
+                "the peer uses protocol version {version}, but this program uses {VERSION}; use the same \
+                 corral-bench on both machines"
             ));
         }
         let kind = [Kind::Begin, Kind::Written, Kind::Ask, Kind::Noted].into_iter().find(|one| *one as u32 == kind);

@@ -1,9 +1,11 @@
-//! The witness: notes what a writer on another machine reports, and tells it, or whoever asks after the power cut.
+//! The witness: records the writes that a writer on another machine reports, and confirms them to the writer or reports them to
+//! the verification after the power cut.
 //!
-//! It serves one connection after the other. A writer whose machine has no power any more does not end its connection, so one that
-//! is silent for long counts as gone.
+//! It serves one connection at a time. A writer that has lost power does not close its connection, so connections have an idle
+//! timeout.
 //!
-//! **Invariants**: a writer hears of a note only when the file is synced. What strangers send ends their connection at most.
+//! **Invariants**: a write is confirmed to the writer only after the file is synced. Invalid input at most closes the sender's
+//! connection.
 //!
 //! **Not here**: the file ([`super::notes`]), the other side ([`super::link`]).
 
@@ -65,12 +67,12 @@ fn attend(mut stream: TcpStream, notes: &mut Notes) -> Result<String, String> {
     match first.kind {
         Kind::Ask => {
             let told = reply(&mut stream, notes.last);
-            return Ok(told.map_or_else(|error| error, |()| format!("was told the notes of run {}", notes.last.run)));
+            return Ok(told.map_or_else(|error| error, |()| format!("fetched the notes of run {}", notes.last.run)));
         }
         Kind::Begin => notes.note(Noted { run, ..Noted::default() })?,
-        Kind::Written | Kind::Noted => return Ok("has not said which run it is".to_owned()),
+        Kind::Written | Kind::Noted => return Ok("did not identify its run".to_owned()),
     }
-    say(&format!("run {run} begins"));
+    say(&format!("run {run} started"));
     let mut told = reply(&mut stream, notes.last)
         .and_then(|()| stream.set_read_timeout(Some(SILENCE)).map_err(|error| error.to_string()));
     let end = loop {
@@ -84,12 +86,12 @@ fn attend(mut stream: TcpStream, notes: &mut Notes) -> Result<String, String> {
                 notes.note(Noted { run, writes })?;
                 told = reply(&mut stream, notes.last);
             }
-            Ok(Some(other)) => break format!("has sent what makes no sense: {other:?}"),
-            Ok(None) => break "the connection has ended".to_owned(),
+            Ok(Some(other)) => break format!("sent an unexpected message: {other:?}"),
+            Ok(None) => break "the connection was closed".to_owned(),
             Err(error) => break why(&error),
         }
     };
-    Ok(format!("run {run} is over after {} writes: {end}", notes.last.writes.count()))
+    Ok(format!("run {run} ended after {} writes: {end}", notes.last.writes.count()))
 }
 
 fn reply(stream: &mut TcpStream, Noted { run, writes }: Noted) -> Result<(), String> {
@@ -98,7 +100,7 @@ fn reply(stream: &mut TcpStream, Noted { run, writes }: Noted) -> Result<(), Str
 
 fn why(error: &io::Error) -> String {
     match error.kind() {
-        ErrorKind::WouldBlock | ErrorKind::TimedOut => "silent for too long".to_owned(),
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => "the connection timed out".to_owned(),
         _ => error.to_string(),
     }
 }

@@ -76,7 +76,7 @@ impl<D: Disk> Writer<D> {
     /// One line: the disk has not acknowledged all of them.
     pub(super) fn noted(&mut self, writes: Acknowledged) -> Result<(), String> {
         if !writes.is_within(self.acknowledged) {
-            return Err("the witness has noted writes that were never made; start it again".to_owned());
+            return Err("the witness has recorded writes that were never made; restart it".to_owned());
         }
         self.noted = writes;
         Ok(())

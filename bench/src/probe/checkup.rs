@@ -1,6 +1,6 @@
 //! The measurements that [`crate::doctor`] needs: a quick probe, and a commit after a pause.
 //!
-//! **Not here**: what the figures say about the machine.
+//! **Not here**: interpreting the results.
 
 use super::figures::{Figures, Floor, Repeats};
 use super::files::Files;

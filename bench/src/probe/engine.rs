@@ -25,7 +25,7 @@ const WARM_UP: i64 = 4;
 /// Commits through a log in a new directory inside `parent` for about `time`, in this mode.
 pub(crate) fn measure(parent: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> Result<Sample, String> {
     let dir = parent.join("engine");
-    fs::create_dir(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
+    fs::create_dir(&dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
     let sample = commits(&dir, mode, time, stop);
     let removed = fs::remove_dir_all(&dir).map_err(|error| format!("cannot remove {}: {error}", dir.display()));
     sample.and_then(|sample| removed.map(|()| sample))
@@ -51,7 +51,7 @@ fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> R
         // The log prepares one segment ahead, which would slow the commits down. A message says when one is ready.
         while prepared <= log.counters().segments {
             log.prepare_now();
-            ready.recv().map_err(|_| "the thread that prepares log segments has ended")?;
+            ready.recv().map_err(|_| "the thread that preallocates log segments has exited")?;
             log.submit(Duration::ZERO, |_| ()).map_err(text)?;
             if let Some(shortage) = log.shortage() {
                 return Err(shortage.error.to_string());

@@ -1,4 +1,4 @@
-//! Reduces the repeats of each cell to figures, and finds the best mode.
+//! Reduces the repetitions of each cell to summary statistics, and finds the best mode.
 //!
 //! **Invariants**: every repeat has the same weight. Percentiles are missing if there were too few commits. Modes are
 //! compared only if they were measured in the same rounds, and no mode is preferred. Times are in µs.

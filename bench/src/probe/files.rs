@@ -215,7 +215,7 @@ impl<'a> Files<'a> {
 
 /// Creates an empty file.
 fn make(path: &Path) -> Result<File, String> {
-    let file = File::create(path).map_err(said("making the file"))?;
+    let file = File::create(path).map_err(said("creating the file"))?;
     in_place::prefer(&file);
     Ok(file)
 }

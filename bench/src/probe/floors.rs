@@ -1,6 +1,6 @@
 //! Which of several disks has the lowest floor: `corral-bench probe DIR DIR…`, and a line of the verdict of `disks`.
 //!
-//! **Invariants**: the disks take turns, and are compared round by round. What is not durable is not compared.
+//! **Invariants**: the disks are measured alternately and compared within rounds. Volatile storage is not compared.
 //!
 //! **Not here**: one round on one disk ([`FloorRounds`]).
 
@@ -52,17 +52,17 @@ pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
     let (slower, equal): (Vec<_>, Vec<_>) = others.iter().partition(|floor| floor.to_fastest.is_slower());
     let equal: Vec<String> = equal.iter().map(|floor| floor.dir.display().to_string()).collect();
     let mut text = match (&equal[..], &slower[..]) {
-        (_, []) => format!("the rounds cannot tell the disks apart; {dir} makes 4 KiB durable in {p50_us:.1} us"),
+        (_, []) => format!("the disks are not significantly different; {dir} makes 4 KiB durable in {p50_us:.1} us"),
         ([], _) => format!("{dir} is the fastest disk: it makes 4 KiB durable in {p50_us:.1} us"),
         _ => format!(
-            "{dir} makes 4 KiB durable in {p50_us:.1} us, and the rounds cannot tell it from {}",
+            "{dir} makes 4 KiB durable in {p50_us:.1} us, which is not significantly different from {}",
             equal.join(", ")
         ),
     };
     for DiskFloor { dir, p50_us, to_fastest } in slower {
         let _ = write!(
             text,
-            "; {} takes {p50_us:.1} us (round by round {:.2} times as long)",
+            "; {} takes {p50_us:.1} us ({:.2} times as long, paired by round)",
             dir.display(),
             to_fastest.ratio
         );
@@ -76,7 +76,7 @@ pub(crate) fn shared_disks<'a>(dirs: impl Iterator<Item = (&'a Path, &'a str)>) 
     dirs.for_each(|(dir, device)| devices.entry(device).or_default().push(dir.to_string_lossy()));
     let shared = devices.into_iter().filter(|(_, dirs)| dirs.len() > 1).map(|(device, dirs)| {
         let dirs = dirs.join(" and ");
-        format!("the directories {dirs} are on the same disk, {device}: a comparison needs each disk to be mounted")
+        format!("the directories {dirs} are on the same disk, {device}: check that each disk to compare is mounted")
     });
     shared.collect()
 }
@@ -125,7 +125,7 @@ impl Report {
             Some(Place { dir: as_text(dir), storage: FileSystem::of(dir), floor: rounds.floor()?.0, why_volatile })
         };
         let places: Option<Vec<Place>> = dirs.iter().zip(&measured).map(place).collect();
-        let places = places.ok_or("interrupted before everything was measured once")?;
+        let places = places.ok_or("interrupted before the first round was complete")?;
         let durable = places.iter().filter(|place| place.why_volatile.is_none());
         let floors = compare(&durable.map(|place| (&*place.dir, &place.floor)).collect::<Vec<_>>());
         let environment = Machine::look().with_logs_in(dirs.iter().map(PathBuf::as_path));
@@ -136,7 +136,7 @@ impl Report {
     pub(super) fn table(&self) -> String {
         let line =
             |[p50, p99, ratio, mode, dir]: [&str; 5]| format!("{p50:>9} {p99:>9}  {ratio:<18} {mode:<23} {dir}\n");
-        let mut out = line(["p50 us", "p99 us", "x fastest (95 %)", "mode", "4 KiB, durable, in"]);
+        let mut out = line(["p50 us", "p99 us", "vs best (95% CI)", "mode", "directory (durable 4 KiB appends)"]);
         for Place { dir, floor, .. } in &self.places {
             let slower = self.floors.iter().skip(1).find(|it| it.dir == *dir);
             let ratio = slower.map_or(String::new(), |it| it.to_fastest.with_interval('-'));
@@ -157,7 +157,7 @@ impl Report {
         for Place { dir, why_volatile, .. } in &self.places {
             lines.extend(why_volatile.iter().map(|why| format!("nothing in {} is durable: {why}", dir.display())));
         }
-        lines.extend(self.interrupted.then(|| "interrupted, so there are fewer rounds".to_owned()));
+        lines.extend(self.interrupted.then(|| "interrupted, so the results are based on fewer rounds".to_owned()));
         lines
     }
 }
@@ -175,11 +175,11 @@ mod tests {
             [times, [75.0, 78.0, 155.0, 72.0, 77.0, 72.0, 75.0, 76.0], times.map(|us| us * 2.0)].map(floor);
         let all = [("slow", &slow), ("fast", &fast), ("equal", &equal)].map(|(dir, floor)| (Path::new(dir), floor));
         let said = |floors| verdict(&compare(floors)).unwrap_or_default();
-        let slower = "slow takes 148.0 us (round by round 2.00 times as long)";
+        let slower = "slow takes 148.0 us (2.00 times as long, paired by round)";
         assert_eq!(said(&all[..2]), format!("fast is the fastest disk: it makes 4 KiB durable in 74.0 us; {slower}"));
-        let both = "fast makes 4 KiB durable in 74.0 us, and the rounds cannot tell it from equal";
+        let both = "fast makes 4 KiB durable in 74.0 us, which is not significantly different from equal";
         assert_eq!(said(&all), format!("{both}; {slower}"));
-        assert!(said(&all[1..]).starts_with("the rounds cannot tell the disks apart"));
+        assert!(said(&all[1..]).starts_with("the disks are not significantly different"));
         assert_eq!(said(&all[..1]), "");
     }
 }

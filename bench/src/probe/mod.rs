@@ -1,6 +1,6 @@
-//! `corral-bench probe DIR`: measures what the disk of a directory can do. Other measurements are compared
-//! with this floor. Three kinds of the command have rooms of their own: `floors` compares several disks, `programs` asks whether
-//! the disk is fast enough for the log of another program, and `hosts` measures the way to another host.
+//! `corral-bench probe DIR`: measures the baseline latency (the *floor*) of a directory's disk, with which other measurements
+//! are compared. Three variants of the command have their own modules: `floors` compares several disks, `programs` checks
+//! whether the disk is fast enough for another program's log, and `hosts` measures the network path to another host.
 //!
 //! It reports the file system and the devices of the directory. Then it appends to files in every mode in
 //! which a server can write its log, through the same code, and names the best mode.
@@ -66,7 +66,7 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
     }
     let dirs = options.dirs()?;
     if IS_DEBUG {
-        say("WARNING: this is a debug build, its figures are meaningless (use cargo build --release)");
+        say("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
     // The next two have five rounds.
     let (round, json) = (Duration::from_millis(if options.quick { 200 } else { 1_000 }), options.json.as_deref());
@@ -190,7 +190,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     drop(files);
     bar.finish_and_clear();
     if first.rounds == 0 || results.rounds == 0 {
-        return Err("interrupted before everything was measured once".into());
+        return Err("interrupted before the first round was complete".into());
     }
     let between: Vec<_> = results.cells().into_iter().filter(|(cell, _)| finalists.contains(cell)).collect();
     let (best, ratios) = best(&between).ok_or_else(|| why_no_floor(&first, dir))?;

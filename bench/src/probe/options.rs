@@ -15,18 +15,19 @@ use std::time::Duration;
                       corral-bench probe --for PROGRAM [OPTIONS] DIR\n       \
                       corral-bench probe --listen [HOST:PORT]\n       \
                       corral-bench probe --to HOST[:PORT] [OPTIONS]",
-    after_help = "The probe writes to a new directory inside DIR and removes it at the end. Nothing else should use the \
-                  disk meanwhile: other load changes the figures.\n\n\
-                  Exit codes: 0 if it measured something, 1 if not, 2 for invalid options. With --for: 0 if the disk is good \
-                  enough for the program, 1 if it is not, 2 if there is no verdict."
+    after_help = "The probe writes to a new directory inside DIR and removes it at the end. The disk should otherwise \
+                  be idle, because other load distorts the results.\n\n\
+                  Exit codes: 0 if something was measured, 1 if not, 2 for invalid options. With --for: 0 if the disk \
+                  is suitable for the program, 1 if it is not, 2 if there is no verdict."
 )]
 pub(crate) struct ProbeOptions {
-    /// Directory on the disk, such as a server's dataLogDir. Of several ones, only the floors are measured, in turn, and compared
+    /// A directory on the disk to measure, such as a server's dataLogDir. With several directories, only their floors
+    /// (the latency of a durable 4 KiB append) are measured and compared
     #[arg(value_name = "DIR", required_unless_present_any = ["to", "listen"])]
     pub dirs: Vec<PathBuf>,
 
-    /// Measure only the most important cells, in about five seconds for each directory. With --for and --to: measure for one
-    /// second instead of five
+    /// Measure only the most important configurations, in about five seconds per directory. With --for and --to:
+    /// measure for one second instead of five
     #[arg(long, conflicts_with = "full")]
     pub quick: bool,
 
@@ -34,12 +35,12 @@ pub(crate) struct ProbeOptions {
     #[arg(long)]
     pub full: bool,
 
-    /// Say whether the disk is fast enough for the log of this program. It is written as the program does it, and compared
-    /// with what the program says about itself
+    /// Check whether the disk is fast enough for this program's log. The probe imitates the program's write pattern and
+    /// compares the p99 latency with a limit from its documentation or defaults
     #[arg(long = "for", value_name = "PROGRAM", value_enum, conflicts_with = "full")]
     pub program: Option<Program>,
 
-    /// With --for: the time that 99 % of the changes must not exceed, instead of the program's own limit
+    /// With --for: the limit for the p99 latency, instead of the program's own
     #[arg(long, value_name = "TIME", requires = "program", value_parser = parse_duration)]
     pub p99: Option<Duration>,
 
@@ -47,12 +48,12 @@ pub(crate) struct ProbeOptions {
     #[arg(long, value_name = "HOST[:PORT]", value_parser = parse_address, conflicts_with_all = ["dirs", "full", "program", "listen"])]
     pub to: Option<String>,
 
-    /// Answer `corral-bench probe --to` of other hosts, until it is interrupted [default: port 2889 of all addresses]
+    /// Listen for `corral-bench probe --to` from other hosts until interrupted [default: port 2889 on all addresses]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "0.0.0.0", value_parser = parse_address,
         conflicts_with_all = ["dirs", "quick", "full", "program", "seed", "json"])]
     pub listen: Option<String>,
 
-    /// Seed for the order of the measurements. The report names it [default: random]
+    /// Seed for the order of the measurements. It is shown in the report [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 

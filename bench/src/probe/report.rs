@@ -3,7 +3,7 @@
 //! **Invariants**: scripts rely on the names in the JSON. Every cell of the plan is in `cells` or `refused`,
 //! unless the run was interrupted. A field that released versions did not write has a default, so that their reports open.
 //!
-//! **Not here**: measuring; the interpretation of the figures ([`super::verdict`]).
+//! **Not here**: measuring; interpreting the results ([`super::verdict`]).
 
 use super::figures::{self, Figures, Floor, Measured};
 use super::plan::{Cell, STATES, State, size_name};
@@ -73,7 +73,11 @@ impl Refused {
     pub(crate) fn new(cell: &Cell, why: &str, device: Option<&BlockDevice>) -> Refused {
         let block = device.and_then(|device| device.logical_block_bytes).unwrap_or(0);
         let is_below = cell.io == LogIo::UringDirect && (cell.bytes as u64) < block;
-        let why = if is_below { format!("less than the device's block of {block} B ({why})") } else { why.to_owned() };
+        let why = if is_below {
+            format!("smaller than the device's block size of {block} B ({why})")
+        } else {
+            why.to_owned()
+        };
         Refused { cell: CellName::of(cell), why }
     }
 }
@@ -201,7 +205,7 @@ impl Report {
 
     fn put_head(&self, out: &mut String) {
         if self.environment.build_profile == "debug" {
-            line(out, "WARNING", "this is a debug build, its figures are meaningless: use cargo build --release");
+            line(out, "WARNING", "this is a debug build, so the results are meaningless: use cargo build --release");
         }
         if self.interrupted {
             line(out, "WARNING", "interrupted: some cells are missing or were measured too few times");
@@ -212,7 +216,7 @@ impl Report {
             }
             if fs.is_served() {
                 let text = format!(
-                    "{} is on {}: the figures depend on its server, not on a device of this host",
+                    "{} is on {}: the results depend on the file server, not on a local device",
                     fs.dir, fs.kind
                 );
                 line(out, "WARNING", &text);
@@ -237,7 +241,8 @@ impl Report {
             out,
             "measured",
             &format!(
-                "{cells} cells {rounds} times, the fastest {last} times more, {ms} ms each; files of {mib} MiB; seed {}",
+                "{cells} cells in {rounds} rounds, the fastest in {last} more, {ms} ms each; files of {mib} MiB; \
+                 seed {}",
                 p.seed
             ),
         );
@@ -246,7 +251,7 @@ impl Report {
     /// One size: the p50 of each mode, with one column per state of the file.
     fn put_states(&self, out: &mut String, bytes: usize) {
         let baseline = find(&self.cells, Cell::baseline(bytes));
-        let ratios = if baseline.is_some() { " (x that of pwrite/fdatasync on a growing file)" } else { "" };
+        let ratios = if baseline.is_some() { " (ratio to pwrite/fdatasync on a growing file)" } else { "" };
         writeln!(out, "\n{}, one at a time: p50 us{ratios}", size_name(bytes)).expect("a string grows");
         let width = self.cells.iter().map(|one| name_of(&one.cell).len()).max().unwrap_or(0);
         write!(out, "{:<width$}", "").expect("a string grows");
@@ -345,7 +350,7 @@ impl Report {
             }
         }
         if !reasons.is_empty() {
-            out.push_str("\nnot possible here\n");
+            out.push_str("\nnot supported here\n");
         }
         for (why, cells) in reasons {
             writeln!(out, "  {why}: {}", cells.join(", ")).expect("a string grows");
@@ -514,7 +519,8 @@ mod tests {
             "uring-direct/none (unsafe)                -                -      50.0 (0.25)                -\n",
             "\n* uring-direct/dsync, zeroed file",
             "uring-direct/dsync, 4 KiB, zeroed, 8 in flight",
-            "  less than the device's block of 4096 B (writing: Invalid argument (os error 22)): uring-direct/dsync 512 B, \
+            "  smaller than the device's block size of 4096 B (writing: Invalid argument (os error 22)): \
+             uring-direct/dsync 512 B, \
              uring-direct/none 512 B\n",
             "write only 50.0 us",
             "best mode  this one\n",

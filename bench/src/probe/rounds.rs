@@ -3,7 +3,7 @@
 //! **Invariants**: a round that is interrupted leaves no results, so all items have the same number of repeats. An item
 //! that was refused once is not tried again, and has no results: it did not work.
 //!
-//! **Not here**: what to measure ([`super::plan`]), and what the results say ([`super::figures`]).
+//! **Not here**: what to measure ([`super::plan`]), and summarizing the results ([`super::figures`]).
 
 use super::distribution::Distribution;
 use super::figures::{Figures, Measured, Repeats, Sample};

@@ -1,6 +1,6 @@
-//! Interprets the figures of a probe in a few lines: the best mode, the floor, and the cost of the flush.
+//! Summarizes the results of a probe in a few lines: the best mode, the floor, and the cost of a flush.
 //!
-//! **Invariants**: no I/O. A line appears only if its figures were measured.
+//! **Invariants**: no I/O. A line appears only if its values were measured.
 //!
 //! **Not here**: the table ([`super::report`]).
 
@@ -59,7 +59,7 @@ impl Facts<'_> {
         let mut lines = Vec::new();
         if let Some(why) = self.why_volatile {
             let text =
-                format!("{why}: a power loss deletes synced data, and THESE ARE NOT THE FIGURES OF A DURABLE DISK");
+                format!("{why}: a power loss deletes synced data, so THESE RESULTS DO NOT DESCRIBE A DURABLE DISK");
             lines.push(("VOLATILE", text));
         }
         let Cell { io, sync, state, .. } = best.cell;
@@ -91,7 +91,8 @@ impl Facts<'_> {
             lines.push((
                 "noise",
                 format!(
-                "the floor's repeats lie between {low:.1} and {high:.1} us: something else used the machine (load average before: {})",
+                "the floor varied between {low:.1} and {high:.1} us across rounds: the machine had other load (load \
+                 average before: {})",
                 self.load_average
             ),
             ));
@@ -107,7 +108,7 @@ impl Facts<'_> {
             return format!("auto picks {}", self.auto);
         };
         let interval = ratio.interval.map_or(String::new(), |(low, high)| format!(", {low:.2} to {high:.2}"));
-        let same = if ratio.is_slower() { "" } else { ", which these rounds cannot tell from the best" };
+        let same = if ratio.is_slower() { "" } else { ", which is not significantly different from the best" };
         format!("auto picks {} (x{:.2}{interval}){same}", self.auto, ratio.ratio)
     }
 
@@ -140,7 +141,7 @@ impl Facts<'_> {
         let to = |state| ratio(self.survey, cell(state), cell(State::Grow));
         let (prealloc, zeroed) = (to(State::Prealloc)?, to(State::Zeroed)?);
         let fallocate = if prealloc < 0.95 { "fallocate" } else { "fallocate (does not help)" };
-        Some(format!("compared with a growing file: {fallocate} x{prealloc:.2}, blocks written before x{zeroed:.2}"))
+        Some(format!("compared with a growing file: {fallocate} x{prealloc:.2}, zero-filled x{zeroed:.2}"))
     }
 }
 
@@ -212,7 +213,7 @@ mod tests {
             "engine: a commit of the server's log: p50 52.0 us (x0.52), p99 104.0 us\n",
             "target: floor + echo = 100.0 + 52.0 = 152.0 us",
             "flush: a flush takes 52.0 us\n",
-            "files: compared with a growing file: fallocate (does not help) x1.20, blocks written before x0.53\n",
+            "files: compared with a growing file: fallocate (does not help) x1.20, zero-filled x0.53\n",
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
@@ -244,7 +245,7 @@ mod tests {
             text(&Facts { auto: "pwrite/fdatasync", ratios, ..facts(&cells, &flush, &device) })
         };
         let text = say(&ratio((1.2, 1.8)));
-        assert!(say(&ratio((0.9, 1.8))).contains("(x1.50, 0.90 to 1.80), which these rounds cannot tell"));
+        assert!(say(&ratio((0.9, 1.8))).contains("(x1.50, 0.90 to 1.80), which is not significantly different"));
         for part in [
             "auto picks pwrite/fdatasync (x1.50, 1.20 to 1.80)\n",
             "between 90.0 and 300.0 us",

@@ -1,5 +1,5 @@
-//! Says where a wait came from, as far as the machine knows: the disk, a queue before it, other programs on it, or a
-//! processor that was missing.
+//! Attributes a stall to its origin, as far as the kernel's counters allow: the disk, its queue, other programs that write to
+//! it, CPU contention or CPU steal.
 //!
 //! ```text
 //! counters ─ watch ─ record ─ origin
@@ -44,7 +44,7 @@ impl fmt::Display for Origin {
             Origin::Queue => "queue",
             Origin::Neighbour => "neighbour",
             Origin::Scheduler => "scheduler",
-            Origin::Stolen => "stolen core",
+            Origin::Stolen => "CPU steal",
             Origin::Unknown => "unknown",
         })
     }

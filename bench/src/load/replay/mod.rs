@@ -1,7 +1,7 @@
 //! A captured file as the source of a load: what each connection asks for, and when.
 //!
-//! Each session gets a connection of its own for as long as it lasted. Then a later session can have that
-//! connection's place, so there are as many connections as there were at the same time.
+//! Each session has its own connection for its recorded lifetime. A later session can then reuse that connection's slot, so the
+//! number of connections equals the peak number of concurrent sessions.
 //!
 //! **Invariants**: the requests of a session keep their order. Nothing is sent that could lock out clients or
 //! change an ensemble.
@@ -84,7 +84,7 @@ impl Recording {
         let mut reader = Reader::default();
         let cut = record::read(file, |record| reader.add(record))?;
         let recording = reader.finish(file.display().to_string(), speed, cut);
-        recording.ok_or_else(|| format!("{} has no requests that can be played", file.display()))
+        recording.ok_or_else(|| format!("{} contains no requests that can be replayed", file.display()))
     }
 }
 

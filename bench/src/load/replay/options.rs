@@ -19,17 +19,17 @@ const LENGTH_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-The requests start at their recorded times, however fast the servers reply, with as many connections and in the same \
-order on each. All paths are below a node of this run. Nodes that existed before the capture are created first. \
-Latency counts from the moment when a request was due. The exit codes are those of `load`.
+Requests are sent at their recorded times, regardless of how fast the servers reply, with the same number of \
+connections and in the same order on each. All paths are placed below a node of this run. Nodes that existed before \
+the capture are created first. Latency is measured from the time a request was due. The exit codes are those of `load`.
 
-Versions always match. Sequential nodes are created by the names that they had. Authentication, changes of the ensemble \
-and the renewal of watches are not played; the report counts them.")]
+Version checks always succeed. Sequential nodes are created with their recorded names. Authentication, ensemble \
+reconfiguration and watch re-registration are not replayed; the report counts them.")]
 pub(crate) struct ReplayOptions {
-    /// A file of `corral-bench capture`
+    /// A file written by `corral-bench capture`
     pub file: PathBuf,
 
-    /// Play it so many times as fast
+    /// Speed factor: 2 replays the file twice as fast
     #[arg(long, value_name = "FACTOR", default_value = "1", value_parser = parse_rate)]
     pub speed: f64,
 
@@ -47,10 +47,13 @@ impl ReplayOptions {
         let recording = Recording::read(&self.file, self.speed)?;
         let (file, facts) = (self.file.display(), &recording.facts);
         if let Some(cut) = recording.cut {
-            say(&format!("{file} is cut off at byte {}: its {} whole records are played", cut.offset, cut.lines));
+            say(&format!("{file} is truncated at byte {}: replaying its {} complete records", cut.offset, cut.lines));
         }
         if facts.missing > 0 {
-            say(&format!("{file} lacks {} records, because the disk was too slow for them", facts.missing));
+            say(&format!(
+                "{file} is missing {} records, because the disk was too slow during the capture",
+                facts.missing
+            ));
         }
         // The last request is due before the end, and so is its reply.
         let duration = Duration::from_nanos(recording.length_ns) + LAST_REPLY;

@@ -228,7 +228,7 @@ pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Opti
     let first = text::decode(&line);
     let first = first.trim_start();
     if first.starts_with(NAME) && line.contains(&b'\r') && !line.contains(&b'\n') {
-        return unreadable("has the line ends of old Macs");
+        return unreadable("has the line ends of classic Mac OS (CR)");
     }
     match first.strip_prefix(NAME).and_then(|rest| rest.strip_suffix('\n')) {
         Some(version) if version == VERSION.to_string() => {}
@@ -238,7 +238,7 @@ pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Opti
                 "{file} has version {version} of the capture format; this corral-bench reads version {VERSION}"
             ));
         }
-        None => return Err(format!("{} is not a file of corral-bench capture", file.display())),
+        None => return Err(format!("{} was not written by corral-bench capture", file.display())),
     }
     at += line.len() as u64;
     let mut end = Cut { lines: 0, offset: at };
@@ -335,7 +335,9 @@ mod tests {
             match count(saved) {
                 Ok(read) => assert!(read == (1, None) && !is_wide && !is_old, "{read:?}"),
                 Err(why) if is_wide => assert!(why.contains("capture is UTF-16: save it as UTF-8"), "{why}"),
-                Err(why) => assert!(is_old && why.contains("has the line ends of old Macs: save it"), "{why}"),
+                Err(why) => {
+                    assert!(is_old && why.contains("has the line ends of classic Mac OS (CR): save it"), "{why}")
+                }
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The longest stalls of a load, each with where it came from.
+//! The longest stalls of a load, each with its cause.
 //!
 //! **Not here**: telling stalls apart ([`crate::load::stalls`]), and finding their origin ([`crate::host::origin`]).
 
@@ -86,13 +86,13 @@ pub(crate) fn table(stalls: &[LongStall]) -> String {
     }
     let mut row = |name: &str, cells: [&str; 8]| {
         write!(out, "{name:<17}").expect("a string grows");
-        for (cell, width) in cells.iter().zip([9, 11, 9, 9, 10, 9, 9, 9]) {
+        for (cell, width) in cells.iter().zip([9, 11, 9, 9, 10, 9, 9, 15]) {
             write!(out, " {cell:>width$}").expect("a string grows");
         }
         out.truncate(out.trim_end_matches(' ').len());
         out.push('\n');
     };
-    let head = ["at s", "origin", "disk busy", "requests", "others KiB", "core wait", "stolen", "beside"];
+    let head = ["at s", "origin", "disk busy", "requests", "others KiB", "core wait", "CPU steal", "background work"];
     row("longest stalls ms", head);
     for LongStall { at_s, ms, origin, counts, beside } in stalls.iter().take(SHOWN) {
         let Counts { disk_busy_ms, requests_ms, others_kib, core_wait_ms, stolen_ms, .. } = counts;

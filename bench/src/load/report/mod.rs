@@ -403,12 +403,11 @@ impl Report {
     fn find_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.environment.machine.build_profile == "debug" {
-            warnings.push("this is a debug build, its figures are meaningless: use cargo build --release".into());
+            warnings.push("this is a debug build, so the results are meaningless: use cargo build --release".into());
         }
         let volatile = self.environment.disk.as_ref().and_then(|disk| disk.durability.volatile.as_ref());
         if let Some((storage, why)) = self.environment.storage.as_ref().zip(volatile) {
-            warnings
-                .push(format!("{}: {why}. NOTHING WAS DURABLE, these are not the latencies of a disk", storage.dir));
+            warnings.push(format!("{}: {why}. NOTHING WAS DURABLE, so these are not disk latencies", storage.dir));
         }
         warnings.extend(verdict::shared_cores(self));
         warnings.extend(self.stalls.words(self.seconds));

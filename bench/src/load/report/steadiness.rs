@@ -1,7 +1,7 @@
-//! Whether the latency stayed the same while a load was measured.
+//! Checks whether the latency was in a steady state during the measurement.
 //!
-//! Disks change under load: a fast cache fills up, flash is tidied up, a journal is written back. Then the figures of
-//! the whole run belong to none of its parts.
+//! Disks change behaviour under load: a fast cache fills up, flash is garbage-collected, a journal is written back. The results
+//! of the whole run then describe none of its phases.
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
@@ -51,10 +51,10 @@ impl Steadiness {
         let Steadiness { from_s, change } = self;
         let change = (*change)?;
         let advice = match change {
-            change if change < 1.0 => format!("--warmup {}s leaves the beginning out", from_s.ceil()),
-            _ => "a longer run shows how slow it becomes".to_owned(),
+            change if change < 1.0 => format!("use --warmup {}s to exclude the initial phase", from_s.ceil()),
+            _ => "a longer run will show how far it degrades".to_owned(),
         };
-        Some(format!("from second {from_s} on, a request took {change} times as long as before: {advice}"))
+        Some(format!("from {from_s} s on, latency was {change} times its earlier level: {advice}"))
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
         assert!(cliff.words().unwrap().contains("a longer run"));
         let warm_up = of([300.0, 290.0, 280.0, 310.0, 150.0, 152.0, 149.0, 150.0, 151.0, 150.0]).unwrap();
         assert_eq!((warm_up.from_s, warm_up.change), (4.0, Some(0.51)));
-        assert!(warm_up.words().unwrap().ends_with("--warmup 4s leaves the beginning out"));
+        assert!(warm_up.words().unwrap().ends_with("--warmup 4s to exclude the initial phase"));
     }
 
     #[test]

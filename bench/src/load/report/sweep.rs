@@ -41,8 +41,8 @@ impl Point {
     /// The point as one line.
     pub(crate) fn line(&self) -> String {
         let Latency { p50, p99, .. } = self.latency_us;
-        let verdict = if self.held { "holds" } else { "breaks" };
-        format!("{} a second: p50 {} us, p99 {} us: {verdict}", rate(self.asked_per_s), cell(p50, 0), cell(p99, 0))
+        let verdict = if self.held { "pass" } else { "fail" };
+        format!("{} requests/s: p50 {} us, p99 {} us: {verdict}", rate(self.asked_per_s), cell(p50, 0), cell(p99, 0))
     }
 }
 
@@ -102,13 +102,13 @@ impl SweepReport {
         let within = format!("p99 <= {} us", grouped(self.p99_bound_us, 0));
         match (self.sustained_per_s, self.broken_per_s) {
             (Some(low), _) if self.generator_was_limit => {
-                format!("sustains {} {what} requests a second at {within}, and perhaps more", rate(low))
+                format!("sustains {} {what} requests/s at {within}, and possibly more", rate(low))
             }
             (Some(low), Some(high)) => {
-                format!("sustains {} {what} requests a second at {within}, and less than {}", rate(low), rate(high))
+                format!("sustains {} {what} requests/s at {within}, but not {}", rate(low), rate(high))
             }
-            (Some(low), None) => format!("sustains at least {} {what} requests a second at {within}", rate(low)),
-            (None, _) => format!("no tried rate of {what} requests had {within}"),
+            (Some(low), None) => format!("sustains at least {} {what} requests/s at {within}", rate(low)),
+            (None, _) => format!("no tested rate of {what} requests achieved {within}"),
         }
     }
 
@@ -125,29 +125,30 @@ impl SweepReport {
             cells.iter().for_each(|cell| write!(out, "{cell:>12}").expect("a string grows"));
             out.push('\n');
         };
-        row(["asked/s", "achieved/s", "p50 us", "p99 us", "p99.9 us", "max us", "errors", ""]);
+        row(["target/s", "achieved/s", "p50 us", "p99 us", "p99.9 us", "max us", "errors", ""]);
         let mut points: Vec<&Point> = self.points.iter().collect();
         points.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
         for point in points {
             let Latency { p50, p99, p99_9, max, .. } = point.latency_us;
             let [p50, p99, p99_9, max] = [p50, p99, p99_9, max].map(|figure| cell(figure, 0));
             let (asked, ops, errors) = (rate(point.asked_per_s), rate(point.ops_per_s), point.errors.to_string());
-            row([&asked, &ops, &p50, &p99, &p99_9, &max, &errors, if point.held { "holds" } else { "breaks" }]);
+            row([&asked, &ops, &p50, &p99, &p99_9, &max, &errors, if point.held { "pass" } else { "fail" }]);
         }
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
         if self.interrupted {
-            line("\nINTERRUPTED: the search had not ended");
+            line("\nINTERRUPTED: the search did not finish");
         }
         if self.generator_was_limit {
             line(
-                "\nNOT VALID: where the bound broke, the load generator was the limit, so this need not be the highest rate",
+                "\nNOT VALID: the load generator was the bottleneck at the failing rate, so the server may sustain \
+                 more",
             );
         }
         line(&format!("\n{}", self.verdict()));
         if self.is_short() {
             line(
-                "these loads ended before the server changed to another segment of its log, and slow writes come with that: a \
-                 longer --duration may find a lower rate",
+                "the runs at this rate included no segment rollover, which raises tail latency: a longer --duration \
+                 may find a lower rate",
             );
         }
         out

@@ -1,4 +1,4 @@
-//! The report of a load for people.
+//! The terminal report of a load.
 
 use super::latency::Latency;
 use super::long_stalls;
@@ -23,8 +23,7 @@ impl Report {
             line(if problem.kind.is_failure() { "FAILED" } else { "NOT VALID" }, &problem.why);
         }
         if self.interrupted {
-            let text =
-                format!("after {:.1} of {:.1} s; the figures are those of this time", self.seconds, p.duration_s);
+            let text = format!("after {:.1} of {:.1} s; the results cover only that time", self.seconds, p.duration_s);
             line("INTERRUPTED", &text);
         }
         for warning in &self.warnings {
@@ -35,25 +34,25 @@ impl Report {
             (_, Some(size)) => format!("{} ({size} writes each)", p.workload),
             _ => p.workload.clone(),
         };
-        let choice = if p.distribution == "zipf" { ", few of them popular (zipf)" } else { "" };
+        let choice = if p.distribution == "zipf" { ", skewed (zipf)" } else { "" };
         let keys = if p.keys > 0 { format!(", {} keys{choice}", p.keys) } else { String::new() };
         line("workload", &format!("{what}, values of {} bytes{keys}", p.value_size));
         let pace = match (p.rate, &p.arrivals) {
             (Some(asked), Some(arrivals)) => format!(
-                "open loop, {} requests a second ({arrivals}), at most {} in flight on each",
+                "open loop, {} requests/s ({arrivals}), at most {} in flight on each",
                 rate(asked),
                 p.outstanding
             ),
-            (Some(mean), None) => format!("open loop, {} requests a second, at their recorded times", rate(mean)),
+            (Some(mean), None) => format!("open loop, {} requests/s, at their recorded times", rate(mean)),
             _ => format!("closed loop, always {} in flight on each", p.outstanding),
         };
         line("load", &format!("{}, {pace}", counted(p.connections, "connection", "connections")));
         if let Some(recording) = &p.replay {
             let speed =
                 if recording.speed == 1.0 { String::new() } else { format!(", {} times as fast", recording.speed) };
-            line("recording", &format!("{} requests of {}{speed}", recording.requests, recording.file));
+            line("recording", &format!("{} requests from {}{speed}", recording.requests, recording.file));
             if !recording.left_out.is_empty() {
-                line("not played", &counts(&recording.left_out));
+                line("skipped", &counts(&recording.left_out));
             }
         }
         for server in &self.servers {
@@ -62,7 +61,7 @@ impl Report {
                 write!(text, ", {part}").expect("a string grows");
             }
             if self.environment.embedded {
-                text += ", started for this run (--hosts names yours)";
+                text += ", started for this run (use --hosts for your own)";
             }
             line("server", &text);
         }
@@ -104,7 +103,7 @@ impl Report {
                 server.metrics.iter().filter(|(name, value)| value.as_f64() != Some(0.0) && is_news(name)).peekable();
             if telling.peek().is_some() {
                 let address = &server.address;
-                writeln!(out, "\nother metrics of {address} (counters: growth in the measured time)")
+                writeln!(out, "\nother metrics of {address} (counters show the increase during the measurement)")
                     .expect("a string grows");
             }
             for (name, value) in telling {
@@ -121,7 +120,7 @@ impl Report {
         let mut speed = format!("{} ({} loop)", grouped(self.ops_per_s, 0), self.loop_kind);
         if let (Some(asked), Some(share)) = (self.environment.parameters.rate, self.achieved_share) {
             speed =
-                format!("{} (open loop): {:.1} % of the asked {}", rate(self.ops_per_s), share * 100.0, rate(asked));
+                format!("{} (open loop): {:.1} % of the target {}", rate(self.ops_per_s), share * 100.0, rate(asked));
         }
         line("ops/s", &speed);
         let r = &self.requests;
@@ -140,14 +139,17 @@ impl Report {
         line("requests", &format!("{} due: {}", grouped(r.due as f64, 0), ends.join(", ")));
         line("errors", &kinds(&self.errors));
         if self.expected_errors.total > 0 {
-            line("answers", &format!("with an error of normal use: {}", kinds(&self.expected_errors)));
+            line("expected", &format!("errors that are normal for this workload: {}", kinds(&self.expected_errors)));
         }
         if self.reconnects > 0 || self.connection_errors.total > 0 {
             line("connections", &format!("{} lost; failures: {}", self.reconnects, kinds(&self.connection_errors)));
         }
-        line("no reply", &format!("for at most {} ms", grouped(self.longest_silence_ms as f64, 0)));
+        line(
+            "longest gap",
+            &format!("{} ms without a reply on any connection", grouped(self.longest_silence_ms as f64, 0)),
+        );
         for event in &self.events {
-            line("event", &format!("{} at {}, until second {:.1}", event.what, event.server, event.at_s));
+            line("event", &format!("{} on {}, by {:.1} s", event.what, event.server, event.at_s));
         }
         let g = &self.generator;
         let percent = |share: Option<f64>| cell(share.map(|share| share * 100.0), 0);
@@ -177,10 +179,10 @@ impl Report {
             rows.extend(self.latency_by_operation_us.iter().map(|(name, latency)| (name.as_str(), latency)));
         }
         rows.push((
-            if self.latency_from_send_us.is_some() { "from the planned time" } else { "all" },
+            if self.latency_from_send_us.is_some() { "from the scheduled time" } else { "all" },
             &self.latency_us,
         ));
-        rows.extend(self.latency_from_send_us.iter().map(|latency| ("from sending only", latency)));
+        rows.extend(self.latency_from_send_us.iter().map(|latency| ("from the send time", latency)));
         if self.requests.refused > 0 {
             rows.push(("answered with an error", &self.latency_of_refused_us));
         }
@@ -222,14 +224,14 @@ mod tests {
         let rows: Vec<&str> = rows.take_while(|line| !line.is_empty()).collect();
         assert_eq!(rows.len(), 6, "{table}");
         assert!(rows.iter().all(|row| row.len() == rows[0].len()), "{table}");
-        assert!(rows[3].starts_with("from the planned time") && rows[4].starts_with("from sending only"), "{table}");
+        assert!(rows[3].starts_with("from the scheduled time") && rows[4].starts_with("from the send time"), "{table}");
         assert!(rows[5].split_whitespace().filter(|cell| *cell == "-").count() == 4, "{table}");
         let parts = [
             "NOTHING WAS DURABLE",
-            "open loop, 0.5 requests a second (poisson)",
+            "open loop, 0.5 requests/s (poisson)",
             "1,003 due: 1,000 answered, 3 answered with an error",
             "3 (3 no_node)",
-            "for at most 1,998 ms",
+            "longest gap 1,998 ms",
             "client 3.25, server 21.99",
             "h:2181, standalone, started for this run",
             "mixed (90 % get)",

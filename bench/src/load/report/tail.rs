@@ -1,4 +1,4 @@
-//! How much the highest percentiles of a load say about the next one.
+//! Estimates how reproducible the tail latency of a load is, from the number of separate stalls behind it.
 //!
 //! **Not here**: telling stalls apart ([`crate::load::stalls`]); loads in rounds ([`crate::statistics::tails`]).
 
@@ -28,7 +28,9 @@ impl Stalls {
         let stalls = stalls?;
         let count = if stalls == 1 { "a single stall".to_owned() } else { format!("{stalls} separate stalls") };
         let needed = length_needed(seconds, stalls).ceil();
-        Some(format!("the {name} rests on {count}: a run of {needed} s or more would show how often they come"))
+        Some(format!(
+            "the {name} is determined by {count}: run for at least {needed} s to estimate how often stalls occur"
+        ))
     }
 }
 
@@ -52,10 +54,10 @@ mod tests {
         });
         assert!(report.latency_us.p99 > Some(50_000.0), "{:?}", report.latency_us);
         assert_eq!(report.stalls, Stalls { p99: Some(1), p99_9: Some(1) });
-        let words = "the p99 rests on a single stall: a run of 20 s or more would show how often they come";
+        let words = "the p99 is determined by a single stall: run for at least 20 s to estimate how often stalls occur";
         assert!(report.warnings.iter().any(|warning| warning == words), "{:?}", report.warnings);
         let later = Stalls { p99: Some(10), p99_9: Some(4) }.words(10.0).unwrap();
-        assert!(later.starts_with("the p99.9 rests on 4 separate stalls: a run of 25 s"), "{later}");
+        assert!(later.starts_with("the p99.9 is determined by 4 separate stalls: run for at least 25 s"), "{later}");
         assert_eq!(Stalls { p99: Some(10), p99_9: None }.words(10.0), None);
     }
 }

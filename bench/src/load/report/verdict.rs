@@ -1,6 +1,6 @@
-//! Whether the figures of a load can be used as they are.
+//! Decides whether the results of a load are valid.
 //!
-//! **Invariant**: a problem names the figure that shows it and what it means for the result.
+//! **Invariant**: a problem names the metric that shows it, and what it means for the result.
 //!
 //! **Not here**: the exit codes ([`crate::load`]).
 
@@ -74,7 +74,7 @@ pub(super) fn problems(report: &Report) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |kind, why| problems.push(Problem { kind, why });
     if report.ops == 0 {
-        add(Kind::Errors, "no request succeeded inside the measured time".to_owned());
+        add(Kind::Errors, "no request succeeded during the measurement".to_owned());
     } else if report.errors.total > report.ops {
         let (errors, ops) = (grouped(report.errors.total as f64, 0), grouped(report.ops as f64, 0));
         add(Kind::Errors, format!("{errors} requests failed and only {ops} succeeded"));
@@ -92,13 +92,13 @@ pub(super) fn problems(report: &Report) -> Vec<Problem> {
         let missing = report.requests.due.saturating_sub(report.ops);
         if share < ACHIEVED_SHARE && missing > parameters.connections as u64 {
             let (asked, share) = (rate(asked), share * 100.0);
-            add(Kind::MissedRate, format!("only {share:.1} % of the asked {asked} requests a second were answered"));
+            add(Kind::MissedRate, format!("only {share:.1} % of the target {asked} requests/s were answered"));
         }
     }
     if let Some(share) = report.generator.cpu_share.filter(|share| *share >= BUSY_SHARE) {
         let why = format!(
-            "a thread of the load generator used {:.0} % of a core, so the server may be faster (more --threads or \
-             another machine help)",
+            "a load generator thread used {:.0} % of a core, so the server may be faster than measured (use more \
+             --threads or another machine)",
             share * 100.0
         );
         add(Kind::GeneratorBusy, why);
@@ -109,7 +109,8 @@ pub(super) fn problems(report: &Report) -> Vec<Problem> {
     {
         let (late, whole) = (grouped(late_us, 0), grouped(whole_us, 0));
         let why = format!(
-            "the load generator sent requests {late} us late (p99), which is a part of the latency of {whole} us"
+            "the load generator sent requests {late} us late (p99); this delay is included in the latency of \
+             {whole} us"
         );
         add(Kind::GeneratorLate, why);
     }
@@ -128,8 +129,8 @@ impl Report {
 pub(super) fn shared_cores(report: &Report) -> Option<String> {
     let share = report.generator.core_wait_share.filter(|share| *share >= CORE_WAIT_SHARE)?;
     Some(format!(
-        "the load generator waited for a core during {:.0} % of the time, because others used this machine's cores: the \
-         server may be faster than this",
+        "the load generator waited for a core {:.0} % of the time because of CPU contention on this machine: the \
+         server may be faster than measured",
         share * 100.0
     ))
 }

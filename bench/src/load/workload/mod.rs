@@ -28,7 +28,7 @@ pub(crate) enum Mix {
     Set,
     /// Read existing nodes.
     Get,
-    /// Get and set; --read-ratio gives the shares.
+    /// Get and set, in the proportion given by --read-ratio.
     Mixed,
     /// Write several existing nodes as one transaction.
     Multi,
@@ -36,9 +36,9 @@ pub(crate) enum Mix {
     List,
     /// Create new nodes.
     Create,
-    /// Create new nodes whose names the server numbers.
+    /// Create sequential nodes.
     Sequential,
-    /// Create and delete ephemeral nodes, in turn.
+    /// Alternately create and delete ephemeral nodes.
     Ephemeral,
     /// One connection creates nodes, and all others watch for them.
     Watch,

@@ -67,7 +67,7 @@ impl FromStr for ValueSizes {
         };
         let parts: Option<Vec<Part>> = text.split(',').map(part).collect();
         parts.map(ValueSizes).ok_or_else(|| {
-            format!("expected sizes up to {SIZE_MAX} bytes, such as 100, 100-2000 or 100:9,1000-4000:1 (with shares)")
+            format!("expected sizes up to {SIZE_MAX} bytes, such as 100, 100-2000 or 100:9,1000-4000:1 (with weights)")
         })
     }
 }

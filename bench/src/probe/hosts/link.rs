@@ -1,4 +1,4 @@
-//! What [`crate::predict`] needs to know about the way between two hosts. The JSON of `probe --to` has it.
+//! The properties of the network path between two hosts that [`crate::predict`] needs. The JSON of `probe --to` contains them.
 //!
 //! **Not here**: measuring it ([`super::round_trips`]).
 

@@ -1,8 +1,9 @@
-//! The listening side: answers the messages of one host after the other, until it is interrupted.
+//! The listening side: serves one host at a time until it is interrupted.
 //!
-//! **Invariants**: one host at a time, because two would disturb each other. None can stay for long, or say nothing for long.
+//! **Invariants**: only one host is served at a time, because two would distort each other's results. Every connection has a
+//! maximum duration and an idle timeout.
 //!
-//! **Not here**: what is said ([`super::wire`]).
+//! **Not here**: the protocol ([`super::wire`]).
 
 #![expect(clippy::disallowed_methods, reason = "a conversation has a time limit")]
 
@@ -23,7 +24,9 @@ pub(crate) fn listen(address: &str) -> Result<(), String> {
     let failed = |error| format!("cannot listen on {address}: {error}");
     let listener = TcpListener::bind(address).map_err(failed)?;
     let own = listener.local_addr().map_err(failed)?;
-    print(&format!("{own} answers `corral-bench probe --to` of other hosts. Interrupt it when they are done\n"))?;
+    print(&format!(
+        "{own} is listening for `corral-bench probe --to` from other hosts. Press Ctrl-C when they are done\n"
+    ))?;
     let facts = MessageFacts::look();
     loop {
         match listener.accept() {

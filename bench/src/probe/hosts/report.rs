@@ -86,12 +86,12 @@ impl Report {
     /// The report for people.
     pub(super) fn table(&self) -> String {
         let [from, to] = &self.hosts;
-        let title = format!("{} to {} ({}) and back", from.name, to.name, self.to);
+        let title = format!("round trip from {} to {} ({})", from.name, to.name, self.to);
         let width = title.len().max(28);
         let mut out = format!("{title:<width$} {:>10} {:>10} {:>10}\n", "p50 us", "p99 us", "max us");
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
         for Row { bytes, per_s, p50_us, p99_us, max_us, .. } in &self.round_trips {
-            let how = per_s.map_or("one after the other".to_owned(), |per_s| format!("{per_s} in a second"));
+            let how = per_s.map_or("back to back".to_owned(), |per_s| format!("{per_s} per second"));
             let what = format!("{}, {how}", size_name(*bytes));
             let [p50, max] = [p50_us, max_us].map(|us| grouped(*us, 1));
             line(&format!("{what:<width$} {p50:>10} {:>10} {max:>10}", cell(*p99_us, 1)));
@@ -102,12 +102,14 @@ impl Report {
         };
         let more = p50(true) - p50(false);
         if more > ASLEEP_US {
-            line(&format!("\nafter a pause, a round trip takes {more:.0} us more: cores or network cards fall asleep"));
+            line(&format!(
+                "\nafter a pause, a round trip takes {more:.0} us more: CPUs or network cards enter sleep states"
+            ));
         }
         line("");
         for Side { name, findings, .. } in &self.hosts {
             if findings.is_empty() {
-                line(&format!("{name}: no known setting delays its messages"));
+                line(&format!("{name}: found no setting that adds network latency"));
             }
             for Finding { what, remedy, .. } in findings {
                 line(&format!("{name}: {what}\n    {remedy}"));
@@ -136,13 +138,13 @@ mod tests {
         let report = Report::new("b:2889", &latencies, [facts(r#"{"name": "a\u001b"}"#), facts(slow)]);
         let table = report.table();
         for part in [
-            "a? to b (b:2889) and back ",
-            "160 B, one after the other ",
-            "16 KiB, one after the other ",
-            "160 B, 1000 in a second ",
+            "round trip from a? to b (b:2889) ",
+            "160 B, back to back ",
+            "16 KiB, back to back ",
+            "160 B, 1000 per second ",
             "after a pause, a round trip takes 290 us more",
-            "a?: no known setting delays its messages\n",
-            "b: an idle core may sleep so deeply (C6) that it needs 133 us to wake up\n    cpupower ",
+            "a?: found no setting that adds network latency\n",
+            "b: idle cores may enter a deep sleep state (C6) with a wake-up latency of 133 us\n    cpupower ",
         ] {
             assert!(table.contains(part), "{part} is not in\n{table}");
         }

@@ -1,12 +1,12 @@
-//! The asking side: measures round trips to a listening one, as the servers of an ensemble have them.
+//! The client side: measures round trips to a listener, modelled on the traffic between the servers of an ensemble.
 //!
-//! A message is as long as a proposal with a small or a large value, and its answer as short as an acknowledgement. One message
-//! after the other finds both hosts awake. At a fixed rate, their cores and network cards can fall asleep in between; such a
-//! round trip counts from the moment when the message was due.
+//! A message has the size of a proposal with a small or a large value, and its reply the size of an acknowledgement.
+//! Back-to-back messages keep both hosts awake. At a fixed rate, their CPUs and network cards can enter sleep states in
+//! between; such a round trip is measured from the time the message was due.
 //!
 //! **Invariants**: every round measures everything once, in a new order. A host that stops answering ends the measurement.
 //!
-//! **Not here**: what is said ([`super::wire`]).
+//! **Not here**: the protocol ([`super::wire`]).
 
 #![expect(clippy::disallowed_methods, reason = "latency is measured here")]
 
@@ -190,8 +190,8 @@ mod tests {
         let refused = |greeting, messages| ask(greeting, messages).err().unwrap();
         let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         for (why, words) in [
-            (refused(b"HTTP/1.1 400 Bad", 0), "says something else than `corral-bench probe`. It should run "),
-            (refused(b"corral-probe\0\x02", 0), "has version 2 of these messages"),
+            (refused(b"HTTP/1.1 400 Bad", 0), "does not speak the protocol of `corral-bench probe`. It should run "),
+            (refused(b"corral-probe\0\x02", 0), "has version 2 of the protocol"),
             (refused(b"corral-probe\0\x01", 7), "has closed the connection"),
             (measure(&nobody, ROUND, 1).err().unwrap(), "cannot connect to 127.0.0.1:"),
         ] {

@@ -1,4 +1,4 @@
-//! What the two sides of a probe between hosts say to each other. Numbers are big-endian.
+//! The wire protocol of a probe between hosts. Numbers are big-endian.
 //!
 //! ```text
 //! each side           corral-probe, version (u16)
@@ -35,12 +35,13 @@ pub(super) fn read_greeting(from: &mut impl Read) -> Result<(), String> {
     from.read_exact(&mut greeting).map_err(|error| said(&error))?;
     let (name, version) = greeting.split_at(NAME.len());
     if name != NAME {
-        return Err("says something else than `corral-bench probe`".to_owned());
+        return Err("does not speak the protocol of `corral-bench probe`".to_owned());
     }
     match u16::from_be_bytes([version[0], version[1]]) {
         VERSION => Ok(()),
         other => Err(format!(
-            "has version {other} of these messages, and this corral-bench has {VERSION}: use the same one on both hosts"
+            "has version {other} of the protocol, but this corral-bench has version {VERSION}: use the same release \
+             on both hosts"
         )),
     }
 }
@@ -56,11 +57,11 @@ pub(super) fn read_facts(from: &mut impl Read) -> Result<MessageFacts, String> {
     from.read_exact(&mut length).map_err(|error| said(&error))?;
     let length = u32::from_be_bytes(length) as usize;
     if length > FACTS_MAX {
-        return Err(format!("sends {length} bytes about itself, more than the limit of {FACTS_MAX}"));
+        return Err(format!("sent a host description of {length} bytes, more than the limit of {FACTS_MAX}"));
     }
     let mut json = vec![0; length];
     from.read_exact(&mut json).map_err(|error| said(&error))?;
-    serde_json::from_slice(&json).map_err(|error| format!("sends facts about itself that cannot be read: {error}"))
+    serde_json::from_slice(&json).map_err(|error| format!("sent a host description that cannot be read: {error}"))
 }
 
 /// A message that is sent again and again, with another number each time.
@@ -100,10 +101,10 @@ pub(super) fn answer(from: &mut impl Read, to: &mut impl Write, go_on: impl Fn()
         }
         let length = u32::from_be_bytes(length) as usize;
         if !(8..=MESSAGE_MAX).contains(&length) {
-            return Err(format!("sends a message of {length} bytes; the limits are 8 and {MESSAGE_MAX}"));
+            return Err(format!("sent a message of {length} bytes; the size must be between 8 and {MESSAGE_MAX}"));
         }
         if !go_on() {
-            return Err("has measured for too long".to_owned());
+            return Err("exceeded the time limit for a measurement".to_owned());
         }
         from.read_exact(&mut rest[..length]).map_err(|error| said(&error))?;
         answer[..8].copy_from_slice(&rest[..8]);
@@ -119,7 +120,7 @@ pub(super) fn said(error: &io::Error) -> String {
             "has closed the connection".to_owned()
         }
         ErrorKind::WouldBlock | ErrorKind::TimedOut => "does not answer".to_owned(),
-        ErrorKind::InvalidData => "answers another message than the last one".to_owned(),
+        ErrorKind::InvalidData => "sent a reply that does not match the last message".to_owned(),
         _ => format!("cannot be reached: {error}"),
     }
 }
@@ -149,7 +150,7 @@ mod tests {
     #[test]
     fn each_kind_of_stranger_has_its_own_message() {
         let greeting = |bytes: &[u8]| read_greeting(&mut &*bytes).unwrap_err();
-        assert!(greeting(b"HTTP/1.1 400 Bad Request").contains("something else"));
+        assert!(greeting(b"HTTP/1.1 400 Bad Request").contains("does not speak"));
         assert!(greeting(b"corral-probe\x01\x02").starts_with("has version 258 "));
         assert_eq!(greeting(b"corral"), "has closed the connection");
         let facts = |bytes: &[u8]| read_facts(&mut &*bytes).unwrap_err();
@@ -158,7 +159,7 @@ mod tests {
         let answered = |bytes: &[u8], go_on| answer(&mut &*bytes, &mut Vec::new(), || go_on).unwrap_err();
         assert!(answered(&[0xff; 9], true).contains("a message of 4294967295 bytes"));
         assert!(answered(&[0; 9], true).contains("a message of 0 bytes"));
-        assert_eq!(answered(b"\0\0\0\x0812345678", false), "has measured for too long");
+        assert_eq!(answered(b"\0\0\0\x0812345678", false), "exceeded the time limit for a measurement");
         assert_eq!(answered(b"\0\0\0\x08123", true), "has closed the connection");
     }
 }

@@ -54,7 +54,7 @@ pub(super) fn measure(
         }
         // All files of a probe may have this size, and here are fewer of them.
         let mut log = Log::create(way, files.dir(), files.bytes() * 2)
-            .map_err(|error| format!("cannot make a log in {}: {error}", files.dir().display()))?;
+            .map_err(|error| format!("cannot create a log in {}: {error}", files.dir().display()))?;
         files.settle();
         let failed = |error| format!("cannot write a log in {}: {error}", files.dir().display());
         (0..WARM_UP).try_for_each(|_| log.change()).map_err(failed)?;
@@ -62,7 +62,7 @@ pub(super) fn measure(
         let mut now = start;
         while now - start < round && log.has_room() {
             if stop.load(Relaxed) {
-                return Err("interrupted before the end".to_owned());
+                return Err("interrupted before the measurement was complete".to_owned());
             }
             log.change().map_err(failed)?;
             let before = std::mem::replace(&mut now, Instant::now());

@@ -69,11 +69,11 @@ impl Report {
         let (p99_us, limit_us) = (us(0.99), limit.unwrap_or(needs.limit).as_micros() as f64);
         let is_fast = p99_us < limit_us;
         let verdict = match &why_volatile {
-            Some(why) => format!("{dir} is not fit for {name}: {why}, so a power loss deletes its log"),
+            Some(why) => format!("{dir} is not suitable for {name}: {why}, so a power loss deletes its log"),
             None => {
                 let fast = if is_fast { "fast enough" } else { "too slow" };
                 format!(
-                    "{dir} is {fast} for {name}: 99 of 100 changes are durable within {}, and the limit is {}",
+                    "{dir} is {fast} for {name}: the p99 latency of a durable write is {}, and the limit is {}",
                     ms(p99_us),
                     ms(limit_us)
                 )
@@ -109,7 +109,7 @@ impl Report {
         let [p50, p99, max, limit] = [self.p50_us, self.p99_us, self.max_us, self.limit_us].map(ms);
         format!(
             "log        {program} {writes}\n           {writes_in}\n\
-             measured   {changes} changes of {CHANGE} B, one at a time: p50 {p50}, p99 {p99}, longest {max}\n\
+             measured   {changes} writes of {CHANGE} B, one at a time: p50 {p50}, p99 {p99}, max {max}\n\
              limit      {limit}: {limit_is}\n\
              verdict    {verdict}\n"
         )
@@ -141,13 +141,13 @@ mod tests {
     fn the_verdict_is_one_sentence_with_its_reason() {
         let good = report(9_000, None, None);
         assert!(good.fits && good.table().ends_with(&format!("{}\n", good.verdict)));
-        let begin = "/disk is fast enough for etcd: 99 of 100 changes are durable within 9";
+        let begin = "/disk is fast enough for etcd: the p99 latency of a durable write is 9";
         assert!(good.verdict.starts_with(begin) && good.verdict.ends_with("the limit is 10 ms"), "{}", good.verdict);
         assert_eq!((good.changes, good.p50_us.round()), (1_000, 200.0));
         let slow = report(11_000, None, None);
         assert!(!slow.fits && slow.verdict.starts_with("/disk is too slow for etcd: "), "{}", slow.verdict);
         let volatile = report(300, Some("tmpfs is in memory"), None);
-        let expected = "/disk is not fit for etcd: tmpfs is in memory, so a power loss deletes its log";
+        let expected = "/disk is not suitable for etcd: tmpfs is in memory, so a power loss deletes its log";
         assert_eq!((volatile.fits, volatile.verdict.as_str()), (false, expected));
         let strict = report(9_000, None, Some(Duration::from_micros(5_500)));
         assert!(!strict.fits && strict.table().contains("limit      5.5 ms: --p99\n"), "{}", strict.table());

@@ -98,7 +98,7 @@ impl Program {
                 writes: "appends to a preallocated segment of 64 MB, and calls fdatasync",
                 writes_in: Source(ETCD, "server/storage/wal/wal.go"),
                 limit: Duration::from_millis(10),
-                limit_is: "the p99 of its syncs should be less",
+                limit_is: "the recommended maximum for the p99 sync latency",
                 limit_in: Source(ETCD_DOCS, "faq.md"),
             },
             Program::Postgres => Needs {
@@ -109,10 +109,11 @@ impl Program {
                     sync: SyncCall::Fdatasync,
                     indexes: 0,
                 },
-                writes: "writes pages of 8 KiB to a segment of 16 MiB that is full of zeros, and calls fdatasync",
+                writes: "writes 8 KiB pages to a zero-filled 16 MiB segment, and calls fdatasync",
                 writes_in: Source(POSTGRES, "runtime-config-wal.html"),
                 limit: Duration::from_secs(1),
-                limit_is: "a typical transaction should take less (deadlock_timeout); it has no limit for the log itself",
+                limit_is: "deadlock_timeout, which should exceed a typical transaction; there is no limit for the \
+                           log itself",
                 limit_in: Source(POSTGRES, "runtime-config-locks.html"),
             },
             Program::Kafka => Needs {
@@ -124,8 +125,8 @@ impl Program {
                     "storage/src/main/java/org/apache/kafka/storage/internals/log/LogSegment.java",
                 ),
                 limit: Duration::from_secs(2),
-                limit_is: "controllers replace one that is silent for longer (controller.quorum.fetch.timeout.ms); it has no limit \
-                           for the log itself",
+                limit_is: "an unresponsive controller is replaced after this time \
+                           (controller.quorum.fetch.timeout.ms); there is no limit for the log itself",
                 limit_in: Source(KAFKA, "raft/src/main/java/org/apache/kafka/raft/QuorumConfig.java"),
             },
             Program::Zookeeper => Needs {
@@ -134,7 +135,7 @@ impl Program {
                 writes: "appends to a file that is padded to 64 MiB (preAllocSize), and calls fdatasync",
                 writes_in: Source(ZOOKEEPER, "server/persistence/FilePadding.java"),
                 limit: Duration::from_secs(1),
-                limit_is: "it warns of a sync that takes longer (fsync.warningthresholdms)",
+                limit_is: "a slower sync causes a warning (fsync.warningthresholdms)",
                 limit_in: Source(ZOOKEEPER, "server/persistence/FileTxnLog.java"),
             },
             Program::Redis => Needs {
@@ -143,7 +144,8 @@ impl Program {
                 writes: "appends to a growing file, and calls fdatasync (appendfsync always)",
                 writes_in: Source(REDIS_DOCS, "management/optimization/latency.md"),
                 limit: Duration::from_millis(10),
-                limit_is: "it logs a command as slow that takes longer (slowlog-log-slower-than); it has no limit for the log itself",
+                limit_is: "a slower command enters the slow log (slowlog-log-slower-than); there is no limit \
+                           for the log itself",
                 limit_in: Source(REDIS, "redis.conf"),
             },
         }
