@@ -77,7 +77,8 @@ fn the_report_counts_the_stalls_behind_a_percentile() {
     let (_, report, table) = measure(&[&stub], "--duration 2s --rate 1000 --connections 4");
     assert!(report["latency_us"]["p99"].as_f64() > Some(60e3), "{table}");
     assert_eq!(report["stalls"]["p99"], 2, "{table}");
-    let warning = "the p99 rests on 2 separate stalls: a run of 10 s or more would show how often they come";
+    let warning =
+        "the p99 is determined by 2 separate stalls: run for at least 10 s to estimate how often stalls occur";
     assert!(table.contains(warning), "{table}");
 }
 
@@ -118,7 +119,7 @@ fn a_sweep_finds_the_rate_that_the_server_sustains() {
     let (code, report, table) = measure(&[&stub], "--sweep --p99 500ms --rate 60 --duration 600ms --connections 4");
     let [low, high] = ["sustained_per_s", "broken_per_s"].map(|name| report[name].as_f64().unwrap());
     assert!((110.0..=205.0).contains(&low) && high <= low * 1.06, "{table}");
-    assert!(table.contains("set requests a second at p99 <= 500,000 us") && code.is_some(), "{table}");
+    assert!(table.contains("set requests/s at p99 <= 500,000 us") && code.is_some(), "{table}");
     let points = report["points"].as_array().unwrap();
     assert!(points.iter().any(|point| point["held"] == false) && points[0]["latency_us"]["p50"].is_number());
 }

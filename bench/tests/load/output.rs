@@ -63,7 +63,7 @@ fn an_interrupt_reports_what_was_measured() {
     let (report, table): (Value, _) = (serde_json::from_slice(&output.stdout).unwrap(), text(&output.stderr));
     assert_eq!((output.status.code(), &report["interrupted"]), (Some(130), &true.into()), "{table}");
     assert!(report["latency_us"]["p99"].is_null() && report["seconds"].as_f64() < Some(60.0), "{report}");
-    for part in ["INTERRUPTED", "open loop, 0.5 requests a second", "of the asked 0.5"] {
+    for part in ["INTERRUPTED", "open loop, 0.5 requests/s", "of the target 0.5"] {
         assert!(table.contains(part), "{part} is not in\n{table}");
     }
 }
@@ -86,9 +86,9 @@ fn a_load_on_a_server_of_its_own_says_so_first() {
     command.current_dir(env!("CARGO_TARGET_TMPDIR")).args(["load", "--duration", "50ms", "--warmup", "0"]);
     let output = command.output().unwrap();
     let said = text(&output.stderr);
-    assert!(said.lines().next().unwrap().contains("name yours with --hosts"), "{said}");
+    assert!(said.lines().next().unwrap().contains("to test your own servers, use --hosts"), "{said}");
     let table = text(&output.stdout);
-    assert!(table.contains(", started for this run (--hosts names yours)\n"), "{table}");
+    assert!(table.contains(", started for this run (use --hosts for your own)\n"), "{table}");
 }
 
 #[test]

@@ -160,5 +160,5 @@ fn a_load_may_use_tls() {
     assert_eq!(report["errors"]["total"], 0, "{report:#}");
     // Without the file, the client is told what is missing.
     let output = load_at(&[server.secure_address().unwrap()], "--duration 300ms").output().unwrap();
-    assert!(text(&output.stderr).contains("the server wants TLS on this port"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("the server requires TLS on this port"), "{}", text(&output.stderr));
 }

@@ -54,7 +54,7 @@ fn a_missing_worker_is_an_error_after_a_while() {
     let (server, _dir) = server(&[]);
     let output = worker(&server, "--workers 2 --join-within 300ms").wait_with_output().unwrap();
     let said = text(&output.stderr);
-    assert!(said.contains("only 1 of 2 workers came within 300ms (--join-within): "), "{said}");
+    assert!(said.contains("only 1 of 2 workers joined within 300ms (--join-within): "), "{said}");
     assert_eq!((output.status.code(), children(&server, "/")), (Some(1), vec!["zookeeper".to_owned()]));
     server.stop().unwrap();
 }

@@ -215,9 +215,9 @@ fn errors() {
     }
     let address = server.address();
     for (code, arguments, words) in [
-        (2, format!("replay {} --hosts {address}", at("other")), "is not a file of corral-bench capture"),
+        (2, format!("replay {} --hosts {address}", at("other")), "was not written by corral-bench capture"),
         (2, format!("replay {} --hosts {address}", at("newer")), "has version 99 of the capture format"),
-        (2, format!("replay {} --hosts {address}", at("empty")), "has no requests"),
+        (2, format!("replay {} --hosts {address}", at("empty")), "contains no requests"),
         (2, format!("replay {} --hosts {address}", at("missing")), "cannot read"),
         (2, format!("replay {} --speed 0", at("other")), "--speed"),
         (1, format!("capture --to no-such-host.invalid {}", at("new")), "no such host"),
@@ -293,7 +293,7 @@ fn tls() {
     {
         let output = bench(&arguments).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(1) && said.contains("the server wants TLS on this port"), "{said}");
+        assert!(output.status.code() == Some(1) && said.contains("the server requires TLS on this port"), "{said}");
     }
     server.stop().unwrap();
 }

@@ -35,9 +35,7 @@ fn comparison() {
     let page = dir.path().join(last.split_whitespace().last().unwrap());
     assert!(page.exists(), "the last line names the page: {last}");
     let headings = check(&page);
-    for heading in
-        ["One write at a time", "Effect of each setting", "The slow writes", "Where the time of a write goes"]
-    {
+    for heading in ["One write at a time", "Effect of each setting", "Tail latency", "Write latency breakdown"] {
         assert!(headings.contains(&json!(heading)), "{heading} is not in {headings:?}");
     }
 }
@@ -48,7 +46,7 @@ fn load() {
     let load = "load --connections 2 --outstanding 32 --duration 900ms --warmup 10ms --json run.json --html run.html";
     run(dir.path(), &load.split(' ').collect::<Vec<_>>());
     let headings = check(&dir.path().join("run.html"));
-    assert!(headings.contains(&json!("The slow requests")), "{headings:?}");
+    assert!(headings.contains(&json!("Tail latency")), "{headings:?}");
     let before = std::fs::read(dir.path().join("run.html")).unwrap();
     std::fs::remove_file(dir.path().join("run.html")).unwrap();
     assert_eq!(run(dir.path(), &["report", "run.json"]), "run.html\n");

@@ -64,7 +64,7 @@ fn a_condition_decides_the_exit_code() {
     let (code, text) = compare_groups(dir.path(), &["p99 > 60%"], &before, &after);
     assert_eq!(code, Some(0), "{text}");
     let (code, text) = compare_groups(dir.path(), &["p99 > 1%"], &before, &four(dir.path(), "c", 1020.0));
-    assert!(code == Some(0) && text.contains("no change shown"), "{code:?} {text}");
+    assert!(code == Some(0) && text.contains("not significant"), "{code:?} {text}");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn too_few_repeats_decide_nothing() {
         assert_eq!((code, text.lines().last()), (Some(2), Some(last.as_str())));
     }
     let (code, text) = compare(dir.path(), &[&a, "--", &b, "--fail-if", "p99 > 10%"]);
-    assert!(code == Some(2) && text.contains("--fail-if stands behind --"), "{text}");
+    assert!(code == Some(2) && text.contains("--fail-if comes after --"), "{text}");
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn files_that_cannot_be_compared_get_one_clear_line() {
         "places": [], "environment": REPORT["environment"], "load_average": "", "parameters": {"rounds": 1, "duration_s": 1},
     });
     for (name, content, words) in [
-        ("cut.json", &text[..text.len() / 2], "cut.json is cut off"),
+        ("cut.json", &text[..text.len() / 2], "cut.json is truncated"),
         ("probe.json", "{\"benchmark\": \"probe\"}", "probe.json is a report of \"probe\""),
         ("newer.json", "{\"benchmark\": \"load\", \"schema\": 1000}", "newer.json has schema version 1000"),
         ("disks.json", &disks.to_string(), "cannot compare a report of \"load\""),

@@ -72,7 +72,7 @@ fn what_was_acknowledged_is_found_and_what_is_lost_is_named() {
         assert!(code == Some(2) && said.contains("--verify"), "the traces are kept: {said}");
         let (code, said) = run(dir, &["disk", "--verify", "--witness", &address]);
         assert!(code == Some(0) && said.contains("KEPT    "), "{said}");
-        assert!(said.contains("has not been started again"), "{said}");
+        assert!(said.contains("has not been rebooted"), "{said}");
     }
     // Of four files, a disk loses one.
     let blocks = dir.join("disk/corral-powercut/blocks-1");
@@ -80,7 +80,7 @@ fn what_was_acknowledged_is_found_and_what_is_lost_is_named() {
     fs::copy(dir.join("notes"), dir.join("copy")).unwrap();
     for source in [["--witness", &address], ["--notes", "copy"]] {
         let (code, said) = run(dir, &[&["disk", "--verify"], &source[..]].concat());
-        assert!(code == Some(1) && said.contains("LOST    ") && said.contains("are gone, 0 are torn"), "{said}");
+        assert!(code == Some(1) && said.contains("LOST    ") && said.contains("are missing, 0 are torn"), "{said}");
     }
 }
 
@@ -96,17 +96,17 @@ fn what_says_nothing_about_the_disk_is_one_line_and_exit_code_2() {
     let address = {
         let (_witness, address) = witness(dir);
         write_and_die(dir, &address, &[]);
-        refused(&["other", "--verify", "--witness", &address], "name the directory that the run had");
-        refused(&["--listen", "127.0.0.1:0", "--notes", "notes"], "another witness uses notes");
+        refused(&["other", "--verify", "--witness", &address], "specify the directory of the run");
+        refused(&["--listen", "127.0.0.1:0", "--notes", "notes"], "another witness is using notes");
         address
     };
-    refused(&["disk", "--verify", "--witness", &address], "does it run there?");
+    refused(&["disk", "--verify", "--witness", &address], "check that it is running");
     fs::copy(dir.join("notes"), dir.join("old")).unwrap();
     fs::write(dir.join("disk/corral-powercut/checked"), "").unwrap();
     let (_witness, address) = witness(dir);
     write_and_die(dir, &address, &[]);
     refused(&["disk", "--verify", "--notes", "old"], "the witness has notes of run");
-    refused(&["disk", "--verify", "--notes", "disk/corral-powercut/run.json"], "has no notes");
+    refused(&["disk", "--verify", "--notes", "disk/corral-powercut/run.json"], "is not a notes file");
 }
 
 /// Answers one connection with these bytes.
@@ -129,7 +129,7 @@ fn another_program_or_version_instead_of_the_witness_is_named() {
     newer[11] = 2;
     for (answer, words) in [
         (newer.to_vec(), "use the same corral-bench on both machines"),
-        (vec![b'x'; 100], "this is not `corral-bench powercut`"),
+        (vec![b'x'; 100], "the peer is not `corral-bench powercut`"),
         (vec![], "it has closed the connection"),
     ] {
         let (code, said) =

@@ -35,7 +35,7 @@ fn bad_input_is_one_clear_line() {
     fs::write(dir.path().join("other.json"), r#"{"benchmark": "load"}"#).unwrap();
     fs::write(dir.path().join("text.json"), "p50 100 us").unwrap();
     for (arguments, words) in [
-        (&["none"][..], "cannot look at none"),
+        (&["none"][..], "cannot access none"),
         (&["text.json"], "text.json is not a directory"),
         (&["--from", "none.json"], "cannot read none.json"),
         (&["--from", "text.json"], "text.json is not a JSON report"),

@@ -34,13 +34,13 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
     for (arguments, words) in [
-        ("probe none --for etcd", "cannot look at none"),
+        ("probe none --for etcd", "cannot access none"),
         ("probe . --for mysql", "[possible values: etcd, postgres, kafka, zookeeper, redis]"),
         ("probe . --p99 1ms", "--for"),
         ("probe", "DIR"),
         ("probe . .. --for etcd", "take one directory"),
         ("probe . .", ". is named twice"),
-        ("probe . none", "cannot look at none"),
+        ("probe . none", "cannot access none"),
     ] {
         let done = bench(dir.path(), arguments).output().unwrap();
         assert_eq!((done.status.code(), said(&done).lines().count()), (Some(2), 1), "{arguments}: {}", said(&done));
@@ -89,7 +89,7 @@ fn measured_hosts_and_links_give_a_prediction() {
     let other = Listener::start(dir.path());
     let done = bench(dir.path(), &format!("probe --to {} --quick --json link.json", other.1)).output().unwrap();
     let text = String::from_utf8(done.stdout.clone()).unwrap();
-    assert!(done.status.success() && text.contains("16 KiB, one after the other"), "{text}{}", said(&done));
+    assert!(done.status.success() && text.contains("16 KiB, back to back"), "{text}{}", said(&done));
     let read = |name: &str| serde_json::from_slice::<Value>(&fs::read(dir.path().join(name)).unwrap()).unwrap();
     assert!(read("link.json")["link"]["round_trip_us"]["50"].as_f64() > Some(0.0));
 

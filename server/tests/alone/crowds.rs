@@ -492,7 +492,7 @@ fn a_member_with_a_fifth_of_a_cpu_joins_under_load() {
             paths[..WRITERS].iter().map(|path| scope.spawn(move || write_at(address, path, VALUE, pace, stop)));
         let writers: Vec<_> = writers.collect();
         eventually("the leader sends the snapshot", || {
-            ensemble.log_text(JOINS).contains("taking a snapshot").then_some(())
+            ensemble.log_text(JOINS).contains("receiving a snapshot").then_some(())
         });
         let taking = Instant::now();
         eventually_within(4 * WAIT_MAX, "the member joins", || ensemble.mode(JOINS));

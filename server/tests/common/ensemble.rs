@@ -368,7 +368,7 @@ impl Ensemble {
         // Opening a session is a txn.
         connect(&[self.address(self.leader())]);
         eventually("the member has its leader's tree", || {
-            let healed = self.log_text(id).contains("the tree here was not the leader's") && self.mode(id).is_some();
+            let healed = self.log_text(id).contains("tree had diverged from the leader's") && self.mode(id).is_some();
             healed.then_some(())
         });
         let seen = get(&mut connect(&[self.address(id)]), "/altered");
@@ -419,7 +419,7 @@ impl Ensemble {
         let running: Vec<usize> = (1..=self.count()).filter(|id| self.members[id - 1].child.is_some()).collect();
         let all = running.iter().map(|id| {
             self.await_serving(*id);
-            assert!(!self.log_text(*id).contains("the tree is not the leader's"), "{id}: {}", self.log_text(*id));
+            assert!(!self.log_text(*id).contains("the tree differs from the leader's"), "{id}: {}", self.log_text(*id));
             let said = four_letter_word(self.address(*id), "hash", WAIT_MAX).expect("the member replies");
             let lines = said.lines().map(|line| line.split_once(": ").expect("a zxid and a digest"));
             lines.map(|(zxid, digest)| (i64::from_str_radix(zxid, 16).expect("hex"), digest.to_owned())).collect()

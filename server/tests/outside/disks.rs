@@ -91,7 +91,7 @@ fn full_log_disk() {
             eventually("writes are acknowledged", || (acknowledged.load(Ordering::SeqCst) > begun + 100).then_some(()));
             let ballast = image.fill(1 << 20);
             eventually("the server warns that the disk is almost full", || {
-                server.log_text().contains("the log has room for only").then_some(())
+                server.log_text().contains("KiB of space left").then_some(())
             });
             eventually("writes wait", || {
                 (server.metric("zk_log_segment_waits") > 0.0 && server.log_text().contains("writes wait")).then_some(())
@@ -106,7 +106,7 @@ fn full_log_disk() {
                     (acknowledged.load(Ordering::SeqCst) > stuck + 1000).then_some(())
                 });
                 eventually("the server reports that it can make segments again", || {
-                    server.log_text().contains("can be made again").then_some(())
+                    server.log_text().contains("can be created again").then_some(())
                 });
                 assert!(
                     server.log_text().matches("writes wait").count() == 1,
@@ -152,7 +152,7 @@ fn full_disk_of_a_leader() {
     let ballast = images[full - 1].fill(1 << 20);
     await_handover(&ensemble, full, &writers);
     let said = ensemble.log_text(full);
-    assert!(said.contains("the disk of its log is full") && said.contains("syncLimit"), "{said}");
+    assert!(said.contains("its log disk is full") && said.contains("syncLimit"), "{said}");
     // The member with the full disk must not be elected again after a restart of all members.
     (1..=3).for_each(|id| ensemble.kill(id));
     (1..=3).for_each(|id| ensemble.start(id, &Implementation::Corral));
@@ -173,7 +173,7 @@ fn hanging_disk_of_a_leader() {
     images[hanging - 1].thaw();
     ensemble.await_serving(hanging);
     let said = ensemble.log_text(hanging);
-    assert!(said.contains("the disk of its log hangs"), "{said}");
+    assert!(said.contains("its log disk hangs"), "{said}");
     ensemble.check(&writers.finish());
 }
 
@@ -411,7 +411,7 @@ fn full_disk_of_a_learner() {
     ensemble.start(3, &Implementation::Corral);
     eventually("it says what it waits for", || ensemble.log_text(3).contains("takes no part").then_some(()));
     let said = ensemble.log_text(3);
-    assert!(said.contains("cannot write the snapshot") && said.contains("make room there"), "{said}");
+    assert!(said.contains("cannot write the snapshot") && said.contains("free up space on that disk"), "{said}");
     std::fs::remove_file(ballast).unwrap();
     ensemble.await_serving(3);
     assert!(get(&mut connect(&[ensemble.address(3)]), "/n99").is_some());
@@ -464,7 +464,7 @@ fn full_disk_of_the_epochs() {
     let server = Server::start(&data, &settings);
     eventually("it says what it waits for", || server.log_text().contains("takes no part").then_some(()));
     let said = server.log_text();
-    assert!(said.contains(data.to_str().unwrap()) && said.contains("make room there"), "{said}");
+    assert!(said.contains(data.to_str().unwrap()) && said.contains("free up space on that disk"), "{said}");
     std::fs::remove_file(ballast).unwrap();
     assert!(serves(&server).is_err(), "it has the node");
 }

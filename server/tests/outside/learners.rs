@@ -56,10 +56,7 @@ fn observer_without_a_disk(is_full: bool) {
     }
     eventually("the observer stops serving", || {
         let _ = set(&mut connect(&ensemble.addresses()[..3]), "/", &[7; 100_000]);
-        ensemble
-            .log_text(4)
-            .contains("more than syncLimit ticks behind the leader's: the disk of its log")
-            .then_some(())
+        ensemble.log_text(4).contains("more than syncLimit ticks behind the leader's: its log disk").then_some(())
     });
     assert_eq!(ensemble.mode(4), None);
     match ballast {

@@ -184,7 +184,7 @@ pub(crate) fn replace_and_back<E: Clone + Into<Endpoint>>(
             let before = ensemble.log_text(id).len();
             ensemble.start(id, newcomer);
             ensemble.await_serving(id);
-            let words = if *newcomer == CORRAL { "taking a snapshot of" } else { "Getting a snapshot from leader" };
+            let words = if *newcomer == CORRAL { "receiving a snapshot of" } else { "Getting a snapshot from leader" };
             assert!(ensemble.log_text(id)[before..].contains(words), "member {id} must be sent a snapshot");
         }
     }
@@ -234,7 +234,7 @@ fn joins_a_busy_leader(apache: &Implementation) {
             assert_eq!(ensemble.await_serving(1), "follower");
             let said = &ensemble.log_text(1)[before..];
             assert_eq!(
-                said.matches("taking a snapshot of").count(),
+                said.matches("receiving a snapshot of").count(),
                 1,
                 "round {round}: the first attempt counts: {said}"
             );
@@ -274,7 +274,7 @@ fn assert_synced_by(ensemble: &Ensemble, kinds: [&Implementation; 3], id: usize,
         return;
     }
     assert!(leader_said.contains(of_leader), "{all}");
-    for (sync, words) in [(SyncMode::Trunc, "cut the history back to"), (SyncMode::Snap, "taking a snapshot of")] {
+    for (sync, words) in [(SyncMode::Trunc, "the log was truncated to"), (SyncMode::Snap, "receiving a snapshot of")] {
         assert_eq!(learner_said.contains(words), sync == by, "{all}");
     }
 }
@@ -411,7 +411,7 @@ fn lost_history(apache: &Implementation) {
     ensemble.start(1, &CORRAL);
     assert_eq!(ensemble.await_serving(1), "follower");
     let said = ensemble.log_text(1);
-    assert!(said.contains("does not vote: its history is lost") && said.contains("taking a snapshot of"), "{said}");
+    assert!(said.contains("does not vote: its data is lost") && said.contains("receiving a snapshot of"), "{said}");
     writers.await_more(200);
     let promised = writers.finish();
     ensemble.check(&promised);
@@ -440,7 +440,10 @@ fn missed_more_than_memory(apache: &Implementation) {
         ensemble.await_serving(away);
         let line = format!("server {away}, which has ");
         let said = ensemble.log_text(3);
-        assert!(said.lines().any(|it| it.contains(&line) && it.contains("is sent the log: DIFF")), "{said}");
+        assert!(
+            said.lines().any(|it| it.contains(&line) && it.contains("is synchronized from the log: DIFF")),
+            "{said}"
+        );
     }
     writers.await_more(200);
     let promised = writers.finish();

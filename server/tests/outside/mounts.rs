@@ -101,7 +101,7 @@ fn unmounted_log() {
     log.unmount();
     for _ in 0..2 {
         let said = refused(data.path(), log.path());
-        for words in ["the log is missing here", "up to 0x", "is its disk mounted", "log.acceptLoss="] {
+        for words in ["the log is missing from this directory", "up to 0x", "is its disk mounted", "log.acceptLoss="] {
             assert!(said.contains(words), "{words:?} is missing: {said}");
         }
     }
@@ -136,7 +136,7 @@ fn covered_log() {
     assert_eq!(server.wait().code(), Some(1), "{}", server.log_text());
     assert!(server.log_text().lines().last().unwrap().contains("was a disk mounted over it"), "{}", server.log_text());
     let said = refused(data.path(), log.path());
-    assert!(said.contains("the log is missing here") && said.contains("up to 0x"), "{said}");
+    assert!(said.contains("the log is missing from this directory") && said.contains("up to 0x"), "{said}");
     log.unmount();
     assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
 }
@@ -155,7 +155,7 @@ fn covered_snapshots() {
     eventually("no snapshot is taken", || (server.metric("zk_snapshot_failures") > 0.0).then_some(()));
     let names: Vec<_> = fs::read_dir(data.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(names, ["lost+found"], "the other disk is not touched");
-    assert_eq!(server.log_text().matches("Writes go on, but no snapshots are taken").count(), 1);
+    assert_eq!(server.log_text().matches("Writes continue, but no snapshots are taken").count(), 1);
     data.unmount();
     await_snapshot(&server);
     server.kill();
@@ -212,7 +212,7 @@ fn hanging_snapshots() {
     let mut names = (0..).map(|n| format!("/n{n}"));
     let mut write =
         || create(&mut client, &names.next().expect("there is no last one"), b"").expect("writes must go on");
-    let said = format!("{} has not answered for", data.path().display());
+    let said = format!("{} has not responded for", data.path().display());
     eventually("the server names the directory", || {
         write();
         server.log_text().contains(&said).then_some(())
@@ -220,7 +220,7 @@ fn hanging_snapshots() {
     (0..200).for_each(|_| write());
     assert!(server.metric("zk_directory_waits_ms") >= 3000.0);
     drop(hanging);
-    eventually("the server says that it is over", || server.log_text().contains("answers again").then_some(()));
+    eventually("the server says that it is over", || server.log_text().contains("is responding again").then_some(()));
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
 
     let hanging = Hanging::over(data.path());

@@ -103,7 +103,7 @@ fn clients_are_served_although_the_port_is_in_use() {
     assert_eq!(server.admin, None);
     create(&mut server.client(), "/a", b"").unwrap();
     let said = server.log_text();
-    assert!(said.contains(&format!("{address}: no admin server here")), "{said}");
+    assert!(said.contains(&format!("{address}: cannot start the admin server")), "{said}");
 }
 
 /// More clients than there is room for send nothing, send without end, or do not read. Monitoring goes on.

@@ -160,7 +160,7 @@ fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
     let mut early = eventually("member 1 listens", || TcpStream::connect(ensemble.address(1)).ok());
     [2, 3].iter().for_each(|id| ensemble.start(*id, &CORRAL));
     ensemble.await_serving(1);
-    assert!(ensemble.log_text(1).contains("taking a snapshot of"), "{}", ensemble.log_text(1));
+    assert!(ensemble.log_text(1).contains("receiving a snapshot of"), "{}", ensemble.log_text(1));
     early.set_read_timeout(Some(WAIT_MAX)).unwrap();
     early.write_all(b"srvr").unwrap();
     let mut said = String::new();
@@ -191,7 +191,7 @@ fn a_history_whose_zxids_were_reused_is_noticed() {
     let (own, others) = (dump(ensemble.address(1)), dump(ensemble.address(2)));
     assert!(!own.contains_key("/first0") && own.contains_key("/second149"), "{:?}", own.keys());
     assert_eq!(own.keys().collect::<Vec<_>>(), others.keys().collect::<Vec<_>>());
-    assert!(ensemble.log_text(1).contains("the leader knows nothing of the history here"), "{}", ensemble.log_text(1));
+    assert!(ensemble.log_text(1).contains("the leader does not have this server's data"), "{}", ensemble.log_text(1));
 }
 
 /// Regression: the nodes of this member were deleted silently.
@@ -210,7 +210,7 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
     ensemble.start(1, &CORRAL);
     ensemble.await_serving(1);
     let said = ensemble.log_text(1);
-    assert!(said.contains("the leader knows nothing of the history here"), "{said}");
+    assert!(said.contains("the leader does not have this server's data"), "{said}");
     let aside = ensemble.dir(1).join("corral-log.given-up-1");
     assert!(said.contains(aside.to_str().unwrap()) && std::fs::read_dir(aside).unwrap().count() > 0, "{said}");
     // Afterwards it is an ordinary member again.
@@ -255,7 +255,7 @@ fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
     ensemble.resume(1);
     let aside = ensemble.dir(1).join("corral-log.given-up-1");
     eventually("the member keeps a copy", || ensemble.log_text(1).contains(aside.to_str().unwrap()).then_some(()));
-    assert!(ensemble.log_text(1).contains("was committed: the others have lost it"), "{}", ensemble.log_text(1));
+    assert!(ensemble.log_text(1).contains("was committed: the other members have lost it"), "{}", ensemble.log_text(1));
     ensemble.await_serving(1);
     let tree = dump(ensemble.address(1));
     assert!(tree.contains_key("/old49") && !tree.contains_key("/new0"), "{:?}", tree.keys());
@@ -304,7 +304,7 @@ fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
     let promised = writers.finish();
     ensemble.check(&promised);
     let said = ensemble.log_text(damaged);
-    assert!(said.contains("is damaged at offset 4") && said.contains("taking a snapshot of"), "{said}");
+    assert!(said.contains("is corrupt at offset 4") && said.contains("receiving a snapshot of"), "{said}");
     let aside = ensemble.dir(damaged).join("corral-log.damaged-1");
     assert!(said.contains(&format!("set aside as {}", aside.display())), "{said}");
     assert!(aside.join(oldest).exists(), "the damaged segment must be kept");
@@ -329,7 +329,7 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
     let nobody_leads = |ensemble: &Ensemble, damaged: &[usize]| {
         for id in damaged {
             eventually("the damaged member does not vote", || {
-                ensemble.log_text(*id).contains("does not vote: its history").then_some(())
+                ensemble.log_text(*id).contains("does not vote: its data").then_some(())
             });
         }
         // Ten times as long as a vote must stand before a leader is elected.
@@ -388,7 +388,7 @@ fn comes_back_after_long(settings: &str, meanwhile: impl FnOnce(&Ensemble, usize
 #[test]
 fn a_learner_that_is_far_behind_is_sent_the_log_on_disk() {
     let (leader, late) = comes_back_after_long("", |_, _| ());
-    let line = leader.lines().find(|line| line.contains("is sent the log"));
+    let line = leader.lines().find(|line| line.contains("is synchronized from the log"));
     let line = line.unwrap_or_else(|| panic!("nothing was sent from the log: {leader}"));
     let sent = line.split("DIFF, ").nth(1).and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok());
     assert!(sent.is_some_and(|sent| sent > 2000), "{line}");
@@ -412,15 +412,15 @@ fn a_learner_that_lacks_little_is_not_sent_a_large_tree() {
     (0..600).for_each(|_| set(&mut client, "/n0", b"small").unwrap());
     ensemble.start(late, &CORRAL);
     ensemble.await_serving(late);
-    assert!(ensemble.log_text(leader).contains("is sent the log"), "{}", ensemble.log_text(leader));
+    assert!(ensemble.log_text(leader).contains("is synchronized from the log"), "{}", ensemble.log_text(leader));
     let said = ensemble.log_text(late).split_off(before);
-    assert!(!said.contains("taking a snapshot of"), "{said}");
+    assert!(!said.contains("receiving a snapshot of"), "{said}");
 }
 
 #[test]
 fn a_learner_that_is_far_behind_is_sent_a_snapshot_if_the_log_on_disk_is_disabled() {
     let (leader, late) = comes_back_after_long("snapshotSizeFactor=-1", |_, _| ());
-    assert!(late.contains("taking a snapshot of") && leader.contains("SNAP of"), "{leader}\n{late}");
+    assert!(late.contains("receiving a snapshot of") && leader.contains("SNAP of"), "{leader}\n{late}");
     assert!(!leader.contains("the log"), "{leader}");
 }
 
@@ -432,8 +432,8 @@ fn a_learner_reconnects_and_is_sent_a_snapshot_if_its_leaders_log_is_damaged() {
         segments.truncate(segments.len() - 2);
         segments.iter().for_each(|path| overwrite(path, 4096, &[0; 64]));
     });
-    assert!(leader.contains("cannot be sent what it lacks from the log"), "{leader}");
-    assert!(late.contains("taking a snapshot of") && leader.contains("SNAP of"), "{leader}\n{late}");
+    assert!(leader.contains("cannot be synchronized from the log"), "{leader}");
+    assert!(late.contains("receiving a snapshot of") && leader.contains("SNAP of"), "{leader}\n{late}");
 }
 
 /// A txn that only a leader has logged was never acknowledged. When that leader comes back, it truncates the txn.
@@ -459,7 +459,7 @@ fn a_tail_that_no_quorum_has_is_truncated() {
     ensemble.await_all();
     ensemble.start(leader, &CORRAL);
     ensemble.await_serving(leader);
-    assert!(ensemble.log_text(leader).contains("cut the history back"), "{}", ensemble.log_text(leader));
+    assert!(ensemble.log_text(leader).contains("the log was truncated to"), "{}", ensemble.log_text(leader));
     for id in 1..=3 {
         let tree = dump(ensemble.address(id));
         assert!(tree.contains_key("/before") && !tree.contains_key("/never"), "{id}: {:?}", tree.keys());

@@ -157,7 +157,7 @@ fn damaged_epochs_are_written_again_from_their_copy() {
     files.iter().for_each(|file| fs::write(file, "").unwrap());
     let (code, said) = run_to_end(&data, &settings);
     let last = said.lines().last().unwrap();
-    assert!(code == Some(3) && last.contains(&format!("{} is damaged", files[0].display())), "{said}");
+    assert!(code == Some(3) && last.contains(&format!("{} is corrupt", files[0].display())), "{said}");
 }
 
 /// `corral-tool restore` leaves the note. Regression: the restored state was gone without a word.
@@ -175,7 +175,7 @@ fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
     ensemble.await_all();
     let restored = Zxid::new(1, 2);
     from_backup::note(&RealFiles, ensemble.dir(1), restored).unwrap();
-    let words = format!("was restored from a backup, up to {restored}. It has taken over what the other members have");
+    let words = format!("was restored from a backup, up to {restored}. It has now been synchronized");
     for _ in 0..2 {
         ensemble.start(1, &CORRAL);
         ensemble.await_serving(1);

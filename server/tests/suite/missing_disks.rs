@@ -195,7 +195,7 @@ fn a_damaged_identity_is_written_again() {
     for dir in &places[..2] {
         let file = dir.join("corral-identity");
         fs::remove_file(dirs.data.join(known_end::FILE)).unwrap_or_default();
-        dirs.refuses(&[file.to_str().unwrap(), "there is no copy", "delete it"]);
+        dirs.refuses(&[file.to_str().unwrap(), "there is no copy", "delete the file"]);
         fs::remove_file(file).unwrap();
     }
     dirs.has_all();
@@ -242,7 +242,7 @@ fn an_accepted_loss_is_logged_and_no_other_loss_is_accepted() {
         .find(|word| word.starts_with("log.acceptLoss="))
         .expect("the message names the setting");
     let server = dirs.start_with(&[setting]);
-    assert!(server.log_text().contains("is accepted as lost"), "{}", server.log_text());
+    assert!(server.log_text().contains("accepts the loss"), "{}", server.log_text());
     create(&mut server.client(), "/after", b"").unwrap();
     server.kill();
     let server = dirs.start_with(&[setting]);
@@ -313,7 +313,7 @@ fn an_older_copy_of_the_log_is_refused_without_a_snapshot_too() {
         fs::rename(&dirs.log, &new).unwrap();
         copy(&old, &dirs.log);
         let known = known.to_string();
-        dirs.refuses(&["the log ends with transaction 0x", "it had all up to", &known, "log.acceptLoss="]);
+        dirs.refuses(&["the log ends with transaction 0x", "it previously reached", &known, "log.acceptLoss="]);
         put_back(&new, &dirs.log);
         assert!(get(&mut dirs.start().client(), "/second").is_some());
         // The loss can be accepted, but only this one.
@@ -321,13 +321,13 @@ fn an_older_copy_of_the_log_is_refused_without_a_snapshot_too() {
         let said = dirs.refused_with(&[]);
         let setting = said.split_whitespace().find(|word| word.starts_with("log.acceptLoss=")).unwrap();
         let mut server = dirs.start_with(&[setting]);
-        assert!(server.log_text().contains("This is accepted"), "{}", server.log_text());
+        assert!(server.log_text().contains("accepts the loss"), "{}", server.log_text());
         assert!(get(&mut server.client(), "/first").is_some() && get(&mut server.client(), "/second").is_none());
         server.paused(|| copy(&dirs.log, &old));
         create(&mut server.client(), "/after", b"").unwrap();
         server.terminate(libc::SIGTERM);
         put_back(&old, &dirs.log);
-        assert!(dirs.refused_with(&[setting]).contains("it had all up to"));
+        assert!(dirs.refused_with(&[setting]).contains("it previously reached"));
     }
 }
 
@@ -388,7 +388,7 @@ fn a_disk_mounted_over_the_log_stops_the_server() {
     let away = move_away(&log);
     fs::create_dir(&log).unwrap();
     assert_eq!(server.wait().code(), Some(1), "{}", server.log_text());
-    assert!(server.log_text().lines().last().unwrap().contains("another directory than when the server started"));
+    assert!(server.log_text().lines().last().unwrap().contains("no longer the directory that the server opened"));
     drop(server);
     put_back(&away, &log);
     assert!(get(&mut dirs.start().client(), "/a").is_some());
@@ -404,5 +404,5 @@ fn a_deleted_snapshot_directory_is_made_again() {
     let mut client = server.client();
     (0..300).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
-    assert!(server.log_text().contains("is made again"));
+    assert!(server.log_text().contains("was deleted; recreating it"));
 }

@@ -96,13 +96,18 @@ fn each_call_fails_once(dir: &Path, server: &Command, is_sound: impl Fn(&str)) {
             }
             starts += 1;
             match started {
-                Start::Serves(said) => assert!(!said.contains("damaged"), "{what}: {said}"),
+                Start::Serves(said) => {
+                    assert!(!said.contains("damaged") && !said.contains("corrupt"), "{what}: {said}")
+                }
                 Start::Refused(code, said) => {
                     refusals += 1;
                     let last = said.lines().last().unwrap_or_default();
                     assert!(matches!(code, Some(1..=3)), "{what}: {code:?} {said}");
                     assert!(last.contains("(os error") || last.contains("cannot"), "{what}: {said}");
-                    assert!(!said.contains("damaged") && !said.contains("panicked"), "{what}: {said}");
+                    assert!(
+                        !said.contains("damaged") && !said.contains("corrupt") && !said.contains("panicked"),
+                        "{what}: {said}"
+                    );
                 }
             }
             is_sound(&what);

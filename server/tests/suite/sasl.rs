@@ -113,7 +113,7 @@ fn bad_logins_harm_nobody() {
         // Apache closes the connection without a word.
         assert_eq!(refusal(&[None]), None);
         let error = log_in(server.address, "bob", "hunter2").unwrap_err().to_string();
-        assert!(error.contains("cannot log in: the server refuses it: AuthFailed (-115)"), "{error}");
+        assert!(error.contains("cannot log in: the server rejected the login: AuthFailed (-115)"), "{error}");
         assert_eq!(get(&mut other, "/a"), Some(b"1".to_vec()));
     }
     assert!(matches!(other.request(&Request::WhoAmI), Ok(Response::WhoAmI(_))));

@@ -84,12 +84,12 @@ fn a_standalone_server_replaces_damaged_files() {
     }
     let promised = writers.finish();
     let said = server.log_text();
-    assert!(said.contains("log-0000000001 is damaged at offset 4"), "{said}");
+    assert!(said.contains("log-0000000001 is corrupt at offset 4"), "{said}");
     assert!(metric(server.address, "zk_scrub_passes") > 0 && metric(server.address, "zk_scrub_read_bytes") > 0);
     server.kill();
     server = Server::start(dir.path(), &SETTINGS);
     promised.check(&dump(server.address));
-    assert!(!server.log_text().contains("damaged"), "{}", server.log_text());
+    assert!(!server.log_text().contains("corrupt"), "{}", server.log_text());
 }
 
 /// The leader, a follower and the observer are damaged at the same time.
@@ -134,9 +134,12 @@ fn damaged_files_that_nothing_needs_stay_without_a_repair() {
         eventually("all files are checked twice", || (metric(server.address, "zk_scrub_passes") > 1).then_some(()));
         let said = server.log_text();
         for path in &damaged {
-            let lines = said.lines().filter(|line| line.contains(&format!("{} is damaged", path.display())));
+            let lines = said.lines().filter(|line| line.contains(&format!("{} is corrupt", path.display())));
             let lines: Vec<&str> = lines.collect();
-            assert!(lines.len() == 1 && lines[0].contains("WARN") && lines[0].contains("No restart needs"), "{said}");
+            assert!(
+                lines.len() == 1 && lines[0].contains("WARN") && lines[0].contains("Recovery does not need"),
+                "{said}"
+            );
         }
         assert!(!said.contains("ERROR") && metric(server.address, "zk_cnt_snapshottime") == 0, "{said}");
         promised.check(&dump(server.address));

@@ -79,7 +79,7 @@ fn histories_travel_over_tls() {
     let writers = Writers::start(&[ensemble.address(ensemble.leader())], 2);
     ensemble.start(away, &CORRAL);
     ensemble.await_serving(away);
-    assert!(ensemble.log_text(away).contains("taking a snapshot of"));
+    assert!(ensemble.log_text(away).contains("receiving a snapshot of"));
     ensemble.check(&writers.finish());
 }
 
@@ -130,7 +130,7 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
             ensemble.log_text(id).contains(words).then_some(())
         });
     };
-    said(1, "its certificate is signed by nobody in the trust store");
+    said(1, "its certificate is not signed by any CA in the trust store");
     said(3, "it does not accept this side's certificate");
     std::fs::copy(&of_another_host, &own).unwrap();
     said(3, "but the old ones stay in use");
@@ -167,7 +167,7 @@ fn the_advice_about_a_certificate_for_another_host_works() {
     ensemble.set_for_member(2, &format!("{}\nssl.quorum.hostnameVerification=false", peer_stores(&lost, &ca.path)));
     [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
     let advice =
-        "is for none of the members' hosts; add its host to it, or set ssl.quorum.clientHostnameVerification=false";
+        "matches none of the members' hosts; add its host to it, or set ssl.quorum.clientHostnameVerification=false";
     eventually("the log has advice", || ensemble.log_text(1).contains(advice).then_some(()));
     ensemble.kill(1);
     ensemble.set_for_member(1, "ssl.quorum.hostnameVerification=false");

@@ -66,7 +66,7 @@ fn a_server_alone_keeps_its_clients() {
     let admin = server.admin.expect("the banner has the address");
     let mut client = server.client();
     let (status, said) = half(admin);
-    assert!(status == 409 && said["error"] == "no other member takes the clients", "{status} {said}");
+    assert!(status == 409 && said["error"] == "there is no other member for the clients to move to", "{status} {said}");
     for (header, body, status) in [
         ("", r#"{"percentage": 50}"#, 401),
         ("Authorization: foo bar\r\n", r#"{"percentage": 50}"#, 401),

@@ -150,7 +150,7 @@ fn a_damaged_log_is_named_and_the_server_does_not_start() {
     let mut bytes = fs::read(&segment).unwrap();
     bytes[4096 + 80] ^= 1;
     fs::write(&segment, bytes).unwrap();
-    refused(dir.path(), &[], 3, &[segment.file_name().unwrap().to_str().unwrap(), "offset 4160", "damaged"]);
+    refused(dir.path(), &[], 3, &[segment.file_name().unwrap().to_str().unwrap(), "offset 4160", "corrupt"]);
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn a_wrong_tree_is_replaced_before_the_member_serves() {
     ensemble.await_serving(1);
     let log = ensemble.log_text(1);
     assert!(
-        log.rfind("the tree here was not the leader's").is_some_and(|at| log[..at].matches("serving in").count() == 1),
+        log.rfind("tree had diverged from the leader's").is_some_and(|at| log[..at].matches("serving in").count() == 1),
         "{log}"
     );
     assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/node").as_deref(), Some(&b"right"[..]));

@@ -135,20 +135,20 @@ fn whoever_is_refused_is_told_why() {
     };
     let prefix = format!("{}: cannot connect: ", secure(&server));
     for (error, words) in [
-        (refused(None, &ca.path), "it wants a certificate; set a key store"),
+        (refused(None, &ca.path), "it requires a client certificate; configure a key store"),
         (refused(Some(&other.issue("eve")), &ca.path), "it does not accept this side's certificate"),
-        (refused(Some(&ca.issue("bob")), &other.path), "its certificate is signed by nobody in the trust store"),
+        (refused(Some(&ca.issue("bob")), &other.path), "its certificate is not signed by any CA in the trust store"),
     ] {
         assert!(error.starts_with(&prefix) && error.contains(words), "{error}");
     }
     let plain = BlockingClient::connect(secure(&server), Session::new(WAIT_MAX), WAIT_MAX).map(drop).unwrap_err();
-    assert!(plain.to_string().ends_with("the server wants TLS on this port"), "{plain}");
+    assert!(plain.to_string().ends_with("the server requires TLS on this port"), "{plain}");
     let config = config(&options(Some(&ca.issue("bob")), &ca.path));
     let plain = connect(server.address, &config).map(drop).unwrap_err().to_string();
-    assert!(plain.contains("is this its port for TLS?") || plain.contains("it does not speak TLS"), "{plain}");
+    assert!(plain.contains("is this its TLS port?") || plain.contains("it does not speak TLS"), "{plain}");
     eventually("all failures are counted", || (server.metric("zk_unsuccessful_handshake") == 4.0).then_some(()));
     let is_about_eve = |line: &str| {
-        ["WARN", "127.0.0.1:", "signed by nobody", "subject CN=eve,O=Lab; issuer CN=other"]
+        ["WARN", "127.0.0.1:", "not signed by any CA", "subject CN=eve,O=Lab; issuer CN=other"]
             .iter()
             .all(|it| line.contains(it))
     };
@@ -194,8 +194,8 @@ fn a_renewal_that_clients_would_reject_keeps_the_old_certificate_and_raises_the_
     let client = config(&options(Some(&ca.issue("bob")), &ca.path));
     for (renewed, why) in [
         (ca.issue_for_clients_only("client"), "extendedKeyUsage without serverAuth"),
-        (Ca::new(dir.path(), "other").issue("foreign"), "is signed by nobody in the trust store"),
-        (ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000), "is for none of the old one's hosts"),
+        (Ca::new(dir.path(), "other").issue("foreign"), "is not signed by any CA in the trust store"),
+        (ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000), "matches none of the old certificate's hosts"),
     ] {
         std::fs::rename(renewed, dir.path().join("server.pem")).unwrap();
         eventually(why, || {
@@ -254,7 +254,7 @@ fn operators_may_use_https() {
     let page = https(admin, &bob, "/").unwrap();
     assert!(page.contains("Strict-Transport-Security") && page.contains("CN=server,O=Lab, valid until 4000"));
     let error = https(admin, &nobody, "/").unwrap_err().to_string();
-    assert!(error.contains("it wants a certificate"), "{error}");
+    assert!(error.contains("it requires a client certificate"), "{error}");
     let mut plain = TcpStream::connect(admin).unwrap();
     plain.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
     let mut answer = Vec::new();
@@ -330,7 +330,7 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
         assert!(code == Some(1) && last.starts_with("corral-server: ") && last.contains(words), "{said}");
     };
     refused(&missing, &ca.path, &format!("ssl.keyStore.location: {}: there is no such file", missing.display()));
-    refused(&old, &ca.path, "old.pem: the certificate of CN=old,O=Lab has expired on 2001-01-01; renew it");
+    refused(&old, &ca.path, "old.pem: the certificate of CN=old,O=Lab expired on 2001-01-01; renew it");
     refused(&ca.issue("server"), &missing, "ssl.trustStore.location: ");
     let check = |own: &Path| {
         let settings = settings(own, &ca.path);

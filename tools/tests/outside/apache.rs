@@ -269,7 +269,11 @@ fn a_check_finds_what_must_change(jars: &str) {
     connect(server.address, Session::new(PATIENCE)).request(&Request::Create(create)).unwrap();
     let found = tool([&"migrate", &"--check", &address, &"--admin-port", &port]);
     found.expect_exit(1);
-    assert!(found.out.contains("key identities, which Corral does not have, have rights on 1 node: "), "{}", found.out);
+    assert!(
+        found.out.contains("key identities, which Corral does not support, have permissions on 1 node: "),
+        "{}",
+        found.out
+    );
     let is_found = |part| assert!(found.out.contains(part), "{part}: {}", found.out);
     ["misspelt.key: unknown key", "add snapCount=20 to zoo.cfg"].into_iter().for_each(is_found);
     let closed = free_address().port().to_string();
@@ -282,5 +286,5 @@ fn a_check_finds_what_must_change(jars: &str) {
     let server = Apache::start(jars, &old, &old, "");
     let address = server.address.to_string();
     let fine = tool([&"migrate", &"--check", &address, &"--config", &old.with_extension("cfg")]);
-    assert!(fine.expect_success().contains("nothing is in the way of Corral"));
+    assert!(fine.expect_success().contains("nothing blocks a migration to Corral"));
 }

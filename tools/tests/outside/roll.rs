@@ -233,7 +233,7 @@ fn clients_are_spread_over_the_members_again() {
     assert!(rolled.contains("  clients of 1, 2, 3: ") && rolled.contains(" before the restarts, "), "{rolled}");
     assert!(!is_even(&after_left) && !left.contains("clients of"), "{left}{after_left:?}");
     let refused = refused.expect_success();
-    assert!(refused.contains("the clients are not spread, because member 127.0.0.1:"), "{refused}");
+    assert!(refused.contains("the clients were not rebalanced, because member 127.0.0.1:"), "{refused}");
     assert!(refused.contains("--admin-via 'ssh -W localhost:"), "{refused}");
     let over_command = over_command.expect_success();
     assert!(is_even(&after_spread), "{over_command}{after_spread:?}");
@@ -272,7 +272,10 @@ fn a_roll_stops_before_it_costs_the_quorum() {
     assert!(idle.expect_exit(1).ends_with(why), "{idle:?}");
     let note = dir.join("sleeper");
     let busy = roll(&format!("sleep 600 & echo $! >'{}'; wait", note.display()), &["--timeout", "1s"]);
-    assert!(busy.expect_exit(1).contains("it has a restart command that still runs; not touched: "), "{busy:?}");
+    assert!(
+        busy.expect_exit(1).contains("it has a restart command that is still running; not restarted: "),
+        "{busy:?}"
+    );
     let sleeper = std::fs::read_to_string(&note).unwrap();
     await_end(sleeper.trim());
     assert_eq!(processes(&dir), started);
@@ -280,7 +283,7 @@ fn a_roll_stops_before_it_costs_the_quorum() {
     // The command returns before the old process has ended.
     let restart = format!("({}) &", restart_command(port, &dir, ""));
     let said = roll(&restart, &[]).expect_success();
-    assert!(steps(&said)[0].contains("does not say which members are synchronized"), "{said}");
+    assert!(steps(&said)[0].contains("does not report which members are synchronized"), "{said}");
     let now = processes(&dir);
     assert!(now.iter().zip(&started).all(|(now, old)| now.0 != old.0 && now.0 != "-"), "{said}{now:?}");
 
@@ -331,7 +334,7 @@ fn members_are_asked_over_tls() {
     let said = run(spread.args(["ensemble", "spread", "--hosts", &hosts.join(",")]).args(client)).expect_success();
     assert!(steps(&said)[0].starts_with("clients of "), "{said}");
     let local = tool(&["spread", client[0], client[1]], &dir).unwrap_err();
-    assert_eq!(local, "corral-tool: --client-configuration goes with --hosts only\n");
+    assert_eq!(local, "corral-tool: --client-configuration requires --hosts\n");
 }
 
 fn apaches_servers_are_restarted_by_a_command() {

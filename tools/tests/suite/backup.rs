@@ -212,11 +212,11 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
     for (zxid, code) in [(last, 0), (Zxid(last.0 + 1), 1)] {
         let run = tool(&["restore", "--zxid", &zxid.to_string()], &[&backup, &dir.path().join(zxid.to_string())]);
         assert_eq!(run.code, Some(code), "{run:?}");
-        assert!(code == 0 || run.expect_exit(1).contains("nothing was copied between"), "{run:?}");
+        assert!(code == 0 || run.expect_exit(1).contains("has a gap between"), "{run:?}");
     }
     let (mut log, mut time_ms) = (LiveLogReader::open(&bases[0].join("corral-log"), last).unwrap(), 0);
     while log.next_batch(|record| time_ms = record.entry.header.time_ms).unwrap().is_continue() {}
-    for (time_ms, words) in [(time_ms, "nothing was copied between"), (1, "the backup begins at ")] {
+    for (time_ms, words) in [(time_ms, "has a gap between"), (1, "the backup begins at ")] {
         let run = tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &dir.path().join("time")]);
         assert!(run.expect_exit(1).contains(words), "{run:?}");
     }
@@ -258,8 +258,8 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     for _ in 0..2 {
         let run = backup(&data, &copies);
         let error = run.expect_exit(1);
-        assert!(error.contains("is not complete") && error.contains(segment.to_str().unwrap()), "{error}");
-        assert!(error.contains("is damaged at offset") && error.contains("snapshot?streaming=false"), "{error}");
+        assert!(error.contains("is incomplete") && error.contains(segment.to_str().unwrap()), "{error}");
+        assert!(error.contains("is corrupt at offset") && error.contains("snapshot?streaming=false"), "{error}");
     }
     let [base] = &bases(&copies)[..] else { panic!("one base") };
     let copied = restored(base).last_applied();
@@ -272,7 +272,7 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     let second = segments(&data)[1].clone();
     common::flip(&second, 20);
     let run = backup(&data, &copies);
-    assert!(run.expect_exit(1).contains(&format!("{} is damaged at offset 0", second.display())), "{run:?}");
+    assert!(run.expect_exit(1).contains(&format!("{} is corrupt at offset 0", second.display())), "{run:?}");
     assert!(!run.err.contains("start empty") && restored(&bases(&copies)[0]).last_applied() > copied, "{run:?}");
     common::flip(&second, 20);
     assert!(backup(&data, &copies).expect_success().contains(" added"));
@@ -300,7 +300,7 @@ fn a_later_snapshot_replaces_what_cannot_be_copied() {
     server.stop().unwrap();
     common::flip(&segment, 3 * 4096 + 80);
     let run = backup(&data, &copies);
-    assert!(run.code == Some(0) && run.err.contains("a new base begins"), "{run:?}");
+    assert!(run.code == Some(0) && run.err.contains("starting a new base backup"), "{run:?}");
     assert_eq!(bases(&copies).len(), 2);
     common::flip(&segment, 3 * 4096 + 80);
     assert_eq!(dump(&restored(&bases(&copies)[1])), dump(&restored(&data)));
@@ -315,7 +315,7 @@ fn a_leaders_snapshot_is_copied_only_when_it_is_whole() {
     let mut epochs = Epochs::open(real(), &data, restored(&data).last_applied()).unwrap();
     for what in ["backup", "export"] {
         epochs.set_incomplete(true).unwrap();
-        assert!(tool(&[what], &[&data, &new]).expect_exit(1).contains("its leader's"), "{what}");
+        assert!(tool(&[what], &[&data, &new]).expect_exit(1).contains("leader"), "{what}");
         epochs.set_incomplete(false).unwrap();
         tool(&[what], &[&data, &new]).expect_success();
         fs::remove_dir_all(&new).unwrap();
@@ -365,7 +365,7 @@ fn a_copy_during_the_repair_of_a_log_is_not_complete() {
     fs::remove_file(segments(&data).into_iter().rfind(|path| *path < last).unwrap()).unwrap();
     fs::remove_file(data.join("corral-log-end")).unwrap();
     let run = backup(&data, &copies);
-    assert!(run.expect_exit(1).contains("is not complete") && run.err.contains("this segment is missing"), "{run:?}");
+    assert!(run.expect_exit(1).contains("is incomplete") && run.err.contains("this segment is missing"), "{run:?}");
 }
 
 #[test]
@@ -458,7 +458,7 @@ fn a_lost_history_is_not_copied() {
     set_aside::damaged(&real(), &layout, damage.into()).unwrap();
     for copies in [&copies, &dir.path().join("other")] {
         let run = backup(&data, copies);
-        assert!(run.expect_exit(1).contains("has given up its history"), "{run:?}");
+        assert!(run.expect_exit(1).contains("has discarded its data"), "{run:?}");
     }
     assert_eq!(bases(&copies).len(), 1);
     tool(&["restore"], &[&copies, &new]).expect_success();
@@ -474,7 +474,7 @@ fn a_history_that_a_leaders_snapshot_replaces_is_not_copied() {
     let adopted = data.join("corral-snapshots/adopted");
     fs::create_dir(&adopted).unwrap();
     fs::write(adopted.join(snapshot::file_name(Zxid::new(2, 0))), "").unwrap();
-    for (what, why) in [("backup", "given up its history"), ("export", "not finished taking over")] {
+    for (what, why) in [("backup", "discarded its data"), ("export", "not finished synchronizing")] {
         let run = tool(&[what], &[&data, &new]);
         assert!(run.expect_exit(1).contains(why), "{run:?}");
         let _ = fs::remove_dir_all(&new);
@@ -516,7 +516,7 @@ fn of_two_first_backups_at_the_same_time_one_waits_or_is_refused() {
             both.map(|run| run.join().unwrap())
         });
         // If the first one has ended, the second one finds nothing new.
-        let is_right = |run: &Run| run.code == Some(0) || run.expect_exit(1).contains("another backup is running");
+        let is_right = |run: &Run| run.code == Some(0) || run.expect_exit(1).contains("another backup or restore");
         assert!(runs.iter().all(is_right) && runs.iter().any(|run| run.code == Some(0)), "{runs:?}");
         let [base] = &bases(&copies)[..] else { panic!("one base") };
         assert_eq!(dump(&restored(base)), dump(&restored(&data)));
@@ -616,6 +616,6 @@ fn wrong_input_is_one_line_and_changes_nothing() {
     let segment = common::file(&bases(&backup)[0].join("corral-log"), 1);
     common::flip(&segment, 4096 + 80);
     let run = tool(&["restore"], &[&backup, &new]);
-    assert!(run.expect_exit(1).contains("damaged"), "{run:?}");
+    assert!(run.expect_exit(1).contains("corrupt"), "{run:?}");
     assert!(!new.exists());
 }

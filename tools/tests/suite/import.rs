@@ -53,7 +53,7 @@ fn a_damaged_byte_before_the_last_record_is_an_error_and_never_a_shorter_log() {
         let mut bytes = LOG.to_vec();
         bytes[at] ^= 0x11;
         let error = read(&bytes).expect_err(&format!("byte {at}"));
-        assert!(error.contains("is damaged at offset") && error.lines().count() == 1, "{at}: {error}");
+        assert!(error.contains("is corrupt at offset") && error.lines().count() == 1, "{at}: {error}");
     }
 }
 
@@ -249,7 +249,7 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     };
     refused(2, "no such directory");
     fs::create_dir_all(&old).unwrap();
-    refused(2, "no files of Apache ZooKeeper");
+    refused(2, "no Apache ZooKeeper files");
     apache(&old, LOG);
     fs::remove_file(old.join("version-2/log.100000001")).unwrap();
     refused(2, "--log-dir");
@@ -260,11 +260,11 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     let mut damaged = LOG.to_vec();
     damaged[100] ^= 1;
     apache(&old, &damaged);
-    refused(1, "log.100000001 is damaged at offset");
+    refused(1, "log.100000001 is corrupt at offset");
     apache(&old, LOG);
     fs::write(old.join("version-2/snapshot.0"), &SNAPSHOT[..300]).unwrap();
     let run = tool(&["import"], &old, &new);
-    assert!(run.code == Some(1) && run.err.lines().last().unwrap().contains("snapshot.0 is damaged"), "{run:?}");
+    assert!(run.code == Some(1) && run.err.lines().last().unwrap().contains("snapshot.0 is corrupt"), "{run:?}");
 
     apache(&old, LOG);
     let before = common::contents(&old.join("version-2"));

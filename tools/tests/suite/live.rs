@@ -84,7 +84,7 @@ fn log_commands_find_no_damage_in_the_log_of_a_running_server() {
         for _ in 0..RUNS {
             for what in ["ls", "dump", "verify"] {
                 let out = tool(&["log", what, dir.to_str().unwrap()]).expect_success();
-                assert!(!out.contains("damaged"), "{out}");
+                assert!(!out.contains("corrupt"), "{out}");
             }
         }
     });
@@ -96,7 +96,7 @@ fn a_segment_that_the_server_deletes_meanwhile_is_no_failure() {
         for _ in 0..RUNS {
             for what in ["ls", "verify"] {
                 let out = tool(&["log", what, dir.to_str().unwrap()]).expect_success();
-                assert!(!out.contains("damaged"), "{out}");
+                assert!(!out.contains("corrupt"), "{out}");
             }
         }
     });

@@ -38,9 +38,9 @@ fn ls_shows_every_segment_and_a_total() {
     assert_eq!(rows[0][0..3], ["SEGMENT", "FILE", "SIZE"]);
     assert_eq!(rows[1][0..3], ["1", "log-0000000001", "65536"]);
     assert_eq!(rows[1][4..8], ["15", "26", "0x1", "0x1a"]);
-    assert_eq!(rows[1][8..], ["2026-11-21T23:34:18.121Z", "2026-11-21T23:34:18.146Z", "65536", "whole"]);
+    assert_eq!(rows[1][8..], ["2026-11-21T23:34:18.121Z", "2026-11-21T23:34:18.146Z", "65536", "intact"]);
     assert_eq!(rows[2][4..8], ["14", "14", "0x1b", "0x28"]);
-    assert_eq!(rows[2][10..], ["61440", "whole"]);
+    assert_eq!(rows[2][10..], ["61440", "intact"]);
     assert_eq!(rows[3][4..], ["0", "0", "-", "-", "-", "-", "4096", "empty"]);
     let total = records.len().to_string();
     assert_eq!(rows[4][0..6], ["total", "3", "segments", "196608", "29", &total]);

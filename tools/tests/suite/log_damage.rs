@@ -39,10 +39,13 @@ fn a_sound_log_verifies_and_repairs_to_a_copy() {
     let before = contents(dir.path());
     let out = run_on_dir("verify", dir.path(), &[]).expect_success();
     assert!(out.contains("3 segments, 120 transactions can be read, 0x1..0x78, up to segment 2 offset 40960"), "{out}");
-    assert!(out.ends_with("fine: a server recovers 120 transactions up to 0x78\n"), "{out}");
+    assert!(out.ends_with("ok: a server recovers 120 transactions up to 0x78\n"), "{out}");
     assert_eq!(out.lines().count(), 2, "{out}");
     let (new, out) = repair(dir.path(), &into, &[]);
-    assert!(out.contains("nothing is damaged; the new log is a copy\nwrote 120 transactions 0x1..0x78 to "), "{out}");
+    assert!(
+        out.contains("no corruption was found; the new log is a copy\nwrote 120 transactions 0x1..0x78 to "),
+        "{out}"
+    );
     assert_eq!(read_back(&new, 0), records);
     assert!(contents(dir.path()) == before);
 }
@@ -59,9 +62,9 @@ fn a_torn_tail_is_reported_and_is_not_damage() {
         let records = sample(dir.path());
         overwrite(&file(dir.path(), 2), batch_at(23) + at, &vec![0x5a; len]);
         let out = run_on_dir("verify", dir.path(), &[]).expect_success();
-        assert!(out.contains(says) && out.contains("fine: a server recovers 115 transactions up to 0x73"), "{out}");
+        assert!(out.contains(says) && out.contains("ok: a server recovers 115 transactions up to 0x73"), "{out}");
         assert!(out.contains("torn tail: ") && out.contains("offset 36864: after transaction 0x73"), "{out}");
-        assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("whole".into(), "torn tail".into()));
+        assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("intact".into(), "torn tail".into()));
         let run = run_on_dir("dump", dir.path(), &[]);
         assert_eq!(run.out.lines().count(), 115);
         assert!(run.expect_exit(0).contains("torn tail: log-0000000002 offset 36864"));
@@ -86,12 +89,12 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
         "{run:?}"
     );
     let damage = format!(
-        "damage: {} offset {at}, after transaction 0x14: the checksum of a record is wrong; 1 of 5 \
+        "corruption: {} offset {at}, after transaction 0x14: the checksum of a record is wrong; 1 of 5 \
          transactions lost in 0x15..0x19",
         file.display()
     );
     assert!(run.out.lines().any(|line| line == damage), "{run:?}");
-    assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("damaged".into(), "whole".into()));
+    assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("corrupt".into(), "intact".into()));
     let run = run_on_dir("dump", dir.path(), &[]);
     assert_eq!(run.out.lines().count(), 20, "the same as recovery would replay");
     assert!(run.expect_exit(1).contains("the last transaction before it is 0x14"), "{run:?}");
@@ -99,8 +102,8 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
     let (new, out) = repair(dir.path(), &into, &[]);
     assert_eq!(read_back(&new, 0), records[..22], "exactly the transactions before the damage");
     assert!(out.contains(&damage) && out.contains("dropped: 0x17..0x19 of the batch at segment 1"), "{out}");
-    assert!(out.contains("not taken: 97 transactions after the damage, though readable (0x18..0x78)"), "{out}");
-    assert!(out.contains("snapshots that hold transactions after 0x16 do not fit the new log"), "{out}");
+    assert!(out.contains("not copied: 97 transactions after the corruption, although readable (0x18..0x78)"), "{out}");
+    assert!(out.contains("snapshots that hold transactions after 0x16 do not match the new log"), "{out}");
     assert!(out.contains("wrote 22 transactions 0x1..0x16 to "), "{out}");
     run_on_dir("verify", &new, &[]).expect_success();
 
@@ -120,7 +123,7 @@ fn a_destroyed_batch_is_reported_as_lost_transactions() {
         let (lost, next) = (number as usize * 5, (number as usize + count) * 5);
         let run = run_on_dir("verify", dir.path(), &[]);
         let says = format!(
-            "damage: {} offset {}, after transaction {:#x}: no batch begins here; {} transactions lost: {:#x}..{next:#x}",
+            "corruption: {} offset {}, after transaction {:#x}: no batch begins here; {} transactions lost: {:#x}..{next:#x}",
             file(dir.path(), segment).display(),
             batch_at(number),
             lost,
@@ -160,7 +163,7 @@ fn a_damaged_segment_header_loses_nothing_if_its_salt_is_intact() {
         flip(&file(dir.path(), 2), at);
         let run = run_on_dir("verify", dir.path(), &[]);
         assert!(run.expect_exit(1).contains("log-0000000002 offset 0"), "{run:?}");
-        assert_eq!(state(dir.path(), 2), "damaged");
+        assert_eq!(state(dir.path(), 2), "corrupt");
         assert_eq!(run_on_dir("dump", dir.path(), &[]).out.lines().count(), kept);
         let (new, _) = repair(dir.path(), &into, &[]);
         assert_eq!(read_back(&new, 0), records[..kept]);
@@ -177,9 +180,9 @@ fn repair_writes_only_into_an_empty_directory_outside_the_log() {
     for (to, says) in [
         (into.path().to_owned(), "is not empty"),
         (into.path().join("mine"), "is a file"),
-        (dir.path().to_owned(), "must not be touched"),
-        (inside.clone(), "must not be touched"),
-        (dir.path().join("../").join(dir.path().file_name().unwrap()).join("new"), "must not be touched"),
+        (dir.path().to_owned(), "must not be modified"),
+        (inside.clone(), "must not be modified"),
+        (dir.path().join("../").join(dir.path().file_name().unwrap()).join("new"), "must not be modified"),
     ] {
         let run = run_on_dir("repair", dir.path(), &["--to", to.to_str().unwrap()]);
         assert!(run.expect_exit(2).contains(says), "{run:?}");
@@ -209,7 +212,7 @@ fn a_log_may_begin_after_a_snapshot() {
     let out = run_on_dir("verify", dir.path(), &[]).expect_success();
     assert!(out.contains(&format!("begins after transaction {after:#x}: a server needs a snapshot")), "{out}");
     assert!(!out.contains("torn"), "old bytes in a recycled file are not a torn tail: {out}");
-    assert!((1..=2).all(|row| state(dir.path(), row) == "whole"));
+    assert!((1..=2).all(|row| state(dir.path(), row) == "intact"));
     let out = run_on_dir("ls", dir.path(), &[]).expect_success();
     assert!(
         out.lines().nth_back(1).unwrap().ends_with("empty"),

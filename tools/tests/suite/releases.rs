@@ -116,7 +116,7 @@ fn check(release: &str) {
     fs::write(&newest, log).unwrap();
     let torn = dir.path().join("torn");
     let run = import(&old, &torn);
-    assert!(run.code == Some(0) && run.err.contains("a crash has cut off the last write here"), "{run:?}");
+    assert!(run.code == Some(0) && run.err.contains("the last write was torn by a crash"), "{run:?}");
     assert!(run.out.contains(&format!("up to transaction {};", Zxid(seen.zxid.0 - 1))), "{run:?}");
     // The last transaction changed the data of this node.
     changed.push("/multi");

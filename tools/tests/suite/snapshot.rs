@@ -63,7 +63,7 @@ fn ls_and_verify_list_snapshots_newest_first() {
     assert_eq!(rows.len(), 3, "{out}");
     // Every tree starts with the root and the /zookeeper nodes.
     let base = tree(&[]).len();
-    assert_eq!(rows[1][2..], [&(base + 4).to_string(), "1", "0x5..0x5", "lz4", "2026-11-21T23:34:18.120Z", "whole"]);
+    assert_eq!(rows[1][2..], [&(base + 4).to_string(), "1", "0x5..0x5", "lz4", "2026-11-21T23:34:18.120Z", "intact"]);
     assert_eq!(rows[2][2..6], [&(base + 2).to_string(), "1", "0x3..0x3", "zstd"]);
     let out = snapshot(&["verify", text(&dir)]).expect_success();
     assert!(out.lines().next().unwrap().starts_with(text(&new)) && out.contains("transactions up to 0x5"), "{out}");
@@ -73,7 +73,7 @@ fn ls_and_verify_list_snapshots_newest_first() {
     let run = snapshot(&["verify", text(&dir)]);
     assert!(run.expect_exit(1).contains("1 of 2 snapshots"), "{run:?}");
     assert!(run.out.contains(text(&new)) && run.out.contains("offset"), "{run:?}");
-    assert!(snapshot(&["ls", text(&dir)]).expect_success().contains("damaged at "));
+    assert!(snapshot(&["ls", text(&dir)]).expect_success().contains("corrupt at "));
     flip(&old, 40);
     assert!(snapshot(&["verify", text(&dir)]).expect_exit(1).contains("any of them"));
 }
@@ -145,7 +145,7 @@ fn verify_reports_a_damaged_log() {
     // Damage the batch of the third transaction.
     flip(&file(log.path(), 1), 3 * 4096 + 100);
     let run = snapshot(&arguments);
-    assert!(run.expect_exit(1).contains("no server can start with it") && run.out.contains("is damaged at"), "{run:?}");
+    assert!(run.expect_exit(1).contains("no server can start with it") && run.out.contains("is corrupt at"), "{run:?}");
 }
 
 #[test]

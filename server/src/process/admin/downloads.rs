@@ -316,7 +316,7 @@ mod tests {
         let place = 7 * BlockSize::MAX.bytes() as u64;
         File::options().write(true).open(&path).unwrap().write_all_at(b"damaged", place + 70).unwrap();
         assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the damage is behind this");
-        let place = format!("{} is damaged at offset {}", path.display(), place + 64);
+        let place = format!("{} is corrupt at offset {}", path.display(), place + 64);
         let why = changes(dir.path(), Zxid(3), Zxid(9)).unwrap_err();
         assert!(why.contains(&place), "{why}");
         match sent(Zxid(9)) {

@@ -41,7 +41,7 @@ pub(crate) fn passwords_are_taken_from_a_jaas_file() {
     assert_eq!(by_file("").expect_success(), bob);
     let Run { code, err, .. } = by_file("zookeeper.sasl.clientconfig=Eve");
     assert!(
-        code == Some(3) && err.contains("cannot log in: the server refuses it: AuthFailed (-115)"),
+        code == Some(3) && err.contains("cannot log in: the server rejected the login: AuthFailed (-115)"),
         "{code:?} {err}"
     );
     let Run { code, err, .. } = by_file("zookeeper.sasl.clientconfig=Nobody");
