@@ -19,6 +19,7 @@ mod mounts;
 mod oracle;
 mod partition;
 mod programs;
+mod released_program;
 mod rust_client;
 mod sasl;
 mod status_page;
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
         ("sasl", sasl::tests()),
         ("clients", clients::tests()),
         ("status_page", status_page::tests()),
+        ("released_program", released_program::tests()),
     ];
     run(None, modules)
 }
