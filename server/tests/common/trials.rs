@@ -1,5 +1,6 @@
 //! Tests that need something that a machine may lack: a client, Apache's server, a file system, a browser. Such a test is
 //! *ignored* then, and its name says what is missing. The standard harness can ignore a test only when it is compiled.
+//! With `CORRAL_TEST_STRICT=1`, which CI sets, it fails instead.
 //!
 //! **Not here**: what is needed. Each module of tests looks for that itself.
 
@@ -7,6 +8,10 @@
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// The duration of a test that takes longer than this is printed, because the harness does not show it.
+const SLOW: Duration = Duration::from_secs(10);
 
 /// A test of one module.
 pub(crate) struct Test {
@@ -49,13 +54,24 @@ impl Outcome for Result<(), Failed> {
 
 /// Runs the tests of these modules in this order. `threads` is the number of tests that run at the same time. By default it
 /// is that of the standard harness: `RUST_TEST_THREADS`, or the number of processors.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the environment sets the number of threads, as for the standard harness"
-)]
+#[expect(clippy::disallowed_methods, reason = "the environment configures the harness, and it times the tests")]
 pub(crate) fn run<const N: usize>(threads: Option<usize>, modules: [(&str, Vec<Test>); N]) -> ExitCode {
+    let is_strict = std::env::var_os("CORRAL_TEST_STRICT").is_some();
     let trial = |module: &str, Test { name, missing, run }: Test| match missing {
-        None => Trial::test(format!("{module}::{name}"), run),
+        None => {
+            let name = format!("{module}::{name}");
+            Trial::test(name.clone(), move || {
+                let began = Instant::now();
+                let result = run();
+                if began.elapsed() > SLOW {
+                    eprintln!("slow test: {} s {name}", began.elapsed().as_secs());
+                }
+                result
+            })
+        }
+        Some(why) if is_strict => {
+            Trial::test(format!("{module}::{name}"), move || Err(format!("a prerequisite is missing: {why}").into()))
+        }
         Some(why) => Trial::test(format!("{module}::{name} (ignored: {why})"), || Ok(())).with_ignored_flag(true),
     };
     let trials = modules.into_iter().flat_map(|(module, tests)| tests.into_iter().map(move |test| trial(module, test)));
