@@ -55,9 +55,9 @@ mod pages;
 mod compare;
 
 use capture::CaptureOptions;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use compare::CompareOptions;
-use corral_server::process::usage;
+use corral_server::process::{manuals, usage};
 use disks::{AttachedOptions, DisksOptions, ServeOptions};
 use doctor::DoctorOptions;
 use load::options::LoadOptions;
@@ -120,6 +120,9 @@ corral-bench --help                  everything else
 
 fn main() -> ExitCode {
     corral_net::names::need_no_plug_ins();
+    if let Some(code) = manuals::write_if_asked(Cli::command) {
+        return code;
+    }
     if std::env::args_os().len() < 2 {
         let _ = io::stderr().write_all(FIRST.as_bytes());
         return ExitCode::from(2);

@@ -7,11 +7,11 @@
 
 #![expect(clippy::disallowed_methods, reason = "the entry point of the process: one thread waits for signals")]
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use corral_server::config::{self, Defaults};
 use corral_server::process::logging::{Logger, LoggingOptions, warn_of_settings};
 use corral_server::process::start::{StartError, start};
-use corral_server::process::{host_defaults, security, usage, variables};
+use corral_server::process::{host_defaults, manuals, security, usage, variables};
 use crossbeam::channel::{Sender, bounded, select};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
@@ -28,7 +28,7 @@ use std::time::Duration;
 ///
 /// Without a configuration it runs standalone on 127.0.0.1:2181 with its data in ./corral-data.
 #[derive(Parser)]
-#[command(version)]
+#[command(name = "corral-server", version)]
 struct Options {
     /// A configuration file in ZooKeeper's format.
     #[arg(long, short, value_name = "zoo.cfg")]
@@ -54,6 +54,9 @@ fn parse_file(text: &str) -> Result<PathBuf, String> {
 
 fn main() -> ExitCode {
     corral_net::names::need_no_plug_ins();
+    if let Some(code) = manuals::write_if_asked(Options::command) {
+        return code;
+    }
     let Options { config, file, settings, check_config, logging } = match Options::try_parse() {
         Ok(options) => options,
         Err(error) => return usage::explain("corral-server", &error),

@@ -3,9 +3,9 @@
 //!
 //! Exit codes: 0 success, 1 damage or failure, 2 wrong input. An error is one line on stderr.
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use corral_engine::disk::metered::Metered;
-use corral_server::process::usage;
+use corral_server::process::{manuals, usage};
 use corral_tools::{backup, ensemble, export, import, log, migrate, notices, sim, snapshot};
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
@@ -52,6 +52,9 @@ enum Tool {
 
 fn main() -> ExitCode {
     corral_net::names::need_no_plug_ins();
+    if let Some(code) = manuals::write_if_asked(Cli::command) {
+        return code;
+    }
     let tool = match Cli::try_parse() {
         Ok(cli) => cli.tool,
         Err(error) => return usage::explain("corral-tool", &error),

@@ -77,7 +77,7 @@ pub use server::Server;
 pub use {
     auth::{certificates, client_options, client_security, logins},
     core::environment::replica_options,
-    host::{host_defaults, logging, usage, variables},
+    host::{host_defaults, logging, manuals, usage, variables},
     peers::sasl as peer_sasl,
     storage::store,
 };

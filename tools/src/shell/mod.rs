@@ -8,6 +8,7 @@
 pub mod access;
 pub mod command;
 pub mod error;
+pub mod manual;
 pub mod members;
 pub mod nodes;
 pub mod options;

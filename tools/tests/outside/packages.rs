@@ -56,14 +56,16 @@ pub(crate) fn tests() -> Vec<Test> {
     let or = |more: Option<String>| missing.clone().or(more);
     let venv = lacks("python3-venv", "python3 -c 'import ensurepip, venv'");
     let debian = lacks("Debian", "dpkg --status adduser").or_else(copy_fails);
-    let release = ready().is_none().then(|| "needs CORRAL_TEST_PACKAGES".to_owned());
-    vec![
-        test("a_release_compares_disks_in_an_empty_system", or(release.clone()), a_release_compares_disks),
-        test("cargo_installs_the_benchmark", release, cargo_installs_the_benchmark),
+    let mut tests = vec![
         test("the_archive_answers_in_an_empty_system", or(None), the_archive_answers_in_an_empty_system),
         test("pip_installs_the_benchmark", or(venv), pip_installs_the_benchmark),
         test("debian_installs_the_server", or(debian), debian_installs_the_server),
-    ]
+    ];
+    if ready().is_some() {
+        tests.push(test("a_release_compares_disks_in_an_empty_system", or(None), a_release_compares_disks));
+        tests.push(test("cargo_installs_the_benchmark", None, cargo_installs_the_benchmark));
+    }
+    tests
 }
 
 /// Says that `need` is missing if this command fails.
@@ -136,6 +138,25 @@ fn assert_pages(dir: &Path) {
     assert!(notices.contains("\nbytes 1.") && notices.contains("Permission is hereby granted"));
 }
 
+/// Checks that each program has a man page, whose name ends with `suffix`, and that bash completes its options.
+fn assert_manuals(share: &Path, suffix: &str) {
+    let complete = r#". "$0"; COMP_WORDS=("$1" "$2"); COMP_CWORD=1
+        $(complete -p "$1" | sed 's/.*-F \([^ ]*\).*/\1/') "$1" "$2" "$1"; echo "${COMPREPLY[*]}""#;
+    for (program, typed, completed) in [
+        ("corral-server", "--check", "--check-config"),
+        ("corral-bench", "dis", "disks"),
+        ("corral-tool", "bac", "backup"),
+        ("corral-cli", "whoa", "whoami"),
+    ] {
+        let page = run(Command::new("zcat").arg("-f").arg(share.join(format!("man/man1/{program}.1{suffix}"))))
+            .expect_success();
+        assert!(page.contains(".SH OPTIONS") && page.replace('\\', "").contains(completed), "{page}");
+        let script = share.join("bash-completion/completions").join(program);
+        let output = run(Command::new("bash").args(["-c", complete]).arg(script).args([program, typed]));
+        assert_eq!(output.out.trim(), completed, "{output:?}");
+    }
+}
+
 fn the_archive_answers_in_an_empty_system() {
     let system = tempdir();
     let archive = package("-linux.tar.gz");
@@ -143,6 +164,7 @@ fn the_archive_answers_in_an_empty_system() {
     let name = archive.file_name().unwrap().to_str().unwrap();
     let folder = system.path().join(name.trim_end_matches(".tar.gz"));
     assert_pages(&folder);
+    assert_manuals(&folder.join("share"), "");
     for program in ["corral-bench", "corral-server", "corral-cli"] {
         add_libraries(&folder.join(program), system.path());
     }
@@ -198,6 +220,7 @@ fn debian_installs_the_server() {
     let pages = dir.path().join("pages");
     run(Command::new("dpkg-deb").arg("--extract").args([&package, &pages])).expect_success();
     assert_pages(&pages.join("usr/share/doc/corral-server"));
+    assert_manuals(&pages.join("usr/share"), ".gz");
     let memory = dir.path().join("memory");
     fs::create_dir(&memory).unwrap();
     let install = format!("PACKAGE=/corral.deb exec chroot \"$MEMORY/system\" sh -ec '{ON_DEBIAN}'");

@@ -4,6 +4,7 @@
 pub(super) mod dedicated;
 mod log_writer;
 pub mod logging;
+pub mod manuals;
 pub(super) mod pinning;
 pub(super) mod resolver;
 pub mod usage;
