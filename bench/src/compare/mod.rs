@@ -15,18 +15,20 @@ mod condition;
 mod differences;
 mod fitness;
 mod subjects;
+mod workloads;
 
 use crate::saved::Saved;
 use crate::statistics::change::Change;
 use crate::statistics::median;
 use crate::terminal::numbers::grouped;
-use crate::terminal::output::print;
+use crate::terminal::output::{cannot_write, create, overwrite, print, say};
 use condition::{Condition, Metric};
 use fitness::Fit;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use subjects::{Metrics, Side, subjects};
+use workloads::Workload;
 
 /// Says what changed between two reports of `load` or of `disks`
 #[derive(Clone, Debug, clap::Args)]
@@ -53,6 +55,15 @@ pub(crate) struct CompareOptions {
     /// Exit with 1 if this condition holds, such as 'p99 > 10%'; may be repeated
     #[arg(long, value_name = "CONDITION")]
     pub fail_if: Vec<Condition>,
+
+    /// Compare two servers on several workloads instead: group the reports of `load` by workload, draw their throughput into
+    /// this file, and print a Markdown table
+    #[arg(long, value_name = "FILE", conflicts_with = "fail_if")]
+    pub svg: Option<PathBuf>,
+
+    /// With --svg: the names of the two servers [default: before,after]
+    #[arg(long, value_name = "NAME,NAME", requires = "svg")]
+    pub names: Option<String>,
 }
 
 /// Compares the files and prints the result. The outer error is bad input, and the inner one a condition that holds.
@@ -68,7 +79,11 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<(), String>, String
             option.display()
         ));
     }
-    let comparison = Comparison::new(Fit::of(read(before)?, read(after)?)?)?;
+    let fit = Fit::of(read(before)?, read(after)?)?;
+    if let Some(svg) = &options.svg {
+        return by_workload(options, svg, &fit);
+    }
+    let comparison = Comparison::new(fit)?;
     if let Some(unknown) = options.fail_if.iter().find(|it| comparison.changes(it.metric).next().is_none()) {
         return Err(format!("\"{unknown}\" cannot be checked: the reports do not have {} in common", unknown.metric));
     }
@@ -89,6 +104,20 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<(), String>, String
         return Err(format!("\"{undecided}\" cannot be decided: it needs at least four repeats on each side"));
     }
     Ok(Ok(()))
+}
+
+/// Writes the chart to `svg`, and prints the table.
+fn by_workload(options: &CompareOptions, svg: &Path, fit: &Fit) -> Result<Result<(), String>, String> {
+    let names: Vec<&str> = options.names.as_deref().unwrap_or("before,after").split(',').collect();
+    let names = names.try_into().map_err(|_| "--names needs two names, such as ZooKeeper,Corral")?;
+    if svg.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("svg")) {
+        return Err(format!("--svg would overwrite {}; name a file that ends in .svg", svg.display()));
+    }
+    fit.left_out.iter().for_each(|why| say(&format!("skipped: {why}")));
+    let workloads = Workload::all([&fit.before, &fit.after])?;
+    let chart = workloads::chart(&workloads, names);
+    let written = overwrite(&create(svg)?, chart.as_bytes()).map_err(|error| cannot_write(svg, &error));
+    Ok(written.and_then(|()| print(&workloads::table(&workloads, names))))
 }
 
 fn read(files: &[PathBuf]) -> Result<Vec<(&Path, Saved)>, String> {

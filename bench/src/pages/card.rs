@@ -14,7 +14,7 @@ use maud::{PreEscaped, html};
 const WIDTH: f64 = 480.0;
 const MARGIN: f64 = 20.0;
 /// The colours are those of the page. Many programs that show pictures do not know variables.
-const STYLE: &str = "\
+pub(crate) const STYLE: &str = "\
 text{font:12px system-ui,-apple-system,'Segoe UI',Roboto,'Noto Sans',Arial,sans-serif;fill:#5b6470}\
 .device{font-size:17px;font-weight:600;fill:#1d2127}.value{font-size:18px;fill:#1d2127}\
 .paper{fill:#fff;stroke:#dfe3e8}.track{stroke:#dfe3e8;stroke-width:2}\
@@ -65,7 +65,7 @@ pub(crate) fn draw(best: &Best<'_>) -> String {
 }
 
 /// Text without what SVG does not allow, cut to `most` letters.
-fn plain(text: &str, most: usize) -> String {
+pub(crate) fn plain(text: &str, most: usize) -> String {
     let allowed = |c: char| if c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') { ' ' } else { c };
     let text: String = text.trim().chars().map(allowed).collect();
     match text.char_indices().nth(most) {

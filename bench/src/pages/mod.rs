@@ -18,7 +18,7 @@
 mod axis;
 mod best;
 mod budget;
-mod card;
+pub(crate) mod card;
 mod course;
 mod curves;
 mod disks;

@@ -55,6 +55,48 @@ fn compare_groups(dir: &Path, conditions: &[&str], before: &[String], after: &[S
 }
 
 #[test]
+fn workloads_are_compared_in_a_table_and_a_chart() {
+    let dir = temp_dir();
+    let side = |name: &str, ops_per_s: &[(&str, f64)]| -> Vec<String> {
+        let runs = ops_per_s.iter().flat_map(|it| [0.9, 1.0, 1.0, 1.1].map(|factor| (it.0, it.1 * factor)));
+        let write = |(nth, (workload, ops_per_s)): (usize, (&str, f64))| {
+            let (mut report, file) = (REPORT.clone(), format!("{name}{nth}.json"));
+            (report["environment"]["parameters"]["workload"], report["ops_per_s"]) =
+                (json!(workload), json!(ops_per_s));
+            report["environment"]["unix_seconds"] = json!(nth);
+            fs::write(dir.path().join(&file), report.to_string()).unwrap();
+            file
+        };
+        runs.enumerate().map(write).collect()
+    };
+    let before = side("a", &[("set", 1000.0), ("<b>|", 500.0)]).join(" ");
+    let after = side("b", &[("<b>|", 250.0), ("set", 4000.0)]).join(" ");
+    let run = |words: String| compare(dir.path(), &Vec::from_iter(words.split(' ')));
+    let (code, table) = run(format!("--svg c.svg --names Old,New {before} -- {after}"));
+    let rows = [
+        "| Workload | Old, ops/s | New, ops/s |",
+        "|---",
+        "| set 1x1 | 1,000 | 4,000 | 4.0 (3.3–4.9) |",
+        r"| \<b\>\| 1x1 | 500 | 250 | 0.5 ",
+    ];
+    assert!(code == Some(0) && table.lines().count() == 4, "{table}");
+    assert!(table.lines().zip(rows).all(|(line, row)| line.starts_with(row)), "{table}");
+    let chart = fs::read_to_string(dir.path().join("c.svg")).unwrap();
+    assert!(
+        [">4.0×<", ">0.5×<", "&lt;b&gt;", "width=\"360.0\"", "width=\"45.0\""].iter().all(|it| chart.contains(it)),
+        "{chart}"
+    );
+    for (words, why) in [
+        (format!("--svg c.svg {before} -- b0.json"), "set 1x1 has no valid run on one side"),
+        (format!("--svg {before} -- {after}"), "--svg would overwrite a0.json"),
+        (format!("--svg c.svg --names One {before} -- {after}"), "--names needs two names"),
+    ] {
+        let (code, error) = run(words);
+        assert!(code == Some(2) && error.contains(why), "{error}");
+    }
+}
+
+#[test]
 fn a_condition_decides_the_exit_code() {
     let dir = temp_dir();
     let (before, after) = (four(dir.path(), "a", 1000.0), four(dir.path(), "b", 1500.0));

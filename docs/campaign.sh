@@ -1,0 +1,88 @@
+#!/usr/bin/env bash
+# usage: docs/campaign.sh JARS [DIR]
+#
+# Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds. It rewrites the table in
+# docs/measuring.md and the chart docs/campaign.svg, and takes about ten minutes. Nothing else should run meanwhile.
+#
+# JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
+# be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN.
+set -euo pipefail
+docs=$(cd "$(dirname "$0")" && pwd)
+bin=${BIN:-$docs/../target/release}
+jars=${1:?usage: docs/campaign.sh JARS [DIR]}
+rounds=5
+loads=("set 1 1" "set 16 64")
+for workload in set get mixed multi list create sequential ephemeral watch; do loads+=("$workload 16 16"); done
+
+fail() {
+  echo "campaign.sh: $*" >&2
+  exit 1
+}
+[ -x "$bin/corral-bench" ] || fail "$bin has no corral-bench; run cargo build --release"
+compgen -G "$jars/zookeeper-*.jar" >/dev/null || fail "$jars has no zookeeper-*.jar; name the folder lib of a release"
+
+work=$(mktemp -d "${2:-$docs/../target}/campaign.XXXXXX")
+declare -A port=([ZooKeeper]=21810 [Corral]=21811)
+pids=()
+stop() {
+  kill "${pids[@]}" 2>/dev/null || true
+  wait
+  rm -rf "$work"/*/data
+}
+trap stop EXIT
+
+for server in "${!port[@]}"; do
+  mkdir "$work/$server"
+  # Both purge old files, so that the disk does not fill up. ZooKeeper does that only once an hour.
+  printf '%s\n' tickTime=2000 maxClientCnxns=0 admin.enableServer=false '4lw.commands.whitelist=*' clientPortAddress=127.0.0.1 \
+    autopurge.purgeInterval=1 "clientPort=${port[$server]}" "dataDir=$work/$server/data" >"$work/$server/zoo.cfg"
+done
+# Some logging libraries default to DEBUG, which costs most of ZooKeeper's throughput.
+echo '<configuration><root level="WARN"/></configuration>' >"$work/logback.xml"
+java -Xms2g -Xmx2g -Dorg.apache.logging.log4j.level=WARN "-Dlogback.configurationFile=$work/logback.xml" -cp "$jars/*" \
+  org.apache.zookeeper.server.quorum.QuorumPeerMain "$work/ZooKeeper/zoo.cfg" >"$work/ZooKeeper/out" 2>&1 &
+pids+=($!)
+"$bin/corral-server" "$work/Corral/zoo.cfg" >"$work/Corral/out" 2>&1 &
+pids+=($!)
+
+srvr() { (exec 3<>"/dev/tcp/127.0.0.1/${port[$1]}" && echo srvr >&3 && cat <&3) 2>/dev/null; }
+for server in "${!port[@]}"; do
+  until [[ $(srvr "$server") == *Mode:* ]]; do
+    for pid in "${pids[@]}"; do kill -0 "$pid" 2>/dev/null || fail "a server did not start; see $work/*/out"; done
+    sleep 0.1
+  done
+done
+version=$(srvr ZooKeeper | sed -n '1s/^[^0-9]*\([0-9.]*\).*/\1/p')
+
+# The total and the stolen CPU time of this machine.
+cpu_ticks() { awk '/^cpu / { for (i = 2; i <= 9; i++) all += $i; print all, $9 }' /proc/stat; }
+read -r all_before stolen_before < <(cpu_ticks)
+# Round 0 warms up the JVM and is discarded.
+for round in $(seq 0 $rounds); do
+  order=(ZooKeeper Corral)
+  ((round % 2)) || order=(Corral ZooKeeper)
+  for nth in "${!loads[@]}"; do
+    read -r workload connections outstanding <<<"${loads[nth]}"
+    echo "round $round of $rounds: $workload ${connections}x$outstanding" >&2
+    for server in "${order[@]}"; do
+      # Exit code 3 is a run in which the load generator was the limit. `compare` names it and leaves it out.
+      "$bin/corral-bench" load --hosts "127.0.0.1:${port[$server]}" --workload "$workload" --connections "$connections" \
+        --outstanding "$outstanding" --warmup 500ms --duration 2s --json "$work/$server/$round-$((100 + nth)).json" \
+        >"$work/load.out" 2>&1 || [ $? = 3 ] || fail "the load failed; see $work/load.out"
+    done
+  done
+done
+read -r all stolen < <(cpu_ticks)
+
+{
+  "$bin/corral-bench" compare --svg "$docs/campaign.svg" --names "ZooKeeper $version,Corral" \
+    "$work"/ZooKeeper/[1-9]*.json -- "$work"/Corral/[1-9]*.json
+  echo
+  echo "Measured on $(date -u +%F) with commit \`$(git -C "$docs" describe --always)\` and" \
+    "$(java -version 2>&1 | sed -n '1s/.*"\(.*\)".*/Java \1/p'), in $rounds rounds of 2 s."
+  echo "The machine had $(nproc) CPUs ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), Linux $(uname -r | cut -d- -f1)," \
+    "$(findmnt -no FSTYPE -T "$work"), and $((100 * (stolen - stolen_before) / (all - all_before))) % CPU steal."
+} >"$work/table.md"
+sed -i -e "/^<!-- campaign.sh writes/r $work/table.md" -e '/^<!-- campaign.sh writes/,/^<!-- end/{/^<!--/!d}' "$docs/measuring.md"
+cat "$work/table.md"
+echo "The reports of all runs are in $work." >&2
