@@ -68,7 +68,7 @@ use predict::PredictOptions;
 use probe::ProbeOptions;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
-use terminal::output::say;
+use terminal::output::print_stderr;
 
 /// Benchmark coordination servers that speak the ZooKeeper protocol
 #[derive(Debug, Parser)]
@@ -158,6 +158,6 @@ fn main() -> ExitCode {
 }
 
 fn fail(why: &str, code: u8) -> ExitCode {
-    say(why);
+    print_stderr(why);
     ExitCode::from(code)
 }

@@ -218,7 +218,7 @@ fn next_xid(last: &mut Xid) -> Xid {
 #[derive(Debug)]
 enum Phase {
     /// The server has not granted the session yet. After that, the client logs in, if there is somebody to log in as.
-    Greeting(Option<Initiator>),
+    Handshake(Option<Initiator>),
     LoggingIn(PendingLogin),
     Ready,
 }
@@ -259,7 +259,7 @@ impl Connection {
         registry.register(stream.socket_mut(), token, Interest::READABLE | Interest::WRITABLE).map_err(failed)?;
         let mut queued = Vec::new();
         session.put_request(&mut queued);
-        let (frames, phase) = (Frames::new(REPLY_LIMIT), Phase::Greeting(endpoint.login()));
+        let (frames, phase) = (Frames::new(REPLY_LIMIT), Phase::Handshake(endpoint.login()));
         Ok(Connection { address, stream, session, phase, queued, written: 0, frames, last_xid: Xid(0) })
     }
 
@@ -347,7 +347,7 @@ impl Connection {
         mut each: impl FnMut(ReplyHeader, &[u8]),
     ) -> Result<usize, ClientError> {
         let size = match self.stream.read(scratch) {
-            Ok(0) if matches!(self.phase, Phase::Greeting(_)) => {
+            Ok(0) if matches!(self.phase, Phase::Handshake(_)) => {
                 return Err(ClientError::HandshakeRejected { address: self.address });
             }
             Ok(0) => return Err(ClientError::Closed { address: self.address }),
@@ -367,7 +367,7 @@ impl Connection {
                     }
                     other => other.map(drop),
                 },
-                Phase::Greeting(login) => {
+                Phase::Handshake(login) => {
                     let login = login.take();
                     let begin = |initiator| PendingLogin::begin(*address, initiator, queued).map(Phase::LoggingIn);
                     let next =
@@ -391,7 +391,7 @@ impl Connection {
 
     fn broken(&self, source: io::Error) -> ClientError {
         let address = self.address;
-        match (!matches!(self.phase, Phase::Greeting(_)), source.kind()) {
+        match (!matches!(self.phase, Phase::Handshake(_)), source.kind()) {
             (true, _) => ClientError::Broken { address, source },
             // The server accepted the connection and then closed it without a handshake reply.
             (false, ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => ClientError::HandshakeRejected { address },
@@ -414,7 +414,7 @@ fn would_block(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::NotConnected)
 }
 
-/// A client that sends a request and waits for the reply. `patience` is the timeout of each read and write on
+/// A client that sends a request and waits for the reply. `timeout` applies to each read and write on
 /// the socket.
 #[derive(Debug)]
 pub struct BlockingClient {
@@ -435,11 +435,11 @@ impl BlockingClient {
     pub fn connect(
         endpoint: impl Into<Endpoint>,
         session: Session,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<BlockingClient, ClientError> {
         let endpoint = endpoint.into();
         let address = endpoint.address;
-        let stream = BufReader::new(open(&endpoint, patience)?);
+        let stream = BufReader::new(open(&endpoint, timeout)?);
         let (out, frame, events) = (Vec::new(), Vec::new(), VecDeque::new());
         let mut client = BlockingClient { address, stream, session, out, frame, last_xid: Xid(0), events };
         client.session.put_request(&mut client.out);
@@ -504,7 +504,7 @@ impl BlockingClient {
         self.exchange(requests, each).map(drop)
     }
 
-    /// Returns the next watch event, or `None` if none comes within the client's `patience`.
+    /// Returns the next watch event, or `None` if none comes within the client's `timeout`.
     ///
     /// # Errors
     /// Connection errors.
@@ -550,7 +550,7 @@ impl BlockingClient {
         self.write()?;
         let mut last = ReplyHeader { xid: first, zxid: Zxid::ZERO, error: 0 };
         let mut expected = first;
-        for (place, request) in requests.iter().enumerate() {
+        for (index, request) in requests.iter().enumerate() {
             next_xid(&mut expected);
             let asked = if request.op() == OpCode::Ping { Xid::PING } else { expected };
             last = loop {
@@ -562,7 +562,7 @@ impl BlockingClient {
             if last.xid != asked {
                 return Err(self.unexpected(last.xid, &format!("xid {}", asked.0)));
             }
-            each(place, last, &self.frame[ReplyHeader::LEN..]);
+            each(index, last, &self.frame[ReplyHeader::LEN..]);
         }
         Ok(last)
     }
@@ -610,9 +610,9 @@ impl BlockingClient {
 ///
 /// # Errors
 /// Connection errors. For a word that is not whitelisted the reply is a sentence that says so, not an error.
-pub fn four_letter_word(endpoint: impl Into<Endpoint>, word: &str, patience: Duration) -> Result<String, ClientError> {
+pub fn four_letter_word(endpoint: impl Into<Endpoint>, word: &str, timeout: Duration) -> Result<String, ClientError> {
     let endpoint = endpoint.into();
-    let mut stream = open(&endpoint, patience)?;
+    let mut stream = open(&endpoint, timeout)?;
     let mut answer = Vec::new();
     stream
         .write_all(word.as_bytes())
@@ -621,8 +621,8 @@ pub fn four_letter_word(endpoint: impl Into<Endpoint>, word: &str, patience: Dur
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-fn open(endpoint: &Endpoint, patience: Duration) -> Result<Stream<TcpStream>, ClientError> {
-    endpoint.open(patience).map_err(|source| ClientError::Connect { address: endpoint.address, source })
+fn open(endpoint: &Endpoint, timeout: Duration) -> Result<Stream<TcpStream>, ClientError> {
+    endpoint.open(timeout).map_err(|source| ClientError::Connect { address: endpoint.address, source })
 }
 
 #[cfg(test)]

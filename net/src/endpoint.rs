@@ -102,11 +102,11 @@ impl Endpoint {
         }
     }
 
-    /// Connects. `patience` bounds the time to connect, and that of each later read and write.
-    pub(crate) fn open(&self, patience: Duration) -> io::Result<Stream<TcpStream>> {
-        let stream = TcpStream::connect_timeout(&self.address, patience)?;
-        stream.set_read_timeout(Some(patience))?;
-        stream.set_write_timeout(Some(patience))?;
+    /// Connects. `timeout` bounds the time to connect, and that of each later read and write.
+    pub(crate) fn open(&self, timeout: Duration) -> io::Result<Stream<TcpStream>> {
+        let stream = TcpStream::connect_timeout(&self.address, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         match &self.tls {
             Some((config, name)) => Stream::client(stream, config.clone(), name.clone(), true),

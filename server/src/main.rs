@@ -82,8 +82,8 @@ fn main() -> ExitCode {
     }
     // Install the handlers before the server becomes visible: a client that sees it running may stop it at
     // once. A start can take long and is simply broken off.
-    let ((told, signals), is_starting) = (bounded(1), Arc::new(AtomicBool::new(true)));
-    if let Err(error) = watch_signals(told, &is_starting) {
+    let ((signal_sender, signals), is_starting) = (bounded(1), Arc::new(AtomicBool::new(true)));
+    if let Err(error) = watch_signals(signal_sender, &is_starting) {
         return fail(1, &format!("cannot install the signal handlers: {error}"));
     }
     let (mut server, banner) = match start(config) {
@@ -153,7 +153,7 @@ fn raise_descriptor_limit() -> rustix::io::Result<()> {
 ///
 /// The server starts no other processes. But as process 1 of a container it becomes the parent of those that have lost
 /// theirs, such as a part of a probe that was broken off. They must be waited for, or they fill the table of processes.
-fn watch_signals(told: Sender<&'static str>, is_starting: &Arc<AtomicBool>) -> std::io::Result<()> {
+fn watch_signals(signal_sender: Sender<&'static str>, is_starting: &Arc<AtomicBool>) -> std::io::Result<()> {
     for signal in [SIGTERM, SIGINT] {
         register_conditional_shutdown(signal, 0, is_starting.clone())?;
     }
@@ -172,7 +172,7 @@ fn watch_signals(told: Sender<&'static str>, is_starting: &Arc<AtomicBool>) -> s
                     continue;
                 }
             };
-            let _ = told.try_send(name);
+            let _ = signal_sender.try_send(name);
         }
     })?;
     Ok(())

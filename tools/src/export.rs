@@ -86,8 +86,8 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
         Err(error) => return Err(StorageError::io("read", &id)(error).into()),
     }
     snapshot::write(&RealFiles, &unfinished, tree, accepted)?;
-    let place = to.join(LEVEL);
-    RealFiles.rename(&unfinished, &place).map_err(StorageError::io("rename the data to", &place))?;
+    let final_path = to.join(LEVEL);
+    RealFiles.rename(&unfinished, &final_path).map_err(StorageError::io("rename the data to", &final_path))?;
     sync_dir(&RealFiles, to)?;
     target.keep();
     let (nodes, sessions) = (counted(tree.len() as u64, "node"), counted(tree.sessions().len() as u64, "session"));

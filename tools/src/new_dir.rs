@@ -161,9 +161,9 @@ impl NewServer {
         take(&options, &tree, now_ms(), &AtomicBool::new(false))?;
         log.finish()?;
         let log_dir = &dirs[dirs.len() - 1].path;
-        let place = log_dir.join(LOG_DIR);
-        let named = RealFiles.rename(&log_dir.join(UNFINISHED_LOG), &place);
-        named.map_err(StorageError::io("rename the log to", &place))?;
+        let final_path = log_dir.join(LOG_DIR);
+        let named = RealFiles.rename(&log_dir.join(UNFINISHED_LOG), &final_path);
+        named.map_err(StorageError::io("rename the log to", &final_path))?;
         sync_dir(&RealFiles, log_dir)?;
         dirs.into_iter().for_each(NewDir::keep);
         Ok(tree.into_inner())

@@ -103,10 +103,10 @@ fn metadata(sources: &Path) -> Result<Value, Failure> {
     cargo.args(["metadata", "--format-version", "1", "--locked", "--filter-platform", &platform]).current_dir(sources);
     let output = cargo.output().map_err(|error| Failure::Failed(format!("cannot run cargo: {error}")))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         return Err(Failure::Failed(format!(
             "cargo metadata: {}",
-            said.split_whitespace().collect::<Vec<_>>().join(" ")
+            stderr.split_whitespace().collect::<Vec<_>>().join(" ")
         )));
     }
     serde_json::from_slice(&output.stdout).map_err(|error| Failure::Failed(format!("cargo metadata: {error}")))

@@ -390,7 +390,7 @@ fn the_command_reports_runs_and_wrong_arguments() {
         (&["--minimize", "--seeds", "2"], "--minimize works on one seed"),
         (&["--minimize", "--steps", "1000", "--faults", "none"], "seed 1 does not fail"),
     ] {
-        let said = sim(wrong).expect_exit(2).to_owned();
-        assert!(said.contains(why), "{wrong:?}: {said}");
+        let stderr = sim(wrong).expect_exit(2).to_owned();
+        assert!(stderr.contains(why), "{wrong:?}: {stderr}");
     }
 }

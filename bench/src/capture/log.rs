@@ -8,7 +8,7 @@
 #![expect(clippy::disallowed_methods, reason = "the thread that writes is made here")]
 
 use crate::load::replay::record::{Record, What, head};
-use crate::terminal::output::{cannot_write, say};
+use crate::terminal::output::{cannot_write, print_stderr};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -82,7 +82,7 @@ impl Log {
             self.block.truncate(before);
             self.flush();
             self.blocks = None;
-            say(&format!(
+            print_stderr(&format!(
                 "{} has reached --max-size: clients are still served, and no longer recorded",
                 self.file.display()
             ));
@@ -120,7 +120,7 @@ impl Log {
             Err(TrySendError::Disconnected(_)) => {
                 self.close();
                 if let Some(why) = &self.error {
-                    say(&format!("{why}: clients are still served, and no longer recorded"));
+                    print_stderr(&format!("{why}: clients are still served, and no longer recorded"));
                 }
             }
         }

@@ -21,7 +21,7 @@ use crate::saved::Saved;
 use crate::statistics::change::Change;
 use crate::statistics::median;
 use crate::terminal::numbers::grouped;
-use crate::terminal::output::{cannot_write, create, overwrite, print, say};
+use crate::terminal::output::{cannot_write, create, overwrite, print, print_stderr};
 use condition::{Condition, Metric};
 use fitness::Fit;
 use std::collections::BTreeMap;
@@ -113,7 +113,7 @@ fn by_workload(options: &CompareOptions, svg: &Path, fit: &Fit) -> Result<Result
     if svg.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("svg")) {
         return Err(format!("--svg would overwrite {}; name a file that ends in .svg", svg.display()));
     }
-    fit.left_out.iter().for_each(|why| say(&format!("skipped: {why}")));
+    fit.left_out.iter().for_each(|why| print_stderr(&format!("skipped: {why}")));
     let workloads = Workload::all([&fit.before, &fit.after])?;
     let chart = workloads::chart(&workloads, names);
     let written = overwrite(&create(svg)?, chart.as_bytes()).map_err(|error| cannot_write(svg, &error));

@@ -25,15 +25,15 @@ pub(crate) type Metrics = BTreeMap<Metric, Side>;
 /// The subjects of one side by name, in the order of the reports. A load has one subject without a name.
 pub(crate) fn subjects(files: &[Saved], by_round: bool) -> Vec<(String, Metrics)> {
     let mut subjects: Vec<(String, Metrics)> = Vec::new();
-    let mut places: BTreeMap<String, usize> = BTreeMap::new();
+    let mut indices: BTreeMap<String, usize> = BTreeMap::new();
     for file in files {
         for Figure { subject, metric, shown, rounds } in figures(file) {
-            let place = *places.entry(subject).or_insert_with_key(|name| {
+            let index = *indices.entry(subject).or_insert_with_key(|name| {
                 subjects.push((name.clone(), Metrics::new()));
                 subjects.len() - 1
             });
             let Some(shown) = shown else { continue };
-            let side = subjects[place].1.entry(metric).or_default();
+            let side = subjects[index].1.entry(metric).or_default();
             side.shown.push(shown);
             if by_round && !rounds.is_empty() { side.repeats.extend(rounds) } else { side.repeats.push(shown) }
         }

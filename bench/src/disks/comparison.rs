@@ -6,17 +6,17 @@
 //! **Not here**: one measurement ([`super::visit`]); what the results say ([`super::report`]).
 
 use super::advice::Advice;
+use super::directory::{DirReport, ROOM_FOR_LONG, Site};
 use super::figures::{self, Series};
 use super::live::Live;
 use super::names::Names;
 use super::options::DisksOptions;
 use super::order::Pass;
-use super::place::{Place, ROOM_FOR_LONG, Site};
 use super::plan::{Cell, Load, Plan, Scene, Server, once};
 use super::ranking::{self, CellReport, Table};
 use super::report::{Failure, Parameters, Report};
 use super::servers::Servers;
-use super::steady::Course;
+use super::steady::TimeSeries;
 use super::visit::{self, Round};
 use crate::host::Machine;
 use crate::terminal::command_line;
@@ -41,7 +41,7 @@ struct Entry {
 #[derive(Debug, Default)]
 struct Brought {
     results: Vec<(usize, Vec<figures::Round>)>,
-    courses: Vec<Course>,
+    time_series: Vec<TimeSeries>,
     disturbed: usize,
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct Comparison {
     is_steady: bool,
     sites: Vec<Site>,
     entries: Vec<Entry>,
-    courses: Vec<Course>,
+    time_series: Vec<TimeSeries>,
     /// Number of complete rounds of the main load.
     pub rounds: usize,
     measurements: usize,
@@ -78,13 +78,13 @@ impl Comparison {
             cell,
             scene: *scene,
             series: loads.iter().map(|_| Series::none()).collect(),
-            failed: sites_of(&cells[cell], &sites).find_map(|site| site.place.why_unusable.clone()),
+            failed: sites_of(&cells[cell], &sites).find_map(|site| site.dir_report.why_unusable.clone()),
             kept: None,
         };
         let entries = (0..cells.len()).flat_map(|cell| scenes.iter().map(move |scene| (cell, scene)));
         let entries = entries.map(|(cell, scene)| entry(cell, scene)).collect();
         let described = cells.iter().map(|cell| describe(cell, &sites)).collect();
-        let (courses, rounds, measurements, disturbed) = (Vec::new(), 0, 0, 0);
+        let (time_series, rounds, measurements, disturbed) = (Vec::new(), 0, 0, 0);
         Comparison {
             cells,
             described,
@@ -93,7 +93,7 @@ impl Comparison {
             is_steady,
             sites,
             entries,
-            courses,
+            time_series,
             rounds,
             measurements,
             disturbed,
@@ -107,7 +107,7 @@ impl Comparison {
 
     /// Why directories cannot be used, one line for each.
     pub(crate) fn unusable(&self) -> impl Iterator<Item = &str> {
-        self.sites.iter().filter_map(|site| site.place.why_unusable.as_deref())
+        self.sites.iter().filter_map(|site| site.dir_report.why_unusable.as_deref())
     }
 
     /// Measures everything once under the loads of `pass`, in this order.
@@ -153,8 +153,8 @@ impl Comparison {
                         if self.is_steady {
                             let last =
                                 loads.iter().zip(&visit.outcomes).filter_map(|(load, all)| Some((load, all.last()?)));
-                            let courses = last.map(|(load, outcome)| Course::of(index, scene, *load, outcome));
-                            brought.courses.extend(courses);
+                            let time_series = last.map(|(load, outcome)| TimeSeries::of(index, scene, *load, outcome));
+                            brought.time_series.extend(time_series);
                         }
                     }
                     Err(why) if !stop.load(Relaxed) => *failed = why_replaced().or(Some(why)),
@@ -193,7 +193,7 @@ impl Comparison {
             let series = &mut self.entries[at].series[pass.loads.clone()];
             series.iter_mut().zip(results).for_each(|(series, round)| series.add(round));
         }
-        self.courses.extend(brought.courses);
+        self.time_series.extend(brought.time_series);
         self.disturbed += brought.disturbed;
         self.rounds += usize::from(pass.loads.start == 0);
     }
@@ -214,8 +214,8 @@ impl Comparison {
         };
         let of_scene = |at: &usize| self.entries[*at].scene == scene && self.entries[*at].failed.is_none();
         let results = (0..self.entries.len()).filter(of_scene).map(|at| (self.entries[at].cell, series(at)));
-        let places: Vec<Place> = self.sites.iter().map(|site| site.place.clone()).collect();
-        let table = Table::new(scene, self.loads[0], results.collect(), &self.described, &places);
+        let dir_reports: Vec<DirReport> = self.sites.iter().map(|site| site.dir_report.clone()).collect();
+        let table = Table::new(scene, self.loads[0], results.collect(), &self.described, &dir_reports);
         let names = names(&self.described, &self.sites);
         live.show(&table, &self.described, |cell| names.short(cell), self.rounds > 0);
     }
@@ -227,10 +227,10 @@ impl Comparison {
 
     /// The report of the complete rounds.
     pub(crate) fn report(self, parameters: Parameters, load_average: String, interrupted: bool) -> Report {
-        let Comparison { described: cells, scenes, loads, sites, mut entries, courses, .. } = self;
+        let Comparison { described: cells, scenes, loads, sites, mut entries, time_series, .. } = self;
         let Comparison { rounds, measurements, disturbed, is_steady, .. } = self;
-        let environment = Machine::look().with_logs_in(sites.iter().map(|site| site.dir.as_path()));
-        let places: Vec<Place> = sites.into_iter().map(|site| site.place).collect();
+        let environment = Machine::inspect().with_logs_in(sites.iter().map(|site| site.dir.as_path()));
+        let dir_reports: Vec<DirReport> = sites.into_iter().map(|site| site.dir_report).collect();
         let failure = |Entry { cell, scene, failed, .. }: &Entry| {
             failed.as_ref().map(|why| Failure::new(*cell, *scene, why.clone()))
         };
@@ -239,7 +239,7 @@ impl Comparison {
         let mut table = |scene: Scene, at: usize| {
             let results = entries.iter_mut().filter(|entry| entry.scene == scene);
             let results = results.map(|entry| (entry.cell, std::mem::replace(&mut entry.series[at], Series::none())));
-            Table::new(scene, loads[at], results.collect(), &cells, &places)
+            Table::new(scene, loads[at], results.collect(), &cells, &dir_reports)
         };
         let tables = scenes.iter().flat_map(|scene| (0..loads.len()).map(|at| (*scene, at)));
         let tables: Vec<Table> = tables.map(|(scene, at)| table(scene, at)).collect();
@@ -250,8 +250,8 @@ impl Comparison {
             command: command_line::repeat(Some(parameters.seed)),
             // A single configuration was compared with nothing.
             advice: Advice::of(&cells, &tables).filter(|_| !is_steady || cells.len() > 1),
-            courses,
-            floors: ranking::floors(&cells, &places),
+            time_series,
+            floors: ranking::floors(&cells, &dir_reports),
             tables,
             cells,
             failures,
@@ -261,7 +261,7 @@ impl Comparison {
             measurements,
             disturbed,
             interrupted,
-            places,
+            dir_reports,
         };
         report.with_warnings()
     }
@@ -269,7 +269,7 @@ impl Comparison {
 
 /// The names of the cells.
 fn names<'a>(cells: &'a [CellReport], sites: &'a [Site]) -> Names<'a> {
-    Names::new(cells, sites.iter().map(|site| site.place.dir.as_path()))
+    Names::new(cells, sites.iter().map(|site| site.dir_report.dir.as_path()))
 }
 
 /// The cell's directories.
@@ -283,7 +283,7 @@ fn describe(cell: &Cell, sites: &[Site]) -> CellReport {
         config::load(None, &cell.settings(), &Defaults { cores: 1 }).expect("the options have checked the settings");
     let (io, sync) = (config.log.io.only(), config.log.sync.only());
     let is_auto = io.is_none() || sync.is_none();
-    let is_usable = sites_of(cell, sites).all(|site| site.place.why_unusable.is_none());
+    let is_usable = sites_of(cell, sites).all(|site| site.dir_report.why_unusable.is_none());
     let log_site = sites.iter().find(|site| site.dir == cell.log_dir).filter(|_| is_usable);
     let chosen = |io, sync| log_site?.log_mode(&config.log, io, sync);
     let picked = if is_auto && !matches!(cell.server, Server::Apache(_)) { chosen(io, sync) } else { None };
@@ -295,7 +295,7 @@ fn describe(cell: &Cell, sites: &[Site]) -> CellReport {
     let is_log = |site: &&Site| cell.log_dirs().contains(&site.dir);
     let mut logs = sites_of(cell, sites).filter(is_log);
     let why_lost = logs.find_map(|site| site.durability.why_lost(sync));
-    let why_volatile = || sites_of(cell, sites).find_map(|site| site.place.why_volatile.clone());
+    let why_volatile = || sites_of(cell, sites).find_map(|site| site.dir_report.why_volatile.clone());
     let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
     let report = CellReport::new(cell, picked, why_lost.or_else(why_volatile));
     CellReport { is_default, ..report }

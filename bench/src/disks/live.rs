@@ -11,7 +11,7 @@
 use super::ranking::{CellReport, Row, Table};
 use super::tables::{mark, title, to_winner};
 use crate::terminal::numbers::grouped;
-use crate::terminal::output::say;
+use crate::terminal::output::print_stderr;
 use indicatif::{HumanDuration, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -32,7 +32,7 @@ pub(crate) struct Live {
     is_terminal: bool,
     is_steady: bool,
     began: Instant,
-    said: Option<Instant>,
+    last_printed: Option<Instant>,
 }
 
 impl Live {
@@ -49,13 +49,13 @@ impl Live {
         let style = style.expect("a valid template").with_key("left", left).progress_chars("=> ");
         let screen = MultiProgress::with_draw_target(target);
         let bar = screen.add(ProgressBar::new(visits as u64).with_style(style));
-        Live { screen, bar, lines: Vec::new(), is_terminal, is_steady, began: Instant::now(), said: None }
+        Live { screen, bar, lines: Vec::new(), is_terminal, is_steady, began: Instant::now(), last_printed: None }
     }
 
     /// Names what is measured now.
     pub(crate) fn measures(&self, what: &str) {
         match self.is_steady {
-            true => say(&format!("measuring {what}")),
+            true => print_stderr(&format!("measuring {what}")),
             false => self.bar.set_message(what.to_owned()),
         }
     }
@@ -79,11 +79,11 @@ impl Live {
             let end = verdict.map(|verdict| [String::new(), verdict, "Ctrl-C ends the run with a report".to_owned()]);
             self.draw(lines(table, cells, &name).into_iter().chain(end.into_iter().flatten()).collect());
         } else if let Some(verdict) = verdict
-            && self.said.is_none_or(|said| said.elapsed() >= LINE_EVERY)
+            && self.last_printed.is_none_or(|last_printed| last_printed.elapsed() >= LINE_EVERY)
         {
             let (seconds, load) = (self.began.elapsed().as_secs(), title(table));
-            say(&format!("after {seconds} s, {load}: {verdict}"));
-            self.said = Some(Instant::now());
+            print_stderr(&format!("after {seconds} s, {load}: {verdict}"));
+            self.last_printed = Some(Instant::now());
         }
     }
 

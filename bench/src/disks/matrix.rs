@@ -155,8 +155,8 @@ mod tests {
             ("matrix = 'x'", "matrix: not allowed"),
             ("load = 1\nload =", "line 2: "),
         ] {
-            let said = options(text).unwrap_err();
-            assert!(said.starts_with(why) && said.lines().count() == 1, "{said}");
+            let message = options(text).unwrap_err();
+            assert!(message.starts_with(why) && message.lines().count() == 1, "{message}");
         }
     }
 

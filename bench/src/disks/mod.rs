@@ -16,6 +16,7 @@
 mod advice;
 mod apache;
 mod comparison;
+mod directory;
 mod figures;
 mod live;
 pub(crate) mod matrix;
@@ -24,7 +25,6 @@ mod names;
 pub(crate) mod noise;
 mod options;
 mod order;
-mod place;
 mod plan;
 mod process;
 mod ranking;
@@ -36,21 +36,21 @@ mod verdict;
 mod visit;
 
 pub(crate) use advice::Advice;
+pub(crate) use directory::DirReport;
 pub(crate) use figures::{Figures, TOO_SHORT};
 pub(crate) use options::DisksOptions;
-pub(crate) use place::Place;
 pub(crate) use plan::{Load, Plan};
 pub(crate) use process::{AttachedOptions, ServeOptions, attached, serve};
 pub(crate) use ranking::{Row, Table};
 pub(crate) use report::Report;
 #[cfg(test)]
 pub(crate) use report::tests::report as example;
-pub(crate) use steady::{Course, Phase};
+pub(crate) use steady::{Phase, TimeSeries};
 
 use crate::host::IS_DEBUG;
 use crate::statistics::rounds::{seed, shuffled};
 use crate::terminal::interrupt::{self, Second};
-use crate::terminal::output::{Output, PageFile, say};
+use crate::terminal::output::{Output, PageFile, print_stderr};
 use comparison::Comparison;
 use jiff::Timestamp;
 use live::Live;
@@ -71,23 +71,23 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
             && let Err(why) = apache::check(jars)
         {
             // The report says it again, but nobody should wait for that.
-            say(&format!("WARNING: skipped: {why}"));
+            print_stderr(&format!("WARNING: skipped: {why}"));
         }
     }
     let stop = interrupt::listen(Second::HasNoEffect)?;
     if IS_DEBUG {
-        say("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
+        print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
     }
     let output = Output::open(options.json.as_deref())?;
     let page = options.html.as_deref().map(PageFile::open).transpose()?;
     if !options.no_html && page.is_none() && tempfile::tempfile_in(".").is_err() {
-        say("cannot write the HTML report in this directory: choose a file with --html");
+        print_stderr("cannot write the HTML report in this directory: choose a file with --html");
     }
     let report = compare(options, plan, &stop);
     // If everything failed for one reason, the error says all.
     let has_one_reason = report.failures.windows(2).all(|two| two[0].why == two[1].why);
-    let says_more = report.has_figures() || report.interrupted || !has_one_reason;
-    let mut text = if says_more { report.text() } else { String::new() };
+    let prints_report = report.has_figures() || report.interrupted || !has_one_reason;
+    let mut text = if prints_report { report.text() } else { String::new() };
     let written = write_page(options, page, &report);
     if let Ok(Some(page)) = &written {
         text += &format!("page       {}\n", page.display());
@@ -116,7 +116,7 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &Report) -
             match PageFile::open(Path::new(&name)) {
                 Ok(page) => page,
                 Err(why) => {
-                    say(&why);
+                    print_stderr(&why);
                     return Ok(None);
                 }
             }
@@ -135,11 +135,11 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
     let all = comparison.entries();
     if !all.is_empty() {
         // The report says it again, but that can be an hour later.
-        comparison.unusable().for_each(|why| say(&format!("WARNING: skipped: {why}")));
+        comparison.unusable().for_each(|why| print_stderr(&format!("WARNING: skipped: {why}")));
     }
     if options.steady.is_some() {
         let seconds = options.duration.as_secs_f64() * (passes.len() * all.len()) as f64;
-        say(&format!("this takes {}; press Ctrl-C to stop early with a report", steady::length(seconds)));
+        print_stderr(&format!("this takes {}; press Ctrl-C to stop early with a report", steady::length(seconds)));
     }
     let seed = seed(options.seed);
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());

@@ -27,8 +27,8 @@ impl<'a> Names<'a> {
 
     /// The same for tables, where letters stand for the directories beside a mode.
     pub(super) fn short(&self, cell: usize) -> String {
-        let place = |dir: &Path| self.dirs.iter().position(|known| *known == dir);
-        self.name(cell, |dir| place(dir).map_or("?".into(), letter))
+        let index_of = |dir: &Path| self.dirs.iter().position(|known| *known == dir);
+        self.name(cell, |dir| index_of(dir).map_or("?".into(), letter))
     }
 
     /// `call` gives the name of a directory beside a mode.
@@ -36,8 +36,8 @@ impl<'a> Names<'a> {
         let CellReport { mode, log_dirs, data_dir, picked, is_corral, .. } = &self.cells[cell];
         let picked = picked.as_ref().map_or(String::new(), |picked| format!(" ({picked})"));
         let logs = log_dirs.iter().map(|dir| call(dir)).collect::<Vec<String>>().join(", ");
-        let is_only_place = *is_corral && self.cells.iter().all(|cell| !cell.is_corral || cell.mode == *mode);
-        match (is_only_place, log_dirs.contains(data_dir)) {
+        let differs_only_in_dirs = *is_corral && self.cells.iter().all(|cell| !cell.is_corral || cell.mode == *mode);
+        match (differs_only_in_dirs, log_dirs.contains(data_dir)) {
             _ if self.dirs.len() < 2 => format!("{mode}{picked}"),
             (true, true) => format!("{}{picked}", data_dir.display()),
             (true, false) => format!("log in {logs}{picked}, snapshots in {}", call(data_dir)),

@@ -120,16 +120,16 @@ impl Axes {
     }
 
     fn cells_of(&self, server: &Server) -> Vec<Cell> {
-        let place = |log_dir: &PathBuf, data_dir: &PathBuf| Cell {
+        let cell_in = |log_dir: &PathBuf, data_dir: &PathBuf| Cell {
             server: server.clone(),
             log_dir: log_dir.clone(),
             data_dir: data_dir.clone(),
             settings: Vec::new(),
         };
         let mut cells: Vec<Cell> = match (server, self.log_dirs.as_slice(), self.data_dirs.as_slice()) {
-            (Server::Ensemble(dirs), ..) => vec![place(&dirs[0], &dirs[0])],
-            (_, same, []) | (_, [], same) => same.iter().map(|dir| place(dir, dir)).collect(),
-            (_, logs, datas) => logs.iter().flat_map(|log| datas.iter().map(|data| place(log, data))).collect(),
+            (Server::Ensemble(dirs), ..) => vec![cell_in(&dirs[0], &dirs[0])],
+            (_, same, []) | (_, [], same) => same.iter().map(|dir| cell_in(dir, dir)).collect(),
+            (_, logs, datas) => logs.iter().flat_map(|log| datas.iter().map(|data| cell_in(log, data))).collect(),
         };
         for (key, values) in self.settings.iter().filter(|(key, _)| server.has(key)) {
             let with = |cell: &Cell, value: &String| {

@@ -66,26 +66,30 @@ pub(crate) fn attached(options: &AttachedOptions) -> Result<(), String> {
 }
 
 /// Time limit for the end of a server. After it, the server is killed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running server process. It is stopped when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
-    said: PathBuf,
+    output_path: PathBuf,
     /// True if it stops when its standard input is closed.
     is_corral: bool,
 }
 
 impl Process {
-    /// Starts `corral-bench serve`, and waits for its address. Errors of the server go to the file `said`.
+    /// Starts `corral-bench serve`, and waits for its address. Errors of the server go to the file `output_path`.
     ///
     /// # Errors
     /// One line: the server's last line, or why its process could not be started.
-    pub(crate) fn serve(dir: &Path, settings: &[String], said: PathBuf) -> Result<(Process, SocketAddr), String> {
+    pub(crate) fn serve(
+        dir: &Path,
+        settings: &[String],
+        output_path: PathBuf,
+    ) -> Result<(Process, SocketAddr), String> {
         let mut arguments: Vec<OsString> = vec!["serve".into(), "--dir".into(), dir.into()];
         arguments.extend(settings.iter().flat_map(|setting| ["-o".into(), setting.into()]));
-        let mut process = Process::start(&arguments, Stdio::piped(), said, true)?;
+        let mut process = Process::start(&arguments, Stdio::piped(), output_path, true)?;
         let mut line = String::new();
         let out = process.child.stdout.take().expect("piped");
         // The child prints one short line, or nothing if it did not start.
@@ -99,23 +103,23 @@ impl Process {
         }
     }
 
-    /// Starts another program. All that it prints goes to the file `said`.
+    /// Starts another program. All that it prints goes to the file `output_path`.
     ///
     /// # Errors
     /// One line. If the program does not exist, only the file says so.
-    pub(crate) fn attached(command: Vec<OsString>, said: PathBuf) -> Result<Process, String> {
+    pub(crate) fn attached(command: Vec<OsString>, output_path: PathBuf) -> Result<Process, String> {
         let arguments = [vec!["attached".into()], command].concat();
-        let out = File::create(&said).map_err(cannot_start)?;
-        Process::start(&arguments, out.into(), said, false)
+        let out = File::create(&output_path).map_err(cannot_start)?;
+        Process::start(&arguments, out.into(), output_path, false)
     }
 
-    fn start(arguments: &[OsString], out: Stdio, said: PathBuf, is_corral: bool) -> Result<Process, String> {
-        let errors = File::options().create(true).append(true).open(&said).map_err(cannot_start)?;
+    fn start(arguments: &[OsString], out: Stdio, output_path: PathBuf, is_corral: bool) -> Result<Process, String> {
+        let errors = File::options().create(true).append(true).open(&output_path).map_err(cannot_start)?;
         let mut command = Command::new(own_program());
         command.args(arguments).stdin(Stdio::piped()).stdout(out).stderr(errors);
         // The terminal sends an interrupt only to this process, which then stops the server cleanly.
         command.process_group(0);
-        Ok(Process { child: command.spawn().map_err(cannot_start)?, said, is_corral })
+        Ok(Process { child: command.spawn().map_err(cannot_start)?, output_path, is_corral })
     }
 
     /// Its process id.
@@ -131,7 +135,7 @@ impl Process {
     /// Stops it. Returns false if it failed, or had to be killed because it did not end in time.
     pub(crate) fn end(&mut self) -> bool {
         drop(self.child.stdin.take());
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + STOP_TIMEOUT;
         while self.is_corral && Instant::now() < until {
             if let Ok(Some(status)) = self.child.try_wait() {
                 return status.success();
@@ -144,15 +148,15 @@ impl Process {
         !self.is_corral
     }
 
-    /// Why it failed: the last line that it said.
+    /// Why it failed: the last line that it printed.
     pub(crate) fn why_failed(&self) -> String {
         self.last_line().unwrap_or_else(|| "the server exited without a message".to_owned())
     }
 
-    /// The last line that it said. Java adds indented lines, which say where in the program an error occurred.
+    /// The last line that it printed. Java adds indented lines, which say where in the program an error occurred.
     pub(crate) fn last_line(&self) -> Option<String> {
-        let said = fs::read_to_string(&self.said).ok()?;
-        let line = said.lines().rev().find(|line| !line.is_empty() && !line.starts_with(char::is_whitespace))?;
+        let output_text = fs::read_to_string(&self.output_path).ok()?;
+        let line = output_text.lines().rev().find(|line| !line.is_empty() && !line.starts_with(char::is_whitespace))?;
         let line = line.trim_start_matches("corral-bench: ");
         Some(line.trim_start_matches("the embedded server did not start: ").to_owned())
     }

@@ -8,9 +8,9 @@
 //!
 //! **Not here**: the statistics ([`crate::statistics`], [`crate::statistics::tails`]).
 
+use super::directory::DirReport;
 use super::figures::{Figures, Rounds, Series};
 use super::noise::Noise;
-use super::place::Place;
 use super::plan::{Cell, Load, Scene, Server};
 use crate::probe::floors::{self, DiskFloor};
 use crate::statistics::tails::{Shortest, Tail, is_longer, shortest};
@@ -107,10 +107,10 @@ impl Table {
         load: Load,
         results: Vec<(usize, Series)>,
         cells: &[CellReport],
-        places: &[Place],
+        dir_reports: &[DirReport],
     ) -> Table {
         let floor = |cell: &CellReport| match cell.log_dirs.as_slice() {
-            [dir] => places.iter().find(|place| place.dir == *dir)?.expected_us(),
+            [dir] => dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?.expected_us(),
             _ => None,
         };
         let is_single = matches!(load, Load::Closed { connections: 1, outstanding: 1 });
@@ -220,10 +220,12 @@ impl Verdict {
 
 /// Compares the disks of the logs, the fastest first. Empty if there is only one. Disks differ more than the servers on them,
 /// so this can tell them apart when the servers seem equal.
-pub(crate) fn floors(cells: &[CellReport], places: &[Place]) -> Vec<DiskFloor> {
-    let has_logs = |place: &&Place| cells.iter().any(|cell| cell.log_dirs.contains(&place.dir));
-    let durable = places.iter().filter(|place| has_logs(place) && place.why_volatile.is_none());
-    floors::compare(&durable.filter_map(|place| Some((&*place.dir, place.floor.as_ref()?))).collect::<Vec<_>>())
+pub(crate) fn floors(cells: &[CellReport], dir_reports: &[DirReport]) -> Vec<DiskFloor> {
+    let has_logs = |dir_report: &&DirReport| cells.iter().any(|cell| cell.log_dirs.contains(&dir_report.dir));
+    let durable = dir_reports.iter().filter(|dir_report| has_logs(dir_report) && dir_report.why_volatile.is_none());
+    floors::compare(
+        &durable.filter_map(|dir_report| Some((&*dir_report.dir, dir_report.floor.as_ref()?))).collect::<Vec<_>>(),
+    )
 }
 
 #[cfg(test)]
@@ -265,7 +267,7 @@ mod tests {
 
     #[test]
     fn floors_tell_disks_apart() {
-        let place = |dir: &str, rounds_p50_us: &[f64]| {
+        let dir_report = |dir: &str, rounds_p50_us: &[f64]| {
             let floor = Floor {
                 mode: "uring-direct/dsync".into(),
                 state: "zeroed".into(),
@@ -276,23 +278,23 @@ mod tests {
                 mean_us: Some(rounds_p50_us[0]),
                 rounds_p50_us: rounds_p50_us.to_vec(),
             };
-            let mut place = Place::new(dir.as_ref(), Storage::default());
-            (place.floor, place.why_volatile) = (Some(floor), None);
-            place
+            let mut dir_report = DirReport::new(dir.as_ref(), Storage::default());
+            (dir_report.floor, dir_report.why_volatile) = (Some(floor), None);
+            dir_report
         };
         // The machine is slower in some rounds, and the last one was interrupted.
         let fast = [74.0, 80.0, 150.0, 73.0, 75.0, 70.0, 76.0, 74.0];
         let slow = fast.map(|us| us * 1.9);
-        let places = [place("slow", &slow[..7]), place("fast", &fast), place("unused", &[1.0; 7])];
+        let dir_reports = [dir_report("slow", &slow[..7]), dir_report("fast", &fast), dir_report("unused", &[1.0; 7])];
         let in_dir =
             |dir: &str| CellReport { log_dirs: vec![dir.into()], ..CellReport::new(&cell("auto", "auto"), None, None) };
         let cells = ["fast", "slow"].map(in_dir);
-        let found = floors(&cells, &places);
+        let found = floors(&cells, &dir_reports);
         let order: Vec<(&str, bool)> =
             found.iter().map(|floor| (floor.dir.to_str().unwrap(), floor.to_fastest.is_slower())).collect();
         assert_eq!(order, [("fast", false), ("slow", true)]);
         assert!((found[1].to_fastest.ratio - 1.9).abs() < 0.01, "{found:?}");
-        assert!(floors(&cells[..1], &places).is_empty(), "one disk is compared with nothing");
+        assert!(floors(&cells[..1], &dir_reports).is_empty(), "one disk is compared with nothing");
     }
 
     #[test]

@@ -7,11 +7,11 @@
 //! **Not here**: measuring; comparing the cells ([`super::ranking`]).
 
 use super::advice::Advice;
+use super::directory::DirReport;
 use super::names::Names;
-use super::place::Place;
 use super::plan::{Scene, once};
 use super::ranking::{CellReport, Row, Table};
-use super::steady::Course;
+use super::steady::TimeSeries;
 use crate::host::Machine;
 use crate::load::report::Kind;
 use crate::load::stalls::length_needed;
@@ -71,8 +71,8 @@ pub(crate) struct Report {
     /// The comparisons, one for each scene and load.
     pub tables: Vec<Table>,
     /// How each cell did over time, with `--steady`.
-    #[serde(default)]
-    pub courses: Vec<Course>,
+    #[serde(default, rename = "courses")]
+    pub time_series: Vec<TimeSeries>,
     /// The configuration to use; `None` if no durable Corral server was measured.
     pub advice: Option<Advice>,
     /// The disks of the logs by their speed, if there are several.
@@ -81,7 +81,8 @@ pub(crate) struct Report {
     /// The cells that could not be measured, and why.
     pub failures: Vec<Failure>,
     /// The directories, with the floor of each.
-    pub places: Vec<Place>,
+    #[serde(rename = "places")]
+    pub dir_reports: Vec<DirReport>,
     /// The machine and the build.
     pub environment: Machine,
     /// Load of the machine before the run: the kernel's average over one minute.
@@ -194,7 +195,7 @@ impl Report {
     pub(crate) fn with_warnings(mut self) -> Report {
         let load = self.load_average.parse::<f64>().unwrap_or(0.0);
         let (disturbed, all) = (self.disturbed, self.measurements);
-        let too_few = match self.courses.is_empty() {
+        let too_few = match self.time_series.is_empty() {
             true => "too few rounds to detect significant differences: use more --rounds",
             false => {
                 "--steady measures each cell only once, which is too little for a comparison: omit it to compare cells"
@@ -227,8 +228,8 @@ impl Report {
     /// One line for each disk that is compared with itself.
     fn shared_disks(&self) -> Vec<String> {
         let device = |dir: &PathBuf| {
-            let place = self.places.iter().find(|place| place.dir == *dir)?;
-            place.file_system.as_ref().filter(|_| place.why_volatile.is_none()).map(|it| it.device.as_str())
+            let dir_report = self.dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
+            dir_report.file_system.as_ref().filter(|_| dir_report.why_volatile.is_none()).map(|it| it.device.as_str())
         };
         // A log and its snapshots, or the members of an ensemble, may share a disk.
         let single = || self.cells.iter().filter(|cell| cell.log_dirs.len() == 1);
@@ -245,7 +246,7 @@ impl Report {
 
     /// The names of its cells.
     pub(super) fn names(&self) -> Names<'_> {
-        Names::new(&self.cells, self.places.iter().map(|place| place.dir.as_path()))
+        Names::new(&self.cells, self.dir_reports.iter().map(|dir_report| dir_report.dir.as_path()))
     }
 
     /// The mode of a cell if it needs no setting, although others were measured in the same directory.
@@ -273,7 +274,7 @@ impl Report {
         });
         let others =
             self.failures.iter().map(|failure| failure.cell).chain(self.advice.iter().map(|advice| advice.cell));
-        let others = others.chain(self.courses.iter().map(|course| course.cell));
+        let others = others.chain(self.time_series.iter().map(|series| series.cell));
         let strange = tables.chain(others).find(|at| *at >= self.cells.len());
         strange.map_or(Ok(()), |at| Err(format!("is not a complete report: it has no cell {at}")))
     }
@@ -321,13 +322,13 @@ pub(crate) mod tests {
             command: "corral-bench disks --seed 17".into(),
             warnings: vec![],
             tables: vec![Table::new(scene, load, results, &cells, &[])],
-            courses: vec![],
+            time_series: vec![],
             advice: None,
             floors: vec![],
             cells,
             failures: vec![Failure::new(4, scene, "no such luck".into())],
-            places: vec![],
-            environment: Machine::look(),
+            dir_reports: vec![],
+            environment: Machine::inspect(),
             load_average: "0.10".into(),
             parameters: Parameters { rounds: 8, duration_s: 1.0, warmup_s: 0.5, value_size: 100, seed: 17 },
             measurements: 40,
@@ -364,14 +365,15 @@ pub(crate) mod tests {
 
     #[test]
     fn directories_on_the_same_disk_are_named() {
-        let place = |dir: &str, device: &str| {
+        let dir_report = |dir: &str, device: &str| {
             let (kind, options) = ("ext4".to_owned(), String::new());
             let file_system = FileSystem { dir: dir.to_owned(), kind, device: device.to_owned(), options };
-            let place = Place::new(dir.as_ref(), Storage::default());
-            Place { file_system: Some(file_system), why_volatile: None, ..place }
+            let dir_report = DirReport::new(dir.as_ref(), Storage::default());
+            DirReport { file_system: Some(file_system), why_volatile: None, ..dir_report }
         };
         let mut report = report();
-        report.places = vec![place("/a", "/dev/sda1"), place("/b", "/dev/sdb1"), place("/c", "/dev/sda1")];
+        report.dir_reports =
+            vec![dir_report("/a", "/dev/sda1"), dir_report("/b", "/dev/sdb1"), dir_report("/c", "/dev/sda1")];
         for (cell, dir) in report.cells.iter_mut().zip(["/a", "/b", "/c"]) {
             (cell.log_dirs, cell.data_dir) = (vec![dir.into()], dir.into());
         }
@@ -409,7 +411,16 @@ pub(crate) mod tests {
         let mut steady = report.clone();
         let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
         let (phases, intervals, longest_stalls) = (vec![], vec![], vec![]);
-        steady.courses.push(Course { cell: 0, nodes: 0, noise, load, phases, summary, intervals, longest_stalls });
+        steady.time_series.push(TimeSeries {
+            cell: 0,
+            nodes: 0,
+            noise,
+            load,
+            phases,
+            summary,
+            intervals,
+            longest_stalls,
+        });
         let warnings = steady.with_warnings().warnings.concat();
         assert!(
             warnings.contains("--steady measures") && !warnings.contains("use more"),
@@ -422,7 +433,7 @@ pub(crate) mod tests {
     #[test]
     fn a_saved_report_is_read_as_it_was() {
         let mut report = report();
-        report.places = vec![Place::new(".".as_ref(), Storage::look(".".as_ref()))];
+        report.dir_reports = vec![DirReport::new(".".as_ref(), Storage::inspect(".".as_ref()))];
         let json = serde_json::to_value(report).unwrap();
         let read: Report = serde_json::from_value(json.clone()).unwrap();
         assert_eq!(serde_json::to_value(read).unwrap(), json);

@@ -22,11 +22,11 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// Time limit for servers until they serve clients.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size in bytes of a segment of the log, unless the user sets another.
 const SEGMENT: f64 = (64 << 20) as f64;
 /// Time limit for using a part of a segment. On a slow disk, a load uses less of it, too.
-const LOG_PATIENCE: Duration = Duration::from_secs(1);
+const LOG_TIMEOUT: Duration = Duration::from_secs(1);
 /// The servers of an ensemble.
 const MEMBERS: u8 = 3;
 const CLIENT_PORT: u16 = 2181;
@@ -67,13 +67,13 @@ impl Servers {
 
     /// Writes to the log until about this part of a segment is in use.
     pub(crate) fn use_segment(&self, part: f64, stop: &AtomicBool) -> Result<(), String> {
-        let until = Instant::now() + LOG_PATIENCE;
+        let until = Instant::now() + LOG_TIMEOUT;
         load::write_log(&self.hosts, (SEGMENT * part) as usize, || Instant::now() > until, stop)
     }
 
     /// Waits until all serve, one of them in this mode. That one becomes the first of the hosts.
     fn wait_for(&mut self, mode: &str) -> Result<(), String> {
-        let until = Instant::now() + START_PATIENCE;
+        let until = Instant::now() + START_TIMEOUT;
         loop {
             let modes: Vec<Option<String>> = self.hosts.iter().map(|host| mode_of(*host)).collect();
             let first = modes.iter().position(|found| found.as_deref() == Some(mode));
@@ -85,7 +85,7 @@ impl Servers {
                 return Err(ended.why_failed());
             }
             if Instant::now() > until {
-                return Err(format!("the server was not serving clients after {} s", START_PATIENCE.as_secs()));
+                return Err(format!("the server was not serving clients after {} s", START_TIMEOUT.as_secs()));
             }
             std::thread::sleep(Duration::from_millis(10));
         }

@@ -33,7 +33,7 @@ pub(crate) fn interval(duration: Duration) -> Duration {
 
 /// How a configuration did over time.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Course {
+pub(crate) struct TimeSeries {
     /// Index into the report's cells.
     pub cell: usize,
     /// The scene and the load, as in a [`super::ranking::Table`].
@@ -66,14 +66,14 @@ pub(crate) struct Phase {
     pub origin: Option<Origin>,
 }
 
-impl Course {
+impl TimeSeries {
     /// The course of a load.
-    pub(crate) fn of(cell: usize, scene: Scene, load: Load, outcome: &Outcome) -> Course {
+    pub(crate) fn of(cell: usize, scene: Scene, load: Load, outcome: &Outcome) -> TimeSeries {
         let Outcome { report, record, .. } = outcome;
         let measured = report.intervals.iter().filter(|it| it.at_s >= 0.0 && it.ops_per_s.is_some());
         let intervals: Vec<Moment> = measured.cloned().collect();
         let phases = phases(&intervals, report.seconds, record);
-        Course {
+        TimeSeries {
             cell,
             nodes: scene.nodes,
             noise: scene.noise.name().to_owned(),
@@ -248,40 +248,52 @@ mod tests {
         let phases = run(part(72, 30_800.0, 600.0).chain(part(108, 3_600.0, 4_000.0)));
         assert_eq!((phases.len(), phases[1].from_s, phases[1].until_s), (2, 720.0, 1_800.0));
         assert_eq!((phases[1].p50_us, phases[1].written_gib), (Some(2_777.8), None));
-        let said = summary(&phases);
-        assert!(said.starts_with("after 12 min 8.") && said.contains(" times slower: 3,"), "{said}");
-        assert!(said.ends_with(" writes/s") && phases[1].origin == Some(Origin::Unknown), "{said}");
+        let summary_text = summary(&phases);
+        assert!(
+            summary_text.starts_with("after 12 min 8.") && summary_text.contains(" times slower: 3,"),
+            "{summary_text}"
+        );
+        assert!(summary_text.ends_with(" writes/s") && phases[1].origin == Some(Origin::Unknown), "{summary_text}");
     }
 
     #[test]
     fn a_slow_time_in_the_middle_has_an_end() {
         let phases = run(part(60, 30_000.0, 600.0).chain(part(18, 9_000.0, 600.0)).chain(part(102, 30_000.0, 600.0)));
-        let said = summary(&phases);
-        assert!(said.starts_with("after 10 min 3.") && said.contains(" times slower, until 13 min: "), "{said}");
+        let summary_text = summary(&phases);
+        assert!(
+            summary_text.starts_with("after 10 min 3.") && summary_text.contains(" times slower, until 13 min: "),
+            "{summary_text}"
+        );
     }
 
     #[test]
     fn the_end_of_a_short_fast_time_is_no_slowdown() {
-        let said = |parts: [(usize, f64, f64); 3]| {
+        let summary_of = |parts: [(usize, f64, f64); 3]| {
             summary(&run(parts.into_iter().flat_map(|(count, rate, p99_us)| part(count, rate, p99_us))))
         };
-        let found = said([(73, 4_000.0, 9_000.0), (16, 12_700.0, 3_000.0), (91, 3_500.0, 9_500.0)]);
+        let found = summary_of([(73, 4_000.0, 9_000.0), (16, 12_700.0, 3_000.0), (91, 3_500.0, 9_500.0)]);
         assert_eq!(found, "as fast after 30 min as at the start, and faster in between");
-        let found = said([(9, 9_000.0, 600.0), (93, 30_000.0, 600.0), (78, 9_000.0, 600.0)]);
+        let found = summary_of([(9, 9_000.0, 600.0), (93, 30_000.0, 600.0), (78, 9_000.0, 600.0)]);
         assert!(found.starts_with("after 17 min 3.") && found.contains(" times slower: "), "a slow start: {found}");
     }
 
     #[test]
     fn slow_writes_alone_are_a_change_too() {
-        let said = summary(&run(part(90, 30_000.0, 600.0).chain(part(90, 30_000.0, 9_000.0))));
-        assert!(said.starts_with("after 15 min the p99 was 1") && said.contains(" times as high: "), "{said}");
+        let summary_text = summary(&run(part(90, 30_000.0, 600.0).chain(part(90, 30_000.0, 9_000.0))));
+        assert!(
+            summary_text.starts_with("after 15 min the p99 was 1") && summary_text.contains(" times as high: "),
+            "{summary_text}"
+        );
     }
 
     #[test]
     fn a_steady_disk_and_a_slow_beginning_are_told_apart() {
         assert_eq!(summary(&run(part(180, 30_000.0, 600.0))), "steady for 30 min");
-        let said = summary(&run(part(9, 9_000.0, 600.0).chain(part(171, 30_000.0, 600.0))));
-        assert!(said.starts_with("after 90 s 3.") && said.ends_with(" times faster than at the start"), "{said}");
+        let summary_text = summary(&run(part(9, 9_000.0, 600.0).chain(part(171, 30_000.0, 600.0))));
+        assert!(
+            summary_text.starts_with("after 90 s 3.") && summary_text.ends_with(" times faster than at the start"),
+            "{summary_text}"
+        );
         assert_eq!(summary(&run([])), "nothing was measured");
         assert_eq!(
             (interval(Duration::from_secs(1800)).as_secs(), interval(Duration::from_secs(2))),
@@ -307,12 +319,13 @@ mod tests {
             origin: (gib > 0.0).then_some(Origin::Device),
         };
         let phases = vec![phase(0.0, 725.0, 30_800.0, 0.0), phase(725.0, 1_800.0, 3_850.0, 86.2)];
-        let said = "after 12 min and 86 GiB 8.0 times slower: 3,850 instead of 30,800 writes/s (origin: device)";
-        assert_eq!(summary(&phases), said);
+        let summary_text =
+            "after 12 min and 86 GiB 8.0 times slower: 3,850 instead of 30,800 writes/s (origin: device)";
+        assert_eq!(summary(&phases), summary_text);
         let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
         let (intervals, longest_stalls) = (vec![], vec![]);
-        let course = Course { cell: 0, nodes: 0, noise, load, phases, summary, intervals, longest_stalls };
-        let table = course.table("/disk", 10);
+        let series = TimeSeries { cell: 0, nodes: 0, noise, load, phases, summary, intervals, longest_stalls };
+        let table = series.table("/disk", 10);
         let slow = "               12:05     30:00       210         -     9,000      3,850         86.2       device";
         assert_eq!((table.lines().count(), table.lines().nth(2)), (3, Some(slow)), "{table}");
     }

@@ -10,7 +10,7 @@ use super::noise;
 use super::plan::Load;
 use super::ranking::{CellReport, Row, Table};
 use super::report::Report;
-use super::steady::{Course, length};
+use super::steady::{TimeSeries, length};
 use crate::load::slow_writes;
 use crate::load::stalls::ENOUGH;
 use crate::probe::floors;
@@ -37,8 +37,8 @@ impl Report {
             .filter(|table| !table.rows.is_empty())
             .for_each(|table| self.put_table(&mut out, table, names));
         self.tables.iter().for_each(|table| self.put_tails(&mut out, table, names));
-        for course in &self.courses {
-            write!(out, "\n{}", course.table(&self.name(course.cell), names)).expect("a string grows");
+        for series in &self.time_series {
+            write!(out, "\n{}", series.table(&self.name(series.cell), names)).expect("a string grows");
         }
         self.put_slowest_writes(&mut out);
         self.put_end(&mut out);
@@ -54,7 +54,7 @@ impl Report {
         let mut line = |name: &str, text: Arguments<'_>| writeln!(out, "{name:<10} {text}").expect("a string grows");
         let (m, p) = (&self.environment, &self.parameters);
         let (cells, size, rounds, seconds, seed) = (self.cells.len(), p.value_size, p.rounds, p.duration_s, p.seed);
-        let extent = match self.courses.is_empty() {
+        let extent = match self.time_series.is_empty() {
             true => format!(
                 "{} in {}, each load {seconds} s",
                 counted(cells, "cell", "cells"),
@@ -70,9 +70,9 @@ impl Report {
                 m.kernel, m.cores, m.cpu_model, self.load_average, m.client_version, m.build_profile
             ),
         );
-        for (at, place) in self.places.iter().enumerate() {
-            let name = if self.places.len() > 1 { format!("dir {}", letter(at)) } else { "directory".to_owned() };
-            line(&name, format_args!("{}", place.line()));
+        for (at, dir_report) in self.dir_reports.iter().enumerate() {
+            let name = if self.dir_reports.len() > 1 { format!("dir {}", letter(at)) } else { "directory".to_owned() };
+            line(&name, format_args!("{}", dir_report.line()));
         }
         let modes = self.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
         modes::explained(modes.map(String::as_str)).iter().for_each(|words| line("modes", format_args!("{words}")));
@@ -171,10 +171,10 @@ impl Report {
         if self.tables.iter().flat_map(|table| &table.rows).any(|row| row.figures.is_short()) {
             line("-", format_args!("{TOO_SHORT}"));
         }
-        for Course { cell, load, summary, .. } in &self.courses {
+        for TimeSeries { cell, load, summary, .. } in &self.time_series {
             line("over time", format_args!("{load}, {}: {summary}", self.name(*cell)));
         }
-        let is_alone = |table: &Table| table.rows.len() == 1 && !self.courses.is_empty();
+        let is_alone = |table: &Table| table.rows.len() == 1 && !self.time_series.is_empty();
         for table in self.tables.iter().filter(|table| !is_alone(table)) {
             let Some(Row { cell: winner, figures, .. }) = table.winner.and_then(|cell| table.row(cell)) else {
                 continue;
@@ -222,7 +222,7 @@ impl Report {
                 ),
             );
         }
-        if let Some(option) = self.longer_run().filter(|_| self.courses.is_empty()) {
+        if let Some(option) = self.longer_run().filter(|_| self.time_series.is_empty()) {
             let mut figures = self.tables.iter().flat_map(|table| &table.rows).map(|row| &row.figures);
             let is_marked = |it: &Figures| [it.p99_stalls, it.p99_9_stalls].map(doubt).contains(&DOUBTFUL);
             let (mark, what) = match figures.any(is_marked) {
@@ -313,7 +313,7 @@ pub(super) fn to_winner(row: &Row) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::place::Place;
+    use super::super::directory::DirReport;
     use super::super::report::tests::report;
     use super::*;
     use crate::host::storage::Storage;
@@ -347,12 +347,12 @@ mod tests {
 
     #[test]
     fn a_throughput_of_new_servers_is_called_so() {
-        let says_so = |load: &str, warmup_s| {
+        let warns = |load: &str, warmup_s| {
             let mut report = report();
             (report.tables[0].load, report.parameters.warmup_s) = (load.to_owned(), warmup_s);
             report.text().contains("--warmup 3s excludes this phase")
         };
-        assert_eq!([says_so("16x64", 0.05), says_so("16x64", 3.0), says_so("1x1", 0.05)], [true, false, false]);
+        assert_eq!([warns("16x64", 0.05), warns("16x64", 3.0), warns("1x1", 0.05)], [true, false, false]);
     }
 
     /// Regression: after one round, a default that took 18 times as long as the winner was "as good as any".
@@ -397,7 +397,7 @@ mod tests {
     #[test]
     fn only_directories_that_differ_are_the_names() {
         let mut report = report();
-        report.places = ["/a", "/b"].map(|dir| Place::new(dir.as_ref(), Storage::default())).into();
+        report.dir_reports = ["/a", "/b"].map(|dir| DirReport::new(dir.as_ref(), Storage::default())).into();
         for (cell, dir) in report.cells.iter_mut().zip(["/a", "/b", "/a", "/a", "/a"]) {
             (cell.mode, cell.data_dir, cell.log_dirs) = ("auto/auto".into(), dir.into(), vec![dir.into()]);
         }

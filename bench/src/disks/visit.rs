@@ -26,9 +26,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Each load has at least this number of writes, unless it takes [`PATIENCE`] times as long as planned.
+/// Each load has at least this number of writes, unless it takes [`OVERRUN_FACTOR_MAX`] times as long as planned.
 const OPS_MIN: u64 = 20;
-const PATIENCE: usize = 10;
+const OVERRUN_FACTOR_MAX: usize = 10;
 
 /// The result of a visit.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ pub(crate) fn measure(
         let neighbour = Neighbour::start(scene.noise, &cell.log_dir)?;
         // A slow or stalled disk gets more time.
         let (mut outcomes, mut ops) = (Vec::new(), 0);
-        while ops < OPS_MIN && outcomes.len() < PATIENCE && !stop.load(Relaxed) {
+        while ops < OPS_MIN && outcomes.len() < OVERRUN_FACTOR_MAX && !stop.load(Relaxed) {
             let outcome = run(&load_options)?;
             // Throughput counts replies, and latency counts requests. Both are needed.
             ops += outcome.report.ops.min(outcome.latencies.len());

@@ -26,7 +26,7 @@ use crate::host::{Host, IS_DEBUG, Machine};
 use crate::probe::FloorRounds;
 use crate::probe::checkup::Checkup;
 use crate::terminal::interrupt::{self, Second};
-use crate::terminal::output::{Output, SCHEMA, say};
+use crate::terminal::output::{Output, SCHEMA, print_stderr};
 use crate::terminal::scratch::ScratchDir;
 use corral_server::config::Config;
 use corral_server::process::store::ChosenMode;
@@ -45,9 +45,9 @@ const ROUNDS: u64 = 3;
 pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String> {
     let stop = interrupt::listen(Second::HasNoEffect)?;
     if IS_DEBUG {
-        say("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
+        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
-    options.note().into_iter().for_each(|note| say(&note));
+    options.note().into_iter().for_each(|note| print_stderr(&note));
     let output = Output::open(options.json.as_deref())?;
     let report = examine(server, &stop).map_err(|why| match stop.load(Relaxed) {
         true => "interrupted before everything was measured".into(),
@@ -60,9 +60,9 @@ pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String
 fn examine(server: &Config, stop: &AtomicBool) -> Result<Report, String> {
     let (log_dir, snapshot_dir) = (&server.log_dir, &server.data_dir);
     // The load of the machine is read first, because the measurement changes it.
-    let (mut host, before) = (Host::look(), CpuTimes::now());
-    let log = Storage::look(log_dir);
-    let snapshots = (log_dir != snapshot_dir).then(|| Storage::look(snapshot_dir));
+    let (mut host, before) = (Host::inspect(), CpuTimes::now());
+    let log = Storage::inspect(log_dir);
+    let snapshots = (log_dir != snapshot_dir).then(|| Storage::inspect(snapshot_dir));
     let ChosenMode { mode, trial, .. } = {
         // The files of a trial go with this directory.
         let dir = ScratchDir::make(log_dir, "doctor-")?;
@@ -91,7 +91,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<Report, String> {
         log,
         snapshots,
         host,
-        environment: Machine::look(),
+        environment: Machine::inspect(),
     })
 }
 

@@ -100,9 +100,9 @@ mod tests {
         assert_eq!(dirs(server(&[log]).unwrap()), (log.into(), log.into()));
         assert_eq!(dirs(server(&[log, data]).unwrap()), (log.into(), data.into()));
         let note = |dirs: &[&str]| Cli::parse_from([&["doctor"], dirs].concat()).doctor.note();
-        let said = note(&[log, data]).unwrap();
-        assert!(said.contains(&format!("its log in {log} and its snapshots in {data}")), "{said}");
-        assert!(said.contains(&format!("disks --log-dir {log} --log-dir {data} ")), "{said}");
+        let message = note(&[log, data]).unwrap();
+        assert!(message.contains(&format!("its log in {log} and its snapshots in {data}")), "{message}");
+        assert!(message.contains(&format!("disks --log-dir {log} --log-dir {data} ")), "{message}");
         assert_eq!(note(&[log]), None);
         let file = dir.path().join("zoo.cfg");
         fs::write(&file, format!("clientPort=2181\ndataDir={data}\ndataLogDir={log}\n")).unwrap();

@@ -196,10 +196,10 @@ mod tests {
             schema: crate::terminal::output::SCHEMA,
             findings,
             measured: measured(),
-            log: Storage::look(std::path::Path::new(".")),
+            log: Storage::inspect(std::path::Path::new(".")),
             snapshots: None,
-            host: Host::look(),
-            environment: Machine::look(),
+            host: Host::inspect(),
+            environment: Machine::inspect(),
         }
     }
 

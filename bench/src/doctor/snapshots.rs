@@ -32,7 +32,8 @@ pub(crate) struct SnapshotWriter {
 impl SnapshotWriter {
     /// Begins to write snapshots to the server's `dataDir`, with its compression and its rate.
     pub(crate) fn start(config: &Config) -> Result<SnapshotWriter, String> {
-        let said = |error: std::io::Error| format!("cannot write snapshots to {}: {error}", config.data_dir.display());
+        let describe_error =
+            |error: std::io::Error| format!("cannot write snapshots to {}: {error}", config.data_dir.display());
         let dir = ScratchDir::make(&config.data_dir, "doctor-")?;
         let options = SnapshotOptions {
             files: files::real(),
@@ -62,7 +63,7 @@ impl SnapshotWriter {
             }
             Ok(())
         };
-        let thread = thread::Builder::new().name("snapshots".into()).spawn(write).map_err(said)?;
+        let thread = thread::Builder::new().name("snapshots".into()).spawn(write).map_err(describe_error)?;
         Ok(SnapshotWriter { stop, thread })
     }
 

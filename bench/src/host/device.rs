@@ -64,8 +64,8 @@ impl DeviceSettings {
     }
 
     fn read(root: &Root, device: &BlockDevice) -> DeviceSettings {
-        let place = |name: &str| root.path(&format!("/sys/class/block/{name}"));
-        let disk = place(&device.name);
+        let sysfs_path = |name: &str| root.path(&format!("/sys/class/block/{name}"));
+        let disk = sysfs_path(&device.name);
         let read = |file: &str| text(&disk.join(file));
         let number = |file: &str| read(file)?.parse::<u64>().ok();
         let hardware = disk.join("device");
@@ -82,7 +82,7 @@ impl DeviceSettings {
                 action: read("md/sync_action"),
             })
         };
-        let start = |partition: &String| text(&place(partition).join("start"))?.parse::<u64>().ok();
+        let start = |partition: &String| text(&sysfs_path(partition).join("start"))?.parse::<u64>().ok();
         DeviceSettings {
             name: device.name.clone(),
             number: read("dev"),

@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 /// A disk or server is idle if it has done nothing for this time.
 const QUIET: Duration = Duration::from_millis(15);
-const LOOK_EVERY: Duration = Duration::from_millis(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(3);
 /// Time limit for disks, when everything is written out. By then, only another program can still be writing.
-const DISK_PATIENCE: Duration = Duration::from_millis(150);
+const DISK_TIMEOUT: Duration = Duration::from_millis(150);
 /// Time limit for servers. A slow disk takes seconds to prepare a segment.
-const SERVER_PATIENCE: Duration = Duration::from_secs(60);
+const SERVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The disks below some directories.
 #[derive(Clone, Debug)]
@@ -42,13 +42,13 @@ impl Disks {
     /// are idle. Returns false if they did not become idle.
     pub(crate) fn settle(&self, servers: &[u32]) -> bool {
         if !servers.is_empty() {
-            wait_until_quiet(SERVER_PATIENCE, || servers.iter().map(|pid| written(*pid)).collect());
+            wait_until_quiet(SERVER_TIMEOUT, || servers.iter().map(|pid| written(*pid)).collect());
         }
         for dir in &self.dirs {
             // Ignore an error: the next measurement writes to the same place, and reports it.
             let _ = File::open(dir).map(rustix::fs::syncfs);
         }
-        wait_until_quiet(DISK_PATIENCE, || self.counters.iter().map(|file| completed(file)).collect())
+        wait_until_quiet(DISK_TIMEOUT, || self.counters.iter().map(|file| completed(file)).collect())
     }
 }
 
@@ -75,13 +75,13 @@ fn written(pid: u32) -> Option<String> {
     Some(counters.lines().find(|line| line.starts_with("write_bytes")).unwrap_or_default().to_owned())
 }
 
-/// Waits until `look` returns the same for a while, and not `None`. Returns false if that takes too long.
-fn wait_until_quiet(patience: Duration, mut look: impl FnMut() -> Option<Vec<String>>) -> bool {
+/// Waits until `sample` returns the same for a while, and not `None`. Returns false if that takes too long.
+fn wait_until_quiet(timeout: Duration, mut sample: impl FnMut() -> Option<Vec<String>>) -> bool {
     let start = Instant::now();
-    let (mut before, mut since) = (look(), start);
-    while start.elapsed() < patience {
-        sleep(LOOK_EVERY);
-        let now = look();
+    let (mut before, mut since) = (sample(), start);
+    while start.elapsed() < timeout {
+        sleep(POLL_INTERVAL);
+        let now = sample();
         if now.is_none() || now != before {
             (before, since) = (now, Instant::now());
         } else if since.elapsed() >= QUIET {
@@ -109,13 +109,13 @@ mod tests {
 
     #[test]
     fn the_wait_for_a_busy_disk_is_limited() {
-        let mut looks = 0;
-        let patience = Duration::from_millis(50);
-        assert!(!wait_until_quiet(patience, || {
-            looks += 1;
-            Some(vec![looks.to_string()])
+        let mut samples = 0;
+        let timeout = Duration::from_millis(50);
+        assert!(!wait_until_quiet(timeout, || {
+            samples += 1;
+            Some(vec![samples.to_string()])
         }));
-        assert!(!wait_until_quiet(patience, || None));
-        assert!(wait_until_quiet(patience, || Some(Vec::new())));
+        assert!(!wait_until_quiet(timeout, || None));
+        assert!(wait_until_quiet(timeout, || Some(Vec::new())));
     }
 }

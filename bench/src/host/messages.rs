@@ -25,8 +25,8 @@ pub(crate) struct MessageFacts {
 
 impl MessageFacts {
     /// Those of this host.
-    pub(crate) fn look() -> MessageFacts {
-        let Host { cpu, cgroup, network, .. } = Host::look();
+    pub(crate) fn inspect() -> MessageFacts {
+        let Host { cpu, cgroup, network, .. } = Host::inspect();
         let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
         MessageFacts { name, cpu, cgroup, network }
     }
@@ -78,7 +78,7 @@ mod tests {
     fn other_versions_may_know_more_or_less() {
         let facts: MessageFacts = serde_json::from_str(r#"{"name": "a", "new": 1, "cpu": {"smt": true}}"#).unwrap();
         assert_eq!((facts.name().as_str(), facts.cpu.smt), ("a", Some(true)));
-        let own = MessageFacts::look();
+        let own = MessageFacts::inspect();
         let text = serde_json::to_string(&own).unwrap();
         assert_eq!(serde_json::from_str::<MessageFacts>(&text).unwrap(), own);
     }

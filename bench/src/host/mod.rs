@@ -69,8 +69,8 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Collects the data of this machine.
-    pub(crate) fn look() -> Machine {
-        let host = Host::look();
+    pub(crate) fn inspect() -> Machine {
+        let host = Host::inspect();
         Machine {
             kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
@@ -87,7 +87,7 @@ impl Machine {
 
     /// Adds the findings for directories in which the run writes logs.
     pub(crate) fn with_logs_in<'a>(self, dirs: impl IntoIterator<Item = &'a Path>) -> Machine {
-        let mut findings = dirs.into_iter().flat_map(|dir| self.host.findings(&Storage::look(dir), None)).collect();
+        let mut findings = dirs.into_iter().flat_map(|dir| self.host.findings(&Storage::inspect(dir), None)).collect();
         finding::sort(&mut findings);
         Machine { findings, ..self }
     }
@@ -109,12 +109,12 @@ pub(crate) struct Host {
 
 impl Host {
     /// Collects the facts of this machine.
-    pub(crate) fn look() -> Host {
+    pub(crate) fn inspect() -> Host {
         let root = Root::real();
         Host {
             cpu: Cpu::read(&root),
             cgroup: Cgroup::read(&root),
-            system: System::look(),
+            system: System::inspect(),
             network: network::cards(&root),
         }
     }

@@ -45,8 +45,8 @@ pub(crate) struct Space {
 }
 
 impl Storage {
-    /// Looks at a directory of this machine.
-    pub(crate) fn look(dir: &Path) -> Storage {
+    /// Inspects a directory of this machine.
+    pub(crate) fn inspect(dir: &Path) -> Storage {
         let mut storage = Storage::read(&Root::real(), FileSystem::of(dir), BlockDevice::of(dir));
         storage.space = statvfs(dir).ok().filter(|system| system.f_blocks > 0).map(|system| Space {
             total_bytes: system.f_blocks.saturating_mul(system.f_frsize),

@@ -23,8 +23,8 @@ pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
     let mut found = mounted_unsafely(storage);
     for (disk, settings) in storage.devices() {
         let name = &disk.name;
-        let says_volatile = settings.disk_cache.as_ref().is_some_and(|cache| cache.starts_with("write back"));
-        if says_volatile && disk.write_cache.as_deref() == Some("write through") {
+        let reports_volatile = settings.disk_cache.as_ref().is_some_and(|cache| cache.starts_with("write back"));
+        if reports_volatile && disk.write_cache.as_deref() == Some("write through") {
             found.push(loss(
                 "ignored-cache",
                 format!("{name} has a volatile write cache, but the kernel is configured to treat it as write-through"),
@@ -205,7 +205,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
                 format!("wait for it to finish, or throttle it: echo 10000 > /sys/block/{name}/md/sync_speed_max"),
             ));
         }
-        if raid.bitmap.as_ref().is_some_and(|place| place != "none") {
+        if raid.bitmap.as_ref().is_some_and(|location| location != "none") {
             found.push(note(
                 "raid-bitmap",
                 format!("{name} has a write-intent bitmap"),

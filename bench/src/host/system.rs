@@ -83,7 +83,7 @@ impl System {
     }
 
     /// Reads the facts of this machine.
-    pub(crate) fn look() -> System {
+    pub(crate) fn inspect() -> System {
         System::read(&Root::real(), ring::supported())
     }
 }

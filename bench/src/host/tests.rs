@@ -18,22 +18,22 @@ impl Sample {
     /// Unpacks a text from `samples/record.sh`.
     fn new(text: &str) -> Sample {
         let dir = tempfile::tempdir().unwrap();
-        let place = |path: &str| {
-            let place = dir.path().join(path.trim_start_matches('/'));
-            fs::create_dir_all(place.parent().unwrap()).unwrap();
-            place
+        let full_path = |path: &str| {
+            let full_path = dir.path().join(path.trim_start_matches('/'));
+            fs::create_dir_all(full_path.parent().unwrap()).unwrap();
+            full_path
         };
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             if let Some((path, content)) = line.split_once(" = ") {
-                let place = place(path);
-                let before = fs::read_to_string(&place).unwrap_or_default();
-                fs::write(place, format!("{before}{content}\n")).unwrap();
+                let full_path = full_path(path);
+                let before = fs::read_to_string(&full_path).unwrap_or_default();
+                fs::write(full_path, format!("{before}{content}\n")).unwrap();
             } else {
                 let (path, target) = line.split_once(" -> ").expect("a file or a link");
-                let place = place(path);
+                let full_path = full_path(path);
                 // Of a driver, a sample has only the name.
-                fs::create_dir_all(place.parent().unwrap().join(target)).unwrap();
-                symlink(target, place).unwrap();
+                fs::create_dir_all(full_path.parent().unwrap().join(target)).unwrap();
+                symlink(target, full_path).unwrap();
             }
         }
         let root = Root::sample(dir.path());
@@ -217,9 +217,9 @@ fn a_container_with_limits() {
 
 #[test]
 fn this_machine_can_be_read() {
-    let machine = Machine::look();
+    let machine = Machine::inspect();
     assert!(machine.cores > 0 && machine.memory_mib > 0 && !machine.kernel.is_empty() && machine.findings.is_empty());
-    let storage = Storage::look(Path::new("."));
+    let storage = Storage::inspect(Path::new("."));
     assert!(storage.space.unwrap().free_bytes > 0 && storage.file_system.is_some());
     let unique = machine.with_logs_in([Path::new("."), Path::new("..")]).findings;
     assert!(unique.iter().enumerate().all(|(at, finding)| !unique[..at].contains(finding)), "{unique:#?}");

@@ -29,7 +29,7 @@ impl Silence {
     }
 
     /// Records a reply at `now`. A reply after the end is ignored.
-    pub(crate) fn heard(&mut self, now: u64) {
+    pub(crate) fn on_reply(&mut self, now: u64) {
         let ms = now.saturating_sub(self.from) / MS;
         if let Some(word) = self.record_reply.get_mut(ms as usize / 64) {
             *word |= 1 << (ms % 64);
@@ -71,7 +71,7 @@ mod tests {
         let mut other = one.clone();
         assert_eq!(one.longest_ms(), 1000);
         for ms in (0..1000).filter(|ms| !(300..420).contains(ms)) {
-            if ms % 2 == 0 { one.heard(from + ms * MS) } else { other.heard(from + ms * MS + 999_999) }
+            if ms % 2 == 0 { one.on_reply(from + ms * MS) } else { other.on_reply(from + ms * MS + 999_999) }
         }
         assert_eq!((one.longest_ms(), other.longest_ms()), (121, 121));
         one.add(&other);
@@ -81,7 +81,7 @@ mod tests {
         let mut sum = Silence::new(from + 7 * MS, end + 7 * MS);
         sum.add(&one);
         assert_eq!(sum.longest_ms(), 50, "the rest of an interrupted run is no silence");
-        one.heard(end + 10_000 * MS);
+        one.on_reply(end + 10_000 * MS);
         assert_eq!(Silence::new(7, 7).longest_ms(), 0);
     }
 }

@@ -78,11 +78,11 @@ pub(crate) struct Client {
     in_flight: VecDeque<InFlight>,
     source: Source,
     /// Number of replies to `auth` and `setWatches` that are missing. Requests wait for them.
-    greetings: usize,
+    pending_setup_replies: usize,
     /// Since when it can send; `u64::MAX` while it cannot.
     free_since: u64,
     sent_at: u64,
-    heard_at: u64,
+    received_at: u64,
     retry_at: u64,
     failures: usize,
 }
@@ -98,10 +98,10 @@ impl Client {
             connection: None,
             in_flight: VecDeque::with_capacity(context.outstanding),
             source: Source::Idle,
-            greetings: 0,
+            pending_setup_replies: 0,
             free_since: u64::MAX,
             sent_at: 0,
-            heard_at: 0,
+            received_at: 0,
             retry_at: 0,
             failures: 0,
         }
@@ -109,7 +109,7 @@ impl Client {
 
     /// True while requests can be sent.
     pub(crate) fn is_ready(&self) -> bool {
-        self.greetings == 0 && self.connection.as_ref().is_some_and(Connection::is_ready)
+        self.pending_setup_replies == 0 && self.connection.as_ref().is_some_and(Connection::is_ready)
     }
 
     /// True if there is a connection, ready or not.
@@ -125,7 +125,7 @@ impl Client {
     /// Starts a connection to the next host.
     fn connect(&mut self, now: u64, context: &Context) -> Result<(), ClientError> {
         let host = &context.hosts[self.host % context.hosts.len()];
-        self.heard_at = now;
+        self.received_at = now;
         self.connection = Some(Connection::start(&context.registry, self.token, host, self.session)?);
         Ok(())
     }
@@ -138,7 +138,7 @@ impl Client {
     /// Handles an event of the socket: reads replies, then sends as many requests as are due and allowed.
     pub(crate) fn on_event(&mut self, event: &Event, context: &mut Context) -> Result<(), ClientError> {
         let now = loop {
-            let Client { connection, in_flight, greetings, source, .. } = self;
+            let Client { connection, in_flight, pending_setup_replies, source, .. } = self;
             let Some(connection) = connection else { return Ok(()) };
             let was_open = connection.is_ready();
             let Context { clock, tally, scratch, .. } = context;
@@ -154,7 +154,7 @@ impl Client {
                             created_at(body).into_iter().for_each(|due| tally.event(due, now));
                         }
                         Xid::AUTH | Xid::SET_WATCHES => {
-                            *greetings = greetings.saturating_sub(1);
+                            *pending_setup_replies = pending_setup_replies.saturating_sub(1);
                             refused = refused.or(Some(header).filter(|header| header.error != 0));
                         }
                         _ => {} // A ping, or an event that a recorded request asked for.
@@ -190,7 +190,7 @@ impl Client {
                 return Ok(());
             }
             if size > 0 {
-                self.heard_at = now;
+                self.received_at = now;
                 // Not at the handshake: a server may accept connections and close them at once.
                 self.failures = if was_open { 0 } else { self.failures };
             }
@@ -198,11 +198,11 @@ impl Client {
                 (self.session, self.sent_at) = (connection.session(), now);
                 if let Some(identity) = context.workload.identity() {
                     connection.authenticate(identity);
-                    self.greetings += 1;
+                    self.pending_setup_replies += 1;
                 }
                 if let Some(path) = context.workload.watched_by(self.index) {
                     connection.watch_tree(&path);
-                    self.greetings += 1;
+                    self.pending_setup_replies += 1;
                 }
             }
             if is_drained(event, size, context.scratch.len()) {
@@ -263,8 +263,8 @@ impl Client {
         let (silent_max, idle_max) = self.limits(context);
         match self.connection {
             None => self.retry_at,
-            Some(_) if self.is_ready() => (self.heard_at + silent_max).min(self.sent_at + idle_max),
-            Some(_) => self.heard_at + silent_max,
+            Some(_) if self.is_ready() => (self.received_at + silent_max).min(self.sent_at + idle_max),
+            Some(_) => self.received_at + silent_max,
         }
     }
 
@@ -274,7 +274,7 @@ impl Client {
         let Some(connection) = &mut self.connection else {
             return if now >= self.retry_at { self.connect(now, context) } else { Ok(()) };
         };
-        if now >= self.heard_at + silent_max {
+        if now >= self.received_at + silent_max {
             return Err(ClientError::TimedOut { address: connection.address() });
         }
         if connection.is_ready() && now >= self.sent_at + idle_max {
@@ -307,7 +307,7 @@ impl Client {
         }
         self.in_flight.drain(..).for_each(|request| context.tally.lost(&request, error.kind(), now));
         self.source.restart();
-        (self.greetings, self.free_since) = (0, u64::MAX);
+        (self.pending_setup_replies, self.free_since) = (0, u64::MAX);
         context.tally.connection_failed(error.kind(), now);
         self.host += 1;
         let pause = (context.connections as u64 * RETRY_NS).clamp(*PAUSE_NS.start(), *PAUSE_NS.end());

@@ -16,10 +16,10 @@ use std::thread::{self, JoinHandle};
 
 /// The load threads.
 #[derive(Debug)]
-pub(crate) struct Crew(Vec<Member>);
+pub(crate) struct Crew(Vec<LoadThread>);
 
 #[derive(Debug)]
-struct Member {
+struct LoadThread {
     handle: JoinHandle<Result<Tally, WorkerError>>,
     start: Sender<Window>,
 }
@@ -34,7 +34,7 @@ impl Crew {
     /// Divides the clients of `job` among `threads` threads. Returns when all of them are connected.
     pub(crate) fn connect(job: Job, threads: usize) -> Result<Crew, String> {
         let (ready_in, ready) = mpsc::channel();
-        let mut members = Vec::new();
+        let mut load_threads = Vec::new();
         for thread in 0..threads {
             let job = Job { clients: share(&job.clients, thread, threads), ..job.clone() };
             let (start, started): (_, Receiver<Window>) = mpsc::channel();
@@ -43,7 +43,7 @@ impl Crew {
                 .name(format!("load-{thread}"))
                 .spawn(move || worker::run(&job, &ready_in, &started))
                 .map_err(|error| format!("cannot start a thread: {error}"))?;
-            members.push(Member { handle, start });
+            load_threads.push(LoadThread { handle, start });
         }
         // The threads have their own copies. The channels end with the last of them.
         drop((ready_in, job));
@@ -51,21 +51,21 @@ impl Crew {
             // An error returns here and drops the start channels, which calls off the other threads.
             answer.map_err(|error| error.to_string())?;
         }
-        Ok(Crew(members))
+        Ok(Crew(load_threads))
     }
 
     /// Starts the load.
     pub(crate) fn start(&self, window: Window) {
-        for member in &self.0 {
+        for load_thread in &self.0 {
             // If a thread has ended, `join` returns its error.
-            let _ = member.start.send(window);
+            let _ = load_thread.start.send(window);
         }
     }
 
     /// Waits for the threads and adds up their counters in `tally`.
     pub(crate) fn join(self, tally: &mut Tally) -> Result<(), String> {
-        for member in self.0 {
-            let counted = member.handle.join().map_err(|_| "a load thread panicked".to_owned())?;
+        for load_thread in self.0 {
+            let counted = load_thread.handle.join().map_err(|_| "a load thread panicked".to_owned())?;
             tally.add(&counted.map_err(|error| error.to_string())?);
         }
         Ok(())

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// A longer answer would delay the main thread.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 /// A write is an event if it took this many times as long as the mean.
 const OUTLIER: f64 = 10.0;
 /// Most slow writes of a server that are events.
@@ -85,18 +85,18 @@ pub(crate) struct EventFinder {
 impl EventFinder {
     /// Reads the state of the servers.
     pub(crate) fn new(hosts: &[Endpoint]) -> EventFinder {
-        let states = ask(hosts, "mntr", PATIENCE).iter().map(|mntr| State::parse(mntr)).collect();
+        let states = ask(hosts, "mntr", TIMEOUT).iter().map(|mntr| State::parse(mntr)).collect();
         EventFinder { hosts: hosts.to_vec(), states, events: Vec::new() }
     }
 
     /// Adds what has happened since the last call, unless that was before the measured time.
-    pub(crate) fn look(&mut self, at_s: f64) {
-        for (place, mntr) in ask(&self.hosts, "mntr", PATIENCE).iter().enumerate() {
-            let (now, server) = (State::parse(mntr), self.hosts[place].address.to_string());
+    pub(crate) fn poll(&mut self, at_s: f64) {
+        for (position, mntr) in ask(&self.hosts, "mntr", TIMEOUT).iter().enumerate() {
+            let (now, server) = (State::parse(mntr), self.hosts[position].address.to_string());
             let event = |what: &str| Event { at_s, server: server.clone(), what: what.to_owned() };
-            let events = now.since(&self.states[place]).into_iter().map(event);
+            let events = now.since(&self.states[position]).into_iter().map(event);
             self.events.extend(events.filter(|event| event.at_s > 0.0));
-            self.states[place] = now;
+            self.states[position] = now;
         }
     }
 }

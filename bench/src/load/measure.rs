@@ -153,7 +153,7 @@ impl Tally {
         if self.window.contains(now) {
             self.completed += 1;
             self.carried_over += u64::from(request.intended < self.window.from);
-            self.silence.heard(now);
+            self.silence.on_reply(now);
         }
         self.intervals.at(now).replies += u64::from(now < self.window.end);
         if self.window.contains(request.intended) {

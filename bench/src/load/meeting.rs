@@ -22,7 +22,7 @@ use super::options::LoadOptions;
 use super::report::Parameters;
 use super::setup::{SESSION_TIMEOUT, SetupError, connect, create, owner};
 use super::workload::Workload;
-use crate::terminal::output::say;
+use crate::terminal::output::print_stderr;
 use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, ClientError, Session};
 use corral_proto::request::PathWatch;
@@ -83,8 +83,8 @@ impl<'a> Meeting<'a> {
         }
     }
 
-    fn wait_for_workers(&self, count: usize, root: &str, patience: Duration) -> Result<Vec<FoundRun>, String> {
-        say(&format!("waiting for {count} workers below {root}"));
+    fn wait_for_workers(&self, count: usize, root: &str, timeout: Duration) -> Result<Vec<FoundRun>, String> {
+        print_stderr(&format!("waiting for {count} workers below {root}"));
         let begin = Instant::now();
         loop {
             let found = self.ask(|client| claim::runs(client, root, true))?;
@@ -95,10 +95,10 @@ impl<'a> Meeting<'a> {
             if found.len() > count {
                 return Err(format!("{} workers joined instead of {count}: {}", found.len(), names()));
             }
-            if begin.elapsed() >= patience {
+            if begin.elapsed() >= timeout {
                 let came = found.len();
                 return Err(format!(
-                    "only {came} of {count} workers joined within {patience:?} (--join-within): {}",
+                    "only {came} of {count} workers joined within {timeout:?} (--join-within): {}",
                     names()
                 ));
             }
@@ -116,7 +116,7 @@ impl<'a> Meeting<'a> {
                 let (first, other) = (&self.workers[0].owner, &worker.owner);
                 let different = theirs.get(name).unwrap_or(&Value::Null);
                 // The others must see the same settings before this worker leaves.
-                self.say_farewell();
+                self.wait_for_readers();
                 return Err(format!(
                     "the workers have different settings: {name} is {value} on {first}, and {different} on {other}"
                 ));
@@ -188,8 +188,9 @@ impl<'a> Meeting<'a> {
         let node = format!("{run}/{key}");
         loop {
             // The lock comes first, because a worker may publish its last text and end in between.
-            let (lives, said) = self.ask(|client| Ok((get(client, &lock_of(run))?.is_some(), get(client, &node)?)))?;
-            if said.is_some() {
+            let (lives, published) =
+                self.ask(|client| Ok((get(client, &lock_of(run))?.is_some(), get(client, &node)?)))?;
+            if published.is_some() {
                 let part = |nth: usize| self.ask(|client| get(client, &format!("{node}-{nth}"))).transpose();
                 let parts = (0..).map_while(part).collect::<Result<Vec<_>, _>>()?;
                 return Ok(Some(String::from_utf8_lossy(&parts.concat()).into_owned()));
@@ -202,11 +203,13 @@ impl<'a> Meeting<'a> {
     }
 
     /// Waits until no other worker needs the texts of this one.
-    pub(crate) fn say_farewell(&self) {
+    pub(crate) fn wait_for_readers(&self) {
         let until = Instant::now() + FAREWELL;
         let has_read = |worker: &FoundRun| {
-            let said = format!("{}/read", worker.path);
-            self.ask(|client| Ok(get(client, &said)?.is_some() || get(client, &lock_of(&worker.path))?.is_none()))
+            let read_marker = format!("{}/read", worker.path);
+            self.ask(
+                |client| Ok(get(client, &read_marker)?.is_some() || get(client, &lock_of(&worker.path))?.is_none()),
+            )
         };
         if self.publish("read", "").is_ok() {
             for worker in &self.workers {

@@ -33,7 +33,6 @@ pub(crate) mod workload;
 mod alarm;
 mod claim;
 mod client;
-mod course;
 mod crew;
 mod embedded;
 mod hdr;
@@ -43,12 +42,13 @@ mod run;
 mod setup;
 mod source;
 mod sweep;
+mod time_series;
 mod timers;
 mod worker;
 
 use crate::host::IS_DEBUG;
 use crate::terminal::interrupt::{self, Second};
-use crate::terminal::output::{self, Output, PageFile, say};
+use crate::terminal::output::{self, Output, PageFile, print_stderr};
 use crate::terminal::scratch::ScratchDir;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_net::client::endpoints;
@@ -83,10 +83,10 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     let second = if options.run.hosts.is_empty() { Second::HasNoEffect } else { Second::EndsTheProcess };
     let stop = interrupt::listen(second)?;
     if options.run.hosts.is_empty() {
-        say("testing a temporary embedded server; to test your own servers, use --hosts");
+        print_stderr("testing a temporary embedded server; to test your own servers, use --hosts");
     }
     if IS_DEBUG {
-        say("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
+        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
     if let Some(pid) = options.run.server_pid.iter().find(|pid| observe::cpu_time(**pid).is_none()) {
         return Err(format!("there is no process {pid} (--server-pid)"));
@@ -104,7 +104,7 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     };
     match done {
         Err(why) if stop.load(Relaxed) => {
-            say(&why);
+            print_stderr(&why);
             Ok(INTERRUPTED)
         }
         done => done,
@@ -124,7 +124,7 @@ fn load_once(
     let measured = with_servers(options, stop, meeting.as_ref(), |run| run.measure());
     if let Some(meeting) = meeting {
         if measured.is_ok() {
-            meeting.say_farewell();
+            meeting.wait_for_readers();
         }
         meeting.leave();
     }
@@ -149,7 +149,7 @@ fn load_once(
         None => 0,
         Some(problem) => {
             let (code, verdict) = if problem.kind.is_failure() { (FAILED, "FAILED") } else { (NOT_VALID, "NOT VALID") };
-            say(&format!("{verdict}: {}", problem.why));
+            print_stderr(&format!("{verdict}: {}", problem.why));
             code
         }
     })

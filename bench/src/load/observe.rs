@@ -15,7 +15,7 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The report keeps a metric if its name contains one of these. They concern the path of a write.
 const OF_INTEREST: [&str; 4] = ["log_", "batch", "stage", "fsync"];
@@ -74,11 +74,11 @@ fn parse_stat(stat: &str, ticks_per_second: u64) -> Option<Duration> {
 
 /// Asks a server for its version, mode and settings.
 pub(crate) fn identify(host: &Endpoint) -> Server {
-    let answer = four_letter_word(host, "srvr", PATIENCE).unwrap_or_default();
+    let answer = four_letter_word(host, "srvr", TIMEOUT).unwrap_or_default();
     let after = |head: &str| answer.lines().find_map(|line| line.strip_prefix(head)).map(|rest| rest.trim().to_owned());
     // Corral and Apache ZooKeeper begin this line with different names.
     let version = answer.lines().next().filter(|line| line.contains("version")).map(|line| line.trim().to_owned());
-    let settings = parse_settings(&four_letter_word(host, "conf", PATIENCE).unwrap_or_default());
+    let settings = parse_settings(&four_letter_word(host, "conf", TIMEOUT).unwrap_or_default());
     Server { address: host.address.to_string(), version, mode: after("Mode:"), settings, ..Server::default() }
 }
 
@@ -98,10 +98,10 @@ pub(crate) struct Reading {
     slow: Vec<SlowWrite>,
 }
 
-/// Reads all servers. Takes a few times `patience` at most. The histograms come last, because they have to fit best to what the
+/// Reads all servers. Takes a few times `timeout` at most. The histograms come last, because they have to fit best to what the
 /// client measures from then on.
-pub(crate) fn read(hosts: &[Endpoint], patience: Duration) -> Vec<Reading> {
-    let [mntr, slow, hist] = ["mntr", "slow", "hist"].map(|word| ask(hosts, word, patience));
+pub(crate) fn read(hosts: &[Endpoint], timeout: Duration) -> Vec<Reading> {
+    let [mntr, slow, hist] = ["mntr", "slow", "hist"].map(|word| ask(hosts, word, timeout));
     let reading = |at: usize| Reading {
         metrics: parse_metrics(&mntr[at]),
         timings: server_timings::parse(&hist[at]),
@@ -111,11 +111,11 @@ pub(crate) fn read(hosts: &[Endpoint], patience: Duration) -> Vec<Reading> {
 }
 
 /// Sends a four-letter word to all servers at once. The reply of a server that does not answer is empty.
-pub(crate) fn ask(hosts: &[Endpoint], word: &str, patience: Duration) -> Vec<String> {
+pub(crate) fn ask(hosts: &[Endpoint], word: &str, timeout: Duration) -> Vec<String> {
     thread::scope(|scope| {
         let asked: Vec<_> = hosts
             .iter()
-            .map(|host| scope.spawn(move || four_letter_word(host, word, patience).unwrap_or_default()))
+            .map(|host| scope.spawn(move || four_letter_word(host, word, timeout).unwrap_or_default()))
             .collect();
         asked.into_iter().map(|answer| answer.join().unwrap_or_default()).collect()
     })

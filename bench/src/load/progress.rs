@@ -58,8 +58,8 @@ impl Progress {
     }
 
     /// Prints a line above the bar.
-    pub(crate) fn say(&self, line: &str) {
-        self.0.suspend(|| output::say(line));
+    pub(crate) fn print_above(&self, line: &str) {
+        self.0.suspend(|| output::print_stderr(line));
     }
 
     /// Removes the line.

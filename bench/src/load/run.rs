@@ -16,7 +16,6 @@
 
 use super::claim::{self, Claim};
 use super::client::Clock;
-use super::course::Course;
 use super::crew::{Crew, share};
 use super::events::{Event, EventFinder, outliers};
 use super::hdr::LogFile;
@@ -29,6 +28,7 @@ use super::progress::Progress;
 use super::report::{Environment, Measured, Outcome, Parameters};
 use super::result;
 use super::setup::create_nodes;
+use super::time_series::TimeSeriesCollector;
 use super::worker::Job;
 use super::workload::Workload;
 use crate::host::Machine;
@@ -52,7 +52,7 @@ const OBSERVE_NS: u64 = 400_000_000;
 /// The second time, which counts, begins this much earlier than the answers need. If they need too long, the first one counts.
 const RESERVE_NS: u64 = 500_000;
 const LATEST_NS: u64 = 200_000_000;
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A run against servers that exist.
 pub(crate) struct Run<'a> {
@@ -100,7 +100,7 @@ impl Run<'_> {
         let is_used = self.meeting.is_some() && self.stop.load(Relaxed);
         let released = claim.release(self.hosts, options.auth.as_deref(), options.run.keep || self.embedded || is_used);
         if let (Ok(_), Err(error)) = (&done, released) {
-            self.progress.say(&format!("{} could not be removed: {error}", workload.root()));
+            self.progress.print_above(&format!("{} could not be removed: {error}", workload.root()));
         }
         self.progress.clear();
         done
@@ -108,13 +108,14 @@ impl Run<'_> {
 
     /// The machine, with its findings if the server's log is on it.
     fn machine(&self) -> Machine {
-        Machine::look().with_logs_in(self.storage.iter().map(|storage| Path::new(&storage.dir)))
+        Machine::inspect().with_logs_in(self.storage.iter().map(|storage| Path::new(&storage.dir)))
     }
 
     /// Warns about nodes of earlier runs.
     fn name_leftovers(&self) {
         for run in claim::find_leftovers(self.hosts, &self.options.run.root).unwrap_or_default() {
-            self.progress.say(&format!("WARNING: {} is left from {} (--clean removes it)", run.path, run.owner));
+            self.progress
+                .print_above(&format!("WARNING: {} is left from {} (--clean removes it)", run.path, run.owner));
         }
     }
 }
@@ -140,7 +141,11 @@ impl Prepared<'_> {
             hosts: self.run.names.clone(),
             embedded: self.run.embedded,
             storage: self.run.storage.clone(),
-            disk: self.run.storage.as_ref().map(|storage| Storage::look(Path::new(&storage.dir)).without_file_system()),
+            disk: self
+                .run
+                .storage
+                .as_ref()
+                .map(|storage| Storage::inspect(Path::new(&storage.dir)).without_file_system()),
             workers: self.run.meeting.iter().flat_map(|meeting| meeting.names()).map(str::to_owned).collect(),
             parameters: Parameters::new(options, &self.workload),
         }
@@ -181,7 +186,7 @@ impl Prepared<'_> {
         crew.start(window);
         let watch = self.watch(options, &servers, move || (clock.now() as f64 - from as f64) / 1e9);
         progress.takes(window);
-        let mut course = Course {
+        let mut collector = TimeSeriesCollector {
             clock,
             window,
             stop,
@@ -196,23 +201,23 @@ impl Prepared<'_> {
             progress,
         };
         let cpu = || options.run.server_pid.iter().map(|pid| observe::cpu_time(*pid)).sum::<Option<Duration>>();
-        course.follow(from - OBSERVE_NS);
-        let (asked, patience) = (clock.now(), Duration::from_nanos(OBSERVE_NS / 4));
-        let mut before = observe::read(hosts, patience);
+        collector.follow(from - OBSERVE_NS);
+        let (asked, timeout) = (clock.now(), Duration::from_nanos(OBSERVE_NS / 4));
+        let mut before = observe::read(hosts, timeout);
         let needed = (clock.now() - asked) * 3 / 2 + RESERVE_NS;
         // Without a warm-up, nothing happens until the window.
         if !options.warmup.is_zero() && needed < LATEST_NS {
-            course.follow(from - needed);
-            before = observe::read(hosts, patience);
+            collector.follow(from - needed);
+            before = observe::read(hosts, timeout);
         }
-        course.follow(from);
+        collector.follow(from);
         let (cpu_before, late) = (cpu(), clock.now().saturating_sub(from));
         let began = Timestamp::now() - Duration::from_nanos(late);
-        course.follow(window.end);
+        collector.follow(window.end);
         let cpu_after = cpu();
-        let after = observe::read(hosts, PATIENCE);
-        course.finish();
-        let Course { mut moments, texts, events, log_error, .. } = course;
+        let after = observe::read(hosts, TIMEOUT);
+        collector.finish();
+        let TimeSeriesCollector { mut moments, texts, events, log_error, .. } = collector;
 
         let mut tally = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
         crew.join(&mut tally)?;

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const BATCH_REQUESTS: usize = 256;
 const BATCH_BYTES: usize = 128 << 10;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout of the sessions that create and remove nodes.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +37,7 @@ pub(crate) enum SetupError {
 pub(crate) fn connect(hosts: &[Endpoint], session: Session) -> Result<BlockingClient, ClientError> {
     let mut failed = None;
     for host in hosts {
-        match BlockingClient::connect(host, session, PATIENCE) {
+        match BlockingClient::connect(host, session, TIMEOUT) {
             Ok(client) => return Ok(client),
             Err(error @ ClientError::SessionExpired { .. }) => return Err(error),
             Err(error) => failed = Some(error),
@@ -140,11 +140,11 @@ fn in_batches<'r>(
             batch.push(request);
             next += 1;
         }
-        client.pipeline(&batch, |place, header, _body| {
+        client.pipeline(&batch, |position, header, _body| {
             if tolerated.iter().any(|error| error.code() == header.error) {
-                refused.push(first + place);
+                refused.push(first + position);
             } else if header.error != 0 && failed.is_none() {
-                failed = Some(ClientError::Refused { address, op: batch[place].op(), code: header.error });
+                failed = Some(ClientError::Refused { address, op: batch[position].op(), code: header.error });
             }
         })?;
         if let Some(error) = failed {

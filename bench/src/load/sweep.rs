@@ -31,7 +31,7 @@ pub(crate) fn sweep(
             break;
         }
         let point = Point::new(&report, rate, bound);
-        progress.say(&point.line());
+        progress.print_above(&point.line());
         steps.push((rate, point.held));
         points.push(point);
     }

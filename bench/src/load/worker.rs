@@ -147,7 +147,7 @@ impl Worker {
             tally: Tally::new(window, job.rate.is_some(), u64::MAX),
             scratch: vec![0; SCRATCH],
         };
-        let client = |(place, index)| Client::new(Token(place), index, &context);
+        let client = |(slot, index)| Client::new(Token(slot), index, &context);
         let clients: Vec<Client> = job.clients.clone().enumerate().map(client).collect();
         let (arrivals, checks) = (Timers::new(clients.len()), Timers::new(clients.len()));
         // While connecting, each client tries every host once.
@@ -159,7 +159,7 @@ impl Worker {
         let mut begun = 0;
         let mut connecting = Vec::new();
         loop {
-            connecting.retain(|place: &usize| !self.clients[*place].is_ready());
+            connecting.retain(|slot: &usize| !self.clients[*slot].is_ready());
             while begun < self.clients.len() && connecting.len() < CONNECTING_MAX {
                 self.checks.set(begun, 0);
                 connecting.push(begun);
@@ -180,9 +180,9 @@ impl Worker {
         self.context.window = window;
         self.context.tally = Tally::new(window, job.rate.is_some(), job.interval);
         let senders = job.workload.senders(job.connections);
-        for (place, index) in job.clients.clone().enumerate() {
+        for (slot, index) in job.clients.clone().enumerate() {
             let generated = |plan| Source::Generated(plan, RequestGenerator::new(&job.workload, index, job.seed));
-            self.clients[place].set_source(match (job.workload.recording(), job.rate) {
+            self.clients[slot].set_source(match (job.workload.recording(), job.rate) {
                 (Some(recording), _) => Source::Recorded(Player::new(recording.clone(), index, window.begin)),
                 _ if index >= senders => Source::Idle,
                 (_, None) => generated(Plan::Closed),
@@ -193,7 +193,7 @@ impl Worker {
                     generated(Plan::Open(Schedule::new(arrivals, rate, index, senders, window.begin, seed)))
                 }
             });
-            self.arrivals.set(place, window.begin);
+            self.arrivals.set(slot, window.begin);
         }
         // Nobody knows which event is the last one.
         let events_ns = if senders < job.connections { BACKLOG_NS } else { 0 };
@@ -250,13 +250,13 @@ impl Worker {
         while self.arrivals.next() < u64::MAX {
             // The clock is read for every client, because sending takes time.
             let now = self.context.clock.now();
-            let Some(place) = self.arrivals.take(now) else { break };
-            self.serve(place, |client, context| client.fill(now, context))?;
+            let Some(slot) = self.arrivals.take(now) else { break };
+            self.serve(slot, |client, context| client.fill(now, context))?;
         }
         let now = self.context.clock.now();
-        while let Some(place) = self.checks.take(now) {
-            self.serve(place, |client, context| client.check(now, context))?;
-            self.checks.set(place, self.clients[place].check_at(&self.context));
+        while let Some(slot) = self.checks.take(now) {
+            self.serve(slot, |client, context| client.check(now, context))?;
+            self.checks.set(slot, self.clients[slot].check_at(&self.context));
         }
         Ok(())
     }
@@ -265,22 +265,22 @@ impl Worker {
     /// connection. It is returned only if the client has failed too often.
     fn serve(
         &mut self,
-        place: usize,
+        slot: usize,
         act: impl FnOnce(&mut Client, &mut Context) -> Result<(), ClientError>,
     ) -> Result<(), ClientError> {
         let Worker { clients, context, arrivals, checks, .. } = self;
-        let client = &mut clients[place];
+        let client = &mut clients[slot];
         let was_ready = client.is_ready();
         let done = act(client, context).inspect_err(|error| client.lose(error, context));
         // The granted session timeout may be shorter than the requested one. Otherwise the time of the next check
         // only moves later.
         if done.is_err() || client.is_ready() != was_ready {
-            checks.set(place, client.check_at(context));
+            checks.set(slot, client.check_at(context));
         }
         if client.failures() >= self.failures_max {
             done?;
         }
-        client.due(context).into_iter().for_each(|due| arrivals.set(place, due));
+        client.due(context).into_iter().for_each(|due| arrivals.set(slot, due));
         Ok(())
     }
 

@@ -47,11 +47,11 @@ impl Axis {
     /// The place of a value: 0 at the beginning, 1 at the end.
     pub(crate) fn at(&self, value: f64) -> f64 {
         let Axis { low, high, is_log } = *self;
-        let place = match is_log {
+        let position = match is_log {
             true => (value.max(LEAST) / low).ln() / (high / low).ln(),
             false => (value - low) / (high - low),
         };
-        place.clamp(0.0, 1.0)
+        position.clamp(0.0, 1.0)
     }
 
     /// At most `most` round values, evenly spread over the axis.

@@ -47,19 +47,23 @@ impl Best<'_> {
         });
         let (table, Row { cell, figures, .. }) = best.ok_or("has no measurement of a durable Corral server")?;
         let cell = &disks.cells[*cell];
-        let place = cell.log_dirs.first().and_then(|dir| disks.places.iter().find(|place| place.dir == *dir));
-        let device = place.and_then(|place| place.block_device.as_ref());
+        let dir_report =
+            cell.log_dirs.first().and_then(|dir| disks.dir_reports.iter().find(|dir_report| dir_report.dir == *dir));
+        let device = dir_report.and_then(|dir_report| dir_report.block_device.as_ref());
         Ok(Best {
             device: device.and_then(|device| device.model.as_deref().or(device.driver.as_deref())),
-            firmware: place.and_then(|place| place.devices.iter().find_map(|device| device.firmware.as_deref())),
-            file_system: place.and_then(|place| place.file_system.as_ref()).map(|system| system.kind.as_str()),
+            firmware: dir_report
+                .and_then(|dir_report| dir_report.devices.iter().find_map(|device| device.firmware.as_deref())),
+            file_system: dir_report
+                .and_then(|dir_report| dir_report.file_system.as_ref())
+                .map(|system| system.kind.as_str()),
             mode: cell.picked.as_ref().unwrap_or(&cell.mode),
             load: table.load.clone(),
             unlike_others: unlike_others(disks, table),
             p50: (Some(figures.p50_us), figures.p50_interval_us),
             p99: (figures.p99_us, figures.p99_interval_us),
             p99_9: (figures.p99_9_us, figures.p99_9_interval_us),
-            floor_us: place.and_then(|place| place.floor.as_ref()).map(|floor| floor.p50_us),
+            floor_us: dir_report.and_then(|dir_report| dir_report.floor.as_ref()).map(|floor| floor.p50_us),
             version: &disks.environment.client_version,
         })
     }

@@ -13,7 +13,7 @@ use crate::load::budget::Part;
 use maud::html;
 
 /// The parts that the chart tells apart, in their order. The server's stages are too short to see each of them.
-const LOOKS: [(&str, &str); 5] = [
+const CSS_CLASSES: [(&str, &str); 5] = [
     ("client", "client and network"),
     ("server", "server"),
     ("log", "log and device"),
@@ -29,11 +29,14 @@ pub(crate) type Floor = (String, f64, f64);
 
 /// The section with the bars of some configurations (name, rank, parts) and the floors to compare them with.
 pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
-    let part =
-        |look: &'static str, name: &str, us: f64| Segment { look, length: us, text: format!("{name} {}", time(us)) };
+    let part = |css_class: &'static str, name: &str, us: f64| Segment {
+        css_class,
+        length: us,
+        text: format!("{name} {}", time(us)),
+    };
     let bar = |(name, rank, parts): &Bar| {
-        let sum = |look: &str| parts.iter().filter(|it| look_of(&it.part) == look).map(|it| it.us).sum();
-        let parts = LOOKS.map(|(look, name)| part(look, name, sum(look)));
+        let sum = |css_class: &str| parts.iter().filter(|it| css_class_of(&it.part) == css_class).map(|it| it.us).sum();
+        let parts = CSS_CLASSES.map(|(css_class, name)| part(css_class, name, sum(css_class)));
         Row::of_parts(name.clone(), *rank, parts.to_vec())
     };
     let floor = |(name, append, echo): &Floor| {
@@ -41,9 +44,10 @@ pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
         Row::of_parts(name.clone(), Rank::Floor, parts)
     };
     let rows: Vec<Row<Vec<Segment>>> = floors.iter().map(floor).chain(bars.iter().map(bar)).collect();
-    let is_used =
-        |look: &str| bars.iter().flat_map(|(.., parts)| parts).any(|part| part.us > 0.0 && look_of(&part.part) == look);
-    let looks: Vec<_> = LOOKS.iter().filter(|(look, _)| is_used(look)).collect();
+    let is_used = |css_class: &str| {
+        bars.iter().flat_map(|(.., parts)| parts).any(|part| part.us > 0.0 && css_class_of(&part.part) == css_class)
+    };
+    let css_classes: Vec<_> = CSS_CLASSES.iter().filter(|(css_class, _)| is_used(css_class)).collect();
     let axis = Axis::linear(rows.iter().map(|row| row.marks.iter().map(|part| part.length).sum()));
     // Loads of reads have no parts, and neither has a server that does not report its stages.
     let (.., most) = bars.iter().max_by_key(|(.., parts)| parts.len()).filter(|(.., parts)| !parts.is_empty())?;
@@ -62,7 +66,7 @@ pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
         about: html! {
             "The mean latency of a write, from the client's request to the reply. With dsync, the device \
              write includes the flush. "
-            span.key { @for (look, name) in looks { span { i class=(look) {} (name) } " " } }
+            span.key { @for (css_class, name) in css_classes { span { i class=(css_class) {} (name) } " " } }
         },
         chart: rows::bars(&rows, &axis, time),
         numbers: Some(Table {
@@ -74,7 +78,7 @@ pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
     })
 }
 
-fn look_of(part: &str) -> &'static str {
+fn css_class_of(part: &str) -> &'static str {
     match part {
         "client_and_network" => "client",
         "log_and_device" => "log",

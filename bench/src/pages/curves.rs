@@ -34,8 +34,8 @@ pub(crate) fn section(heading: &str, about: Markup, mut curves: Vec<Curve>, pict
     let panel = |nth: usize| {
         let (name, is_main, points) = &curves[nth];
         let others = curves.iter().enumerate().filter(|(other, _)| *other != nth);
-        let others = others.map(|(_, (.., points))| Line { name: "", look: "other", points: points.clone() });
-        let own = Line { name: "", look: "own", points: points.clone() };
+        let others = others.map(|(_, (.., points))| Line { name: "", css_class: "other", points: points.clone() });
+        let own = Line { name: "", css_class: "own", points: points.clone() };
         let chart = Chart {
             title: format!("Percentiles: {name}"),
             description: points.iter().map(|point| value(point).1).collect::<Vec<_>>().join(", "),

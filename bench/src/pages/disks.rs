@@ -13,8 +13,8 @@ use super::page::{Page, Section};
 use super::rows::{self, Rank, Row, Spread};
 use super::table::{NONE, Table, number};
 use super::verdict::{Verdict, floor};
-use super::{budget, course, curves, environment, matrix, rates, slow_writes, stalls};
-use crate::disks::{self, Advice, Course, Figures, Phase, Place, Report, TOO_SHORT, modes, noise};
+use super::{budget, curves, environment, matrix, rates, slow_writes, stalls, time_series};
+use crate::disks::{self, Advice, DirReport, Figures, Phase, Report, TOO_SHORT, TimeSeries, modes, noise};
 use crate::load::events::Event;
 use crate::statistics::percentiles::points;
 use crate::terminal::numbers::{counted, grouped};
@@ -33,7 +33,7 @@ pub(crate) fn page(disks: &Report, json: &Value) -> Page {
     let comparisons: Vec<Comparison<'_>> =
         disks.tables.iter().filter(|table| !table.rows.is_empty()).map(|table| Comparison { disks, table }).collect();
     let main = comparisons.first();
-    let mut sections: Vec<Option<Section>> = disks.courses.iter().flat_map(|it| over_time(disks, it)).collect();
+    let mut sections: Vec<Option<Section>> = disks.time_series.iter().flat_map(|it| over_time(disks, it)).collect();
     sections.extend(comparisons.iter().map(Comparison::section).map(Some));
     let single = comparisons.iter().find(|it| it.table.closed() == Some((1, 1)));
     sections.extend([
@@ -45,10 +45,10 @@ pub(crate) fn page(disks: &Report, json: &Value) -> Page {
         throughput(&comparisons),
         failures(disks),
         environment::findings(&disks.environment),
-        Some(environment::section(&disks.environment, places(disks), json)),
+        Some(environment::section(&disks.environment, dir_reports(disks), json)),
     ]);
     let found = main.and_then(|main| Verdict::of(disks, main.table));
-    let verdict = match (disks.courses.as_slice(), &found) {
+    let verdict = match (disks.time_series.as_slice(), &found) {
         ([only], Some(_)) => sentence(&only.summary).trim_end_matches('.').to_owned(),
         (_, Some(found)) => found.headline(),
         (_, None) => "No durable configuration could be measured".to_owned(),
@@ -155,7 +155,7 @@ impl Comparison<'_> {
             )
         } else {
             // What is not durable needs no disk.
-            let durable = self.disks.places.iter().filter(|place| place.why_volatile.is_none());
+            let durable = self.disks.dir_reports.iter().filter(|dir_report| dir_report.why_volatile.is_none());
             let floors: Vec<f64> = durable.filter_map(floor).map(|(append, echo)| append + echo).collect();
             let name = if floors.len() > 1 { "lowest floor + echo" } else { "floor + echo" };
             let floor = floors.into_iter().reduce(f64::min).filter(|_| self.table.closed() == Some((1, 1)));
@@ -282,14 +282,14 @@ impl Comparison<'_> {
         let bars = self.table.rows.iter().take(CHARTED).filter(|it| !it.figures.budget.is_empty());
         let bars: Vec<budget::Bar> =
             bars.map(|it| (self.disks.full_name(it.cell), self.rank(it), it.figures.budget.clone())).collect();
-        let several = self.disks.places.len() > 1;
-        let floor = |place: &Place| {
-            let name = if several { format!("floor of {}", place.dir.display()) } else { "floor".to_owned() };
+        let several = self.disks.dir_reports.len() > 1;
+        let floor = |dir_report: &DirReport| {
+            let name = if several { format!("floor of {}", dir_report.dir.display()) } else { "floor".to_owned() };
             // The bars are means.
-            let mean_us = place.floor.as_ref().and_then(|floor| floor.mean_us);
-            floor(place).map(|(append, echo)| (name, mean_us.unwrap_or(append), echo))
+            let mean_us = dir_report.floor.as_ref().and_then(|floor| floor.mean_us);
+            floor(dir_report).map(|(append, echo)| (name, mean_us.unwrap_or(append), echo))
         };
-        budget::section(&bars, &self.disks.places.iter().filter_map(floor).collect::<Vec<_>>())
+        budget::section(&bars, &self.disks.dir_reports.iter().filter_map(floor).collect::<Vec<_>>())
     }
 
     fn slowest_writes(&self) -> Option<Section> {
@@ -300,7 +300,7 @@ impl Comparison<'_> {
 }
 
 /// How a configuration did over time, with its stalls.
-fn over_time(disks: &Report, it: &Course) -> [Option<Section>; 2] {
+fn over_time(disks: &Report, it: &TimeSeries) -> [Option<Section>; 2] {
     let name = disks.full_name(it.cell);
     let change = |pair: &[Phase]| {
         let ratio = pair[0].ops_per_s / pair[1].ops_per_s.max(0.1);
@@ -309,8 +309,8 @@ fn over_time(disks: &Report, it: &Course) -> [Option<Section>; 2] {
     };
     let changes: Vec<Event> = it.phases.windows(2).map(change).collect();
     let about = format!("{} Load: {}.", sentence(&it.summary), it.load);
-    let course = course::section(&format!("{name} over time"), about, &it.intervals, &changes);
-    [course, stalls::section(&format!("{name}. "), &it.longest_stalls)]
+    let series = time_series::section(&format!("{name} over time"), about, &it.intervals, &changes);
+    [series, stalls::section(&format!("{name}. "), &it.longest_stalls)]
 }
 
 /// What goes into `zoo.cfg`.
@@ -350,9 +350,9 @@ fn throughput(comparisons: &[Comparison<'_>]) -> Option<Section> {
 }
 
 fn warnings(disks: &Report) -> Vec<String> {
-    let volatile = disks.places.iter().filter_map(|place| {
-        let why = place.why_volatile.as_ref()?;
-        Some(format!("Nothing in {} is durable: {why}.", place.dir.display()))
+    let volatile = disks.dir_reports.iter().filter_map(|dir_report| {
+        let why = dir_report.why_volatile.as_ref()?;
+        Some(format!("Nothing in {} is durable: {why}.", dir_report.dir.display()))
     });
     disks.warnings.iter().map(|warning| sentence(warning)).chain(volatile).collect()
 }
@@ -369,20 +369,21 @@ fn failures(disks: &Report) -> Option<Section> {
     })
 }
 
-fn places(disks: &Report) -> Vec<(String, String)> {
-    let line = |place: &Place| {
-        let storage = place.file_system.as_ref().map(|it| format!("{} on {}", it.kind, it.device));
-        let device = place.block_device.as_ref().map(|it| {
+fn dir_reports(disks: &Report) -> Vec<(String, String)> {
+    let line = |dir_report: &DirReport| {
+        let storage = dir_report.file_system.as_ref().map(|it| format!("{} on {}", it.kind, it.device));
+        let device = dir_report.block_device.as_ref().map(|it| {
             let fua = it.fua.map(|fua| if fua { "with FUA" } else { "without FUA" }.to_owned());
             let cache = it.write_cache.as_ref().map(|cache| format!("write cache: {cache}"));
             [it.model.clone(), it.driver.clone(), cache, fua].into_iter().flatten().collect::<Vec<_>>().join(", ")
         });
-        let floor = place.floor.as_ref().map(|floor| format!("floor {} with {}", time(floor.p50_us), floor.mode));
+        let floor = dir_report.floor.as_ref().map(|floor| format!("floor {} with {}", time(floor.p50_us), floor.mode));
         let text = [storage, device, floor].into_iter().flatten().collect::<Vec<_>>().join("; ");
         // Elsewhere, nobody knows what a relative path stood for.
-        let dir = place.file_system.as_ref().map_or_else(|| place.dir.display().to_string(), |it| it.dir.clone());
+        let dir =
+            dir_report.file_system.as_ref().map_or_else(|| dir_report.dir.display().to_string(), |it| it.dir.clone());
         (format!("Directory {dir}"), text)
     };
     let load = Some(("Load average".to_owned(), format!("{} before the run", disks.load_average)));
-    disks.places.iter().map(line).chain(load.filter(|_| !disks.load_average.is_empty())).collect()
+    disks.dir_reports.iter().map(line).chain(load.filter(|_| !disks.load_average.is_empty())).collect()
 }

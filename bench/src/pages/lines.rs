@@ -46,7 +46,7 @@ pub(crate) struct Line<'a> {
     /// The name at its end; none for a line that is only there to compare.
     pub name: &'a str,
     /// The class of its colour.
-    pub look: &'static str,
+    pub css_class: &'static str,
     pub points: Vec<(f64, f64)>,
 }
 
@@ -76,14 +76,14 @@ impl Chart<'_> {
                 }
                 // The size of this inner picture is 1000 × 1000, whatever the size on the screen.
                 svg width="100%" height=(HEIGHT) viewBox="0 0 1000 1000" preserveAspectRatio="none" {
-                    @for line in &self.lines { polyline class=(line.look) points=(self.points(line)) {} }
+                    @for line in &self.lines { polyline class=(line.css_class) points=(self.points(line)) {} }
                 }
                 @for line in self.lines.iter().filter(|line| !line.name.is_empty() && line.points.len() <= MARKED) {
-                    @for (at, value) in &line.points { circle class=(line.look) cx=(percent(x, *at)) cy=(down(*value)) r="3" {} }
+                    @for (at, value) in &line.points { circle class=(line.css_class) cx=(percent(x, *at)) cy=(down(*value)) r="3" {} }
                 }
-                @for (line, at) in self.lines.iter().zip(self.name_places()) {
+                @for (line, at) in self.lines.iter().zip(self.name_positions()) {
                     @if let Some((end, _)) = line.points.last().filter(|_| !line.name.is_empty()) {
-                        text class={ "name " (line.look) } x=(percent(x, *end)) y=(at) dx="6" dy="4" { (line.name) }
+                        text class={ "name " (line.css_class) } x=(percent(x, *end)) y=(at) dx="6" dy="4" { (line.name) }
                     }
                 }
                 (self.pointer())
@@ -96,43 +96,43 @@ impl Chart<'_> {
         let mut free_from = 0.0;
         let mut events = Vec::new();
         for (value, label) in &self.events {
-            let place = self.x.0.at(*value);
-            let label = if place < free_from { "" } else { label };
-            free_from = if label.is_empty() { free_from } else { place + EVENT_WIDTH };
+            let position = self.x.0.at(*value);
+            let label = if position < free_from { "" } else { label };
+            free_from = if label.is_empty() { free_from } else { position + EVENT_WIDTH };
             events.push((*value, label));
         }
         events
     }
 
     fn points(&self, line: &Line<'_>) -> String {
-        let place = |(x, y): &(f64, f64)| {
+        let position = |(x, y): &(f64, f64)| {
             let down = 1.0 - self.y.0.at(*y);
             format!("{:.0},{:.0}", self.x.0.at(*x) * 1000.0, down * 1000.0)
         };
-        line.points.iter().map(place).collect::<Vec<_>>().join(" ")
+        line.points.iter().map(position).collect::<Vec<_>>().join(" ")
     }
 
     /// The height of each name: that of the line's end, or below the name before it.
-    fn name_places(&self) -> Vec<f64> {
+    fn name_positions(&self) -> Vec<f64> {
         let end = |line: &Line<'_>| line.points.last().map_or(0.0, |(_, value)| (1.0 - self.y.0.at(*value)) * HEIGHT);
-        let mut places: Vec<f64> = self.lines.iter().map(end).collect();
-        let mut order: Vec<usize> = (0..places.len()).filter(|at| !self.lines[*at].name.is_empty()).collect();
-        order.sort_by(|a, b| places[*a].total_cmp(&places[*b]));
+        let mut positions: Vec<f64> = self.lines.iter().map(end).collect();
+        let mut order: Vec<usize> = (0..positions.len()).filter(|at| !self.lines[*at].name.is_empty()).collect();
+        order.sort_by(|a, b| positions[*a].total_cmp(&positions[*b]));
         for pair in 1..order.len() {
-            places[order[pair]] = places[order[pair]].max(places[order[pair - 1]] + NAME_HEIGHT);
+            positions[order[pair]] = positions[order[pair]].max(positions[order[pair - 1]] + NAME_HEIGHT);
         }
-        places.into_iter().map(|place| place.round()).collect()
+        positions.into_iter().map(|position| position.round()).collect()
     }
 
     /// Invisible columns that show their text when the pointer is over them.
     fn pointer(&self) -> Markup {
-        let places: Vec<f64> = self.values.iter().map(|(value, _)| self.x.0.at(*value) * 100.0).collect();
-        let between = |a: usize| (places[a] + places[a + 1]) / 2.0;
+        let positions: Vec<f64> = self.values.iter().map(|(value, _)| self.x.0.at(*value) * 100.0).collect();
+        let between = |a: usize| (positions[a] + positions[a + 1]) / 2.0;
         html! {
             @for (nth, (_, text)) in self.values.iter().enumerate() {
                 @let begin = if nth == 0 { 0.0 } else { between(nth - 1) };
-                @let end = if nth + 1 == places.len() { 100.0 } else { between(nth) };
-                @let x = format!("{:.2}%", places[nth]);
+                @let end = if nth + 1 == positions.len() { 100.0 } else { between(nth) };
+                @let x = format!("{:.2}%", positions[nth]);
                 g.value {
                     rect x={ (format!("{begin:.2}")) "%" } width={ (format!("{:.2}", (end - begin).max(0.0))) "%" } height=(HEIGHT) {}
                     line x1=(x) x2=(x) y2=(HEIGHT) {}
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     fn chart(ends: &[f64]) -> Chart<'static> {
-        let line = |end: &f64| Line { name: "a < b", look: "p50", points: vec![(0.0, 0.0), (10.0, *end)] };
+        let line = |end: &f64| Line { name: "a < b", css_class: "p50", points: vec![(0.0, 0.0), (10.0, *end)] };
         Chart {
             title: "t".into(),
             description: "d".into(),
@@ -166,10 +166,13 @@ mod tests {
     fn lines_are_drawn_to_scale_and_their_names_do_not_overlap() {
         let chart = chart(&[50.0, 51.0, 49.0, 100.0]);
         assert_eq!(chart.points(&chart.lines[0]), "0,1000 1000,500");
-        let mut places = chart.name_places();
-        assert!(places[3] < places[1] && places[1] < places[0] && places[0] < places[2], "{places:?}");
-        places.sort_by(f64::total_cmp);
-        assert!(places.windows(2).all(|pair| pair[1] - pair[0] >= NAME_HEIGHT - 1.0), "{places:?}");
+        let mut positions = chart.name_positions();
+        assert!(
+            positions[3] < positions[1] && positions[1] < positions[0] && positions[0] < positions[2],
+            "{positions:?}"
+        );
+        positions.sort_by(f64::total_cmp);
+        assert!(positions.windows(2).all(|pair| pair[1] - pair[0] >= NAME_HEIGHT - 1.0), "{positions:?}");
         let svg = chart.draw().into_string();
         assert!(svg.contains("&lt;election&gt;") && !svg.contains("a < b"), "{svg}");
         assert!(svg.matches("line class=\"event\"").count() == 2 && !svg.contains("too close"), "{svg}");

@@ -6,7 +6,7 @@ use super::numbers::{listed, percentile, sentence, short, time};
 use super::page::{Lead, Page, Section};
 use super::rows::Rank;
 use super::table::{Table, number};
-use super::{budget, course, curves, environment, slow_writes, stalls};
+use super::{budget, curves, environment, slow_writes, stalls, time_series};
 use crate::load::observe::Server;
 use crate::load::report::{Environment, Latency, Parameters, Report, Steadiness};
 use crate::statistics::percentiles::points;
@@ -21,7 +21,7 @@ pub(crate) fn page(load: &Report, json: &Value) -> Page {
     let sections = [
         Some(latency(load)),
         curves::section("Tail latency", about, vec![("all requests".into(), true, points(&load.percentiles_us))], 1),
-        course::section("Over time", steadiness(load), &load.intervals, &load.events),
+        time_series::section("Over time", steadiness(load), &load.intervals, &load.events),
         stalls::section("", &load.longest_stalls),
         budget::section(&[("this load".into(), Rank::Other, load.budget.clone())], &[]),
         slow_writes::section("", load.servers.iter().flat_map(|server| &server.slowest_writes)),

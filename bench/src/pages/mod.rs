@@ -19,7 +19,6 @@ mod axis;
 mod best;
 mod budget;
 pub(crate) mod card;
-mod course;
 mod curves;
 mod disks;
 mod environment;
@@ -35,12 +34,13 @@ mod slow_writes;
 mod stalls;
 mod sweep;
 mod table;
+mod time_series;
 mod verdict;
 
 use crate::load::report::Report;
 use crate::load::report::sweep::SweepReport;
 use crate::saved::{Figures, Saved};
-use crate::terminal::output::{Draw, PageFile, cannot_write, create, overwrite, print, say};
+use crate::terminal::output::{Draw, PageFile, cannot_write, create, overwrite, print, print_stderr};
 use best::Best;
 use markdown::HEAD;
 use serde::Serialize;
@@ -83,7 +83,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
         return Err(format!("{file} {why}"));
     }
     // Neither a row nor a picture has room for them.
-    disks.warnings.iter().for_each(|warning| say(&format!("WARNING: {warning}")));
+    disks.warnings.iter().for_each(|warning| print_stderr(&format!("WARNING: {warning}")));
     let drawn = options.svg.as_ref().map_or(Ok(()), |name| write_card(name, options, &best));
     Ok(drawn.and_then(|()| match options.row {
         true => print(&format!("{}\n", markdown::row(&best))),

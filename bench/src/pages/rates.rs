@@ -42,9 +42,9 @@ pub(crate) fn section(mut curves: Vec<Curve>, bound_us: Option<f64>) -> Option<S
         (it.ops_per_s, format!("{}/s: p50 {}{p99}", short(it.ops_per_s), time(it.p50_us)))
     };
     let panel = |(name, is_main, points): &Curve| -> Markup {
-        let line = |name, look, pick: fn(&Point) -> Option<f64>| {
+        let line = |name, css_class, pick: fn(&Point) -> Option<f64>| {
             let points = points.iter().filter_map(|it| Some((it.ops_per_s, pick(it)?))).collect();
-            Line { name, look, points }
+            Line { name, css_class, points }
         };
         let chart = Chart {
             title: format!("Latency versus throughput: {name}"),

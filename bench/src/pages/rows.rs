@@ -57,8 +57,8 @@ impl Rank {
         }
     }
 
-    /// The class of its look.
-    fn look(self) -> &'static str {
+    /// Its CSS class.
+    fn css_class(self) -> &'static str {
         match self {
             Rank::Fastest | Rank::Alone => "main",
             Rank::AsGood | Rank::StallsMore | Rank::Other => "",
@@ -94,7 +94,7 @@ pub(crate) fn dots(
         let top = if nth == 0 && !names.is_empty() { LABEL_HEIGHT } else { 0 };
         let (middle, height) = (top + 13, top + 26);
         html! {
-            svg class={ "track " (row.rank.look()) } role="img" width="100%" height=(height) {
+            svg class={ "track " (row.rank.css_class()) } role="img" width="100%" height=(height) {
                 title { (row.name) ": " (row.text) }
                 (grid(axis))
                 @if let Some((value, _)) = &floor { line.floor x1=(percent(axis, *value)) x2=(percent(axis, *value)) y2=(height) {} }
@@ -105,8 +105,8 @@ pub(crate) fn dots(
                     (shape(nth, &percent(axis, mark.middle), middle))
                 }
                 @if top > 0 {
-                    @for (name, place) in names.iter().zip(label_places(&row.marks, axis)) {
-                        text x={ (format!("{:.2}", place * 100.0)) "%" } y="12" text-anchor="middle" { (name) }
+                    @for (name, position) in names.iter().zip(label_positions(&row.marks, axis)) {
+                        text x={ (format!("{:.2}", position * 100.0)) "%" } y="12" text-anchor="middle" { (name) }
                     }
                 }
             }
@@ -121,7 +121,7 @@ pub(crate) fn dots(
             }
             @for (nth, row) in rows.iter().enumerate() {
                 (name(row))
-                div class={ "value " (row.rank.look()) } { @if let Some(mark) = row.marks.first() { (unit(mark.middle)) } }
+                div class={ "value " (row.rank.css_class()) } { @if let Some(mark) = row.marks.first() { (unit(mark.middle)) } }
                 (track(nth, row))
             }
             (labels(axis, unit))
@@ -130,14 +130,14 @@ pub(crate) fn dots(
 }
 
 /// The place of each mark's name: above the mark, or as far to the right as the name before it needs.
-fn label_places(marks: &[Spread], axis: &Axis) -> Vec<f64> {
+fn label_positions(marks: &[Spread], axis: &Axis) -> Vec<f64> {
     let mut free_from = 0.0;
-    let place = |mark: &Spread| {
-        let place = axis.at(mark.middle).max(free_from);
-        free_from = place + LABEL_WIDTH;
-        place
+    let position = |mark: &Spread| {
+        let position = axis.at(mark.middle).max(free_from);
+        free_from = position + LABEL_WIDTH;
+        position
     };
-    marks.iter().map(place).collect()
+    marks.iter().map(position).collect()
 }
 
 /// The shape of the nth mark.
@@ -155,7 +155,7 @@ fn shape(nth: usize, x: &str, y: u32) -> Markup {
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     /// The class of its colour.
-    pub look: &'static str,
+    pub css_class: &'static str,
     /// Its length on the axis.
     pub length: f64,
     /// Its name and value.
@@ -175,18 +175,18 @@ impl Row<Vec<Segment>> {
 pub(crate) fn bars(rows: &[Row<Vec<Segment>>], axis: &Axis, unit: fn(f64) -> String) -> Markup {
     let bar = |row: &Row<Vec<Segment>>| {
         let mut end = 0.0;
-        let place = |part: &Segment| {
+        let position = |part: &Segment| {
             let begin = end;
             end += part.length;
             (part.clone(), begin, end)
         };
-        let placed: Vec<(Segment, f64, f64)> = row.marks.iter().map(place).collect();
+        let placed: Vec<(Segment, f64, f64)> = row.marks.iter().map(position).collect();
         html! {
-            svg class={ "track " (row.rank.look()) } role="img" width="100%" height="30" {
+            svg class={ "track " (row.rank.css_class()) } role="img" width="100%" height="30" {
                 title { (row.name) ": " (row.text) }
                 (grid(axis))
                 @for (part, begin, end) in placed {
-                    rect class=(part.look) x=(percent(axis, begin)) y="5" height="20"
+                    rect class=(part.css_class) x=(percent(axis, begin)) y="5" height="20"
                         width={ (format!("{:.2}", (axis.at(end) - axis.at(begin)) * 100.0)) "%" } { title { (part.text) } }
                 }
                 text.sum x=(percent(axis, end)) y="19" dx="6" { (unit(end)) }
@@ -203,7 +203,7 @@ pub(crate) fn bars(rows: &[Row<Vec<Segment>>], axis: &Axis, unit: fn(f64) -> Str
 
 fn name<T>(row: &Row<T>) -> Markup {
     let note = row.rank.note();
-    html! { div class={ "name " (row.rank.look()) } { (row.name) @if !note.is_empty() { " " small { (note) } } } }
+    html! { div class={ "name " (row.rank.css_class()) } { (row.name) @if !note.is_empty() { " " small { (note) } } } }
 }
 
 fn grid(axis: &Axis) -> Markup {
@@ -226,15 +226,15 @@ pub(crate) fn percent(axis: &Axis, value: f64) -> String {
 }
 
 /// Puts a long label on the side of its place where there is more room.
-fn side(place: f64) -> &'static str {
-    if place < 0.5 { "start" } else { "end" }
+fn side(position: f64) -> &'static str {
+    if position < 0.5 { "start" } else { "end" }
 }
 
 /// Keeps the labels at both ends inside the chart.
-pub(crate) fn anchor(place: f64) -> &'static str {
-    match place {
-        place if place < 0.04 => "start",
-        place if place > 0.9 => "end",
+pub(crate) fn anchor(position: f64) -> &'static str {
+    match position {
+        position if position < 0.04 => "start",
+        position if position > 0.9 => "end",
         _ => "middle",
     }
 }
@@ -262,14 +262,17 @@ mod tests {
     #[test]
     fn names_of_marks_do_not_overlap() {
         let mark = |middle| Spread { middle, low: middle, high: middle };
-        let places = label_places(&[100.0, 110.0, 120.0, 900.0].map(mark), &Axis::exactly(0.0, 1000.0, false));
-        assert_eq!(places.iter().map(|place| (place * 100.0).round()).collect::<Vec<_>>(), [10.0, 22.0, 34.0, 90.0]);
+        let positions = label_positions(&[100.0, 110.0, 120.0, 900.0].map(mark), &Axis::exactly(0.0, 1000.0, false));
+        assert_eq!(
+            positions.iter().map(|position| (position * 100.0).round()).collect::<Vec<_>>(),
+            [10.0, 22.0, 34.0, 90.0]
+        );
     }
 
     #[test]
     fn parts_follow_each_other_and_the_sum_stands_at_the_end() {
         // The sum of nothing is -0 in Rust.
-        let part = |length| Segment { look: "server", length, text: format!("x {}", time(length)) };
+        let part = |length| Segment { css_class: "server", length, text: format!("x {}", time(length)) };
         let parts = vec![part(25.0), part(-0.0), part(50.0)];
         let row = Row::of_parts("a".into(), Rank::Other, parts);
         assert_eq!(row.text.replace('\u{202f}', " "), "x 25 µs, x 50 µs");

@@ -29,9 +29,9 @@ pub(crate) fn section<'a>(whose: &str, writes: impl IntoIterator<Item = &'a Slow
     let us = |write: &SlowWrite, stage: &str| write.stages_us.get(stage).copied();
     let clock = |write: &SlowWrite| write.answered.split(['T', 'Z']).nth(1).unwrap_or_default().to_owned();
     let bar = |write: &&SlowWrite| {
-        let part = |(look, name, stages): &(&'static str, &str, &[&str])| {
+        let part = |(css_class, name, stages): &(&'static str, &str, &[&str])| {
             let length = stages.iter().filter_map(|stage| us(write, stage)).sum();
-            Segment { look, length, text: format!("{name} {}", time(length)) }
+            Segment { css_class, length, text: format!("{name} {}", time(length)) }
         };
         Row::of_parts(clock(write), Rank::Other, PARTS.iter().map(part).collect())
     };
@@ -51,7 +51,7 @@ pub(crate) fn section<'a>(whose: &str, writes: impl IntoIterator<Item = &'a Slow
         about: html! {
             (whose) "Each bar shows one write's latency inside the server, labelled with the time of its reply \
                      (UTC). Only the slowest write of each log batch is shown. "
-            span.key { @for (look, name, _) in PARTS.iter().filter(|it| is_used(it.2)) { span { i class=(look) {} (name) } " " } }
+            span.key { @for (css_class, name, _) in PARTS.iter().filter(|it| is_used(it.2)) { span { i class=(css_class) {} (name) } " " } }
         },
         chart: rows::bars(&rows, &axis, time),
         numbers: Some(Table {

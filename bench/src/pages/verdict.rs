@@ -4,7 +4,7 @@
 
 use super::numbers::{SPACE, listed, percentile, short, time};
 use super::page::{KeyFigure, Lead};
-use crate::disks::{Figures, Place, Report, Row, Table};
+use crate::disks::{DirReport, Figures, Report, Row, Table};
 use crate::load::stalls::ENOUGH;
 use crate::statistics::Ratio;
 use crate::terminal::numbers::counted;
@@ -98,7 +98,7 @@ impl<'a> Verdict<'a> {
         let winner = format!("{}.", self.disks.full_name(self.best.cell));
         let stalling = named(&self.names(&self.table.longer_tail));
         let stalling = stalling.map(|others| format!("As fast, but with more stalls: {others}."));
-        [Some(winner), not_told_apart(&self.equals()), stalling, next].into_iter().flatten().collect()
+        [Some(winner), not_significantly_different(&self.equals()), stalling, next].into_iter().flatten().collect()
     }
 
     fn tail(&self) -> Vec<String> {
@@ -106,7 +106,7 @@ impl<'a> Verdict<'a> {
             self.table.best_tail.and_then(|cell| self.table.row(cell)).filter(|_| self.table.rows.len() > 1);
         let Some((row, p99_us)) = steadiest.and_then(|row| Some((row, row.figures.p99_us?))) else { return Vec::new() };
         let best = format!("{}: {} within {}.", self.disks.full_name(row.cell), percentile(100.0), time(p99_us));
-        [best].into_iter().chain(not_told_apart(&self.names(&self.table.tail_as_good))).collect()
+        [best].into_iter().chain(not_significantly_different(&self.names(&self.table.tail_as_good))).collect()
     }
 
     fn stalls(&self) -> Vec<String> {
@@ -141,7 +141,7 @@ impl<'a> Verdict<'a> {
     /// The floor of the winner's directory.
     fn floor(&self) -> Option<(f64, f64)> {
         let log_dirs = &self.disks.cells[self.best.cell].log_dirs;
-        self.disks.places.iter().find(|place| *log_dirs == [place.dir.as_path()]).and_then(floor)
+        self.disks.dir_reports.iter().find(|dir_report| *log_dirs == [dir_report.dir.as_path()]).and_then(floor)
     }
 
     /// The fastest of several disks, as a headline. `None` if the rounds cannot tell it from the others.
@@ -155,7 +155,7 @@ impl<'a> Verdict<'a> {
     }
 }
 
-fn not_told_apart(names: &[String]) -> Option<String> {
+fn not_significantly_different(names: &[String]) -> Option<String> {
     named(names).map(|others| format!("It is not significantly different from {others}."))
 }
 
@@ -164,8 +164,8 @@ fn named(names: &[String]) -> Option<String> {
 }
 
 /// The floor of a directory: the durable append and the TCP echo, in µs.
-pub(super) fn floor(place: &Place) -> Option<(f64, f64)> {
-    Some((place.floor.as_ref()?.p50_us, place.echo_p50_us?))
+pub(super) fn floor(dir_report: &DirReport) -> Option<(f64, f64)> {
+    Some((dir_report.floor.as_ref()?.p50_us, dir_report.echo_p50_us?))
 }
 
 #[cfg(test)]

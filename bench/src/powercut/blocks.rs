@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: no sector of a block is the same as in another write, so a part of an older write never passes for a newer one.
 //!
-//! **Not here**: where a block is ([`super::place`]).
+//! **Not here**: where a block is ([`super::run_dir`]).
 
 use super::progress::RunId;
 use rand::rngs::SmallRng;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const CONNECT: Duration = Duration::from_secs(5);
 /// The witness may still wait for a writer that has lost its power.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to a witness.
 #[derive(Debug)]
@@ -52,8 +52,8 @@ impl Link {
                 Ok(stream) => {
                     let ready = stream
                         .set_nodelay(true)
-                        .and_then(|()| stream.set_write_timeout(Some(PATIENCE)))
-                        .and_then(|()| stream.set_read_timeout(Some(PATIENCE)));
+                        .and_then(|()| stream.set_write_timeout(Some(TIMEOUT)))
+                        .and_then(|()| stream.set_read_timeout(Some(TIMEOUT)));
                     ready.map_err(failed)?;
                     let mut link = Link { witness: witness.to_owned(), stream, incoming: Incoming::default(), run };
                     link.send(kind, Acknowledged::default())?;
@@ -87,14 +87,14 @@ impl Link {
             Ok(Some(_)) => Err(self.failed("another program is listening on that port")),
             Ok(None) => Err(self.failed("it has closed the connection")),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                Err(self.failed(format!("it has not answered for {} s", PATIENCE.as_secs())))
+                Err(self.failed(format!("it has not answered for {} s", TIMEOUT.as_secs())))
             }
             Err(error) => Err(self.failed(error)),
         }
     }
 
     /// What the witness has noted since the last call, if anything.
-    pub(super) fn look(&mut self) -> Result<Option<Noted>, String> {
+    pub(super) fn poll(&mut self) -> Result<Option<Noted>, String> {
         let mut byte = [0];
         self.stream.set_nonblocking(true).map_err(|error| self.failed(error))?;
         let seen = self.stream.peek(&mut byte);

@@ -19,9 +19,9 @@ mod blocks;
 mod link;
 mod notes;
 mod options;
-mod place;
 mod progress;
 mod run;
+mod run_dir;
 mod verdict;
 mod wire;
 mod witness;
@@ -30,12 +30,12 @@ mod writer;
 pub(crate) use options::PowercutOptions;
 
 use crate::terminal::interrupt::{self, Second};
-use crate::terminal::output::{print, say};
+use crate::terminal::output::{print, print_stderr};
 use link::Link;
 use notes::Noted;
 use options::{Part, Source};
-use place::{Place, Run};
 use run::Load;
+use run_dir::{Run, RunDir};
 use verdict::{Check, Verdict};
 
 /// Does one part of the test. Returns the exit code. An error is one line, and says nothing about the disk.
@@ -46,32 +46,36 @@ pub(crate) fn run(options: &PowercutOptions) -> Result<u8, String> {
             let stop = interrupt::listen(Second::EndsTheProcess)?;
             let load = Load { mode: options.mode, depth: options.depth, bytes: options.size << 20 };
             let noted = run::write(dir, witness, load, &stop)?;
-            say(&format!("stopped after {noted} recorded writes without a power cut; the files have been removed"));
+            print_stderr(&format!(
+                "stopped after {noted} recorded writes without a power cut; the files have been removed"
+            ));
             Ok(0)
         }
         Part::Verify { dir, notes } => {
-            let place = Place::of(dir);
-            let run = place.run()?;
+            let run_dir = RunDir::of(dir);
+            let run = run_dir.run()?;
             let noted = match notes {
                 Source::Witness(witness) => Link::ask(witness, run.run)?,
                 Source::File(file) => notes::read(file)?,
             };
-            let verdict = verify(&place, &run, noted)?;
+            let verdict = verify(&run_dir, &run, noted)?;
             if run.is_of_this_boot() {
-                say("WARNING: this machine has not been rebooted since the run, so the result says nothing about \
-                     the disk");
+                print_stderr(
+                    "WARNING: this machine has not been rebooted since the run, so the result says nothing about \
+                     the disk",
+                );
             }
             print(&verdict.text(&run.mode))?;
             // Without this mark, a new run refuses to begin, and says why.
-            let _ = place.mark_checked();
+            let _ = run_dir.mark_checked();
             Ok(u8::from(!verdict.is_good()))
         }
     }
 }
 
 /// Compares the blocks of a run with the notes of the witness.
-fn verify(place: &Place, run: &Run, noted: Noted) -> Result<Verdict, String> {
-    let name = place.path().display();
+fn verify(run_dir: &RunDir, run: &Run, noted: Noted) -> Result<Verdict, String> {
+    let name = run_dir.path().display();
     if noted.run != run.run {
         return Err(format!(
             "the witness has notes of run {}, but {name} contains run {}; specify the directory and the witness of \
@@ -80,7 +84,7 @@ fn verify(place: &Place, run: &Run, noted: Noted) -> Result<Verdict, String> {
         ));
     }
     let mut check = Check::new(noted.writes, run.blocks);
-    place.look(run, |block, found| check.add(block, found))?;
+    run_dir.read_blocks(run, |block, found| check.add(block, found))?;
     let verdict = check.verdict();
     if verdict.checked == 0 {
         return Err(format!(

@@ -5,10 +5,10 @@
 //! **Not here**: which writes are allowed ([`super::writer`]).
 
 use super::link::Link;
-use super::place::{Place, Run};
 use super::progress::RunId;
+use super::run_dir::{Run, RunDir};
 use super::writer::Writer;
-use crate::terminal::output::say;
+use crate::terminal::output::print_stderr;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::files::RealFiles;
@@ -38,26 +38,26 @@ pub(super) struct Load {
 /// # Errors
 /// One line: the disk, the witness, or the directory.
 pub(super) fn write(dir: &Path, witness: &str, load: Load, stop: &AtomicBool) -> Result<u64, String> {
-    let place = Place::of(dir);
-    place.clear(&RealFiles)?;
-    let ended = write_in(&place, dir, witness, load, stop);
-    place.remove();
+    let run_dir = RunDir::of(dir);
+    run_dir.clear(&RealFiles)?;
+    let ended = write_in(&run_dir, dir, witness, load, stop);
+    run_dir.remove();
     ended
 }
 
-fn write_in(place: &Place, dir: &Path, witness: &str, load: Load, stop: &AtomicBool) -> Result<u64, String> {
+fn write_in(run_dir: &RunDir, dir: &Path, witness: &str, load: Load, stop: &AtomicBool) -> Result<u64, String> {
     let (io, sync) = load.mode.unzip();
-    let trial = || Trial::find(dir, place.path());
-    let mode = WriteMode::choose_fastest(place.path(), io, sync, Some(BlockSize::MAX), trial)?;
+    let trial = || Trial::find(dir, run_dir.path());
+    let mode = WriteMode::choose_fastest(run_dir.path(), io, sync, Some(BlockSize::MAX), trial)?;
     if let Some(why) = Durability::of(dir).why_lost(mode.sync) {
-        say(&format!("WARNING: {why}, so a power cut may lose writes"));
+        print_stderr(&format!("WARNING: {why}, so a power cut may lose writes"));
     }
     let run = Run::new(RunId(SmallRng::from_os_rng().random()), &mode, load.bytes);
-    let files = place.make(&RealFiles, &run, &mode)?;
+    let files = run_dir.make(&RealFiles, &run, &mode)?;
     let device = Device::open(&mode).map_err(|error| format!("cannot open the disk: {error}"))?;
     let mut writer = Writer::new(device, &run, files, load.depth);
     let mut link = Link::begin(witness, run.run)?;
-    say(&format!("run {} writes to {} with {}", run.run, place.path().display(), run.mode));
+    print_stderr(&format!("run {} writes to {} with {}", run.run, run_dir.path().display(), run.mode));
     let (mut noted, mut is_ready) = (0, false);
     while !stop.load(Relaxed) {
         writer.submit();
@@ -66,7 +66,7 @@ fn write_in(place: &Place, dir: &Path, witness: &str, load: Load, stop: &AtomicB
                 ring.wait_for_write().map_err(|error| format!("cannot wait for the disk: {error}"))?;
             }
             link.report(writer.collect()?)?;
-            link.look()?
+            link.poll()?
         } else {
             Some(link.wait()?)
         };
@@ -76,7 +76,7 @@ fn write_in(place: &Place, dir: &Path, witness: &str, load: Load, stop: &AtomicB
         }
         if noted >= READY && !is_ready {
             is_ready = true;
-            say(&format!(
+            print_stderr(&format!(
                 "the witness has recorded {noted} writes. Pull the plug at any time, and then run: corral-bench \
                  powercut {} --verify --witness {witness}",
                 dir.display()

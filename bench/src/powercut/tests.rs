@@ -1,8 +1,8 @@
 //! Cuts the power of simulated disks: one that keeps acknowledged writes, and others that lose them.
 
 use super::notes::Noted;
-use super::place::{Place, Run};
 use super::progress::RunId;
+use super::run_dir::{Run, RunDir};
 use super::verdict::Verdict;
 use super::verify;
 use super::writer::Writer;
@@ -23,9 +23,9 @@ fn cut(seed: u64, lies: f64) -> Verdict {
     let dir = tempfile::tempdir_in(if memory.is_dir() { memory } else { Path::new(".") }).unwrap();
     let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
     let (disk, mut random) = (SimulatedDisk::new(dir.path(), seed), SmallRng::seed_from_u64(seed));
-    let (place, run) = (Place::of(dir.path()), Run::new(RunId(seed), &mode, BYTES));
-    place.clear(&disk).unwrap();
-    let files = place.make(&disk, &run, &mode).unwrap();
+    let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(seed), &mode, BYTES));
+    run_dir.clear(&disk).unwrap();
+    let files = run_dir.make(&disk, &run, &mode).unwrap();
     let mut writer = Writer::new(disk.clone(), &run, files, 4);
     let mut noted = Noted { run: run.run, ..Noted::default() };
     while noted.writes.low < WRITES {
@@ -42,7 +42,7 @@ fn cut(seed: u64, lies: f64) -> Verdict {
         }
     }
     disk.lose_power();
-    verify(&place, &place.run().unwrap(), noted).unwrap()
+    verify(&run_dir, &run_dir.run().unwrap(), noted).unwrap()
 }
 
 #[test]
@@ -67,10 +67,10 @@ fn a_disk_that_lies_is_caught() {
 fn notes_of_another_run_are_no_verdict() {
     let dir = tempfile::tempdir_in(".").unwrap();
     let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() };
-    let (place, run) = (Place::of(dir.path()), Run::new(RunId(1), &mode, 1 << 20));
-    place.clear(&corral_engine::disk::files::RealFiles).unwrap();
-    place.make(&corral_engine::disk::files::RealFiles, &run, &mode).unwrap();
+    let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(1), &mode, 1 << 20));
+    run_dir.clear(&corral_engine::disk::files::RealFiles).unwrap();
+    run_dir.make(&corral_engine::disk::files::RealFiles, &run, &mode).unwrap();
     let noted = |run| Noted { run: RunId(run), ..Noted::default() };
-    assert!(verify(&place, &run, noted(2)).unwrap_err().contains("has notes of run 0000000000000002"));
-    assert!(verify(&place, &run, noted(1)).unwrap_err().contains("has recorded no write"));
+    assert!(verify(&run_dir, &run, noted(2)).unwrap_err().contains("has notes of run 0000000000000002"));
+    assert!(verify(&run_dir, &run, noted(1)).unwrap_err().contains("has recorded no write"));
 }

@@ -143,14 +143,14 @@ mod tests {
     #[test]
     fn other_programs_and_versions_are_named() {
         let good = message(Kind::Begin, 5).encode();
-        let said = |bytes: &[u8]| Incoming::default().newest(&mut Pieces(bytes, 100)).unwrap_err().to_string();
+        let error_for = |bytes: &[u8]| Incoming::default().newest(&mut Pieces(bytes, 100)).unwrap_err().to_string();
         for (at, words) in [(0, "not `corral-bench powercut`"), (11, "use the same corral-bench"), (15, "unknown kind")]
         {
             let mut bad = good;
             bad[at] ^= 64;
-            assert!(said(&bad).contains(words), "{}", said(&bad));
+            assert!(error_for(&bad).contains(words), "{}", error_for(&bad));
         }
-        assert!(said(&[b'x'; 64]).contains("not `corral-bench powercut`"));
+        assert!(error_for(&[b'x'; 64]).contains("not `corral-bench powercut`"));
         assert!(Incoming::default().newest(&mut Pieces(&good[..39], 100)).unwrap().is_none(), "it ended too early");
     }
 }

@@ -11,7 +11,7 @@
 
 use super::notes::{Noted, Notes};
 use super::wire::{Incoming, Kind, Message};
-use crate::terminal::output::{print, say};
+use crate::terminal::output::{print, print_stderr};
 use std::io::{self, ErrorKind, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -36,7 +36,7 @@ pub(super) fn serve(address: &str, path: &Path) -> Result<(), String> {
         match listener.accept() {
             Ok((stream, peer)) => {
                 let ended = attend(stream, &mut notes)?;
-                say(&format!("{peer}: {ended}"));
+                print_stderr(&format!("{peer}: {ended}"));
             }
             Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
             Err(error) => return Err(failed(error)),
@@ -66,17 +66,17 @@ fn attend(mut stream: TcpStream, notes: &mut Notes) -> Result<String, String> {
     let run = first.run;
     match first.kind {
         Kind::Ask => {
-            let told = reply(&mut stream, notes.last);
-            return Ok(told.map_or_else(|error| error, |()| format!("fetched the notes of run {}", notes.last.run)));
+            let sent = reply(&mut stream, notes.last);
+            return Ok(sent.map_or_else(|error| error, |()| format!("fetched the notes of run {}", notes.last.run)));
         }
         Kind::Begin => notes.note(Noted { run, ..Noted::default() })?,
         Kind::Written | Kind::Noted => return Ok("did not identify its run".to_owned()),
     }
-    say(&format!("run {run} started"));
-    let mut told = reply(&mut stream, notes.last)
+    print_stderr(&format!("run {run} started"));
+    let mut sent = reply(&mut stream, notes.last)
         .and_then(|()| stream.set_read_timeout(Some(SILENCE)).map_err(|error| error.to_string()));
     let end = loop {
-        if let Err(end) = told {
+        if let Err(end) = sent {
             break end;
         }
         match incoming.newest(&mut stream) {
@@ -84,7 +84,7 @@ fn attend(mut stream: TcpStream, notes: &mut Notes) -> Result<String, String> {
                 if same == run && notes.last.writes.is_within(writes) =>
             {
                 notes.note(Noted { run, writes })?;
-                told = reply(&mut stream, notes.last);
+                sent = reply(&mut stream, notes.last);
             }
             Ok(Some(other)) => break format!("sent an unexpected message: {other:?}"),
             Ok(None) => break "the connection was closed".to_owned(),

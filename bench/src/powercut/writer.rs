@@ -6,8 +6,8 @@
 //! **Not here**: waiting for the disk and the witness ([`super::run`]).
 
 use super::blocks::{self, BLOCK};
-use super::place::Run;
 use super::progress::{AHEAD, Acknowledged, SPAN};
+use super::run_dir::Run;
 use corral_engine::disk::aligned::Pool;
 use corral_engine::disk::{Completion, Disk, Write};
 use std::fs::File;
@@ -43,7 +43,7 @@ impl<D: Disk> Writer<D> {
         while self.in_flight < self.depth && self.next < limit && !self.disk.has_completions() {
             let mut block = self.pool.take(BLOCK);
             blocks::fill(block.as_mut_slice(), self.run.run, self.next);
-            let (file, offset) = self.run.place(self.next);
+            let (file, offset) = self.run.location(self.next);
             let (file, data) = (self.files[file].clone(), block.freeze());
             self.disk.submit(Write { token: self.next, file, offset, data });
             self.next += 1;

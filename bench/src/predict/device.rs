@@ -98,11 +98,11 @@ impl Device {
     pub(super) fn take_done(&mut self, now: u64) -> Option<usize> {
         self.advance(now);
         let log = self.flight.iter().enumerate().filter(|(_, write)| !write.is_zeros);
-        let (place, index) = log.enumerate().find_map(|(place, (index, write))| {
-            Some((place, index)).filter(|_| write.state.is_ok_and(|at| at <= now))
+        let (position, index) = log.enumerate().find_map(|(position, (index, write))| {
+            Some((position, index)).filter(|_| write.state.is_ok_and(|at| at <= now))
         })?;
         let _ = self.flight.remove(index);
-        Some(place)
+        Some(position)
     }
 
     /// The speed of each write in flight, relative to one that is alone.

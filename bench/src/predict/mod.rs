@@ -32,7 +32,7 @@ use crate::statistics::rounds::seed;
 use crate::terminal::arguments::{check_dir, parse_duration};
 use crate::terminal::command_line;
 use crate::terminal::interrupt::{self, Second};
-use crate::terminal::output::{Output, say};
+use crate::terminal::output::{Output, print_stderr};
 use hosts::{Hosts, MEASURED};
 use report::{Host, Knee, Prediction, Report, Row};
 use serde::de::DeserializeOwned;
@@ -173,7 +173,9 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
         Source::Saved(times) => *times,
         Source::Disk(dir) => {
             if IS_DEBUG {
-                say("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
+                print_stderr(
+                    "WARNING: this is a debug build, so its results are meaningless (use cargo build --release)",
+                );
             }
             probe::service_times(&dir, seed, &stop)?
         }

@@ -96,7 +96,7 @@ pub(super) struct Outside {
     pub is_listening: bool,
     /// Connections and votes of other members, with the time of their arrival.
     pub learners: VecDeque<(u64, Pipe)>,
-    pub heard: VecDeque<(u64, PeerEvent<Pipe>)>,
+    pub peer_events: VecDeque<(u64, PeerEvent<Pipe>)>,
     /// What this member sends to others: votes, and attempts to connect.
     pub votes: Vec<(ServerId, Notification<'static>)>,
     pub dials: Vec<ServerId>,
@@ -119,15 +119,15 @@ impl Server {
         let (config, _) = config::load(None, &[], &Defaults { cores: 1 }).map_err(|error| error.to_string())?;
         let disk = SimulatedDisk::new(&dir, seed);
         let files: Arc<dyn Files> = Arc::new(disk.clone());
-        let places = DataLayout {
+        let layout = DataLayout {
             data_dir: dir.clone(),
             log_home: dir.clone(),
             member: (!ensemble.is_alone(me)).then_some(me),
             has_others: false,
             accept_loss: None,
         };
-        let options = member_options(&config, &files, places.log_dir(), places.snapshot_dir(), seed);
-        let history = History::open(files, places, Identity(seed)).map_err(text)?;
+        let options = member_options(&config, &files, layout.log_dir(), layout.snapshot_dir(), seed);
+        let history = History::open(files, layout, Identity(seed)).map_err(text)?;
         let recovered = recover(&options.log.dir, |_| ()).map_err(text)?;
         let factory = SegmentFactory::new(&options.log, SmallRng::seed_from_u64(seed));
         let (allocator, maker) = SegmentAllocator::new(SEGMENT_BYTES, recovered.next_segment);
@@ -164,7 +164,7 @@ impl Server {
             links: Vec::new(),
             is_listening: false,
             learners: VecDeque::new(),
-            heard: VecDeque::new(),
+            peer_events: VecDeque::new(),
             votes: Vec::new(),
             dials: Vec::new(),
         };
@@ -189,7 +189,7 @@ impl Server {
 
     /// When it runs next.
     pub(super) fn next(&self) -> u64 {
-        let Outside { clock, costs, device, links, learners, heard, .. } = &self.outside;
+        let Outside { clock, costs, device, links, learners, peer_events, .. } = &self.outside;
         let worker = &self.machine.clients.worker;
         let has_kept = |conn: &Conn| !conn.frames.kept().is_empty() && worker.wants_more(conn.slot);
         if self.machine.has_work(&self.outside) || self.conns.iter().any(has_kept) {
@@ -198,7 +198,7 @@ impl Server {
         let requests = self.conns.iter().map(|conn| (conn.requests.next(), conn.slot));
         let requests = requests.filter(|(at, slot)| *at < u64::MAX && worker.wants_more(*slot)).map(|(at, _)| at);
         let members = links.iter().map(|link| link.inbound.next());
-        let members = members.chain(learners.front().map(|it| it.0)).chain(heard.front().map(|it| it.0));
+        let members = members.chain(learners.front().map(|it| it.0)).chain(peer_events.front().map(|it| it.0));
         let message = costs.awake(clock.now(), requests.chain(members).min().unwrap_or(u64::MAX));
         // The time of a write includes waking up.
         let own = [device.next(), self.machine.deadline().as_nanos() as u64 + 1];
@@ -210,8 +210,8 @@ impl Server {
         let Server { machine, conns, scratch, outside } = self;
         let Outside { clock, costs, .. } = outside;
         clock.wait_until(at);
-        while let Some(place) = outside.device.take_done(clock.now()) {
-            outside.disk.finish(place);
+        while let Some(position) = outside.device.take_done(clock.now()) {
+            outside.disk.finish(position);
         }
         clock.spend(costs.turn);
         let started = now(clock);
@@ -328,15 +328,15 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
 
     fn next_peer_event(&mut self) -> Option<PeerEvent<Pipe>> {
         let now = self.clock.now();
-        self.heard.pop_front_if(|(at, _)| *at <= now).map(|(_, event)| event)
+        self.peer_events.pop_front_if(|(at, _)| *at <= now).map(|(_, event)| event)
     }
 
     fn has_peer_events(&self) -> bool {
-        self.heard.front().is_some_and(|(at, _)| *at <= self.clock.now())
+        self.peer_events.front().is_some_and(|(at, _)| *at <= self.clock.now())
     }
 
-    fn notify(&mut self, to: ServerId, said: Notification<'static>) {
-        self.votes.push((to, said));
+    fn notify(&mut self, to: ServerId, notification: Notification<'static>) {
+        self.votes.push((to, notification));
     }
 
     fn dial(&mut self, leader: ServerId) -> bool {

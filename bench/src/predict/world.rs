@@ -125,22 +125,23 @@ impl World<'_> {
         let (votes, dials) = (std::mem::take(&mut outside.votes), std::mem::take(&mut outside.dials));
         let travel = self.hosts.near(from).ns;
         let at = outside.clock.now() + travel;
-        let place = |server: ServerId| server.0 as usize - 1;
+        let index_of = |server: ServerId| server.0 as usize - 1;
         for (to, vote) in votes {
             let event = PeerEvent::Vote(ServerId(from as i64 + 1), vote);
-            self.servers[place(to)].outside.heard.push_back((at, event));
+            self.servers[index_of(to)].outside.peer_events.push_back((at, event));
         }
         for leader in dials {
-            let [own, theirs] = Pipe::connect([(from, place(leader)), (place(leader), from)].map(|(from, to)| {
-                let way = self.hosts.between(from, to, &mut self.random);
-                (&self.servers[from].outside.clock, self.hosts.costs(from), way)
-            }));
-            let listens = self.servers[place(leader)].outside.is_listening;
+            let [own, theirs] =
+                Pipe::connect([(from, index_of(leader)), (index_of(leader), from)].map(|(from, to)| {
+                    let way = self.hosts.between(from, to, &mut self.random);
+                    (&self.servers[from].outside.clock, self.hosts.costs(from), way)
+                }));
+            let listens = self.servers[index_of(leader)].outside.is_listening;
             if listens {
-                self.servers[place(leader)].outside.learners.push_back((at, theirs));
+                self.servers[index_of(leader)].outside.learners.push_back((at, theirs));
             }
             let made = PeerEvent::Dialed(leader, listens.then_some((own, REMOTE)));
-            self.servers[from].outside.heard.push_back((at + travel, made));
+            self.servers[from].outside.peer_events.push_back((at + travel, made));
         }
     }
 }

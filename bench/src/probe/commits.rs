@@ -27,9 +27,9 @@ use std::time::{Duration, Instant};
 
 /// Number of first commits that are not counted.
 const WARM_UP: u64 = 4;
-/// A measurement has at least this number of commits, unless it takes [`PATIENCE`] times as long as planned.
+/// A measurement has at least this number of commits, unless it takes [`OVERRUN_FACTOR_MAX`] times as long as planned.
 const COMMITS_MIN: u64 = 16;
-const PATIENCE: u32 = 4;
+const OVERRUN_FACTOR_MAX: u32 = 4;
 /// Pauses from this length on are slept.
 const SLEEP_FROM: Duration = Duration::from_millis(1);
 
@@ -78,7 +78,7 @@ struct Until {
 
 impl Until {
     fn is_over(&self, commits: u64, elapsed: Duration) -> bool {
-        let limit = if self.time.is_zero() { Duration::MAX } else { self.time * PATIENCE };
+        let limit = if self.time.is_zero() { Duration::MAX } else { self.time * OVERRUN_FACTOR_MAX };
         elapsed >= limit || (elapsed >= self.time && commits >= self.commits)
     }
 }

@@ -141,22 +141,23 @@ impl<'a> Files<'a> {
                 let file = make(&path)?;
                 if cell.state == State::Prealloc {
                     fallocate(&file, FallocateFlags::empty(), 0, self.bytes)
-                        .map_err(|error| said("fallocate")(error.into()))?;
+                        .map_err(|error| error_context("fallocate")(error.into()))?;
                 }
-                file.sync_all().map_err(said("fsync"))?;
+                file.sync_all().map_err(error_context("fsync"))?;
                 self.settle();
                 (path, 0)
             }
             State::Zeroed | State::Recycled => self.written(cell.state, direct)?,
         };
-        let file = mode(cell).open(&path).map_err(said(if direct { "O_DIRECT" } else { "opening the file" }))?;
+        let file =
+            mode(cell).open(&path).map_err(error_context(if direct { "O_DIRECT" } else { "opening the file" }))?;
         Ok(Target { file: Arc::new(file), path, state: cell.state, at, end: self.bytes })
     }
 
     /// A written file without pending writes.
     pub(crate) fn clean(&mut self) -> Result<File, String> {
         let (path, _) = self.written(State::Zeroed, false)?;
-        OpenOptions::new().write(true).open(&path).map_err(said("opening the file"))
+        OpenOptions::new().write(true).open(&path).map_err(error_context("opening the file"))
     }
 
     /// Takes back a file from [`Files::target`].
@@ -195,13 +196,13 @@ impl<'a> Files<'a> {
             self.random.fill_bytes(chunk.as_mut_slice());
         }
         let chunks = std::iter::repeat_n(&chunk, self.bytes as usize / CHUNK).take_while(|_| !self.stop.load(Relaxed));
-        let file = bulk::make_like_segment(first, chunks).map_err(said("filling the file"))?;
+        let file = bulk::make_like_segment(first, chunks).map_err(error_context("filling the file"))?;
         if self.stop.load(Relaxed) {
             return Err("interrupted".into());
         }
         if state == State::Recycled {
             drop_cache(&file);
-            fs::rename(first, path).map_err(said("renaming the file"))?;
+            fs::rename(first, path).map_err(error_context("renaming the file"))?;
         }
         Ok(())
     }
@@ -215,7 +216,7 @@ impl<'a> Files<'a> {
 
 /// Creates an empty file.
 fn make(path: &Path) -> Result<File, String> {
-    let file = File::create(path).map_err(said("creating the file"))?;
+    let file = File::create(path).map_err(error_context("creating the file"))?;
     in_place::prefer(&file);
     Ok(file)
 }
@@ -225,7 +226,7 @@ fn drop_cache(file: &File) {
     let _ = fadvise(file, 0, None, Advice::DontNeed);
 }
 
-fn said(what: &'static str) -> impl FnOnce(io::Error) -> String {
+fn error_context(what: &'static str) -> impl FnOnce(io::Error) -> String {
     move |error| format!("{what}: {error}")
 }
 
@@ -293,9 +294,9 @@ mod tests {
             assert_eq!((found.len(), found.blocks() * 512 >= length), (length, true), "{state:?}");
             let bytes = fs::read(&target.path).unwrap();
             assert_eq!(bytes.iter().any(|byte| *byte != 0), state == State::Recycled, "{state:?}");
-            let places: Vec<_> = (0..257).map(|_| target.take(4096)).collect();
+            let offsets: Vec<_> = (0..257).map(|_| target.take(4096)).collect();
             let last = state.is_written().then_some(0);
-            assert_eq!((places[0], places[255], places[256]), (Some(0), Some(255 * 4096), last), "{state:?}");
+            assert_eq!((offsets[0], offsets[255], offsets[256]), (Some(0), Some(255 * 4096), last), "{state:?}");
             files.put_back(&cell, target);
         }
         let cell = Cell { state: State::Zeroed, ..Cell::baseline(4096) };

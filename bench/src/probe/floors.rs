@@ -86,7 +86,8 @@ pub(crate) fn shared_disks<'a>(dirs: impl Iterator<Item = (&'a Path, &'a str)>) 
 pub(super) struct Report {
     benchmark: &'static str,
     schema: u64,
-    places: Vec<Place>,
+    #[serde(rename = "places")]
+    dir_reports: Vec<DirReport>,
     floors: Vec<DiskFloor>,
     seed: u64,
     interrupted: bool,
@@ -94,7 +95,7 @@ pub(super) struct Report {
 }
 
 #[derive(Debug, Serialize)]
-struct Place {
+struct DirReport {
     dir: PathBuf,
     storage: Option<FileSystem>,
     floor: Floor,
@@ -120,16 +121,16 @@ impl Report {
         if !interrupted {
             ended?;
         }
-        let place = |(dir, rounds): (&PathBuf, &FloorRounds)| {
+        let dir_report = |(dir, rounds): (&PathBuf, &FloorRounds)| {
             let why_volatile = Durability::of(dir).volatile.map(|why| why.to_string());
-            Some(Place { dir: as_text(dir), storage: FileSystem::of(dir), floor: rounds.floor()?.0, why_volatile })
+            Some(DirReport { dir: as_text(dir), storage: FileSystem::of(dir), floor: rounds.floor()?.0, why_volatile })
         };
-        let places: Option<Vec<Place>> = dirs.iter().zip(&measured).map(place).collect();
-        let places = places.ok_or("interrupted before the first round was complete")?;
-        let durable = places.iter().filter(|place| place.why_volatile.is_none());
-        let floors = compare(&durable.map(|place| (&*place.dir, &place.floor)).collect::<Vec<_>>());
-        let environment = Machine::look().with_logs_in(dirs.iter().map(PathBuf::as_path));
-        Ok(Report { benchmark: "floors", schema: SCHEMA, places, floors, seed, interrupted, environment })
+        let dir_reports: Option<Vec<DirReport>> = dirs.iter().zip(&measured).map(dir_report).collect();
+        let dir_reports = dir_reports.ok_or("interrupted before the first round was complete")?;
+        let durable = dir_reports.iter().filter(|dir_report| dir_report.why_volatile.is_none());
+        let floors = compare(&durable.map(|dir_report| (&*dir_report.dir, &dir_report.floor)).collect::<Vec<_>>());
+        let environment = Machine::inspect().with_logs_in(dirs.iter().map(PathBuf::as_path));
+        Ok(Report { benchmark: "floors", schema: SCHEMA, dir_reports, floors, seed, interrupted, environment })
     }
 
     /// For the terminal.
@@ -137,7 +138,7 @@ impl Report {
         let line =
             |[p50, p99, ratio, mode, dir]: [&str; 5]| format!("{p50:>9} {p99:>9}  {ratio:<18} {mode:<23} {dir}\n");
         let mut out = line(["p50 us", "p99 us", "vs best (95% CI)", "mode", "directory (durable 4 KiB appends)"]);
-        for Place { dir, floor, .. } in &self.places {
+        for DirReport { dir, floor, .. } in &self.dir_reports {
             let slower = self.floors.iter().skip(1).find(|it| it.dir == *dir);
             let ratio = slower.map_or(String::new(), |it| it.to_fastest.with_interval('-'));
             let (p50, p99) = (cell(Some(floor.p50_us), 1), cell(floor.p99_us, 0));
@@ -152,9 +153,9 @@ impl Report {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let durable = self.places.iter().filter(|it| it.why_volatile.is_none());
+        let durable = self.dir_reports.iter().filter(|it| it.why_volatile.is_none());
         let mut lines = shared_disks(durable.filter_map(|it| Some((&*it.dir, &*it.storage.as_ref()?.device))));
-        for Place { dir, why_volatile, .. } in &self.places {
+        for DirReport { dir, why_volatile, .. } in &self.dir_reports {
             lines.extend(why_volatile.iter().map(|why| format!("nothing in {} is durable: {why}", dir.display())));
         }
         lines.extend(self.interrupted.then(|| "interrupted, so the results are based on fewer rounds".to_owned()));
@@ -174,12 +175,15 @@ mod tests {
         let [fast, equal, slow] =
             [times, [75.0, 78.0, 155.0, 72.0, 77.0, 72.0, 75.0, 76.0], times.map(|us| us * 2.0)].map(floor);
         let all = [("slow", &slow), ("fast", &fast), ("equal", &equal)].map(|(dir, floor)| (Path::new(dir), floor));
-        let said = |floors| verdict(&compare(floors)).unwrap_or_default();
+        let verdict_for = |floors| verdict(&compare(floors)).unwrap_or_default();
         let slower = "slow takes 148.0 us (2.00 times as long, paired by round)";
-        assert_eq!(said(&all[..2]), format!("fast is the fastest disk: it makes 4 KiB durable in 74.0 us; {slower}"));
+        assert_eq!(
+            verdict_for(&all[..2]),
+            format!("fast is the fastest disk: it makes 4 KiB durable in 74.0 us; {slower}")
+        );
         let both = "fast makes 4 KiB durable in 74.0 us, which is not significantly different from equal";
-        assert_eq!(said(&all), format!("{both}; {slower}"));
-        assert!(said(&all[1..]).starts_with("the disks are not significantly different"));
-        assert_eq!(said(&all[..1]), "");
+        assert_eq!(verdict_for(&all), format!("{both}; {slower}"));
+        assert!(verdict_for(&all[1..]).starts_with("the disks are not significantly different"));
+        assert_eq!(verdict_for(&all[..1]), "");
     }
 }

@@ -41,7 +41,7 @@ pub(crate) use service_times::{ServiceTimes, WakeUp};
 use crate::host::{IS_DEBUG, Machine};
 use crate::statistics::rounds::{seed, shuffled};
 use crate::terminal::interrupt;
-use crate::terminal::output::{Output, SCHEMA, say};
+use crate::terminal::output::{Output, SCHEMA, print_stderr};
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;
@@ -66,7 +66,7 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
     }
     let dirs = options.dirs()?;
     if IS_DEBUG {
-        say("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
+        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
     // The next two have five rounds.
     let (round, json) = (Duration::from_millis(if options.quick { 200 } else { 1_000 }), options.json.as_deref());
@@ -238,7 +238,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         refused: refused.collect(),
         file_system,
         service_times,
-        environment: Machine::look().with_logs_in([dir]),
+        environment: Machine::inspect().with_logs_in([dir]),
         load_average: load_average.clone(),
         parameters: Parameters {
             extent: name.to_owned(),

@@ -306,11 +306,11 @@ impl Report {
     fn put_depths(&self, out: &mut String) {
         let deep = self.cells.iter().map(|one| &one.cell).filter(|cell| cell.depth > 1);
         let deep: Vec<CellName> = deep.map(CellName::alone).collect();
-        let place = |one: &CellReport| deep.iter().position(|cell| *cell == one.cell.alone());
-        let mut rows: Vec<&CellReport> = self.cells.iter().filter(|one| place(one).is_some()).collect();
+        let position_of = |one: &CellReport| deep.iter().position(|cell| *cell == one.cell.alone());
+        let mut rows: Vec<&CellReport> = self.cells.iter().filter(|one| position_of(one).is_some()).collect();
         // The sort is stable: cells that differ only in depth stand together, and the rest keeps the order of
         // the plan.
-        rows.sort_by_key(|one| (place(one), one.cell.depth));
+        rows.sort_by_key(|one| (position_of(one), one.cell.depth));
         let name = |one: &CellReport| {
             let CellName { state, bytes, depth, .. } = &one.cell;
             let mode = name_of(&one.cell);
@@ -381,10 +381,11 @@ fn put_device(out: &mut String, name: &str, device: &BlockDevice) {
         None => format!("{yes}: unknown"),
     };
     let text = |text: &Option<String>| text.clone().unwrap_or_else(unknown);
-    let place = device.partition.as_ref().map_or(String::new(), |partition| format!(" (partition {partition})"));
+    let partition_note =
+        device.partition.as_ref().map_or(String::new(), |partition| format!(" (partition {partition})"));
     let file = device.file.as_ref().map_or(String::new(), |file| format!(" (file {file})"));
     let first = format!(
-        "{}{place}{file}: model {}, driver {}, {}, scheduler {}",
+        "{}{partition_note}{file}: model {}, driver {}, {}, scheduler {}",
         device.name,
         text(&device.model),
         text(&device.driver),
@@ -457,7 +458,7 @@ mod tests {
             verdict: vec!["best mode: this one".into()],
             file_system: Some(file_system),
             block_device: Some(device),
-            environment: Machine::look(),
+            environment: Machine::inspect(),
             load_average: "0.50".into(),
             parameters: Parameters {
                 extent: "quick".into(),

@@ -241,11 +241,13 @@ mod tests {
         let device = BlockDevice { fua: Some(true), ..BlockDevice::default() };
         let auto = one_at_a_time((LogIo::Pwrite, LogSync::Fdatasync), FLOOR_BYTES);
         let ratio = |interval| [(auto, Ratio { ratio: 1.5, interval: Some(interval) })];
-        let say = |ratios: &[(Cell, Ratio)]| {
+        let verdict_for = |ratios: &[(Cell, Ratio)]| {
             text(&Facts { auto: "pwrite/fdatasync", ratios, ..facts(&cells, &flush, &device) })
         };
-        let text = say(&ratio((1.2, 1.8)));
-        assert!(say(&ratio((0.9, 1.8))).contains("(x1.50, 0.90 to 1.80), which is not significantly different"));
+        let text = verdict_for(&ratio((1.2, 1.8)));
+        assert!(
+            verdict_for(&ratio((0.9, 1.8))).contains("(x1.50, 0.90 to 1.80), which is not significantly different")
+        );
         for part in [
             "auto picks pwrite/fdatasync (x1.50, 1.20 to 1.80)\n",
             "between 90.0 and 300.0 us",

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// The parts of a report that hold facts. A directory also has measured results, so only some of its fields count.
 const PARTS: [&str; 2] = ["environment", "parameters"];
-const PARTS_OF_PLACE: [&str; 5] = ["storage", "journal", "space", "block_device", "devices"];
+const PARTS_OF_DIR_REPORT: [&str; 5] = ["storage", "journal", "space", "block_device", "devices"];
 
 /// The facts in the order of the report, each with its name.
 pub(crate) fn facts(json: &Value) -> Vec<(String, String)> {
@@ -16,12 +16,12 @@ pub(crate) fn facts(json: &Value) -> Vec<(String, String)> {
     for part in PARTS {
         add(&mut facts, "", &json[part]);
     }
-    for place in json["places"].as_array().into_iter().flatten() {
-        let dir = place["dir"].as_str().unwrap_or_default();
-        for part in PARTS_OF_PLACE {
+    for dir_report in json["places"].as_array().into_iter().flatten() {
+        let dir = dir_report["dir"].as_str().unwrap_or_default();
+        for part in PARTS_OF_DIR_REPORT {
             // The names inside these two say enough.
             let name = if matches!(part, "storage" | "block_device") { "" } else { part };
-            add(&mut facts, format!("{dir}: {name}").trim_end(), &place[part]);
+            add(&mut facts, format!("{dir}: {name}").trim_end(), &dir_report[part]);
         }
     }
     for (nth, server) in (1..).zip(json["servers"].as_array().into_iter().flatten()) {

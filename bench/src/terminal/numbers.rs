@@ -15,8 +15,8 @@ pub(crate) fn grouped(value: f64, decimals: usize) -> String {
     let first = usize::from(text.starts_with('-'));
     let whole = text.find('.').unwrap_or(text.len());
     let mut out = String::new();
-    for (place, digit) in text.char_indices() {
-        if place > first && place < whole && (whole - place).is_multiple_of(3) {
+    for (position, digit) in text.char_indices() {
+        if position > first && position < whole && (whole - position).is_multiple_of(3) {
             out.push(',');
         }
         out.push(digit);

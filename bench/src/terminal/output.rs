@@ -121,7 +121,7 @@ pub(crate) fn print(text: &str) -> Result<(), String> {
 }
 
 /// Prints one line to standard error. Unlike `eprintln!`, it does not panic if nobody can read it.
-pub(crate) fn say(line: &str) {
+pub(crate) fn print_stderr(line: &str) {
     let _ = writeln!(io::stderr(), "corral-bench: {line}");
 }
 

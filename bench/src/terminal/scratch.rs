@@ -5,7 +5,7 @@
 //!
 //! **Not here**: the nodes that a load leaves on a server (`load/claim.rs`).
 
-use super::output::say;
+use super::output::print_stderr;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -31,7 +31,7 @@ impl ScratchDir {
         static SEARCHED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
         if SEARCHED.lock().is_ok_and(|mut searched| searched.insert(parent.to_owned())) {
             for left in leftovers(parent) {
-                say(&format!("WARNING: {left:?} was left behind by a run that was killed; you can delete it"));
+                print_stderr(&format!("WARNING: {left:?} was left behind by a run that was killed; you can delete it"));
             }
         }
         let made = tempfile::Builder::new().prefix(&format!("{PREFIX}{purpose}")).tempdir_in(parent);

@@ -108,8 +108,8 @@ fn connections_are_limited_by_the_hard_limit_of_open_files_only() {
     let output = limited("-Sn 120");
     assert!(output.status.success() || output.status.code() == Some(3), "{output:?}");
     let output = limited("-n 120");
-    let said = text(&output.stderr);
-    assert!(output.status.code() == Some(1) && said.contains("only 56 connections are possible"), "{said}");
+    let stderr = text(&output.stderr);
+    assert!(output.status.code() == Some(1) && stderr.contains("only 56 connections are possible"), "{stderr}");
 }
 
 #[test]

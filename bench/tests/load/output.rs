@@ -47,9 +47,9 @@ fn a_closed_or_full_standard_output_does_not_lose_the_json() {
     let (output, report) = written(writer.into());
     assert!(output.status.code() != Some(1) && report["ops"].as_u64() > Some(0), "{output:?}");
     let (output, report) = written(File::options().write(true).open("/dev/full").unwrap().into());
-    let said = text(&output.stderr);
-    assert!(output.status.code() == Some(1) && report["ops"].as_u64() > Some(0), "{said}");
-    assert!(said.lines().last().unwrap().contains("standard output: No space left"), "{said}");
+    let stderr = text(&output.stderr);
+    assert!(output.status.code() == Some(1) && report["ops"].as_u64() > Some(0), "{stderr}");
+    assert!(stderr.lines().last().unwrap().contains("standard output: No space left"), "{stderr}");
 }
 
 #[test]
@@ -85,8 +85,8 @@ fn a_load_on_a_server_of_its_own_says_so_first() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
     command.current_dir(env!("CARGO_TARGET_TMPDIR")).args(["load", "--duration", "50ms", "--warmup", "0"]);
     let output = command.output().unwrap();
-    let said = text(&output.stderr);
-    assert!(said.lines().next().unwrap().contains("to test your own servers, use --hosts"), "{said}");
+    let stderr = text(&output.stderr);
+    assert!(stderr.lines().next().unwrap().contains("to test your own servers, use --hosts"), "{stderr}");
     let table = text(&output.stdout);
     assert!(table.contains(", started for this run (use --hosts for your own)\n"), "{table}");
 }

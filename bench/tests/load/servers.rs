@@ -55,9 +55,9 @@ fn runs_with_the_same_root_leave_each_other_alone() {
     }
     assert_eq!(children(&server, "/a/b"), [&*left], "each run has removed its own nodes only");
     let output = load_at(&hosts, "--root /a/b --clean").output().unwrap();
-    let said = text(&output.stdout);
+    let stdout = text(&output.stdout);
     // Ten keys, their parent, and the run's node.
-    assert!(said.starts_with(&format!("removed /a/b/{left} of ")) && said.ends_with(": 12 nodes\n"), "{said}");
+    assert!(stdout.starts_with(&format!("removed /a/b/{left} of ")) && stdout.ends_with(": 12 nodes\n"), "{stdout}");
     assert_eq!(children(&server, "/"), ["zookeeper"], "the root and its parent were created by runs");
     server.stop().unwrap();
 }

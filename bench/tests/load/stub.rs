@@ -167,7 +167,7 @@ impl State {
             }
             let fed = frames.feed(&chunk[..size], |frame| {
                 match session {
-                    None => session = Some(self.greet(frame, &mut out)),
+                    None => session = Some(self.handshake(frame, &mut out)),
                     Some(session) => over = self.reply(session, frame, &mut out) == OpCode::CloseSession,
                 }
                 ControlFlow::Continue(())
@@ -180,7 +180,7 @@ impl State {
         }
     }
 
-    fn greet(&self, frame: &[u8], out: &mut Vec<u8>) -> SessionId {
+    fn handshake(&self, frame: &[u8], out: &mut Vec<u8>) -> SessionId {
         let asked = ConnectRequest::decode(frame).unwrap();
         let known = Some(asked.session_id).filter(|id| *id != SessionId::NONE);
         let session_id = known.unwrap_or_else(|| SessionId(self.sessions.fetch_add(1, Relaxed) + 1));

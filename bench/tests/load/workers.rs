@@ -42,8 +42,8 @@ fn workers_with_different_settings_refuse_to_run() {
     let workers = ["100ms", "200ms"].map(|time| worker(&server, &format!("--workers 2 --duration {time}")));
     for worker in workers {
         let output = worker.wait_with_output().unwrap();
-        let said = text(&output.stderr);
-        assert!(said.contains("different settings: duration_s is 0."), "{said}");
+        let stderr = text(&output.stderr);
+        assert!(stderr.contains("different settings: duration_s is 0."), "{stderr}");
         assert_eq!(output.status.code(), Some(1));
     }
     server.stop().unwrap();
@@ -53,8 +53,8 @@ fn workers_with_different_settings_refuse_to_run() {
 fn a_missing_worker_is_an_error_after_a_while() {
     let (server, _dir) = server(&[]);
     let output = worker(&server, "--workers 2 --join-within 300ms").wait_with_output().unwrap();
-    let said = text(&output.stderr);
-    assert!(said.contains("only 1 of 2 workers joined within 300ms (--join-within): "), "{said}");
+    let stderr = text(&output.stderr);
+    assert!(stderr.contains("only 1 of 2 workers joined within 300ms (--join-within): "), "{stderr}");
     assert_eq!((output.status.code(), children(&server, "/")), (Some(1), vec!["zookeeper".to_owned()]));
     server.stop().unwrap();
 }

@@ -26,7 +26,7 @@ const OPTIONS: [&str; 10] = [
     "--remote-debugging-pipe",
     "about:blank",
 ];
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What is missing to start a browser.
 pub(crate) fn missing() -> Option<String> {
@@ -117,7 +117,7 @@ impl Browser {
 
     /// Receives one message: an answer to the last command, or an event, which is kept.
     fn next(&mut self) -> Option<Value> {
-        let mut message = self.messages.recv_timeout(PATIENCE).expect("the browser answers");
+        let mut message = self.messages.recv_timeout(TIMEOUT).expect("the browser answers");
         if message["id"] == self.sent {
             return Some(message);
         }

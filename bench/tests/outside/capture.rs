@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The tests of this module.
 pub(crate) fn tests() -> Vec<Test> {
@@ -71,7 +71,7 @@ impl Capture {
     }
 
     fn client(&self) -> BlockingClient {
-        BlockingClient::connect(self.address, Session::new(Duration::from_secs(10)), PATIENCE).unwrap()
+        BlockingClient::connect(self.address, Session::new(Duration::from_secs(10)), TIMEOUT).unwrap()
     }
 
     /// Ends the capture. Returns its lines, each without the time and the checksum.
@@ -137,14 +137,14 @@ fn use_everything(client: &mut BlockingClient) {
 /// A server with two nodes, in front of which `use_everything` was captured. Returns the file and its lines.
 fn captured(dir: &Path, options: &str) -> (Embedded, PathBuf, Vec<String>) {
     let server = server(dir);
-    let mut direct = BlockingClient::connect(server.address(), Session::new(PATIENCE), PATIENCE).unwrap();
+    let mut direct = BlockingClient::connect(server.address(), Session::new(TIMEOUT), TIMEOUT).unwrap();
     ["/old", "/old/b"].iter().for_each(|path| drop(direct.request(&Request::Create(create(path, b"", 0))).unwrap()));
     direct.close().unwrap();
     let capture = Capture::start(server.address(), dir, options);
     let mut client = capture.client();
     use_everything(&mut client);
     client.close().unwrap();
-    assert_eq!(four_letter_word(capture.address, "ruok", PATIENCE).unwrap(), "imok");
+    assert_eq!(four_letter_word(capture.address, "ruok", TIMEOUT).unwrap(), "imok");
     let file = capture.file.clone();
     (server, file, capture.end())
 }
@@ -184,7 +184,7 @@ closeSession";
     let parameters = &report["environment"]["parameters"];
     assert_eq!((&parameters["connections"], &parameters["workload"]), (&1.into(), &"replay".into()));
     assert_eq!(parameters["replay"]["left_out"], serde_json::json!({"auth": 1}));
-    let mut direct = BlockingClient::connect(server.address(), Session::new(PATIENCE), PATIENCE).unwrap();
+    let mut direct = BlockingClient::connect(server.address(), Session::new(TIMEOUT), TIMEOUT).unwrap();
     let gone = direct.request(&Request::Exists(PathWatch { path: "/corral-bench", watch: false }));
     assert!(gone.is_err(), "the replay removes its nodes");
     server.stop().unwrap();
@@ -228,9 +228,12 @@ fn errors() {
         (2, format!("capture --to {address} --client-configuration {} {}", at("missing"), at("new")), "cannot be read"),
     ] {
         let output = bench(&arguments).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        let lines = said.lines().filter(|line| !line.contains("debug build")).collect::<Vec<_>>();
-        assert!(output.status.code() == Some(code) && lines.len() == 1 && said.contains(words), "{arguments}: {said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        let lines = stderr.lines().filter(|line| !line.contains("debug build")).collect::<Vec<_>>();
+        assert!(
+            output.status.code() == Some(code) && lines.len() == 1 && stderr.contains(words),
+            "{arguments}: {stderr}"
+        );
         assert!(!Path::new(&at("new")).exists());
     }
     server.stop().unwrap();
@@ -246,8 +249,8 @@ fn full_file() {
         client.request(&Request::Exists(PathWatch { path: &path, watch: false })).unwrap_err();
     }
     client.close().unwrap();
-    let said = BufReader::new(capture.process.stderr.take().unwrap()).lines().next().unwrap().unwrap();
-    assert!(said.contains("has reached --max-size"), "{said}");
+    let stderr = BufReader::new(capture.process.stderr.take().unwrap()).lines().next().unwrap().unwrap();
+    assert!(stderr.contains("has reached --max-size"), "{stderr}");
     let lines = capture.end();
     assert_eq!(lines.len(), 1 + (1 << 20) / 50_000, "the handshake, and the requests that fit");
     server.stop().unwrap();
@@ -262,12 +265,12 @@ fn tls() {
     let options = format!(" --client-configuration {file}");
     let security = client_security(Some(&dir.path().join("client.cfg"))).unwrap();
     for (number, secure_clients) in ["", " --secure-clients"].into_iter().enumerate() {
-        let place = dir.path().join(number.to_string());
-        fs::create_dir(&place).unwrap();
-        let capture = Capture::start(secure, &place, &format!("{options}{secure_clients}"));
+        let case_dir = dir.path().join(number.to_string());
+        fs::create_dir(&case_dir).unwrap();
+        let capture = Capture::start(secure, &case_dir, &format!("{options}{secure_clients}"));
         let security = if secure_clients.is_empty() { ClientSecurity::default() } else { security.clone() };
         let endpoint: Endpoint = endpoints(&capture.address.to_string(), &security).unwrap().remove(0);
-        let mut client = BlockingClient::connect(&endpoint, Session::new(PATIENCE), PATIENCE).unwrap();
+        let mut client = BlockingClient::connect(&endpoint, Session::new(TIMEOUT), TIMEOUT).unwrap();
         match client.request(&Request::WhoAmI).unwrap() {
             Response::WhoAmI(ids) => {
                 assert!(ids.iter().any(|(scheme, _)| scheme == "x509"), "the server knows the proxy")
@@ -277,7 +280,7 @@ fn tls() {
         let large = vec![7; 900_000];
         client.request(&Request::Create(create(&format!("/{number}"), &large, 0))).unwrap();
         client.close().unwrap();
-        assert_eq!(four_letter_word(&endpoint, "ruok", PATIENCE).unwrap(), "imok");
+        assert_eq!(four_letter_word(&endpoint, "ruok", TIMEOUT).unwrap(), "imok");
         let captured = capture.file.clone();
         let mut lines = capture.end();
         lines.pop_if(|last| last == "1 disconnect");
@@ -292,8 +295,8 @@ fn tls() {
         [format!("capture --to {secure} {}", dir.path().join("new").display()), format!("load --hosts {secure}")]
     {
         let output = bench(&arguments).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(1) && said.contains("the server requires TLS on this port"), "{said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(1) && stderr.contains("the server requires TLS on this port"), "{stderr}");
     }
     server.stop().unwrap();
 }

@@ -22,8 +22,8 @@ pub(crate) fn tests(refused: Option<&String>) -> Vec<Test> {
 fn doctor(arguments: &[&str]) -> (Output, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
     let output = command.arg("doctor").args(arguments).output().expect("the program starts");
-    let said = String::from_utf8(output.stderr.clone()).expect("messages are UTF-8");
-    (output, said)
+    let stderr = String::from_utf8(output.stderr.clone()).expect("messages are UTF-8");
+    (output, stderr)
 }
 
 fn text(path: &Path) -> &str {
@@ -40,14 +40,14 @@ fn ids(report: &Value) -> Vec<&str> {
 
 fn a_directory_of_this_machine_is_examined() {
     let dir = temp_dir();
-    let (output, said) = doctor(&[text(dir.path()), "--json", "-"]);
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {said}"));
+    let (output, stderr) = doctor(&[text(dir.path()), "--json", "-"]);
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {stderr}"));
     let serious = report["findings"].as_array().unwrap().iter().filter(|one| one["severity"] != "note").count();
-    assert_eq!(output.status.code(), Some(i32::from(serious > 0)), "{said}");
+    assert_eq!(output.status.code(), Some(i32::from(serious > 0)), "{stderr}");
     let measured = &report["measured"];
     let floor = measured["floor"]["p50_us"].as_f64().unwrap();
     assert!(floor > 0.0 && measured["after_pause_us"].as_f64().unwrap() > 0.0, "{measured}");
-    assert!(said.contains("cores ") && said.contains(&format!("{floor:.1}")), "the table goes to stderr: {said}");
+    assert!(stderr.contains("cores ") && stderr.contains(&format!("{floor:.1}")), "the table goes to stderr: {stderr}");
     assert!(is_empty(dir.path()));
 }
 
@@ -58,9 +58,9 @@ fn bad_mount() {
     let dir = temp_dir();
     let (config, json) = (dir.path().join("zoo.cfg"), dir.path().join("report.json"));
     fs::write(&config, format!("clientPort=2181\nforceSync=no\ndataDir={}\n", text(image.path()))).unwrap();
-    let (output, said) = doctor(&["--config", text(&config), "--json", text(&json)]);
+    let (output, stderr) = doctor(&["--config", text(&config), "--json", text(&json)]);
     let table = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{table}{said}");
+    assert_eq!(output.status.code(), Some(1), "{table}{stderr}");
     let report: Value = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
     let found = ids(&report);
     for id in ["no-barriers", "no-sync", "journaled-data", "loop-device"] {
@@ -81,10 +81,10 @@ fn overlay_in_memory() {
     ["/lower", "/upper", "/work", "/merged"].iter().for_each(|name| fs::create_dir(path(name)).unwrap());
     let layers = format!("lowerdir={},upperdir={},workdir={}", path("/lower"), path("/upper"), path("/work"));
     run(&["-t", "overlay", "overlay", "-o", &layers, &path("/merged")]);
-    let (output, said) = doctor(&[&path("/merged"), "--json", "-"]);
-    assert_eq!(output.status.code(), Some(1), "{said}");
+    let (output, stderr) = doctor(&[&path("/merged"), "--json", "-"]);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert!(["in-memory", "container-layer"].iter().all(|id| ids(&report).contains(id)), "{said}");
+    assert!(["in-memory", "container-layer"].iter().all(|id| ids(&report).contains(id)), "{stderr}");
     for name in ["/merged", ""] {
         assert!(Command::new("umount").args(["--lazy", &path(name)]).status().unwrap().success());
     }
@@ -97,8 +97,8 @@ fn invalid_options_are_one_line_and_exit_code_2() {
     for (arguments, words) in
         [(&["/no/such/dir"][..], "/no/such/dir"), (&["--config", text(&config)], "dataDir"), (&[], "--config")]
     {
-        let (output, said) = doctor(arguments);
-        assert_eq!((output.status.code(), said.lines().count()), (Some(2), 1), "{said}");
-        assert!(said.starts_with("corral-bench: ") && said.contains(words), "{said}");
+        let (output, stderr) = doctor(arguments);
+        assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 1), "{stderr}");
+        assert!(stderr.starts_with("corral-bench: ") && stderr.contains(words), "{stderr}");
     }
 }

@@ -81,9 +81,10 @@ fn check(page: &Path) -> Vec<Value> {
             assert_eq!(seen[fault], 0, "{text}");
         }
         papers.push(seen["paper"].clone());
-        let said = ["Runtime.consoleAPICalled", "Runtime.exceptionThrown", "Log.entryAdded"];
-        let said: Vec<_> = browser.events.iter().filter(|(method, _)| said.contains(&method.as_str())).collect();
-        assert!(said.is_empty(), "{text}: {said:?}");
+        let log_methods = ["Runtime.consoleAPICalled", "Runtime.exceptionThrown", "Log.entryAdded"];
+        let logged: Vec<_> =
+            browser.events.iter().filter(|(method, _)| log_methods.contains(&method.as_str())).collect();
+        assert!(logged.is_empty(), "{text}: {logged:?}");
         let requests = browser.events.iter().filter(|(method, _)| method == "Network.requestWillBeSent");
         assert_eq!(requests.count(), 1, "the page itself, and nothing else, at {text}");
     }

@@ -11,7 +11,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const TINY: [&str; 7] = ["--duration", "200ms", "--warmup", "10ms", "--load", "1x1,4x8", "--no-html"];
 
 fn disks(dir: &Path, arguments: &[&str]) -> Command {
@@ -52,7 +52,7 @@ fn servers_below(dir: &Path, kind: &str) -> usize {
 }
 
 fn eventually(what: &str, mut check: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !check() {
         assert!(Instant::now() < until, "timed out waiting for {what}");
         std::thread::yield_now();
@@ -63,8 +63,8 @@ fn eventually(what: &str, mut check: impl FnMut() -> bool) {
 fn compare(dir: &Path, arguments: &[&str]) -> (String, Value) {
     let json = dir.join("report.json");
     let output = disks(dir, &[&TINY[..], arguments, &["--json", json.to_str().unwrap()]].concat()).output().unwrap();
-    let (table, said) = text(&output);
-    assert!(output.status.success(), "{table}{said}");
+    let (table, stderr) = text(&output);
+    assert!(output.status.success(), "{table}{stderr}");
     let report = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
     fs::remove_file(json).unwrap();
     (table, report)
@@ -140,8 +140,8 @@ fn a_disk_that_fills_up_is_a_scene() {
     let bench = [env!("CARGO_BIN_EXE_corral-bench"), "disks", "--log-dir", "disk"];
     let arguments = ["--noise", "none,filler", "--log-io", "pwrite", "--log-sync", "dsync", "--rounds", "1"];
     let output = own_mounts(&[&bench[..], &TINY, &arguments].concat()).output().unwrap();
-    let (table, said) = text(&output);
-    assert!(table.contains("\nwinner (*) 1x1, on a disk that fills up: pwrite/dsync"), "{table}{said}");
+    let (table, stderr) = text(&output);
+    assert!(table.contains("\nwinner (*) 1x1, on a disk that fills up: pwrite/dsync"), "{table}{stderr}");
 }
 
 #[test]
@@ -161,9 +161,9 @@ fn a_bad_directory_fails_its_cells_only() {
         );
     }
     let output = disks(dir.path(), &["--log-dir", "missing"]).output().unwrap();
-    let (table, said) = text(&output);
-    assert_eq!((output.status.code(), &*table), (Some(1), ""), "{said}");
-    assert!(said.lines().last().unwrap().contains("cannot use missing: No such file"), "{said}");
+    let (table, stderr) = text(&output);
+    assert_eq!((output.status.code(), &*table), (Some(1), ""), "{stderr}");
+    assert!(stderr.lines().last().unwrap().contains("cannot use missing: No such file"), "{stderr}");
 }
 
 #[test]
@@ -229,10 +229,10 @@ fn invalid_options_are_refused_before_anything_runs() {
         (&["--matrix", "matrix.toml"], "log-dir"),
     ] {
         let output = disks(dir.path(), arguments).output().unwrap();
-        let (_, said) = text(&output);
-        assert_eq!(output.status.code(), Some(2), "{said}");
-        let last = said.lines().last().unwrap();
-        assert!(last.starts_with("corral-bench: ") && last.contains(word), "{said}");
+        let (_, stderr) = text(&output);
+        assert_eq!(output.status.code(), Some(2), "{stderr}");
+        let last = stderr.lines().last().unwrap();
+        assert!(last.starts_with("corral-bench: ") && last.contains(word), "{stderr}");
     }
     assert_eq!(left_in(dir.path()), ["matrix.toml"]);
 }
@@ -273,9 +273,9 @@ fn an_interrupt_leaves_no_server_and_no_directory() {
         assert!(sent.success());
     }
     let output = run.end();
-    let (table, said) = text(&output);
-    assert_eq!(output.status.code(), Some(1), "{table}{said}");
-    assert!(said.lines().last().unwrap().contains("interrupted"), "{said}");
+    let (table, stderr) = text(&output);
+    assert_eq!(output.status.code(), Some(1), "{table}{stderr}");
+    assert!(stderr.lines().last().unwrap().contains("interrupted"), "{stderr}");
     assert_eq!(servers_below(dir.path(), CORRAL), 0);
     assert!(left_in(dir.path()).is_empty(), "{:?}", left_in(dir.path()));
 }
@@ -286,8 +286,8 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
     let options = ["--log-io", "pwrite", "--duration", "50ms", "--warmup", "10ms", "--rounds", "1000", "--no-html"];
     let mut run = LongRun(Some(disks(dir.path(), &options).spawn().unwrap()));
     let run_now = run.0.as_mut().unwrap();
-    let said = BufReader::new(run_now.stderr.take().unwrap());
-    let mut verdicts = said.lines().map(Result::unwrap).filter(|line| line.contains(" is ahead with "));
+    let stderr = BufReader::new(run_now.stderr.take().unwrap());
+    let mut verdicts = stderr.lines().map(Result::unwrap).filter(|line| line.contains(" is ahead with "));
     let first = verdicts.next().expect("a line when everything was measured once");
     assert!(first.contains(" s, 1x1: pwrite/"), "{first}");
     let sent = Command::new("kill").args(["-INT", &run_now.id().to_string()]).status().unwrap();
@@ -307,13 +307,13 @@ fn a_steady_run_has_a_course_and_a_picture_of_it() {
     let page = dir.path().join("page.html");
     let arguments = ["--steady", "2s", "--warmup", "10ms", "--html", "page.html", "--json", "report.json"];
     let output = disks(dir.path(), &arguments).output().unwrap();
-    let (table, said) = text(&output);
-    assert!(output.status.success() && said.contains("this takes 2 s"), "{table}{said}");
+    let (table, stderr) = text(&output);
+    assert!(output.status.success() && stderr.contains("this takes 2 s"), "{table}{stderr}");
     let report: Value = serde_json::from_str(&fs::read_to_string(dir.path().join("report.json")).unwrap()).unwrap();
-    let [course] = list(&report, "courses") else { panic!("{report}") };
-    assert!(list(course, "intervals").len() > 8 && !list(course, "phases").is_empty(), "{course}");
-    assert_eq!((&course["load"], &report["parameters"]["rounds"]), (&"10x1".into(), &1.into()));
-    let summary = course["summary"].as_str().unwrap();
+    let [series] = list(&report, "courses") else { panic!("{report}") };
+    assert!(list(series, "intervals").len() > 8 && !list(series, "phases").is_empty(), "{series}");
+    assert_eq!((&series["load"], &report["parameters"]["rounds"]), (&"10x1".into(), &1.into()));
+    let summary = series["summary"].as_str().unwrap();
     assert!(table.contains("\nover time  10x1, auto/auto (") && table.contains(summary), "{table}");
     assert!(fs::read_to_string(page).unwrap().contains(" over time</h2>"));
 }

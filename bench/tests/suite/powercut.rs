@@ -52,12 +52,12 @@ fn write_and_die(dir: &Path, witness: &str, options: &[&str]) {
     let mut command = powercut(dir, &[&["disk", "--size", "8", "--witness", witness], options].concat());
     let mut writer = Running(command.stderr(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(writer.0.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let mut said = Vec::new();
+    let mut printed = Vec::new();
     let is_ready = lines.any(|line| {
-        said.push(line);
-        said.last().unwrap().contains("Pull the plug")
+        printed.push(line);
+        printed.last().unwrap().contains("Pull the plug")
     });
-    assert!(is_ready, "{said:?}");
+    assert!(is_ready, "{printed:?}");
 }
 
 #[test]
@@ -68,19 +68,22 @@ fn what_was_acknowledged_is_found_and_what_is_lost_is_named() {
     let (_witness, address) = witness(dir);
     for options in [&["--mode", "pwrite/fdatasync"][..], &["--depth", "8"]] {
         write_and_die(dir, &address, options);
-        let (code, said) = run(dir, &["disk", "--witness", &address]);
-        assert!(code == Some(2) && said.contains("--verify"), "the traces are kept: {said}");
-        let (code, said) = run(dir, &["disk", "--verify", "--witness", &address]);
-        assert!(code == Some(0) && said.contains("KEPT    "), "{said}");
-        assert!(said.contains("has not been rebooted"), "{said}");
+        let (code, printed) = run(dir, &["disk", "--witness", &address]);
+        assert!(code == Some(2) && printed.contains("--verify"), "the traces are kept: {printed}");
+        let (code, printed) = run(dir, &["disk", "--verify", "--witness", &address]);
+        assert!(code == Some(0) && printed.contains("KEPT    "), "{printed}");
+        assert!(printed.contains("has not been rebooted"), "{printed}");
     }
     // Of four files, a disk loses one.
     let blocks = dir.join("disk/corral-powercut/blocks-1");
     fs::write(&blocks, vec![0; fs::metadata(&blocks).unwrap().len() as usize]).unwrap();
     fs::copy(dir.join("notes"), dir.join("copy")).unwrap();
     for source in [["--witness", &address], ["--notes", "copy"]] {
-        let (code, said) = run(dir, &[&["disk", "--verify"], &source[..]].concat());
-        assert!(code == Some(1) && said.contains("LOST    ") && said.contains("are missing, 0 are torn"), "{said}");
+        let (code, printed) = run(dir, &[&["disk", "--verify"], &source[..]].concat());
+        assert!(
+            code == Some(1) && printed.contains("LOST    ") && printed.contains("are missing, 0 are torn"),
+            "{printed}"
+        );
     }
 }
 
@@ -90,8 +93,8 @@ fn what_says_nothing_about_the_disk_is_one_line_and_exit_code_2() {
     let dir = dir.path();
     ["disk", "other"].iter().for_each(|name| fs::create_dir(dir.join(name)).unwrap());
     let refused = |arguments: &[&str], words: &str| {
-        let (code, said) = run(dir, arguments);
-        assert!(code == Some(2) && said.contains(words) && said.lines().count() <= 2, "{arguments:?}: {said}");
+        let (code, printed) = run(dir, arguments);
+        assert!(code == Some(2) && printed.contains(words) && printed.lines().count() <= 2, "{arguments:?}: {printed}");
     };
     let address = {
         let (_witness, address) = witness(dir);
@@ -132,9 +135,9 @@ fn another_program_or_version_instead_of_the_witness_is_named() {
         (vec![b'x'; 100], "the peer is not `corral-bench powercut`"),
         (vec![], "it has closed the connection"),
     ] {
-        let (code, said) =
+        let (code, printed) =
             run(dir.path(), &[".", "--size", "8", "--mode", "pwrite/dsync", "--witness", &stranger(answer)]);
-        assert!(code == Some(2) && said.contains(words), "{said}");
+        assert!(code == Some(2) && printed.contains(words), "{printed}");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "nothing is left");
     }
 }

@@ -12,7 +12,7 @@ fn bench(dir: &Path, arguments: &str) -> Command {
     command
 }
 
-fn said(output: &Output) -> String {
+fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
 }
 
@@ -25,7 +25,7 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
         let arguments = format!("probe . --for {program} --quick --p99 {limit} --json report.json");
         let done = bench(dir.path(), &arguments).output().unwrap();
         let text = String::from_utf8(done.stdout.clone()).unwrap();
-        assert_eq!(done.status.code(), Some(code), "{text}{}", said(&done));
+        assert_eq!(done.status.code(), Some(code), "{text}{}", stderr(&done));
         let report: Value = serde_json::from_slice(&fs::read(dir.path().join("report.json")).unwrap()).unwrap();
         let verdict = report["verdict"].as_str().unwrap();
         assert!(verdict.contains(words) && text.ends_with(&format!("verdict    {verdict}\n")), "{text}");
@@ -43,8 +43,8 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
         ("probe . none", "cannot access none"),
     ] {
         let done = bench(dir.path(), arguments).output().unwrap();
-        assert_eq!((done.status.code(), said(&done).lines().count()), (Some(2), 1), "{arguments}: {}", said(&done));
-        assert!(said(&done).contains(words), "{arguments}: {}", said(&done));
+        assert_eq!((done.status.code(), stderr(&done).lines().count()), (Some(2), 1), "{arguments}: {}", stderr(&done));
+        assert!(stderr(&done).contains(words), "{arguments}: {}", stderr(&done));
     }
 }
 
@@ -53,8 +53,8 @@ fn several_disks_are_compared_in_the_same_rounds() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     ["a", "b"].iter().for_each(|name| fs::create_dir(dir.path().join(name)).unwrap());
     let done = bench(dir.path(), "probe --quick --json - a b").output().unwrap();
-    assert!(done.status.success() && said(&done).contains("\nfloor  "), "{}", said(&done));
-    assert!(said(&done).contains("the directories a and b are on the same disk"), "{}", said(&done));
+    assert!(done.status.success() && stderr(&done).contains("\nfloor  "), "{}", stderr(&done));
+    assert!(stderr(&done).contains("the directories a and b are on the same disk"), "{}", stderr(&done));
     let report: Value = serde_json::from_slice(&done.stdout).unwrap();
     for (at, name) in ["a", "b"].into_iter().enumerate() {
         let floor = &report["places"][at]["floor"];
@@ -89,7 +89,7 @@ fn measured_hosts_and_links_give_a_prediction() {
     let other = Listener::start(dir.path());
     let done = bench(dir.path(), &format!("probe --to {} --quick --json link.json", other.1)).output().unwrap();
     let text = String::from_utf8(done.stdout.clone()).unwrap();
-    assert!(done.status.success() && text.contains("16 KiB, back to back"), "{text}{}", said(&done));
+    assert!(done.status.success() && text.contains("16 KiB, back to back"), "{text}{}", stderr(&done));
     let read = |name: &str| serde_json::from_slice::<Value>(&fs::read(dir.path().join(name)).unwrap()).unwrap();
     assert!(read("link.json")["link"]["round_trip_us"]["50"].as_f64() > Some(0.0));
 
@@ -109,7 +109,7 @@ fn measured_hosts_and_links_give_a_prediction() {
     let hosts = "predict --from a.json --from b.json --from c.json";
     let done = bench(dir.path(), &format!("{hosts} --between link.json --load 1x1 --json out.json")).output().unwrap();
     let text = String::from_utf8(done.stdout.clone()).unwrap();
-    assert!(done.status.success() && text.contains("3 servers, led by a"), "{text}{}", said(&done));
+    assert!(done.status.success() && text.contains("3 servers, led by a"), "{text}{}", stderr(&done));
     let report = read("out.json");
     let leaders: Vec<&Value> = report["predictions"].as_array().unwrap().iter().map(|it| &it["leader"]).collect();
     assert_eq!(leaders, ["a", "b", "c"]);
@@ -130,7 +130,7 @@ fn measured_hosts_and_links_give_a_prediction() {
         (format!("{hosts} --between link.json --between link.json"), "one or three --between"),
     ] {
         let done = bench(dir.path(), &arguments).output().unwrap();
-        assert_eq!((done.status.code(), said(&done).lines().count()), (Some(2), 1), "{arguments}: {}", said(&done));
-        assert!(said(&done).contains(words), "{arguments}: {}", said(&done));
+        assert_eq!((done.status.code(), stderr(&done).lines().count()), (Some(2), 1), "{arguments}: {}", stderr(&done));
+        assert!(stderr(&done).contains(words), "{arguments}: {}", stderr(&done));
     }
 }

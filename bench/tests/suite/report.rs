@@ -12,9 +12,9 @@ fn run(dir: &Path, arguments: &str) -> Output {
 #[test]
 fn without_a_command_five_lines_say_what_to_type() {
     let output = run(Path::new("."), "");
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!((output.status.code(), said.lines().count()), (Some(2), 5), "{said}");
-    assert!(said.lines().all(|line| line.starts_with("corral-bench ") && line.len() <= 130), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 5), "{stderr}");
+    assert!(stderr.lines().all(|line| line.starts_with("corral-bench ") && line.len() <= 130), "{stderr}");
 }
 
 #[test]

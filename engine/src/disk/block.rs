@@ -63,7 +63,7 @@ impl BlockDevice {
 
     /// Finds a device by its number, such as `259:0`, in a copy of `/sys`.
     pub fn numbered(sys: &Path, number: &str) -> Option<BlockDevice> {
-        look(sys, &sys.join("dev/block").join(number), DEPTH_MAX)
+        read_device(sys, &sys.join("dev/block").join(number), DEPTH_MAX)
     }
 
     /// The largest physical block of this device and all devices below it, in bytes. `None` if it is unknown,
@@ -95,7 +95,7 @@ fn find(sys: &Path, path: &Path, depth: usize) -> Option<BlockDevice> {
     let depth = depth.checked_sub(1)?;
     let by_number = |number: u64| {
         let name = format!("{}:{}", libc::major(number), libc::minor(number));
-        look(sys, &sys.join("dev/block").join(name), depth)
+        read_device(sys, &sys.join("dev/block").join(name), depth)
     };
     by_number(fs::metadata(path).ok()?.dev()).or_else(|| {
         // File systems that span devices (btrfs) have made-up device numbers. Their mount names one of the
@@ -105,7 +105,7 @@ fn find(sys: &Path, path: &Path, depth: usize) -> Option<BlockDevice> {
 }
 
 /// Reads the `/sys` directory of a disk or partition.
-fn look(sys: &Path, folder: &Path, depth: usize) -> Option<BlockDevice> {
+fn read_device(sys: &Path, folder: &Path, depth: usize) -> Option<BlockDevice> {
     let depth = depth.checked_sub(1)?;
     let folder = fs::canonicalize(folder).ok()?;
     let name = |folder: &Path| Some(folder.file_name()?.to_string_lossy().into_owned());
@@ -122,7 +122,7 @@ fn look(sys: &Path, folder: &Path, depth: usize) -> Option<BlockDevice> {
     let mut slaves: Vec<PathBuf> =
         fs::read_dir(disk.join("slaves")).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     slaves.sort();
-    below.extend(slaves.iter().filter_map(|slave| look(sys, slave, depth)));
+    below.extend(slaves.iter().filter_map(|slave| read_device(sys, slave, depth)));
     let ids = ["wwid", "device/wwid", "serial", "device/serial", "dm/uuid", "md/uuid"];
     Some(BlockDevice {
         name: name(disk)?,
@@ -192,12 +192,12 @@ mod tests {
     fn a_partition_leads_to_its_disk_and_a_volume_to_its_parts() {
         let dir = tempfile::tempdir().unwrap();
         make_sys(dir.path());
-        let disk = look(dir.path(), &dir.path().join("dev/block/259:2"), DEPTH_MAX).unwrap();
+        let disk = read_device(dir.path(), &dir.path().join("dev/block/259:2"), DEPTH_MAX).unwrap();
         assert_eq!((disk.name.as_str(), disk.partition.as_deref()), ("nvme0n1", Some("nvme0n1p2")));
         assert_eq!((disk.model.as_deref(), disk.scheduler.as_deref()), (Some("Fast One 2TB"), Some("none")));
         assert_eq!((disk.rotational, disk.fua, disk.driver.as_deref()), (Some(false), Some(true), None));
         assert_eq!((disk.logical_block_bytes, disk.physical_block_bytes), (Some(512), Some(4096)));
-        let volume = look(dir.path(), &dir.path().join("dev/block/252:0"), DEPTH_MAX).unwrap();
+        let volume = read_device(dir.path(), &dir.path().join("dev/block/252:0"), DEPTH_MAX).unwrap();
         assert_eq!((volume.name.as_str(), volume.model.as_deref()), ("dm-0", Some("vg-log")));
         assert_eq!((volume.rotational, volume.write_cache.as_deref()), (None, None));
         assert_eq!(volume.attached_disk(), Some(("nvme0n1", 1)));
@@ -212,8 +212,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         make_sys(dir.path());
         symlink(dir.path().join("devices/virtual/dm-0"), dir.path().join("devices/virtual/dm-0/slaves/dm-0")).unwrap();
-        assert!(look(dir.path(), &dir.path().join("dev/block/252:0"), DEPTH_MAX).is_some());
-        assert_eq!(look(dir.path(), &dir.path().join("dev/block/1:1"), DEPTH_MAX), None);
+        assert!(read_device(dir.path(), &dir.path().join("dev/block/252:0"), DEPTH_MAX).is_some());
+        assert_eq!(read_device(dir.path(), &dir.path().join("dev/block/1:1"), DEPTH_MAX), None);
         assert_eq!(find(dir.path(), Path::new("/no/such/file"), DEPTH_MAX), None);
     }
 

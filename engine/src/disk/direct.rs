@@ -21,12 +21,12 @@ const RAMFS: u64 = 0x8584_58f6;
 pub(super) fn alignment(file: &File) -> io::Result<Option<u64>> {
     let seen = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)?;
     // Kernels before 6.1 and some file systems do not report it.
-    let says = StatxFlags::from_bits_retain(seen.stx_mask).contains(StatxFlags::DIOALIGN);
+    let is_reported = StatxFlags::from_bits_retain(seen.stx_mask).contains(StatxFlags::DIOALIGN);
     let is_in_memory = [TMPFS, RAMFS].contains(&in_place::type_of(file)?);
-    if (says && seen.stx_dio_offset_align == 0) || is_in_memory || in_place::copies(file) {
+    if (is_reported && seen.stx_dio_offset_align == 0) || is_in_memory || in_place::copies(file) {
         return Err(not_direct());
     }
-    Ok(says.then(|| seen.stx_dio_offset_align.max(seen.stx_dio_mem_align).into()))
+    Ok(is_reported.then(|| seen.stx_dio_offset_align.max(seen.stx_dio_mem_align).into()))
 }
 
 fn not_direct() -> io::Error {
@@ -72,6 +72,6 @@ pub(super) fn test(dir: &Path, block: BlockSize) -> io::Result<Option<u64>> {
         return tried;
     }
     let others = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path()).filter(|path| path.is_file());
-    let mut looked = others.map(|other| alignment(&open(OpenOptions::new().read(true), &other)?));
-    looked.find(Result::is_ok).unwrap_or(tried)
+    let mut alignments = others.map(|other| alignment(&open(OpenOptions::new().read(true), &other)?));
+    alignments.find(Result::is_ok).unwrap_or(tried)
 }

@@ -45,7 +45,7 @@ impl fmt::Display for Volatile {
 impl Durability {
     /// Looks at a directory or file.
     pub fn of(path: &Path) -> Durability {
-        Durability::look(path, LEVELS_MAX)
+        Durability::inspect(path, LEVELS_MAX)
     }
 
     /// The same for a directory whose file system and device are known.
@@ -53,7 +53,7 @@ impl Durability {
         Durability::judge(system, device, LEVELS_MAX)
     }
 
-    fn look(path: &Path, levels: usize) -> Durability {
+    fn inspect(path: &Path, levels: usize) -> Durability {
         match levels.checked_sub(1) {
             Some(levels) => Durability::judge(FileSystem::of(path).as_ref(), BlockDevice::of(path).as_ref(), levels),
             None => Durability::default(),
@@ -61,7 +61,7 @@ impl Durability {
     }
 
     fn judge(system: Option<&FileSystem>, device: Option<&BlockDevice>, levels: usize) -> Durability {
-        let upper = system.and_then(FileSystem::upper_dir).map(|dir| Durability::look(&dir, levels));
+        let upper = system.and_then(FileSystem::upper_dir).map(|dir| Durability::inspect(&dir, levels));
         let upper = upper.unwrap_or_default();
         let own = system.and_then(|system| volatile_mount(system, device));
         let below = || device.and_then(|device| volatile_device(device, levels));
@@ -113,7 +113,7 @@ fn volatile_device(device: &BlockDevice, levels: usize) -> Option<Volatile> {
     if digits("ram") || digits("zram") {
         return Some(Volatile::InMemory(name.clone()));
     }
-    let file = file.as_ref().and_then(|file| Durability::look(image(file), levels).volatile);
+    let file = file.as_ref().and_then(|file| Durability::inspect(image(file), levels).volatile);
     file.or_else(|| below.iter().find_map(|below| volatile_device(below, levels)))
 }
 

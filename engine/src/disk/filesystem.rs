@@ -163,26 +163,26 @@ mod tests {
 32 30 0:28 / /tmp rw - tmpfs later rw
 ";
 
-    fn look(mounts: &str, dir: &str, mounted: MountedAs) -> FileSystem {
+    fn file_system_of(mounts: &str, dir: &str, mounted: MountedAs) -> FileSystem {
         find(mounts, Path::new(dir), mounted).unwrap()
     }
 
     #[test]
     fn the_deepest_and_last_mount_holds_a_directory() {
-        let device = |dir: &str| look(MOUNTS, dir, MountedAs::default()).device;
+        let device = |dir: &str| file_system_of(MOUNTS, dir, MountedAs::default()).device;
         assert_eq!(device("/home/me"), "/dev/vda");
         assert_eq!(device("/tmp/x"), "later");
         assert_eq!(device("/tmpfoo"), "/dev/vda");
         assert_eq!(device("/tmp/two words/x"), "/dev/sdb");
-        let root = look(MOUNTS, "/", MountedAs::default());
+        let root = file_system_of(MOUNTS, "/", MountedAs::default());
         assert_eq!((root.kind.as_str(), root.options.as_str()), ("ext4", "rw,relatime,rw,discard"));
-        assert!(!root.is_in_memory() && look(MOUNTS, "/tmp", MountedAs::default()).is_in_memory());
+        assert!(!root.is_in_memory() && file_system_of(MOUNTS, "/tmp", MountedAs::default()).is_in_memory());
     }
 
     /// Regression test: the mount that `/tmp` hides since the last line was named.
     #[test]
     fn a_mount_below_a_later_one_is_hidden() {
-        let device = |id, device| look(MOUNTS, "/tmp/two words/x", MountedAs { id, device }).device;
+        let device = |id, device| file_system_of(MOUNTS, "/tmp/two words/x", MountedAs { id, device }).device;
         assert_eq!(device(Some(32), Some((0, 28))), "later");
         assert_eq!(device(None, Some((0, 28))), "later");
         assert_eq!(device(Some(31), Some((0, 99))), "/dev/sdb", "a subvolume has a device number of its own");
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn remote_file_systems_and_journaled_data_are_recognized() {
         let of = |kind: &str, options: &str| {
-            look(&format!("22 1 0:2 / / rw shared:1 - {kind} from {options}"), "/x", MountedAs::default())
+            file_system_of(&format!("22 1 0:2 / / rw shared:1 - {kind} from {options}"), "/x", MountedAs::default())
         };
         assert!(of("fuse.sshfs", "rw").is_served() && of("nfs4", "rw").is_served() && !of("xfs", "rw").is_served());
         assert!(of("ext4", "rw,data=journal").journals_data() && !of("ext4", "rw,data=ordered").journals_data());
@@ -213,7 +213,7 @@ mod tests {
         let option = upper.display().to_string().replace(',', "\\054").replace(' ', "\\040");
         let of = |kind: &str, upper: &str| {
             let mounts = format!("22 1 0:2 / / rw - {kind} {kind} rw,lowerdir=/l,upperdir={upper},workdir=/w");
-            look(&mounts, "/x", MountedAs::default()).upper_dir()
+            file_system_of(&mounts, "/x", MountedAs::default()).upper_dir()
         };
         assert_eq!(of("overlay", &option), Some(upper));
         assert_eq!((of("overlay", "/no/such/dir"), of("overlay", "src"), of("ext4", "/")), (None, None, None));

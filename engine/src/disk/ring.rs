@@ -435,8 +435,8 @@ mod tests {
         let (mut far, mut near) = UnixStream::pair().unwrap();
         let (_silent, epoll) = UnixStream::pair().unwrap();
         let mut ring = Ring::new(LogSync::None).unwrap();
-        let events = |ring: &mut Ring, patience| {
-            assert!(!ring.wait(epoll.as_raw_fd(), patience).unwrap());
+        let events = |ring: &mut Ring, timeout| {
+            assert!(!ring.wait(epoll.as_raw_fd(), timeout).unwrap());
             let mut events = Vec::new();
             ring.take_events(&mut events);
             events.into_iter().map(|it| (it.number, it.is_readable, it.is_closed)).collect::<Vec<_>>()

@@ -449,10 +449,10 @@ impl SimulatedDisk {
         let nodes = std::mem::take(&mut state.nodes);
         let mut made: BTreeMap<u64, PathBuf> = BTreeMap::new();
         let mut dirs = vec![(inode(&state.root).unwrap(), state.root.clone())];
-        while let Some((dir, place)) = dirs.pop() {
+        while let Some((dir, dir_path)) = dirs.pop() {
             for (node, names) in nodes.iter().zip(&names) {
                 for (_, name) in names.iter().filter(|(in_dir, _)| *in_dir == dir) {
-                    let path = place.join(name);
+                    let path = dir_path.join(name);
                     match made.get(&node.inode) {
                         Some(other) => fs::hard_link(other, &path).unwrap(),
                         None if node.is_dir => {

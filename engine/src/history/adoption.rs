@@ -106,8 +106,8 @@ pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<
     // The deletions must be durable before the rename. A snapshot with a higher zxid that reappears after a
     // power loss would be taken for the newest history.
     sync_dir(files, snapshots)?;
-    let place = snapshots.join(snapshot::file_name(zxid));
-    files.rename(&adopted, &place).map_err(StorageError::io("rename the snapshot to", &place))?;
+    let destination = snapshots.join(snapshot::file_name(zxid));
+    files.rename(&adopted, &destination).map_err(StorageError::io("rename the snapshot to", &destination))?;
     sync_dir(files, snapshots)?;
     sync_dir(files, &room)?;
     Ok(Some(zxid))

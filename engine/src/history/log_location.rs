@@ -24,9 +24,9 @@ const LOG: &[u8] = b"log=";
 /// The error of the system. The file is then empty, or says the same in part.
 pub fn note(lock: &File, data_dir: &Path, log_home: &Path) -> io::Result<()> {
     // The directory may be mounted elsewhere for others, for example in a container.
-    let place = if log_home == data_dir { PathBuf::from(".") } else { std::path::absolute(log_home)? };
+    let location = if log_home == data_dir { PathBuf::from(".") } else { std::path::absolute(log_home)? };
     lock.set_len(0)?;
-    lock.write_all_at(&[LOG, place.as_os_str().as_bytes(), b"\n"].concat(), 0)
+    lock.write_all_at(&[LOG, location.as_os_str().as_bytes(), b"\n"].concat(), 0)
 }
 
 /// Reads where the server that used `data_dir` last has its log. `None` if the directory does not say.
@@ -40,8 +40,9 @@ pub fn read(data_dir: &Path) -> Result<Option<PathBuf>, StorageError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(StorageError::io("read", &path)(error)),
     };
-    let place = bytes.strip_prefix(LOG).and_then(|rest| rest.strip_suffix(b"\n")).filter(|place| !place.is_empty());
-    Ok(place.map(|place| match place {
+    let location =
+        bytes.strip_prefix(LOG).and_then(|rest| rest.strip_suffix(b"\n")).filter(|location| !location.is_empty());
+    Ok(location.map(|location| match location {
         b"." => data_dir.to_owned(),
         elsewhere => data_dir.join(OsStr::from_bytes(elsewhere)),
     }))

@@ -274,7 +274,7 @@ impl History {
         &self.snapshots
     }
 
-    /// Takes over what [`SnapshotDir::look`] has found on another thread.
+    /// Takes over what [`SnapshotDir::monitor`] has found on another thread.
     pub fn found_snapshots(&mut self, found: SnapshotDir) {
         self.snapshots = found;
     }

@@ -81,7 +81,7 @@ fn link_aside(files: &dyn Files, dir: &Path) -> Result<PathBuf, StorageError> {
 fn free_name(dir: &Path, why: &str) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let mut names = (1..).map(|number| dir.with_file_name(format!("{name}.{why}-{number}")));
-    names.find(|place| !place.exists()).expect("there is always another number")
+    names.find(|path| !path.exists()).expect("there is always another number")
 }
 
 /// Renames a directory so that its name says why, and creates an empty one in its place.

@@ -55,8 +55,8 @@ pub(super) struct Moved {
 }
 
 impl Moved {
-    /// Updates the owner's copy of the place.
-    pub(super) fn tell(self, stored: &mut StringRef) {
+    /// Updates the owner's reference to the string's new slot.
+    pub(super) fn update_ref(self, stored: &mut StringRef) {
         assert_eq!(stored.at, self.from, "the owner of a string knows where it is");
         stored.at = self.to;
     }
@@ -82,19 +82,19 @@ impl Row {
     }
 
     /// The chunk of a slot, and the slot's byte offset there.
-    fn place(&self, at: u32) -> (usize, usize) {
+    fn locate(&self, at: u32) -> (usize, usize) {
         let in_chunk = at & ((1 << self.chunk_shift) - 1);
         ((at >> self.chunk_shift) as usize, in_chunk as usize * self.slot_bytes)
     }
 
     /// The bytes from the beginning of the slot to the end of its chunk.
     fn slot(&self, at: u32) -> &[u8] {
-        let (chunk, begin) = self.place(at);
+        let (chunk, begin) = self.locate(at);
         &self.chunks[chunk][begin..]
     }
 
     fn slot_mut(&mut self, at: u32) -> &mut [u8] {
-        let (chunk, begin) = self.place(at);
+        let (chunk, begin) = self.locate(at);
         &mut self.chunks[chunk][begin..]
     }
 
@@ -102,7 +102,7 @@ impl Row {
     fn push(&mut self) -> u32 {
         let at = self.used;
         self.used += 1;
-        if self.place(at).0 == self.chunks.len() {
+        if self.locate(at).0 == self.chunks.len() {
             self.chunks.push(vec![0; self.slot_bytes << self.chunk_shift].into());
         }
         at
@@ -112,7 +112,7 @@ impl Row {
     fn swap_remove(&mut self, at: u32) {
         assert!(at < self.used, "a string is removed once");
         self.used -= 1;
-        let (to, from) = (self.place(at), self.place(self.used));
+        let (to, from) = (self.locate(at), self.locate(self.used));
         let (before, last) = self.chunks.split_at_mut(from.0);
         let moved = from.1..from.1 + self.slot_bytes;
         match before.get_mut(to.0) {
@@ -262,7 +262,7 @@ mod tests {
 
         fn follow(&mut self, moved: Option<Moved>) {
             if let Some(moved) = moved {
-                moved.tell(&mut self.strings[moved.owner as usize].as_mut().expect("only stored strings move").0);
+                moved.update_ref(&mut self.strings[moved.owner as usize].as_mut().expect("only stored strings move").0);
             }
         }
 

@@ -87,7 +87,7 @@ mod tests {
     fn the_entries_of_a_part_are_spread_over_the_whole_part() {
         let hashes = (0..1000u32).map(|n| NameHash(n * PARTS as u32 + 7));
         assert!(hashes.clone().all(|hash| hash.part() == 7));
-        let places: std::collections::BTreeSet<u64> = hashes.map(|hash| hash.spread() % 1024).collect();
-        assert!(places.len() > 600, "{} places for 1000 nodes", places.len());
+        let slots: std::collections::BTreeSet<u64> = hashes.map(|hash| hash.spread() % 1024).collect();
+        assert!(slots.len() > 600, "{} places for 1000 nodes", slots.len());
     }
 }

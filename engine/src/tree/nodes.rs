@@ -217,7 +217,7 @@ impl Nodes {
 
     fn follow(&mut self, moved: Option<Moved>) {
         if let Some(moved) = moved {
-            moved.tell(&mut self.get_mut(NodeId(moved.owner)).stored);
+            moved.update_ref(&mut self.get_mut(NodeId(moved.owner)).stored);
         }
     }
 

@@ -187,7 +187,7 @@ mod tests {
         }
     }
 
-    fn said(tree: &Tree, path: &str) -> String {
+    fn data_text(tree: &Tree, path: &str) -> String {
         String::from_utf8(tree.data(tree.find(path).unwrap()).unwrap().to_vec()).unwrap()
     }
 
@@ -211,15 +211,15 @@ mod tests {
     #[test]
     fn a_new_quota_is_counted_at_once_and_kept_up_to_date() {
         let mut tree = with_quota();
-        assert_eq!(said(&tree, STATS_OF_A), "count=2,bytes=5");
+        assert_eq!(data_text(&tree, STATS_OF_A), "count=2,bytes=5");
         let before = tree.stat(tree.find(STATS_OF_A).unwrap());
         grow(&mut tree, &[("/a/c", b"6"), ("/ab", b"no part of it")]);
-        assert_eq!(said(&tree, STATS_OF_A), "count=3,bytes=6");
+        assert_eq!(data_text(&tree, STATS_OF_A), "count=3,bytes=6");
         let next = tree.last_applied().0 + 1;
         apply(&mut tree, next, Txn::SetData { path: "/a", data: None, version: 1 });
-        assert_eq!(said(&tree, STATS_OF_A), "count=3,bytes=4");
+        assert_eq!(data_text(&tree, STATS_OF_A), "count=3,bytes=4");
         apply(&mut tree, next + 1, Txn::Delete { path: "/a/b" });
-        assert_eq!(said(&tree, STATS_OF_A), "count=2,bytes=1");
+        assert_eq!(data_text(&tree, STATS_OF_A), "count=2,bytes=1");
         let quota = tree.quota("/a/x/y").unwrap();
         assert_eq!((quota.path, quota.limits), ("/a", QuotaNumbers { count: 5, count_hard: 9, ..QuotaNumbers::ANY }));
         assert_eq!((quota.stats.count, quota.stats.bytes), (2, 1));
@@ -243,12 +243,12 @@ mod tests {
                 ("/a/b/c", b"x"),
             ],
         );
-        assert_eq!(said(&tree, "/zookeeper/quota/a/b/zookeeper_stats"), "count=2,bytes=4");
-        assert_eq!(said(&tree, STATS_OF_A), "count=2,bytes=5", "only the deepest quota counts, as in Apache");
+        assert_eq!(data_text(&tree, "/zookeeper/quota/a/b/zookeeper_stats"), "count=2,bytes=4");
+        assert_eq!(data_text(&tree, STATS_OF_A), "count=2,bytes=5", "only the deepest quota counts, as in Apache");
         let next = tree.last_applied().0 + 1;
         apply(&mut tree, next, Txn::Delete { path: "/zookeeper/quota/a/b/zookeeper_limits" });
         grow(&mut tree, &[("/a/b/d", b"y")]);
-        assert_eq!(said(&tree, STATS_OF_A), "count=3,bytes=6");
+        assert_eq!(data_text(&tree, STATS_OF_A), "count=3,bytes=6");
         assert_eq!(tree.quota("/a/b").map(|quota| quota.path), Some("/a"));
     }
 
@@ -267,11 +267,11 @@ mod tests {
             ],
         );
         assert_eq!((tree.quota("/b"), tree.quota("/a")), (None, None));
-        assert_eq!(said(&tree, STATS_OF_A), "count=1,bytes=2");
+        assert_eq!(data_text(&tree, STATS_OF_A), "count=1,bytes=2");
         let next = tree.last_applied().0 + 1;
         apply(&mut tree, next, Txn::SetData { path: STATS_OF_A, data: Some(b"count=one"), version: 1 });
         grow(&mut tree, &[("/a/b", b"3")]);
-        assert_eq!(said(&tree, STATS_OF_A), "count=one");
+        assert_eq!(data_text(&tree, STATS_OF_A), "count=one");
         apply(&mut tree, next + 2, Txn::Delete { path: STATS_OF_A });
         grow(&mut tree, &[("/a/c", b"3")]);
     }
@@ -284,9 +284,9 @@ mod tests {
         let mut restored = Builder::new(2);
         tree.walk(0, usize::MAX, |path, image| restored.node(path, &image).is_ok());
         let mut restored = restored.finish(tree.last_applied(), tree.last_applied(), Some(tree.digest()));
-        assert_eq!(said(&restored, STATS_OF_A), "count=2,bytes=5");
+        assert_eq!(data_text(&restored, STATS_OF_A), "count=2,bytes=5");
         grow(&mut restored, &[("/a/c", b"6")]);
-        assert_eq!((said(&restored, STATS_OF_A).as_str(), restored.difference()), ("count=3,bytes=6", None));
+        assert_eq!((data_text(&restored, STATS_OF_A).as_str(), restored.difference()), ("count=3,bytes=6", None));
     }
 
     #[test]

@@ -149,8 +149,8 @@ const FIRST_BYTES: u64 = 16 << 20;
 /// A segment that is being created.
 struct Order {
     size: u64,
-    /// What the maker was told last.
-    told: Share,
+    /// The usage that was last reported to the maker.
+    reported: Share,
     /// The maker knows that the log waits.
     is_awaited: bool,
 }
@@ -224,7 +224,7 @@ impl SegmentAllocator {
         if self.order.is_none() {
             self.send(Job::Make { number: self.next, size, used: self.used, too_small });
             self.next += 1;
-            self.order = Some(Order { size, told: self.used, is_awaited: false });
+            self.order = Some(Order { size, reported: self.used, is_awaited: false });
         }
     }
 
@@ -235,28 +235,28 @@ impl SegmentAllocator {
         if self.order.is_some() {
             self.used = Share::of(part, whole);
             self.step = Share::of(STEP * written, whole);
-            self.tell_after(self.step.twice());
+            self.report_usage_after(self.step.twice());
         }
     }
 
     /// The log has no write in flight, so this is the best moment for others.
     pub fn pause(&mut self) {
-        self.tell_after(self.step);
+        self.report_usage_after(self.step);
     }
 
-    fn tell_after(&mut self, step: Share) {
+    fn report_usage_after(&mut self, step: Share) {
         // A maker that is behind needs only the last report.
-        if self.order.as_ref().is_some_and(|order| self.used.is_step_after(order.told, step))
+        if self.order.as_ref().is_some_and(|order| self.used.is_step_after(order.reported, step))
             && self.jobs.as_ref().is_some_and(Sender::is_empty)
         {
-            self.tell();
+            self.report_usage();
         }
     }
 
-    /// Tells the maker what the log has used, if that is news.
-    fn tell(&mut self) {
-        if let Some(order) = self.order.as_mut().filter(|order| order.told < self.used) {
-            order.told = self.used;
+    /// Reports the segment usage to the maker if it has grown since the last report.
+    fn report_usage(&mut self) {
+        if let Some(order) = self.order.as_mut().filter(|order| order.reported < self.used) {
+            order.reported = self.used;
             self.send(Job::Used(self.used));
         }
     }
@@ -265,7 +265,7 @@ impl SegmentAllocator {
     /// afterwards.
     pub fn hurry(&mut self) {
         self.used = Share::ALL;
-        self.tell();
+        self.report_usage();
     }
 
     /// The log waits for a segment of `size` bytes. It gets one as soon as there is room for that, even if it is shorter than
@@ -273,7 +273,7 @@ impl SegmentAllocator {
     pub fn await_one(&mut self, size: u64) {
         self.used = Share::ALL;
         if let Some(order) = self.order.as_mut().filter(|order| !order.is_awaited) {
-            (order.told, order.is_awaited) = (Share::ALL, true);
+            (order.reported, order.is_awaited) = (Share::ALL, true);
             self.send(Job::Awaited(size));
         }
     }

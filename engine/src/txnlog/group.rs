@@ -147,15 +147,15 @@ impl GroupCommit {
 
     /// Encodes a transaction into the open batch.
     pub fn append(&mut self, entry: &TxnEntry<'_>, now: Duration) {
-        self.place(entry.header.zxid, entry.encoded_len(), now, |mut place| {
-            entry.encode(&mut place);
-            assert!(place.is_empty(), "a record's length is known before it is written");
+        self.place(entry.header.zxid, entry.encoded_len(), now, |mut slot| {
+            entry.encode(&mut slot);
+            assert!(slot.is_empty(), "a record's length is known before it is written");
         });
     }
 
     /// Copies an already encoded transaction into the open batch.
     pub fn append_encoded(&mut self, zxid: Zxid, bytes: &[u8], now: Duration) {
-        self.place(zxid, bytes.len(), now, |place| place.copy_from_slice(bytes));
+        self.place(zxid, bytes.len(), now, |slot| slot.copy_from_slice(bytes));
     }
 
     fn place(&mut self, zxid: Zxid, len: usize, now: Duration, write: impl FnOnce(&mut [u8])) {
@@ -174,10 +174,10 @@ impl GroupCommit {
         let batch = &mut open.batch;
         let start = batch.len + RECORD_HEAD;
         let end = start + len;
-        let (place, record) = batch.buf.slice_mut(batch.len..end).split_at_mut(RECORD_HEAD);
+        let (head_slot, record) = batch.buf.slice_mut(batch.len..end).split_at_mut(RECORD_HEAD);
         write(record);
         let head = record_head(record);
-        place.copy_from_slice(&head);
+        head_slot.copy_from_slice(&head);
         batch.heads_crc = crc32c::crc32c_append(batch.heads_crc, &head);
         batch.len = end;
         let before = batch.records.all.last().map_or(0, |record| record.end);

@@ -152,18 +152,18 @@ impl LiveLogReader {
         self.batch
     }
 
-    /// Skips to the batch at this place, which an earlier reader has returned. Does nothing if there is none now, or if it
+    /// Skips to the batch at this position, which an earlier reader has returned. Does nothing if there is none now, or if it
     /// follows a later transaction than `from`.
     ///
     /// # Errors
     /// When a system call fails.
-    pub fn skip_to(&mut self, place: Position, from: Zxid) -> Result<(), StorageError> {
-        let index = self.segments.iter().position(|segment| segment.header().number == place.segment);
+    pub fn skip_to(&mut self, position: Position, from: Zxid) -> Result<(), StorageError> {
+        let index = self.segments.iter().position(|segment| segment.header().number == position.segment);
         if let Some(index) = index
-            && let Ok(LoadedBatch { header, .. }) = self.segments[index].batch(place.offset)?
+            && let Ok(LoadedBatch { header, .. }) = self.segments[index].batch(position.offset)?
             && header.prev_last <= from
         {
-            self.chain.skip_to((index, place.offset), &header);
+            self.chain.skip_to((index, position.offset), &header);
             self.last = header.prev_last;
         }
         Ok(())
@@ -179,7 +179,7 @@ impl LiveLogReader {
     pub fn next_batch(&mut self, mut each: impl FnMut(LogRecord<'_>)) -> Result<ControlFlow<Stop>, StorageError> {
         let found = match self.chain.next_batch(&self.segments)? {
             Some(found) => found,
-            None => match self.look_closer()? {
+            None => match self.diagnose_stop()? {
                 Continue(found) => found,
                 Break(stop) => return Ok(Break(stop)),
             },
@@ -197,7 +197,7 @@ impl LiveLogReader {
     }
 
     /// Finds out why no batch follows. The next one may have been written meanwhile.
-    fn look_closer(&mut self) -> Result<ControlFlow<Stop, ChainedBatch>, StorageError> {
+    fn diagnose_stop(&mut self) -> Result<ControlFlow<Stop, ChainedBatch>, StorageError> {
         if self.segments.is_empty() {
             return Ok(Break(Stop::End(self.dir.clone(), 0)));
         }
@@ -418,24 +418,24 @@ mod tests {
     fn a_reader_goes_on_where_an_earlier_one_has_stopped() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let mut rig = open(dir.path(), Zxid::ZERO);
-        let mut places = vec![Position::START];
+        let mut positions = vec![Position::START];
         for batch in 0..5 {
             rig.append(2 * batch + 1..2 * batch + 3);
             let mut reader = LiveLogReader::open(dir.path(), Zxid::ZERO).unwrap();
             while reader.next_batch(|_| ()).unwrap().is_continue() {}
-            places.push(reader.batch_position().unwrap());
+            positions.push(reader.batch_position().unwrap());
         }
-        for (place, from) in places.iter().flat_map(|place| (0..11).map(move |from| (*place, Zxid(from)))) {
+        for (position, from) in positions.iter().flat_map(|position| (0..11).map(move |from| (*position, Zxid(from)))) {
             let mut reader = LiveLogReader::open(dir.path(), from).unwrap();
-            reader.skip_to(place, from).unwrap();
+            reader.skip_to(position, from).unwrap();
             let mut zxids = Vec::new();
             while reader.next_batch(|record| zxids.push(record.entry.header.zxid.0)).unwrap().is_continue() {}
             assert!(
                 zxids[0] <= from.0 + 1 && zxids.is_sorted() && zxids.last() == Some(&10),
-                "{place}, {from}: {zxids:?}"
+                "{position}, {from}: {zxids:?}"
             );
-            let before = places.iter().position(|known| *known == place).unwrap() as i64 * 2 - 2;
-            assert!(zxids[0] > before || before > from.0, "{place}, {from}: {zxids:?}");
+            let before = positions.iter().position(|known| *known == position).unwrap() as i64 * 2 - 2;
+            assert!(zxids[0] > before || before > from.0, "{position}, {from}: {zxids:?}");
         }
     }
 

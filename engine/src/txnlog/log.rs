@@ -122,8 +122,8 @@ pub struct Log<D: Disk> {
     renewal: Renewal,
     full: FullSegments,
     reach: Reach,
-    /// Counts the full segments that [`Log::find_missing`] has looked for.
-    looked_for: usize,
+    /// Counts the full segments that [`Log::find_missing`] has checked.
+    checked_segments: usize,
     poisoned: Option<PathBuf>,
     counters: LogCounters,
     histograms: LogHistograms,
@@ -141,8 +141,8 @@ pub enum Released {
     Kept,
 }
 
-/// Number of full segments that [`Log::find_missing`] looks for in one call.
-const LOOKS: usize = 16;
+/// Number of full segments that [`Log::find_missing`] checks in one call.
+const SEGMENTS_PER_CHECK: usize = 16;
 
 /// Upper bound for writes in flight. It is 1 where a cache reports a failed sync only once per descriptor: the page cache, or
 /// that of the program or host that stores the files. Of two syncs in flight, the second could succeed although the first
@@ -237,7 +237,7 @@ impl<D: Disk> Log<D> {
             renewal: Renewal::None,
             full: FullSegments::of(recovered),
             reach: recovered.reach.clone(),
-            looked_for: 0,
+            checked_segments: 0,
             poisoned: None,
             counters: LogCounters::default(),
             histograms: LogHistograms::default(),
@@ -553,9 +553,9 @@ impl<D: Disk> Log<D> {
         self.supply.poll(now);
         self.supply.replace_missing();
         let current = self.current.as_ref().map(|current| current.segment.path.as_path());
-        let mut paths = self.full.some_paths(self.looked_for, LOOKS).chain(current);
+        let mut paths = self.full.some_paths(self.checked_segments, SEGMENTS_PER_CHECK).chain(current);
         let missing = paths.find(|path| matches!(path.try_exists(), Ok(false))).map(Path::to_owned);
-        self.looked_for = self.looked_for.wrapping_add(LOOKS);
+        self.checked_segments = self.checked_segments.wrapping_add(SEGMENTS_PER_CHECK);
         missing
     }
 

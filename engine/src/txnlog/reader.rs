@@ -233,8 +233,8 @@ impl OpenSegment {
         }
         let (header, wrong) = match SegmentHeader::parse(&block) {
             Ok(header) if header.number != number => {
-                let says = header.number;
-                (header, Some(format!("the file name says segment {number}, but the header says segment {says}")))
+                let in_header = header.number;
+                (header, Some(format!("the file name says segment {number}, but the header says segment {in_header}")))
             }
             Ok(header) if end.is_some_and(|end| end > len || end > header.size || end > SEGMENT_BYTES_MAX) => {
                 (header, Some(format!("the file has {len} bytes and ends before the end offset in its name")))

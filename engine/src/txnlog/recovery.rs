@@ -338,7 +338,7 @@ pub(super) fn first_unreadable(
     at: u32,
     last: Zxid,
 ) -> Result<(&OpenSegment, u64, &'static str), StorageError> {
-    let mut place = (&segments[0], at);
+    let mut location = (&segments[0], at);
     // Where nothing was written since, a reused segment still holds batches from its earlier use.
     let unwritten = |segment: &OpenSegment, at| segment.trace(at, last).map(|tail| tail != TailKind::Something);
     let ended = unwritten(&segments[0], at)? && segments[0].find_durable_beyond(at, Position::START)?.is_none();
@@ -348,7 +348,7 @@ pub(super) fn first_unreadable(
         }
         // A segment that was too small for a batch stays empty.
         if !unwritten(next, FIRST_BATCH)? || next.find_durable_beyond(FIRST_BATCH, Position::START)?.is_some() {
-            place = (next, FIRST_BATCH);
+            location = (next, FIRST_BATCH);
             break;
         }
     }
@@ -358,10 +358,10 @@ pub(super) fn first_unreadable(
         if let Err(unreadable) = next.batch(FIRST_BATCH)?
             && unreadable.partial.is_some_and(|partial| partial.header.prev == segments[0].position(at))
         {
-            place = (next, FIRST_BATCH);
+            location = (next, FIRST_BATCH);
         }
     }
-    let (segment, at) = place;
+    let (segment, at) = location;
     Ok(match segment.batch(at)? {
         Err(unreadable) => (segment, unreadable.offset, unreadable.why),
         Ok(_) => (segment, u64::from(at), "a batch here does not follow the one before it"),

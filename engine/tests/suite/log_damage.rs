@@ -96,12 +96,12 @@ fn tear(size: BlockSize, last: &[usize], rng: &mut SmallRng) {
     assert_eq!(last.block, size);
     assert!(last.at == BLOCK || last.header.len < 14 * BLOCK as u32 - 100);
     let intact = fs::read(&last.path).unwrap();
-    let mut places: Vec<usize> = (last.at..last.end()).step_by(BLOCK).collect();
-    let blocks = places.len();
-    places.extend((0..24).map(|_| rng.random_range(last.at..last.data_end())));
-    places.extend((0..24).map(|_| rng.random_range(last.at..last.data_end()) / size.bytes() * size.bytes()));
-    places.extend([last.end(), last.at + 1, last.at + BatchHeader::LEN, last.data_end() - 1]);
-    for (index, from) in places.into_iter().enumerate() {
+    let mut offsets: Vec<usize> = (last.at..last.end()).step_by(BLOCK).collect();
+    let blocks = offsets.len();
+    offsets.extend((0..24).map(|_| rng.random_range(last.at..last.data_end())));
+    offsets.extend((0..24).map(|_| rng.random_range(last.at..last.data_end()) / size.bytes() * size.bytes()));
+    offsets.extend([last.end(), last.at + 1, last.at + BatchHeader::LEN, last.data_end() - 1]);
+    for (index, from) in offsets.into_iter().enumerate() {
         if from == intact.len() {
             continue;
         }
@@ -206,17 +206,17 @@ fn flip_in(block: BlockSize, first_of_segment: bool) {
             continue;
         }
         tried += 1;
-        let mut places: Vec<usize> = (batch.at..batch.at + BatchHeader::LEN).collect();
+        let mut offsets: Vec<usize> = (batch.at..batch.at + BatchHeader::LEN).collect();
         for (head, len) in &batch.heads {
-            places.extend((0..8).map(|byte| batch.at + head + byte));
-            places.extend((0..8).map(|_| batch.at + head + 8 + rng.random_range(0..*len)));
+            offsets.extend((0..8).map(|byte| batch.at + head + byte));
+            offsets.extend((0..8).map(|_| batch.at + head + 8 + rng.random_range(0..*len)));
         }
         let intact = fs::read(&batch.path).unwrap();
-        for place in places {
+        for offset in offsets {
             let mut damaged = intact.clone();
-            flip(&mut damaged, place, rng);
+            flip(&mut damaged, offset, rng);
             fs::write(&batch.path, &damaged).unwrap();
-            let what = format!("byte {} of batch {index}", place - batch.at);
+            let what = format!("byte {} of batch {index}", offset - batch.at);
             check_corrupt(dir.path(), &batch.path, batch.at as u64..batch.data_end() as u64, &what);
         }
         fs::write(&batch.path, &intact).unwrap();
@@ -280,9 +280,9 @@ fn a_damaged_segment_header_is_damage_of_that_segment() {
     let (dir, history) = sample(rng, BlockSize::MAX, &[100]);
     for (_, path) in segment::list(dir.path()).unwrap() {
         let intact = fs::read(&path).unwrap();
-        for place in 0..40 {
+        for offset in 0..40 {
             let mut damaged = intact.clone();
-            flip(&mut damaged, place, rng);
+            flip(&mut damaged, offset, rng);
             fs::write(&path, damaged).unwrap();
             check_corrupt(dir.path(), &path, 0..1, "a damaged segment header");
         }

@@ -111,12 +111,12 @@ impl Home {
 fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();
-        let place = to.join(path.file_name().unwrap());
+        let destination = to.join(path.file_name().unwrap());
         if path.is_dir() {
-            fs::create_dir(&place).unwrap();
-            copy(&path, &place);
+            fs::create_dir(&destination).unwrap();
+            copy(&path, &destination);
         } else {
-            fs::copy(&path, &place).unwrap();
+            fs::copy(&path, &destination).unwrap();
         }
     }
 }

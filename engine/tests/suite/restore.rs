@@ -68,8 +68,8 @@ fn damage(path: &Path) {
 }
 
 fn refused(result: Result<Restored, StorageError>, words: &[&str]) {
-    let said = result.expect_err("the restore must fail").to_string();
-    assert!(words.iter().all(|word| said.contains(word)), "not all of {words:?} are in: {said}");
+    let message = result.expect_err("the restore must fail").to_string();
+    assert!(words.iter().all(|word| message.contains(word)), "not all of {words:?} are in: {message}");
 }
 
 #[test]
@@ -87,16 +87,16 @@ fn a_restore_uses_the_newest_snapshot_and_the_log_after_it_and_reports_its_progr
     store.write(10);
     let newest = store.snapshot();
     store.write(5);
-    let mut told = Vec::new();
+    let mut reports = Vec::new();
     let progress = |progress: Progress<'_>| match progress {
-        Progress::Snapshot(path, done) => told.push(format!("{} {}/{}", path == newest, done.bytes, done.of)),
-        Progress::Replayed(records) => told.push(records.to_string()),
+        Progress::Snapshot(path, done) => reports.push(format!("{} {}/{}", path == newest, done.bytes, done.of)),
+        Progress::Replayed(records) => reports.push(records.to_string()),
     };
     let restored = restore(store.snapshots.path(), store.log.path(), 2, progress).unwrap();
     let size = fs::metadata(&newest).unwrap().len();
-    assert_eq!(told.first().map(String::as_str), Some("true 0/0"), "reported before the snapshot is read");
-    assert!(told.iter().any(|line| line.starts_with("true ") && line.ends_with(&format!("/{size}"))), "{told:?}");
-    assert_eq!(told.last().map(String::as_str), Some("5"));
+    assert_eq!(reports.first().map(String::as_str), Some("true 0/0"), "reported before the snapshot is read");
+    assert!(reports.iter().any(|line| line.starts_with("true ") && line.ends_with(&format!("/{size}"))), "{reports:?}");
+    assert_eq!(reports.last().map(String::as_str), Some("5"));
     assert_eq!((restored.tree.last_applied(), restored.recovered.records), (Zxid(25), 5));
     assert_eq!(restored.snapshot.unwrap().0, newest);
 }

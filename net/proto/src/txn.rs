@@ -136,12 +136,12 @@ impl<'a> Txn<'a> {
     }
 
     fn decode(op: i32, d: &mut Decoder<'a>) -> Result<Txn<'a>, JuteError> {
-        let create = |d: &mut Decoder<'a>, says_ephemeral: bool| {
+        let create = |d: &mut Decoder<'a>, has_ephemeral_flag: bool| {
             Ok(CreateTxn {
                 path: d.string("the path")?,
                 data: d.buffer()?,
                 acl: AclList::decode(d)?,
-                ephemeral: says_ephemeral && d.bool()?,
+                ephemeral: has_ephemeral_flag && d.bool()?,
                 parent_cversion: d.int()?,
             })
         };

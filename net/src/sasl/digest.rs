@@ -123,8 +123,8 @@ fn hashed_form(text: &str) -> Vec<u8> {
 
 fn hash(parts: &[&[u8]]) -> Hash {
     let mut hasher = Md5::new();
-    for (place, part) in parts.iter().enumerate() {
-        if place > 0 {
+    for (index, part) in parts.iter().enumerate() {
+        if index > 0 {
             hasher.update(b":");
         }
         hasher.update(part);

@@ -86,7 +86,7 @@ impl Parser<'_> {
                 Token::Text(name) => name,
                 Token::Mark(mark) => return Err(format!("expected a section name, found {mark:?}")),
             };
-            let place = format!("{path}:{}: section {name}", self.tokens.line);
+            let location = format!("{path}:{}: section {name}", self.tokens.line);
             self.mark('{', "after the section name")?;
             let mut modules = Vec::new();
             while let Some(class) = self.text_or('}', "a login module")? {
@@ -96,7 +96,7 @@ impl Parser<'_> {
             if sections.contains_key(&name) {
                 return Err(format!("duplicate section {name}"));
             }
-            sections.insert(name, Login::new(place, modules));
+            sections.insert(name, Login::new(location, modules));
         }
     }
 
@@ -115,8 +115,8 @@ impl Parser<'_> {
         Ok(Module { class, options })
     }
 
-    fn mark(&mut self, mark: char, place: &str) -> Result<(), String> {
-        if self.tokens.token()? == Token::Mark(mark) { Ok(()) } else { Err(format!("expected {mark} {place}")) }
+    fn mark(&mut self, mark: char, location: &str) -> Result<(), String> {
+        if self.tokens.token()? == Token::Mark(mark) { Ok(()) } else { Err(format!("expected {mark} {location}")) }
     }
 
     fn text(&mut self, what: &str) -> Result<String, String> {

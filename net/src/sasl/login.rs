@@ -17,7 +17,7 @@ const USER: &str = "user_";
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
     /// File, line and name, for messages.
-    place: String,
+    location: String,
     modules: Vec<Module>,
 }
 
@@ -30,18 +30,18 @@ pub(super) struct Module {
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Login").field(&self.place).finish()
+        f.debug_tuple("Login").field(&self.location).finish()
     }
 }
 
 impl Login {
-    pub(super) fn new(place: String, modules: Vec<Module>) -> Login {
-        Login { place, modules }
+    pub(super) fn new(location: String, modules: Vec<Module>) -> Login {
+        Login { location, modules }
     }
 
     /// An error about this section.
     pub(super) fn error(&self, why: impl fmt::Display) -> SaslError {
-        SaslError(format!("{}: {why}", self.place))
+        SaslError(format!("{}: {why}", self.location))
     }
 
     /// Returns true if the section asks for Kerberos, and false for DIGEST-MD5. As in ZooKeeper, Kerberos wins, and any other module,

@@ -171,10 +171,10 @@ mod tests {
             assert_eq!(Certificate::parse(&whole[..end]), None);
         }
         assert_eq!(Certificate::parse(&[&whole[..], b"x"].concat()), None);
-        for place in 0..whole.len() {
+        for offset in 0..whole.len() {
             for changed in [0, 0x7f, 0x80, 0xff] {
                 let mut other = whole.clone();
-                other[place] = changed;
+                other[offset] = changed;
                 let _ = Certificate::parse(&other);
             }
         }

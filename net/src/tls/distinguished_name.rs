@@ -130,12 +130,12 @@ fn put_value(text: &mut String, value: &str) {
     let is_blank = |c: char| matches!(c, ' ' | '\r');
     let start = value.len() - value.trim_start_matches(is_blank).len();
     let end = value.trim_end_matches(is_blank).len();
-    for (place, c) in value.char_indices() {
+    for (offset, c) in value.char_indices() {
         if c == '\0' {
             text.push_str("\\00");
             continue;
         }
-        if place < start || place >= end || ESCAPED.contains(c) {
+        if offset < start || offset >= end || ESCAPED.contains(c) {
             text.push('\\');
         }
         text.push(c);

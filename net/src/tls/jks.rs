@@ -42,10 +42,10 @@ pub(super) fn read(file: &[u8], password: Option<&str>) -> Result<Contents, Unre
                     Unreadable::Other(why.into())
                 })?;
                 contents.keys.push(PrivatePkcs8KeyDer::from(key).into());
-                for place in 0..fields.number()? {
+                for index in 0..fields.number()? {
                     let certificate = certificate(fields.certificate(has_types)?)?;
                     // A key's own certificate counts as trusted, those of its issuers do not.
-                    contents.trusted.extend((place == 0).then(|| certificate.clone()));
+                    contents.trusted.extend((index == 0).then(|| certificate.clone()));
                     contents.certificates.push(certificate);
                 }
             }

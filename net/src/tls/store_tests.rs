@@ -96,18 +96,18 @@ fn files_that_are_cut_off_or_changed_are_errors_and_nothing_worse() {
             let read = parse(&whole[..end], Some("secret"));
             assert!(!read.is_ok_and(|contents| !contents.certificates.is_empty()), "{name} ends after {end} bytes");
         }
-        // The derivation of keys is slow on purpose, so few places are tried.
-        for place in (0..whole.len()).step_by(whole.len() / 15) {
+        // The derivation of keys is slow on purpose, so few offsets are tried.
+        for offset in (0..whole.len()).step_by(whole.len() / 15) {
             let mut changed = whole.clone();
-            changed[place] ^= 0x55;
+            changed[offset] ^= 0x55;
             let _ = parse(&changed, Some("secret"));
         }
     }
     // Without its checksum, a store may say anything about the length of its fields.
     let whole = std::fs::read(store("trust.jks").path).unwrap();
-    for place in 0..whole.len() {
+    for offset in 0..whole.len() {
         let mut changed = whole.clone();
-        changed[place] = 0xff;
+        changed[offset] = 0xff;
         let _ = jks::read(&changed, None);
     }
 }

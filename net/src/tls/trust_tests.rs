@@ -5,7 +5,7 @@ use crate::tls::self_test::unix_time;
 use crate::tls::{ClientAuth, Offer, ServerOptions};
 
 /// Connects a client with a key store to a server with a trust store.
-fn greet(options: &ServerOptions, key_store: Option<&str>) -> Result<Option<String>, String> {
+fn handshake(options: &ServerOptions, key_store: Option<&str>) -> Result<Option<String>, String> {
     let client = client(&client_options(key_store, "ca.pem"));
     let (server, _) = meet(&server(options), &client, "localhost")?;
     Ok(server.certificate().map(|der| crate::tls::Certificate::parse(der).unwrap().subject))
@@ -21,7 +21,7 @@ fn a_client_is_known_by_its_certificate_with_both_versions() {
         for (key_store, subject) in [("ann.pem", "CN=ann,O=Lab"), ("plain-version1.pem", "CN=plain,O=Lab")] {
             let mut options = options("lab-ca.pem");
             options.offer.set_versions(version);
-            assert_eq!(greet(&options, Some(key_store)), Ok(Some(subject.into())), "{version}");
+            assert_eq!(handshake(&options, Some(key_store)), Ok(Some(subject.into())), "{version}");
         }
     }
 }
@@ -32,10 +32,10 @@ fn a_certificate_in_the_trust_store_is_trusted_whatever_it_says_of_itself() {
         for version in ["TLSv1.2", "TLSv1.3"] {
             let mut options = options(name);
             options.offer.set_versions(version);
-            assert!(greet(&options, Some(name)).is_ok(), "{name} {version}");
+            assert!(handshake(&options, Some(name)).is_ok(), "{name} {version}");
         }
         // It does not vouch for others, even if the same CA has signed them.
-        let error = greet(&options(name), Some("carol.pem")).unwrap_err();
+        let error = handshake(&options(name), Some("carol.pem")).unwrap_err();
         assert!(error.starts_with("its certificate is not signed by any CA in the trust store"), "{error}");
     }
 }
@@ -43,26 +43,26 @@ fn a_certificate_in_the_trust_store_is_trusted_whatever_it_says_of_itself() {
 #[test]
 fn client_auth_decides_about_clients_without_a_certificate() {
     let mut options = options("lab-ca.pem");
-    let error = greet(&options, None).unwrap_err();
+    let error = handshake(&options, None).unwrap_err();
     assert!(error.starts_with("it presented no certificate"), "{error}");
     options.client_auth = ClientAuth::Want;
-    assert_eq!(greet(&options, None), Ok(None));
-    assert_eq!(greet(&options, Some("ann.pem")), Ok(Some("CN=ann,O=Lab".into())));
-    assert!(greet(&options, Some("bob.pem")).is_err());
+    assert_eq!(handshake(&options, None), Ok(None));
+    assert_eq!(handshake(&options, Some("ann.pem")), Ok(Some("CN=ann,O=Lab".into())));
+    assert!(handshake(&options, Some("bob.pem")).is_err());
     options.client_auth = ClientAuth::None;
-    assert_eq!(greet(&options, Some("bob.pem")), Ok(None));
+    assert_eq!(handshake(&options, Some("bob.pem")), Ok(None));
 }
 
 #[test]
 fn revoked_certificates_are_refused() {
     let options = ServerOptions { revoked: Some(store("revoked.pem")), ..options("lab-ca.pem") };
-    assert_eq!(greet(&options, Some("carol.pem")), Ok(Some("CN=carol,O=Lab".into())));
-    let error = greet(&options, Some("ann.pem")).unwrap_err();
+    assert_eq!(handshake(&options, Some("carol.pem")), Ok(Some("CN=carol,O=Lab".into())));
+    let error = handshake(&options, Some("ann.pem")).unwrap_err();
     assert!(error.starts_with("its certificate is revoked (subject CN=ann,O=Lab"), "{error}");
     // Regression: any list locked out the certificates of version 1.
-    assert_eq!(greet(&options, Some("plain-version1.pem")), Ok(Some("CN=plain,O=Lab".into())));
+    assert_eq!(handshake(&options, Some("plain-version1.pem")), Ok(Some("CN=plain,O=Lab".into())));
     let pinned = ServerOptions { trust_store: Some(store("ann.pem")), ..options };
-    assert!(greet(&pinned, Some("ann.pem")).unwrap_err().starts_with("its certificate is revoked"));
+    assert!(handshake(&pinned, Some("ann.pem")).unwrap_err().starts_with("its certificate is revoked"));
 }
 
 /// The signature must cover what is judged, although the validator sees a copy.
@@ -76,10 +76,10 @@ fn no_byte_of_a_certificate_can_be_changed() {
     for name in ["ann.pem", "plain-version1.pem"] {
         let der = store(name).read().unwrap().certificates.remove(0).der.to_vec();
         assert_eq!(verify(&der), Some(()));
-        for (place, bit) in (0..der.len()).flat_map(|place| [(place, 1), (place, 0x20)]) {
+        for (offset, bit) in (0..der.len()).flat_map(|offset| [(offset, 1), (offset, 0x20)]) {
             let mut changed = der.clone();
-            changed[place] ^= bit;
-            assert_eq!(verify(&changed), None, "{name}: byte {place}");
+            changed[offset] ^= bit;
+            assert_eq!(verify(&changed), None, "{name}: byte {offset}");
         }
     }
 }
@@ -87,17 +87,17 @@ fn no_byte_of_a_certificate_can_be_changed() {
 #[test]
 fn a_client_checks_who_the_server_is() {
     let known = server(&options("lab-ca.pem"));
-    let greet = |client_options, name| meet(&known, &client(&client_options), name).map(drop);
+    let handshake = |client_options, name| meet(&known, &client(&client_options), name).map(drop);
     let options = |trust_store| client_options(Some("ann.pem"), trust_store);
-    assert_eq!(greet(options("ca.pem"), "localhost"), Ok(()));
-    assert_eq!(greet(options("ca.pem"), "127.0.0.1"), Ok(()));
-    assert_eq!(greet(options("bob.pem"), "localhost"), Ok(()));
-    let error = greet(options("ca.pem"), "example.com").unwrap_err();
+    assert_eq!(handshake(options("ca.pem"), "localhost"), Ok(()));
+    assert_eq!(handshake(options("ca.pem"), "127.0.0.1"), Ok(()));
+    assert_eq!(handshake(options("bob.pem"), "localhost"), Ok(()));
+    let error = handshake(options("ca.pem"), "example.com").unwrap_err();
     assert!(error.contains("example.com") && error.contains("zookeeper.ssl.hostnameVerification=false"), "{error}");
     let mut any_name = options("ca.pem");
     any_name.checks_name = false;
-    assert_eq!(greet(any_name, "example.com"), Ok(()));
-    let error = greet(options("lab-ca.pem"), "localhost").unwrap_err();
+    assert_eq!(handshake(any_name, "example.com"), Ok(()));
+    let error = handshake(options("lab-ca.pem"), "localhost").unwrap_err();
     assert!(error.starts_with("its certificate is not signed by any CA in the trust store"), "{error}");
 }
 

@@ -9,18 +9,18 @@
 //! **Not here**: when readings and samples are taken ([`crate::process`]).
 
 mod chart;
-mod course;
+mod time_series;
 
 use super::report::{READ_ONLY, ReplicaReport, ServerFacts, ServerReport};
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::histogram::{Histogram, Summary};
 use corral_net::tls::date;
 use corral_proto::ServerId;
-use course::Course;
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use time_series::TimeSeries;
 
 /// How often [`Readings::sample`] is to be called.
 pub const SAMPLE_EVERY: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ pub struct Readings {
     newer: Option<Reading>,
     /// Those of the last page that had any.
     last_writes: Option<StageTimes>,
-    course: Course,
+    time_series: TimeSeries,
 }
 
 /// The times of writes in each stage.
@@ -96,7 +96,7 @@ impl Reading {
 impl Readings {
     /// Notes how the server does, for the lines of the last hour.
     pub fn sample(&mut self, report: &ServerReport) {
-        self.course.add(report);
+        self.time_series.add(report);
     }
 
     /// The reading to compare `now` with. `None` if there is no recent one.
@@ -217,7 +217,7 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
         Some(_) => format!("in the last {}", duration(window_ms.div_ceil(1000))),
         None => "since startup".to_owned(),
     };
-    let quiet_ms = now.at_ms - readings.course.quiet_since(now.at_ms - window_ms);
+    let quiet_ms = now.at_ms - readings.time_series.quiet_since(now.at_ms - window_ms);
     let snapshot = report.storage.newest_snapshot;
     let client_address = facts.client_address.map(|address| address.to_string()).unwrap_or_default();
     html! {
@@ -233,7 +233,7 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
             (figure("connections", &short(report.conn_count() as f64)))
             (figure("nodes", &short(replica.nodes as f64)))
         }
-        (chart::last_hour(&readings.course, report))
+        (chart::last_hour(&readings.time_series, report))
         section aria-labelledby="stages" {
             h2 id="stages" { "Write latency by stage" }
             @match readings.last_writes {
@@ -453,8 +453,8 @@ mod tests {
         assert_eq!(warned(-1), ["The certificate for clients has expired."]);
         let certificate = CertificateReport { not_after: 86_401, ..CertificateReport::default() };
         let report = ServerReport { peer_certificate: Some(certificate), ..ServerReport::default() };
-        let said = warnings(&ServerFacts::default(), &report);
-        assert_eq!(said, ["The certificate for other servers expires in 1 days."]);
+        let reported = warnings(&ServerFacts::default(), &report);
+        assert_eq!(reported, ["The certificate for other servers expires in 1 days."]);
     }
 
     /// Regression test: the table was gone two seconds after the last write.
@@ -504,7 +504,7 @@ mod tests {
         let members =
             Members { me: ServerId(1), all: (1..=5).map(member).collect(), ensemble, config_text: String::new() };
         let facts = ServerFacts { members: Some(members), ..ServerFacts::default() };
-        let said = |following: &[i64]| {
+        let warning_for = |following: &[i64]| {
             let learner = |id: &i64| LearnerReport {
                 sid: ServerId(*id),
                 remote: ([127, 0, 0, 1], 1).into(),
@@ -516,9 +516,9 @@ mod tests {
             let learners = following.iter().map(learner).collect();
             missing_voters(&facts, &ReplicaReport { learners, ..ReplicaReport::default() })
         };
-        assert_eq!(said(&[2, 3, 4]), None);
-        assert_eq!(said(&[2, 4]).as_deref(), Some("Server 3 is not following."));
-        assert_eq!(said(&[]).as_deref(), Some("Servers 2, 3 and 4 are not following."));
+        assert_eq!(warning_for(&[2, 3, 4]), None);
+        assert_eq!(warning_for(&[2, 4]).as_deref(), Some("Server 3 is not following."));
+        assert_eq!(warning_for(&[]).as_deref(), Some("Servers 2, 3 and 4 are not following."));
     }
 
     #[test]

@@ -231,14 +231,14 @@ impl Watches {
         self.recursive = self.recursive + recursive(after) - recursive(before);
     }
 
-    /// The number of places for watches. A watch keeps its place.
-    pub fn places(&self) -> usize {
+    /// The number of slots for watches. A watch keeps its slot.
+    pub fn slots(&self) -> usize {
         self.watchers.capacity()
     }
 
-    /// The watches for changes of data at these places.
-    pub fn of_data(&self, places: Range<usize>) -> impl Iterator<Item = DataWatch<'_>> {
-        let watchers = places.filter_map(|place| self.watchers.get(place));
+    /// The watches for changes of data in these slots.
+    pub fn of_data(&self, slots: Range<usize>) -> impl Iterator<Item = DataWatch<'_>> {
+        let watchers = slots.filter_map(|slot| self.watchers.get(slot));
         watchers
             .filter(|watcher| watcher.kind == WatchKind::Data)
             .map(|watcher| DataWatch { slot: watcher.slot, path: &self.watched[watcher.watched as usize].path })
@@ -247,7 +247,7 @@ impl Watches {
     /// Returns the connections that get an event for `change`, in the order of their registration. Removes
     /// the watches that fire once.
     pub fn fire(&mut self, change: &Change) -> SmallVec<[u32; 2]> {
-        let mut told = SmallVec::new();
+        let mut notified = SmallVec::new();
         let kinds: &[WatchKind] = match change.kind {
             EventType::NodeCreated | EventType::NodeDataChanged => &[WatchKind::Data],
             EventType::NodeChildrenChanged => &[WatchKind::Child],
@@ -257,19 +257,19 @@ impl Watches {
             let watchers = self.use_up(*kind, &change.path);
             // One kind names each connection only once, so only the second kind needs this check.
             match nth {
-                0 => told = watchers,
-                _ => add_new(&mut told, &watchers),
+                0 => notified = watchers,
+                _ => add_new(&mut notified, &watchers),
             }
             let stays = mutation::is_on(Mutation::RecursiveWatchesStayAtTheTop);
             if *kind == WatchKind::Data && self.recursive > 0 && !stays {
-                self.above(&change.path, &mut told);
+                self.above(&change.path, &mut notified);
             }
         }
-        told
+        notified
     }
 
     /// Adds the connections with a recursive watch on an ancestor of `path`.
-    fn above(&self, path: &str, told: &mut SmallVec<[u32; 2]>) {
+    fn above(&self, path: &str, notified: &mut SmallVec<[u32; 2]>) {
         let mut at = path;
         while let Some((parent, _)) = path::split(at).filter(|(_, name)| !name.is_empty()) {
             let found = if parent.len() > self.longest_recursive { None } else { self.find(parent) };
@@ -277,7 +277,7 @@ impl Watches {
             let recursive = all.filter(|(_, watcher)| watcher.modes & WatchMode::Recursive as u8 != 0);
             let mut slots: SmallVec<[u32; 2]> = recursive.map(|(_, watcher)| watcher.slot).collect();
             slots.reverse();
-            add_new(told, &slots);
+            add_new(notified, &slots);
             at = parent;
         }
     }
@@ -399,18 +399,18 @@ impl Watches {
 }
 
 /// Adds the slots that are not in the list yet.
-fn add_new(told: &mut SmallVec<[u32; 2]>, slots: &[u32]) {
+fn add_new(notified: &mut SmallVec<[u32; 2]>, slots: &[u32]) {
     // A search in a short list is faster than a set.
-    if told.len().saturating_mul(slots.len()) < 1000 {
+    if notified.len().saturating_mul(slots.len()) < 1000 {
         slots.iter().for_each(|slot| {
-            if !told.contains(slot) {
-                told.push(*slot)
+            if !notified.contains(slot) {
+                notified.push(*slot)
             }
         });
         return;
     }
-    let mut known: BTreeSet<u32> = told.iter().copied().collect();
-    told.extend(slots.iter().copied().filter(|slot| known.insert(*slot)));
+    let mut known: BTreeSet<u32> = notified.iter().copied().collect();
+    notified.extend(slots.iter().copied().filter(|slot| known.insert(*slot)));
 }
 
 #[cfg(test)]

@@ -30,9 +30,9 @@ impl EffectiveSettings {
             let Some(known) = keys::find(&key) else {
                 return Err(ConfigError::UnknownKey { origin, nearest: keys::nearest(&key), key });
             };
-            let is_place = matches!(known.kind, Kind::Path | Kind::Host);
+            let is_path_or_host = matches!(known.kind, Kind::Path | Kind::Host);
             // Nobody has such a directory or host.
-            let quoted = (is_place && setting.value.starts_with(QUOTES)).then_some("is invalid");
+            let quoted = (is_path_or_host && setting.value.starts_with(QUOTES)).then_some("is invalid");
             if let Some(wrong) = known.kind.wrong(&setting.value).or(quoted) {
                 return Err(bad(setting, format!("{:?} {wrong}", setting.value), &known.kind.to_string()));
             }
@@ -44,7 +44,7 @@ impl EffectiveSettings {
                     setting.origin, setting.value
                 ));
             }
-            if has_comment(&setting.value) && is_place {
+            if has_comment(&setting.value) && is_path_or_host {
                 let (origin, value) = (&setting.origin, &setting.value);
                 warnings.push(format!("{origin}: {key}: {value:?} is read as a single value; {COMMENTS}"));
             }

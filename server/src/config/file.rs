@@ -48,7 +48,7 @@ impl fmt::Display for Origin {
         match self {
             Origin::File { path, line } => write!(f, "{}:{line}", one_line(&path.to_string_lossy())),
             Origin::CommandLine => f.write_str("-o"),
-            Origin::Java(place) => f.write_str(&one_line(place)),
+            Origin::Java(location) => f.write_str(&one_line(location)),
         }
     }
 }

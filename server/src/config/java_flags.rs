@@ -99,7 +99,7 @@ impl JavaFlags {
         if let Some(dir) = dir {
             shell.set(DIR, &dir.to_string_lossy());
             for script in SCRIPTS {
-                shell.source(&dir.join(script), true).map_err(|(place, why)| error(&place, why))?;
+                shell.source(&dir.join(script), true).map_err(|(location, why)| error(&location, why))?;
             }
         }
         let mut flags = JavaFlags::default();
@@ -124,11 +124,11 @@ impl JavaFlags {
     fn judge(&mut self, side: Side, doubt: &Doubt) -> Result<(), ConfigError> {
         let advice = "the script is not executed, so write plain NAME=\"…\" lines, and full paths";
         match doubt {
-            Doubt::Command(place, text) => side.mentioned(text).map_or(Ok(()), |name| {
-                Err(error(place, format!("{name} is set in a line that is not understood; {advice}")))
+            Doubt::Command(location, text) => side.mentioned(text).map_or(Ok(()), |name| {
+                Err(error(location, format!("{name} is set in a line that is not understood; {advice}")))
             }),
-            Doubt::Opaque(place) => {
-                self.warnings.push(format!("{place}: any flags that this line sets are ignored; {advice}"));
+            Doubt::Opaque(location) => {
+                self.warnings.push(format!("{location}: any flags that this line sets are ignored; {advice}"));
                 Ok(())
             }
         }
@@ -138,7 +138,7 @@ impl JavaFlags {
     fn take(
         &mut self,
         side: Side,
-        Word { text, place, doubt }: Word,
+        Word { text, location, doubt }: Word,
         environment: &Environment,
     ) -> Result<(), ConfigError> {
         let word =
@@ -146,20 +146,20 @@ impl JavaFlags {
         let Some(flag) = word.strip_prefix("-D") else {
             if PREFIXES.iter().any(|it| word.starts_with(it)) || word.contains("Dzookeeper.") || word.contains(JAAS) {
                 return Err(error(
-                    &place,
+                    &location,
                     "a property does not begin with -D, or lacks a space before it; correct it".into(),
                 ));
             }
             if word.starts_with([OUTPUT, '@']) || word.starts_with("-XX:VMOptionsFile") {
                 self.warnings
-                    .push(format!("{place}: flags from a command or another file are not read; write them here"));
+                    .push(format!("{location}: flags from a command or another file are not read; write them here"));
             }
             return Ok(());
         };
         let (key, (_, value)) = (name_in(flag), flag.split_once('=').unwrap_or_default());
-        self.warnings.extend(java_only(key, value, environment).map(|why| format!("{place}: {key} {why}")));
+        self.warnings.extend(java_only(key, value, environment).map(|why| format!("{location}: {key} {why}")));
         if let Some(name) = side.mentioned(value) {
-            return Err(error(&place, format!("{name} is a part of the value of {key}; put a space before it")));
+            return Err(error(&location, format!("{name} is a part of the value of {key}; put a space before it")));
         }
         let is_whole = matches!(flag[key.len()..].chars().next(), None | Some('='));
         match (doubt, side.mentioned(word)) {
@@ -169,17 +169,17 @@ impl JavaFlags {
                 return Err(error(&doubt, format!("{name} {why}")));
             }
             (None, Some(name)) if !is_whole => {
-                return Err(error(&place, format!("{name} is not followed by =; correct it")));
+                return Err(error(&location, format!("{name} is not followed by =; correct it")));
             }
             (Some(_), None) if flag.starts_with([UNKNOWN, OUTPUT]) => {
                 self.warnings
-                    .push(format!("{place}: ignoring a property whose name cannot be determined; spell it out"));
+                    .push(format!("{location}: ignoring a property whose name cannot be determined; spell it out"));
             }
             (None, _) if is_whole => {
                 self.properties.push(Setting {
                     key: key.into(),
                     value: value.into(),
-                    origin: Origin::Java(place.to_string()),
+                    origin: Origin::Java(location.to_string()),
                 });
             }
             _ => {}
@@ -190,12 +190,12 @@ impl JavaFlags {
     /// Warns of properties that reach neither side: their variable is overwritten, or is not passed on.
     fn find_strays(&mut self, side: Side, shell: &Shell<'_>, passed: &[&str]) {
         let (own, other) = side.variables();
-        let identify = |word: &Word| Some((side.mentioned(&word.text)?, word.place.clone()));
+        let identify = |word: &Word| Some((side.mentioned(&word.text)?, word.location.clone()));
         let used = passed.iter().chain([&other]).flat_map(|name| shell.get(name).words(false));
         let mut seen: BTreeSet<_> = used.filter_map(|word| identify(&word)).collect();
         for (variable, value) in shell.assigned.iter().filter(|(variable, _)| variable != other) {
             for word in value.words(false) {
-                let Some((name, place)) = identify(&word).filter(|flag| seen.insert(flag.clone())) else { continue };
+                let Some((name, location)) = identify(&word).filter(|flag| seen.insert(flag.clone())) else { continue };
                 let why = match variable.as_str() {
                     variable if passed.contains(&variable) => {
                         format!("a later line replaces {variable}; add ${variable} to that line")
@@ -206,14 +206,14 @@ impl JavaFlags {
                             self.stray_jaas = Some(Setting {
                                 key: name,
                                 value: path.into(),
-                                origin: Origin::Java(place.to_string()),
+                                origin: Origin::Java(location.to_string()),
                             });
                             continue;
                         }
                         _ => format!("ZooKeeper's scripts do not pass {variable} on; use {own}"),
                     },
                 };
-                self.warnings.push(format!("{place}: {name} has no effect: {why}"));
+                self.warnings.push(format!("{location}: {name} has no effect: {why}"));
             }
         }
     }
@@ -236,8 +236,8 @@ fn java_only(key: &str, value: &str, environment: &Environment) -> Option<String
     Some(format!("is for Java only, and has no effect; {advice}"))
 }
 
-fn error(place: &str, why: String) -> ConfigError {
-    ConfigError::Syntax { origin: Origin::Java(place.to_owned()), why }
+fn error(location: &str, why: String) -> ConfigError {
+    ConfigError::Syntax { origin: Origin::Java(location.to_owned()), why }
 }
 
 /// Returns true if a property changes what a server or client of ZooKeeper does.

@@ -58,10 +58,10 @@ fn the_flags_are_those_that_the_shell_would_pass() {
         let flags = JavaFlags::read(Side::Server, Some(Path::new("/conf")), &environment, &read).unwrap();
         let ours: Vec<String> = flags.properties.iter().map(|it| format!("-D{}={}", it.key, it.value)).collect();
         let mut bash = Command::new("/bin/bash");
-        let said =
+        let output =
             bash.env_clear().envs(&environment).args(["-c", &format!("{script}\necho $JVMFLAGS")]).output().unwrap();
-        let said = String::from_utf8(said.stdout).unwrap();
-        let theirs: Vec<&str> = said.split_whitespace().filter(|word| word.starts_with("-D")).collect();
+        let output = String::from_utf8(output.stdout).unwrap();
+        let theirs: Vec<&str> = output.split_whitespace().filter(|word| word.starts_with("-D")).collect();
         assert!(!theirs.is_empty() && ours == theirs, "{script}: {ours:?} {theirs:?}");
     }
 }

@@ -103,11 +103,11 @@ fn read(lines: &str) -> Result<(Config, Vec<String>), String> {
 #[test]
 fn ordinary_files_are_taken_as_apaches_server_takes_them() {
     for (lines, holds, warnings) in TAKEN {
-        let (config, said) = read(lines).unwrap_or_else(|error| panic!("{lines}\n{error}"));
+        let (config, reported) = read(lines).unwrap_or_else(|error| panic!("{lines}\n{error}"));
         assert!(holds(&config), "{lines}");
-        let is_said =
-            said.len() == warnings.len() && said.iter().zip(*warnings).all(|(said, word)| said.contains(word));
-        assert!(is_said, "{lines}\n{said:?}");
+        let is_reported = reported.len() == warnings.len()
+            && reported.iter().zip(*warnings).all(|(reported, word)| reported.contains(word));
+        assert!(is_reported, "{lines}\n{reported:?}");
     }
 }
 

@@ -610,8 +610,11 @@ clientPort=2181
                 "zoo.cfg:3: tickTime: \"2000 # ms\" is not a whole number ({hint}); allowed: a whole number from 1 to 107374182"
             ),
         );
-        let said = warnings("dataLogDir=/data # our data");
-        assert_eq!(said, [format!("zoo.cfg:3: dataLogDir: \"/data # our data\" is read as a single value; {hint}")]);
+        let reported = warnings("dataLogDir=/data # our data");
+        assert_eq!(
+            reported,
+            [format!("zoo.cfg:3: dataLogDir: \"/data # our data\" is read as a single value; {hint}")]
+        );
         assert_eq!(warnings("dataLogDir=/data#1"), [""; 0]);
     }
 

@@ -126,12 +126,15 @@ mod tests {
             "zookeeper.superUser=ann sasl.jaasFile=/j",
             "ssl.quorum.crl.location=/c admin.forceHttps=true STORES",
         ] {
-            let (key, said) = (settings.split('=').next().unwrap(), warnings(settings));
-            assert!(matches!(&said[..], [only] if only.starts_with(&format!("-o: {key} "))), "{settings}: {said:?}");
+            let (key, reported) = (settings.split('=').next().unwrap(), warnings(settings));
+            assert!(
+                matches!(&reported[..], [only] if only.starts_with(&format!("-o: {key} "))),
+                "{settings}: {reported:?}"
+            );
         }
         let settings = ["secureClientPort=2", "ssl.keyStore.location=/k", "ssl.clientAuth=none"].map(str::to_owned);
-        let (_, said) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
-        assert!(said[0].contains("does not close the plain port 2181"), "{said:?}");
+        let (_, reported) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+        assert!(reported[0].contains("does not close the plain port 2181"), "{reported:?}");
     }
 
     #[test]

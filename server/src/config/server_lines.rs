@@ -62,7 +62,7 @@ fn version(given: &EffectiveSettings) -> i64 {
 
 /// A server's line: `host:quorumPort:electionPort[:role][;[clientHost:]clientPort[;[clientHost:]port]]`. The last port is
 /// for clients with TLS.
-pub(super) struct Member<'a> {
+pub(super) struct ServerLine<'a> {
     /// The server id.
     pub(super) id: ServerId,
     pub(super) setting: &'a Setting,
@@ -76,13 +76,13 @@ pub(super) struct Member<'a> {
 }
 
 /// All listed servers, ordered by server id.
-pub(super) fn listed(given: &EffectiveSettings) -> Result<Vec<Member<'_>>, ConfigError> {
-    let mut listed: Vec<Member<'_>> = given.family("server.").map(member).collect::<Result<_, _>>()?;
+pub(super) fn listed(given: &EffectiveSettings) -> Result<Vec<ServerLine<'_>>, ConfigError> {
+    let mut listed: Vec<ServerLine<'_>> = given.family("server.").map(member).collect::<Result<_, _>>()?;
     listed.sort_by_key(|member| member.id);
     Ok(listed)
 }
 
-fn member(setting: &Setting) -> Result<Member<'_>, ConfigError> {
+fn member(setting: &Setting) -> Result<ServerLine<'_>, ConfigError> {
     let Some(id) = server_id(&setting.key["server.".len()..]) else {
         return Err(bad(setting, "is not a server number".into(), "server. and a whole number of at least 0"));
     };
@@ -108,7 +108,7 @@ fn member(setting: &Setting) -> Result<Member<'_>, ConfigError> {
         (Some(mut addresses), _) => {
             let has_more = addresses.len() > 1;
             let (client, secure) = (client.flatten(), tls.flatten());
-            Ok(Member { id, setting, address: addresses.swap_remove(0), has_more, client, secure })
+            Ok(ServerLine { id, setting, address: addresses.swap_remove(0), has_more, client, secure })
         }
     }
 }
@@ -135,7 +135,7 @@ fn address(text: &str) -> Option<MemberAddress> {
 }
 
 /// The server id in `myid`. `None` if the file does not exist, which is valid for a standalone server.
-fn my_id(path: &Path, text: io::Result<String>, listed: &[Member<'_>]) -> Result<Option<ServerId>, ConfigError> {
+fn my_id(path: &Path, text: io::Result<String>, listed: &[ServerLine<'_>]) -> Result<Option<ServerId>, ConfigError> {
     let text = match text {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -156,7 +156,7 @@ fn my_id(path: &Path, text: io::Result<String>, listed: &[Member<'_>]) -> Result
 /// `read` reads `<dataDir>/myid`.
 pub(super) fn members(
     given: &EffectiveSettings,
-    listed: &[Member<'_>],
+    listed: &[ServerLine<'_>],
     data_dir: &Path,
     read: impl Fn(&Path) -> io::Result<String>,
     warnings: &mut Vec<String>,
@@ -190,7 +190,7 @@ pub(super) fn members(
         return Err(ConfigError::BadValue { origin, key: "myid".into(), wrong, allowed: numbers.join(", ") });
     };
     for member in listed {
-        let twice = |other: &&Member<'_>| other.id < member.id && other.address.collides_with(&member.address);
+        let twice = |other: &&ServerLine<'_>| other.id < member.id && other.address.collides_with(&member.address);
         if let Some(other) = listed.iter().find(twice) {
             let wrong = format!("{:?} has the same host and port as server.{}", member.setting.value, other.id);
             return Err(bad(member.setting, wrong, "different ports for servers on the same host"));
@@ -226,7 +226,7 @@ pub(super) fn members(
         let wrong = "a weight counts only in a group, and there is none".to_owned();
         return Err(bad(setting, wrong, "lines group.G=server:server… with all participants, or no weights"));
     }
-    let voter = |member: &Member<'_>| {
+    let voter = |member: &ServerLine<'_>| {
         let weight = weights.get(&member.id).copied().unwrap_or(1);
         (member.id, Voter { weight, group: groups.get(&member.id).copied() })
     };
@@ -242,7 +242,7 @@ pub(super) fn members(
 }
 
 /// The group of each server, from the lines `group.G=1:2:3`. Empty if there are no groups.
-fn groups(given: &EffectiveSettings, listed: &[Member<'_>]) -> Result<BTreeMap<ServerId, u32>, ConfigError> {
+fn groups(given: &EffectiveSettings, listed: &[ServerLine<'_>]) -> Result<BTreeMap<ServerId, u32>, ConfigError> {
     let mut groups = BTreeMap::new();
     for setting in given.family("group.") {
         let allowed = "group.G=server:server…, each server in one group";
@@ -260,7 +260,7 @@ fn groups(given: &EffectiveSettings, listed: &[Member<'_>]) -> Result<BTreeMap<S
     Ok(groups)
 }
 
-fn weights(given: &EffectiveSettings, listed: &[Member<'_>]) -> Result<BTreeMap<ServerId, u32>, ConfigError> {
+fn weights(given: &EffectiveSettings, listed: &[ServerLine<'_>]) -> Result<BTreeMap<ServerId, u32>, ConfigError> {
     let weight = |setting: &Setting| {
         let allowed = "weight.N=a whole number, of a server N that is listed";
         let id = server_id(&setting.key["weight.".len()..]);
@@ -275,10 +275,12 @@ fn weights(given: &EffectiveSettings, listed: &[Member<'_>]) -> Result<BTreeMap<
 
 /// The ensemble as text, as members send it to each other and clients read it (Apache's `QuorumVerifier.toString`).
 /// Curator's clients learn all addresses from it.
-fn text(listed: &[Member<'_>], given: &EffectiveSettings) -> String {
+fn text(listed: &[ServerLine<'_>], given: &EffectiveSettings) -> String {
     let mut text = String::new();
     let bracketed = |host: &str| if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    for Member { id, address: MemberAddress { host, quorum_port, election_port, is_observer }, client, .. } in listed {
+    for ServerLine { id, address: MemberAddress { host, quorum_port, election_port, is_observer }, client, .. } in
+        listed
+    {
         let role = if *is_observer { "observer" } else { "participant" };
         let client = client.as_ref().map_or(String::new(), |(host, port)| {
             format!(";{}:{port}", bracketed(host.as_deref().unwrap_or("0.0.0.0")))
@@ -314,7 +316,7 @@ pub(super) fn strip_brackets(host: &str) -> Option<String> {
 pub(super) fn client(
     given: &EffectiveSettings,
     file: Option<&Path>,
-    member: Option<&Member<'_>>,
+    member: Option<&ServerLine<'_>>,
     is_secure: bool,
 ) -> Result<(Option<String>, Option<u16>), ConfigError> {
     let port = given.get("clientPort").map(|setting| (setting, given.int::<u16>("clientPort")));

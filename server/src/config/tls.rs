@@ -8,7 +8,7 @@
 use super::ConfigError;
 use super::effective::{EffectiveSettings, bad};
 use super::file::Setting;
-use super::server_lines::{Member, strip_brackets};
+use super::server_lines::{ServerLine, strip_brackets};
 use corral_net::tls::{ClientAuth, Offer, Password, ServerOptions, StoreFile};
 
 /// How many handshakes may be in progress if nothing else is configured. Each takes some 20 kB.
@@ -30,7 +30,7 @@ pub struct TlsConfig {
 /// `mine` is the line of this server, which may have a port for TLS.
 pub(super) fn tls(
     given: &EffectiveSettings,
-    mine: Option<&Member<'_>>,
+    mine: Option<&ServerLine<'_>>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<TlsConfig>, ConfigError> {
     let port = port(given, mine)?;
@@ -80,7 +80,10 @@ pub(super) fn tls(
 }
 
 /// Address and port of the listener for TLS. They may also be in the server's own line.
-fn port(given: &EffectiveSettings, mine: Option<&Member<'_>>) -> Result<Option<(Option<String>, u16)>, ConfigError> {
+fn port(
+    given: &EffectiveSettings,
+    mine: Option<&ServerLine<'_>>,
+) -> Result<Option<(Option<String>, u16)>, ConfigError> {
     let address = match given.get("secureClientPortAddress") {
         Some(setting) => match strip_brackets(&setting.value) {
             Some(host) => Some((setting, host)),
@@ -287,14 +290,15 @@ mod tests {
 
     #[test]
     fn versions_and_suites_that_do_not_exist_here_are_left_out() {
-        let said = |text: &str| with(&format!("secureClientPort=1\n{STORES}\n{text}")).map(|(_, warnings)| warnings);
-        assert_eq!(said("ssl.protocol=TLS\nssl.enabledProtocols=TLSv1.2,TLSv1.3"), Ok(vec![]));
+        let warnings_for =
+            |text: &str| with(&format!("secureClientPort=1\n{STORES}\n{text}")).map(|(_, warnings)| warnings);
+        assert_eq!(warnings_for("ssl.protocol=TLS\nssl.enabledProtocols=TLSv1.2,TLSv1.3"), Ok(vec![]));
         let left_out = "ssl.enabledProtocols: not supported, ignored: TLSv1.1";
-        assert_eq!(said("ssl.enabledProtocols=TLSv1.1,TLSv1.2"), Ok(vec![left_out.into()]));
-        let error = said("ssl.protocol=TLSv1.1").unwrap_err();
+        assert_eq!(warnings_for("ssl.enabledProtocols=TLSv1.1,TLSv1.2"), Ok(vec![left_out.into()]));
+        let error = warnings_for("ssl.protocol=TLSv1.1").unwrap_err();
         let expected = "\"TLSv1.1\" contains nothing that this server supports; allowed: TLSv1.3, TLSv1.2";
         assert_eq!(error, format!("zoo.cfg:5: ssl.protocol: {expected}"));
-        let error = said("ssl.protocol=TLSv1.2\nssl.ciphersuites=TLS_AES_128_GCM_SHA256").unwrap_err();
+        let error = warnings_for("ssl.protocol=TLSv1.2\nssl.ciphersuites=TLS_AES_128_GCM_SHA256").unwrap_err();
         assert!(
             error.starts_with("zoo.cfg:6: ssl.ciphersuites: \"TLS_AES_128_GCM_SHA256\" contains nothing"),
             "{error}"

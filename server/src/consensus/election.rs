@@ -133,7 +133,7 @@ impl ReceivedVote {
 pub struct Election {
     me: ServerId,
     ensemble: Arc<Ensemble>,
-    patience: ElectionTimeouts,
+    timeouts: ElectionTimeouts,
     state: PeerState,
     round: i64,
     /// The vote for this member itself, with which a candidate starts a round.
@@ -155,7 +155,7 @@ pub struct Election {
     /// See [`Election::may_count`].
     may_count: bool,
     /// The voters that were heard since this member began to look for a leader.
-    heard: BTreeSet<ServerId>,
+    seen_voters: BTreeSet<ServerId>,
     /// The voters whose process has ended since this member began to look for a leader.
     gone: BTreeSet<ServerId>,
     answered: BTreeMap<ServerId, (Duration, Notification<'static>)>,
@@ -163,11 +163,11 @@ pub struct Election {
 
 impl Election {
     /// A member that has not started an election yet.
-    pub fn new(me: ServerId, ensemble: Arc<Ensemble>, patience: ElectionTimeouts) -> Election {
+    pub fn new(me: ServerId, ensemble: Arc<Ensemble>, timeouts: ElectionTimeouts) -> Election {
         Election {
             me,
             ensemble,
-            patience,
+            timeouts,
             state: PeerState::Looking,
             round: 0,
             own: Vote::NONE,
@@ -175,13 +175,13 @@ impl Election {
             vote: Vote::NONE,
             ballots: BTreeMap::new(),
             settled: BTreeMap::new(),
-            repeat: patience.repeat_min,
+            repeat: timeouts.repeat_min,
             repeat_at: Duration::MAX,
             finish_at: None,
             is_declared_new: false,
             is_held_back: false,
             may_count: true,
-            heard: BTreeSet::new(),
+            seen_voters: BTreeSet::new(),
             gone: BTreeSet::new(),
             answered: BTreeMap::new(),
         }
@@ -192,7 +192,7 @@ impl Election {
         self.is_declared_new = true;
     }
 
-    /// Sets whether this member may be elected, from its next [`Election::look`] on.
+    /// Sets whether this member may be elected, from its next [`Election::start`] on.
     pub fn set_candidate(&mut self, is_candidate: bool) {
         self.is_candidate = is_candidate;
     }
@@ -211,14 +211,14 @@ impl Election {
 
     /// Returns true if all other voters took part in the last election.
     pub fn was_complete(&self) -> bool {
-        self.ensemble.voters().all(|voter| voter == self.me || self.heard.contains(&voter))
+        self.ensemble.voters().all(|voter| voter == self.me || self.seen_voters.contains(&voter))
     }
 
     /// Returns true for a voter that could lead, unless it has said in this round that it has no newer history than the
     /// one that this member votes for.
     fn may_have_more(&self, voter: ServerId) -> bool {
-        let said = self.ballots.get(&voter);
-        self.ensemble.may_lead(voter) && !said.is_some_and(|ballot| ballot.has_no_more_than(self.vote))
+        let received = self.ballots.get(&voter);
+        self.ensemble.may_lead(voter) && !received.is_some_and(|ballot| ballot.has_no_more_than(self.vote))
     }
 
     /// Returns true if the leader in `vote` has everything that this member can have acknowledged.
@@ -236,8 +236,8 @@ impl Election {
 
     /// Returns true if `voter` has said that its history is not newer than the one in `vote`.
     fn has_no_more(&self, voter: ServerId, vote: Vote) -> bool {
-        let mut said = [&self.ballots, &self.settled].into_iter().filter_map(|ballots| ballots.get(&voter));
-        voter == self.me || said.any(|ballot| ballot.has_no_more_than(vote))
+        let mut received = [&self.ballots, &self.settled].into_iter().filter_map(|ballots| ballots.get(&voter));
+        voter == self.me || received.any(|ballot| ballot.has_no_more_than(vote))
     }
 
     /// Returns true unless the winner is a newcomer, and another member may have the data. A newcomer may have a part of
@@ -268,7 +268,7 @@ impl Election {
 
     /// Starts a new round. `last` is the newest transaction in this member's log. `epoch` is the epoch of its
     /// history.
-    pub fn look(&mut self, now: Duration, last: Zxid, epoch: i64, out: &mut Outbox) {
+    pub fn start(&mut self, now: Duration, last: Zxid, epoch: i64, out: &mut Outbox) {
         self.state = PeerState::Looking;
         self.round += 1;
         self.own = match self.ensemble.is_voter(self.me) {
@@ -276,14 +276,14 @@ impl Election {
             false => Vote::NONE,
         };
         self.settled.clear();
-        self.heard.clear();
+        self.seen_voters.clear();
         self.gone.clear();
         self.begin();
         // A sole voter is a quorum, and no notification arrives that would end its election.
         let is_decided = !self.is_lost() && self.agree(&self.ballots, &self.ballot());
-        self.finish_at = is_decided.then(|| now + self.patience.finish);
-        self.repeat = self.patience.repeat_min;
-        self.say(now, out);
+        self.finish_at = is_decided.then(|| now + self.timeouts.finish);
+        self.repeat = self.timeouts.repeat_min;
+        self.broadcast_and_rearm(now, out);
     }
 
     /// The elected leader has established `epoch`. Notifications carry this epoch from now on.
@@ -293,23 +293,23 @@ impl Election {
     }
 
     /// Handles a notification from another member. Returns the result if this ends the election.
-    pub fn hear(
+    pub fn on_notification(
         &mut self,
         now: Duration,
         from: ServerId,
-        said: &Notification<'_>,
+        notification: &Notification<'_>,
         out: &mut Outbox,
     ) -> Option<Elected> {
-        let is_looking = said.state == PeerState::Looking;
-        let is_behind = is_looking && said.round < self.round;
+        let is_looking = notification.state == PeerState::Looking;
+        let is_behind = is_looking && notification.round < self.round;
         if !self.ensemble.is_voter(from) || (self.state != PeerState::Looking && is_looking) || is_behind {
             self.answer(now, from, out);
         }
-        let counts = self.ensemble.is_voter(from) && self.ensemble.is_voter(said.vote.leader);
+        let counts = self.ensemble.is_voter(from) && self.ensemble.is_voter(notification.vote.leader);
         if self.state != PeerState::Looking || !counts || from == self.me {
             return None;
         }
-        self.heard.insert(from);
+        self.seen_voters.insert(from);
         self.gone.remove(&from);
         if is_looking && !self.ensemble.is_voter(self.me) {
             // The voters tell an observer their result only when it asks.
@@ -318,8 +318,13 @@ impl Election {
         // Only the newest word of a member counts.
         let older = if is_looking { &mut self.settled } else { &mut self.ballots };
         older.remove(&from);
-        let ballot = ReceivedVote { state: said.state, vote: said.vote, round: said.round, version: said.version };
-        match said.state {
+        let ballot = ReceivedVote {
+            state: notification.state,
+            vote: notification.vote,
+            round: notification.round,
+            version: notification.version,
+        };
+        match notification.state {
             PeerState::Looking if is_behind => None,
             PeerState::Looking => {
                 self.compare(now, from, ballot, out);
@@ -344,7 +349,7 @@ impl Election {
         let agrees = |voter| self.ballots.get(&voter).is_some_and(|ballot| ballot.agrees_with(&mine));
         match self.ensemble.voters().all(|voter| agrees(voter) || self.gone.contains(&voter)) {
             true => Duration::ZERO,
-            false => self.patience.finish,
+            false => self.timeouts.finish,
         }
     }
 
@@ -363,8 +368,8 @@ impl Election {
             self.ask_again_soon(now);
         }
         if self.repeat_at <= now {
-            self.repeat = (self.repeat * 2).min(self.patience.repeat_max);
-            self.say(now, out);
+            self.repeat = (self.repeat * 2).min(self.timeouts.repeat_max);
+            self.broadcast_and_rearm(now, out);
         }
         None
     }
@@ -403,7 +408,7 @@ impl Election {
             self.cast(ballot.vote);
         }
         if (self.round, self.vote) != before {
-            self.say(now, out);
+            self.broadcast_and_rearm(now, out);
         } else if ballot.vote != self.vote {
             // It may have heard this member's vote while it still had a leader. Otherwise it would wait until the vote is
             // repeated.
@@ -422,7 +427,7 @@ impl Election {
 
     /// Others may elect a leader soon. They tell only members that ask.
     fn ask_again_soon(&mut self, now: Duration) {
-        self.repeat = self.patience.repeat_min;
+        self.repeat = self.timeouts.repeat_min;
         self.repeat_at = self.repeat_at.min(now + self.repeat);
     }
 
@@ -487,7 +492,7 @@ impl Election {
         self.is_held_back = false;
         self.ballots.clear();
         self.settled.clear();
-        self.tell_all(out);
+        self.broadcast(out);
         Elected { state: self.state, vote }
     }
 
@@ -495,20 +500,20 @@ impl Election {
         Notification { state: self.state, vote: self.vote, round: self.round, version: VERSION, config: None }
     }
 
-    fn say(&mut self, now: Duration, out: &mut Outbox) {
+    fn broadcast_and_rearm(&mut self, now: Duration, out: &mut Outbox) {
         self.repeat_at = now + self.repeat;
-        self.tell_all(out);
+        self.broadcast(out);
     }
 
-    fn tell_all(&self, out: &mut Outbox) {
+    fn broadcast(&self, out: &mut Outbox) {
         let voters = self.ensemble.voters().filter(|voter| *voter != self.me);
         out.extend(voters.map(|voter| (voter, self.notification())));
     }
 
     fn answer(&mut self, now: Duration, to: ServerId, out: &mut Outbox) {
         let answer = self.notification();
-        let is_told = |(at, before): &(Duration, Notification<'_>)| *before == answer && now < *at + ANSWER_AGAIN;
-        if !self.answered.get(&to).is_some_and(is_told) {
+        let is_duplicate = |(at, before): &(Duration, Notification<'_>)| *before == answer && now < *at + ANSWER_AGAIN;
+        if !self.answered.get(&to).is_some_and(is_duplicate) {
             self.answered.insert(to, (now, answer));
             out.push((to, answer));
         }

@@ -17,7 +17,7 @@ fn vote(leader: i64, zxid: i64, epoch: i64) -> Vote {
     Vote { leader: ServerId(leader), zxid: Zxid(zxid), epoch }
 }
 
-fn says(state: PeerState, vote: Vote, round: i64) -> Notification<'static> {
+fn notification(state: PeerState, vote: Vote, round: i64) -> Notification<'static> {
     Notification { state, vote, round, version: VERSION, config: None }
 }
 
@@ -25,16 +25,16 @@ fn says(state: PeerState, vote: Vote, round: i64) -> Notification<'static> {
 fn looking() -> Election {
     let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     let mut out = vec![];
-    election.look(NOW, Zxid(10), 1, &mut out);
-    let told: Vec<_> = out.iter().map(|(to, said)| (to.0, said.vote, said.round)).collect();
-    assert_eq!(told, [(2, vote(1, 10, 1), 1), (3, vote(1, 10, 1), 1)]);
+    election.start(NOW, Zxid(10), 1, &mut out);
+    let sent: Vec<_> = out.iter().map(|(to, message)| (to.0, message.vote, message.round)).collect();
+    assert_eq!(sent, [(2, vote(1, 10, 1), 1), (3, vote(1, 10, 1), 1)]);
     election
 }
 
-fn hear(election: &mut Election, from: i64, said: Notification<'_>) -> (Option<Elected>, Vec<(i64, Vote)>) {
+fn deliver(election: &mut Election, from: i64, message: Notification<'_>) -> (Option<Elected>, Vec<(i64, Vote)>) {
     let mut out = vec![];
-    let ended = election.hear(NOW, ServerId(from), &said, &mut out);
-    (ended, out.iter().map(|(to, said)| (to.0, said.vote)).collect())
+    let ended = election.on_notification(NOW, ServerId(from), &message, &mut out);
+    (ended, out.iter().map(|(to, message)| (to.0, message.vote)).collect())
 }
 
 use PeerState::{Following, Leading, Looking, Observing};
@@ -43,13 +43,13 @@ use PeerState::{Following, Leading, Looking, Observing};
 fn a_member_that_is_no_candidate_supports_only_a_history_as_new_as_its_own() {
     let mut election = Election::new(ServerId(3), ensemble(3), ElectionTimeouts::default());
     election.set_candidate(false);
-    election.look(NOW, Zxid(10), 1, &mut vec![]);
+    election.start(NOW, Zxid(10), 1, &mut vec![]);
     assert!(election.vote() < vote(1, 0, 0), "nobody adopts its placeholder");
     for unfit in [vote(1, 9, 1), vote(3, 10, 1)] {
-        hear(&mut election, 1, says(Looking, unfit, 1));
+        deliver(&mut election, 1, notification(Looking, unfit, 1));
         assert_eq!(election.tick(NOW * 2, &mut vec![]), None);
     }
-    hear(&mut election, 2, says(Looking, vote(2, 10, 1), 1));
+    deliver(&mut election, 2, notification(Looking, vote(2, 10, 1), 1));
     assert_eq!(election.tick(NOW * 2, &mut vec![]), Some(Elected { state: Following, vote: vote(2, 10, 1) }));
 }
 
@@ -57,11 +57,11 @@ fn a_member_that_is_no_candidate_supports_only_a_history_as_new_as_its_own() {
 fn a_better_vote_is_adopted_and_sent_on_and_a_worse_one_is_not() {
     let mut election = looking();
     // The other member may not know this vote yet, but it is told only once.
-    for (worse, told) in [(vote(2, 9, 1), vec![(2, vote(1, 10, 1))]), (vote(3, 99, 0), vec![])] {
-        assert_eq!(hear(&mut election, 2, says(Looking, worse, 1)), (None, told));
+    for (worse, sent) in [(vote(2, 9, 1), vec![(2, vote(1, 10, 1))]), (vote(3, 99, 0), vec![])] {
+        assert_eq!(deliver(&mut election, 2, notification(Looking, worse, 1)), (None, sent));
     }
     for better in [vote(2, 10, 1), vote(2, 11, 1), vote(3, 1, 2)] {
-        assert_eq!(hear(&mut election, 2, says(Looking, better, 1)).1, [(2, better), (3, better)]);
+        assert_eq!(deliver(&mut election, 2, notification(Looking, better, 1)).1, [(2, better), (3, better)]);
         assert_eq!(election.vote(), better);
     }
 }
@@ -69,24 +69,25 @@ fn a_better_vote_is_adopted_and_sent_on_and_a_worse_one_is_not() {
 #[test]
 fn a_quorum_decides_after_a_pause_without_a_better_vote() {
     let mut election = looking();
-    hear(&mut election, 2, says(Looking, vote(2, 10, 1), 1));
+    deliver(&mut election, 2, notification(Looking, vote(2, 10, 1), 1));
     let finish = NOW + ElectionTimeouts::default().finish;
     assert_eq!(election.deadline(), Some(finish));
     assert_eq!(election.tick(finish - Duration::from_millis(1), &mut vec![]), None);
     // The vote of member 3 is better. The wait starts again once another member agrees with it.
-    hear(&mut election, 3, says(Looking, vote(3, 10, 1), 1));
+    deliver(&mut election, 3, notification(Looking, vote(3, 10, 1), 1));
     assert_eq!(election.tick(finish - Duration::from_millis(1), &mut vec![]), None);
     let mut out = vec![];
     let ended = election.tick(finish, &mut out);
     assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 10, 1) }));
     // Otherwise its last vote would still count for others that hear it later.
-    assert_eq!(out, [2, 3].map(|voter| (ServerId(voter), says(Following, vote(3, 10, 1), 1))));
+    assert_eq!(out, [2, 3].map(|voter| (ServerId(voter), notification(Following, vote(3, 10, 1), 1))));
     assert_eq!((election.state(), election.deadline()), (Following, None));
 }
 
 #[test]
 fn a_member_waits_only_for_votes_that_can_still_come() {
-    let agrees = |election: &mut Election, from| drop(hear(election, from, says(Looking, vote(2, 10, 1), 1)));
+    let agrees =
+        |election: &mut Election, from| drop(deliver(election, from, notification(Looking, vote(2, 10, 1), 1)));
     let (three, later) = (ServerId(3), NOW + Duration::from_millis(7));
     let mut all = looking();
     agrees(&mut all, 2);
@@ -100,7 +101,7 @@ fn a_member_waits_only_for_votes_that_can_still_come() {
     assert_eq!([&all, &before, &after].map(Election::deadline), [Some(NOW), Some(NOW), Some(later)]);
     let mut back = looking();
     back.has_gone(NOW, three);
-    hear(&mut back, 3, says(Looking, vote(3, 1, 1), 1));
+    deliver(&mut back, 3, notification(Looking, vote(3, 1, 1), 1));
     agrees(&mut back, 2);
     assert_eq!(back.deadline(), Some(NOW + ElectionTimeouts::default().finish), "it runs again");
 }
@@ -110,7 +111,7 @@ fn a_sole_voter_elects_itself() {
     let voter = (ServerId(1), Voter { weight: 1, group: None });
     let ensemble = Arc::new(Ensemble::new([voter], [ServerId(2)]).unwrap());
     let mut election = Election::new(ServerId(1), ensemble, ElectionTimeouts::default());
-    election.look(NOW, Zxid(5), 1, &mut vec![]);
+    election.start(NOW, Zxid(5), 1, &mut vec![]);
     let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
     assert_eq!(ended, Some(Elected { state: Leading, vote: vote(1, 5, 1) }));
 }
@@ -124,8 +125,8 @@ fn members_without_data_elect_nobody_until_all_voters_take_part() {
         if is_declared_new {
             election.declare_new();
         }
-        election.look(NOW, Zxid::ZERO, 0, &mut vec![]);
-        hear(&mut election, 2, says(Looking, vote(2, 0, 0), 1));
+        election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+        deliver(&mut election, 2, notification(Looking, vote(2, 0, 0), 1));
         let ended = election.tick(NOW + finish, &mut vec![]);
         (election, ended)
     };
@@ -134,17 +135,17 @@ fn members_without_data_elect_nobody_until_all_voters_take_part() {
     assert_eq!((ended, election.missing_voters()), (None, vec![ServerId(3)]));
     // The one that has waited longest must hear soon that another member was declared new and leads.
     assert!(election.deadline() <= Some(NOW + 3 * finish));
-    hear(&mut election, 2, says(Looking, vote(2, 0, 0), 1));
+    deliver(&mut election, 2, notification(Looking, vote(2, 0, 0), 1));
     assert_eq!(election.finish_at, None, "a repeated vote is no news");
-    hear(&mut election, 3, says(Looking, vote(3, 7, 0), 1));
-    hear(&mut election, 2, says(Looking, vote(3, 7, 0), 1));
+    deliver(&mut election, 3, notification(Looking, vote(3, 7, 0), 1));
+    deliver(&mut election, 2, notification(Looking, vote(3, 7, 0), 1));
     let ended = election.tick(NOW + finish, &mut vec![]);
     assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 7, 0) }));
     assert_eq!(election.missing_voters(), []);
 
     let (mut election, _) = empty(false);
-    hear(&mut election, 3, says(Looking, vote(3, 0, 0), 1));
-    hear(&mut election, 2, says(Looking, vote(3, 0, 0), 1));
+    deliver(&mut election, 3, notification(Looking, vote(3, 0, 0), 1));
+    deliver(&mut election, 2, notification(Looking, vote(3, 0, 0), 1));
     let ended = election.tick(NOW + 2 * finish, &mut vec![]);
     assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 0, 0) }), "all three are new");
 }
@@ -157,14 +158,14 @@ fn members_without_data_do_not_elect_each_other_beside_a_leader_with_data() {
         if is_declared_new {
             election.declare_new();
         }
-        election.look(NOW, Zxid::ZERO, 0, &mut vec![]);
-        hear(&mut election, 3, says(Leading, vote(3, 7, 1), round));
-        hear(&mut election, 2, says(Looking, vote(2, 0, 0), 1));
+        election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+        deliver(&mut election, 3, notification(Leading, vote(3, 7, 1), round));
+        deliver(&mut election, 2, notification(Looking, vote(2, 0, 0), 1));
         let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
         assert_eq!((ended, election.missing_voters()), (None, vec![ServerId(3)]));
         // Nobody has followed it, so it looks again.
-        hear(&mut election, 3, says(Looking, vote(3, 7, 1), 5));
-        hear(&mut election, 2, says(Looking, vote(3, 7, 1), 5));
+        deliver(&mut election, 3, notification(Looking, vote(3, 7, 1), 5));
+        deliver(&mut election, 2, notification(Looking, vote(3, 7, 1), 5));
         let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
         assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 7, 1) }));
     }
@@ -176,9 +177,9 @@ fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing()
     let finish = ElectionTimeouts::default().finish;
     let elect = |found: Vote, third: Option<Vote>| {
         let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
-        election.look(NOW, Zxid::ZERO, 0, &mut vec![]);
-        third.into_iter().for_each(|vote| _ = hear(&mut election, 3, says(Looking, vote, 1)));
-        hear(&mut election, 2, says(Looking, found, 1));
+        election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+        third.into_iter().for_each(|vote| _ = deliver(&mut election, 3, notification(Looking, vote, 1)));
+        deliver(&mut election, 2, notification(Looking, found, 1));
         let ended = election.tick(NOW + finish, &mut vec![]).map(|elected| elected.vote);
         (ended, election.may_count())
     };
@@ -194,10 +195,10 @@ fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing()
 #[test]
 fn a_member_without_data_does_not_rely_on_a_follower() {
     let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
-    newcomer.look(NOW, Zxid::ZERO, 0, &mut vec![]);
+    newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
     let old = vote(2, Zxid::new(4, 7).0, 4);
-    hear(&mut newcomer, 3, says(Following, old, 1));
-    let (ended, _) = hear(&mut newcomer, 2, says(Leading, old, 1));
+    deliver(&mut newcomer, 3, notification(Following, old, 1));
+    let (ended, _) = deliver(&mut newcomer, 2, notification(Leading, old, 1));
     assert_eq!(ended, Some(Elected { state: Following, vote: old }));
     assert!(!newcomer.may_count());
 }
@@ -206,10 +207,10 @@ fn a_member_without_data_does_not_rely_on_a_follower() {
 #[test]
 fn a_member_without_data_does_not_rely_on_what_another_one_said_before_it_led() {
     let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
-    election.look(NOW, Zxid::ZERO, 0, &mut vec![]);
-    hear(&mut election, 3, says(Looking, vote(3, 10, 2), 1));
-    hear(&mut election, 3, says(Leading, vote(3, 10, 3), 5));
-    hear(&mut election, 2, says(Looking, vote(2, 12, 2), 1));
+    election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+    deliver(&mut election, 3, notification(Looking, vote(3, 10, 2), 1));
+    deliver(&mut election, 3, notification(Leading, vote(3, 10, 3), 5));
+    deliver(&mut election, 2, notification(Looking, vote(2, 12, 2), 1));
     let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
     assert_eq!(ended, Some(Elected { state: Following, vote: vote(2, 12, 2) }));
     assert!(!election.may_count(), "member 3 may have more than member 2");
@@ -218,7 +219,7 @@ fn a_member_without_data_does_not_rely_on_what_another_one_said_before_it_led() 
 #[test]
 fn an_elected_member_leads() {
     let mut election = looking();
-    hear(&mut election, 2, says(Looking, vote(1, 10, 1), 1));
+    deliver(&mut election, 2, notification(Looking, vote(1, 10, 1), 1));
     let ended = election.tick(NOW + Duration::from_secs(1), &mut vec![]);
     assert_eq!(ended, Some(Elected { state: Leading, vote: vote(1, 10, 1) }));
 }
@@ -226,14 +227,14 @@ fn an_elected_member_leads() {
 #[test]
 fn a_member_moves_to_a_later_round_and_replies_to_members_in_an_earlier_one() {
     let mut election = looking();
-    hear(&mut election, 2, says(Looking, vote(2, 10, 1), 1));
+    deliver(&mut election, 2, notification(Looking, vote(2, 10, 1), 1));
     // In the new round the member starts with its own vote, and member 2's vote of the old round no longer
     // counts.
-    let (ended, told) = hear(&mut election, 3, says(Looking, vote(3, 5, 1), 7));
-    assert_eq!((ended, told), (None, vec![(2, vote(1, 10, 1)), (3, vote(1, 10, 1))]));
+    let (ended, sent) = deliver(&mut election, 3, notification(Looking, vote(3, 5, 1), 7));
+    assert_eq!((ended, sent), (None, vec![(2, vote(1, 10, 1)), (3, vote(1, 10, 1))]));
     assert_eq!((election.round(), election.finish_at), (7, None));
-    let (_, told) = hear(&mut election, 2, says(Looking, vote(3, 99, 9), 1));
-    assert_eq!((told, election.vote()), (vec![(2, vote(1, 10, 1))], vote(1, 10, 1)));
+    let (_, sent) = deliver(&mut election, 2, notification(Looking, vote(3, 99, 9), 1));
+    assert_eq!((sent, election.vote()), (vec![(2, vote(1, 10, 1))], vote(1, 10, 1)));
 }
 
 /// ZOOKEEPER-1818: a member that joins later cannot know the zxid and the round of the election that the
@@ -241,39 +242,42 @@ fn a_member_moves_to_a_later_round_and_replies_to_members_in_an_earlier_one() {
 #[test]
 fn zookeeper_1818_an_established_leader_is_joined_whatever_its_zxid_and_round() {
     let mut election = looking();
-    assert_eq!(hear(&mut election, 2, says(Following, vote(3, 5, 4), 9)).0, None);
-    let ended = hear(&mut election, 3, says(Leading, vote(3, 2, 4), 8)).0;
+    assert_eq!(deliver(&mut election, 2, notification(Following, vote(3, 5, 4), 9)).0, None);
+    let ended = deliver(&mut election, 3, notification(Leading, vote(3, 2, 4), 8)).0;
     assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 2, 4) }));
 }
 
 #[test]
 fn a_leader_that_does_not_confirm_it_is_not_joined() {
     let mut election = Election::new(ServerId(1), ensemble(5), ElectionTimeouts::default());
-    election.look(NOW, Zxid(10), 1, &mut vec![]);
+    election.start(NOW, Zxid(10), 1, &mut vec![]);
     for from in [2, 3, 4] {
         // These members follow member 5, which is silent: it may be dead.
-        assert_eq!(hear(&mut election, from, says(Following, vote(5, 1, 1), 3)).0, None, "{from}");
+        assert_eq!(deliver(&mut election, from, notification(Following, vote(5, 1, 1), 3)).0, None, "{from}");
     }
-    assert_eq!(hear(&mut election, 5, says(Looking, vote(5, 1, 1), 1)).0, None);
-    assert_eq!(hear(&mut election, 5, says(Leading, vote(5, 1, 1), 3)).0.map(|ended| ended.state), Some(Following));
+    assert_eq!(deliver(&mut election, 5, notification(Looking, vote(5, 1, 1), 1)).0, None);
+    assert_eq!(
+        deliver(&mut election, 5, notification(Leading, vote(5, 1, 1), 3)).0.map(|ended| ended.state),
+        Some(Following)
+    );
 }
 
 #[test]
 fn votes_for_a_leader_with_different_epochs_do_not_agree() {
     let mut election = looking();
-    hear(&mut election, 2, says(Following, vote(3, 5, 4), 9));
-    assert_eq!(hear(&mut election, 3, says(Leading, vote(3, 5, 5), 9)).0, None);
-    assert!(hear(&mut election, 2, says(Following, vote(3, 5, 5), 9)).0.is_some());
+    deliver(&mut election, 2, notification(Following, vote(3, 5, 4), 9));
+    assert_eq!(deliver(&mut election, 3, notification(Leading, vote(3, 5, 5), 9)).0, None);
+    assert!(deliver(&mut election, 2, notification(Following, vote(3, 5, 5), 9)).0.is_some());
 }
 
 #[test]
 fn a_member_with_a_leader_replies_only_to_members_that_look_for_one() {
     let mut election = looking();
-    hear(&mut election, 2, says(Following, vote(3, 5, 4), 9));
-    hear(&mut election, 3, says(Leading, vote(3, 5, 4), 9));
+    deliver(&mut election, 2, notification(Following, vote(3, 5, 4), 9));
+    deliver(&mut election, 3, notification(Leading, vote(3, 5, 4), 9));
     election.established(6);
-    assert_eq!(hear(&mut election, 2, says(Looking, vote(2, 99, 99), 50)), (None, vec![(2, vote(3, 5, 6))]));
-    assert_eq!(hear(&mut election, 3, says(Leading, vote(3, 5, 6), 9)), (None, vec![]));
+    assert_eq!(deliver(&mut election, 2, notification(Looking, vote(2, 99, 99), 50)), (None, vec![(2, vote(3, 5, 6))]));
+    assert_eq!(deliver(&mut election, 3, notification(Leading, vote(3, 5, 6), 9)), (None, vec![]));
     assert_eq!(
         (election.state(), election.round()),
         (Following, 9),
@@ -287,19 +291,19 @@ fn observers_follow_the_voters_and_never_count() {
     let ensemble = Arc::new(Ensemble::new(voters, [ServerId(8), ServerId(9)]).unwrap());
     let mut observer = Election::new(ServerId(9), ensemble.clone(), ElectionTimeouts::default());
     let mut out = vec![];
-    observer.look(NOW, Zxid(500), 50, &mut out);
-    assert!(out.iter().all(|(to, said)| to.0 < 3 && said.vote == Vote::NONE), "{out:?}");
-    hear(&mut observer, 8, says(Looking, vote(8, 1, 1), 1));
+    observer.start(NOW, Zxid(500), 50, &mut out);
+    assert!(out.iter().all(|(to, message)| to.0 < 3 && message.vote == Vote::NONE), "{out:?}");
+    deliver(&mut observer, 8, notification(Looking, vote(8, 1, 1), 1));
     assert_eq!(observer.vote(), Vote::NONE);
-    hear(&mut observer, 1, says(Looking, vote(2, 7, 1), 1));
+    deliver(&mut observer, 1, notification(Looking, vote(2, 7, 1), 1));
     assert_eq!(observer.finish_at, None, "an observer's vote does not count");
-    hear(&mut observer, 2, says(Looking, vote(2, 7, 1), 1));
+    deliver(&mut observer, 2, notification(Looking, vote(2, 7, 1), 1));
     let ended = observer.tick(NOW + Duration::from_secs(1), &mut vec![]);
     assert_eq!(ended, Some(Elected { state: Observing, vote: vote(2, 7, 1) }));
     // A voter replies to an observer, but does not count it.
     let mut voter = Election::new(ServerId(1), ensemble, ElectionTimeouts::default());
-    voter.look(NOW, Zxid(1), 1, &mut vec![]);
-    assert_eq!(hear(&mut voter, 9, says(Looking, Vote::NONE, 1)).1, [(9, vote(1, 1, 1))]);
+    voter.start(NOW, Zxid(1), 1, &mut vec![]);
+    assert_eq!(deliver(&mut voter, 9, notification(Looking, Vote::NONE, 1)).1, [(9, vote(1, 1, 1))]);
     assert_eq!(voter.finish_at, None);
 }
 
@@ -310,12 +314,12 @@ fn an_observer_asks_again_soon_while_the_voters_look_for_a_leader() {
     let timeouts = ElectionTimeouts::default();
     let mut observer = Election::new(ServerId(9), Arc::new(Ensemble::new(voters, [ServerId(9)]).unwrap()), timeouts);
     // Voters that have restarted are in an earlier round.
-    (0..2).for_each(|_| observer.look(NOW, Zxid(5), 1, &mut vec![]));
+    (0..2).for_each(|_| observer.start(NOW, Zxid(5), 1, &mut vec![]));
     let mut now = NOW;
     for _ in 0..20 {
         now = observer.deadline().unwrap();
         observer.tick(now, &mut vec![]);
-        observer.hear(now, ServerId(2), &says(Looking, vote(2, 7, 1), 1), &mut vec![]);
+        observer.on_notification(now, ServerId(2), &notification(Looking, vote(2, 7, 1), 1), &mut vec![]);
     }
     assert_eq!(observer.deadline(), Some(now + timeouts.repeat_min));
 }
@@ -326,7 +330,12 @@ fn two_members_do_not_reply_to_each_other_forever() {
     let mut answers = 0;
     for ms in 0..500 {
         let mut out = vec![];
-        election.hear(NOW + Duration::from_millis(ms), ServerId(7), &says(Looking, Vote::NONE, 0), &mut out);
+        election.on_notification(
+            NOW + Duration::from_millis(ms),
+            ServerId(7),
+            &notification(Looking, Vote::NONE, 0),
+            &mut out,
+        );
         answers += out.len();
     }
     assert_eq!(answers, 10, "one reply every 50 ms");
@@ -335,28 +344,34 @@ fn two_members_do_not_reply_to_each_other_forever() {
 #[test]
 fn a_member_that_lost_its_history_neither_votes_nor_is_elected() {
     let mut election = looking();
-    assert_eq!(hear(&mut election, 2, says(Looking, Vote { zxid: LOST_HISTORY, ..vote(2, 0, 9) }, 1)), (None, vec![]));
+    assert_eq!(
+        deliver(&mut election, 2, notification(Looking, Vote { zxid: LOST_HISTORY, ..vote(2, 0, 9) }, 1)),
+        (None, vec![])
+    );
     let mut forgotten = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
-    forgotten.look(NOW, LOST_HISTORY, 0, &mut vec![]);
-    hear(&mut forgotten, 2, says(Looking, vote(2, 5, 1), 1));
-    hear(&mut forgotten, 3, says(Looking, vote(2, 5, 1), 1));
+    forgotten.start(NOW, LOST_HISTORY, 0, &mut vec![]);
+    deliver(&mut forgotten, 2, notification(Looking, vote(2, 5, 1), 1));
+    deliver(&mut forgotten, 3, notification(Looking, vote(2, 5, 1), 1));
     assert_eq!(forgotten.finish_at, None);
-    hear(&mut forgotten, 3, says(Following, vote(2, 5, 1), 1));
-    assert!(hear(&mut forgotten, 2, says(Leading, vote(2, 5, 1), 1)).0.is_some(), "it may join an existing leader");
+    deliver(&mut forgotten, 3, notification(Following, vote(2, 5, 1), 1));
+    assert!(
+        deliver(&mut forgotten, 2, notification(Leading, vote(2, 5, 1), 1)).0.is_some(),
+        "it may join an existing leader"
+    );
     // Other members that elect will soon have a leader. This member must ask for it.
-    forgotten.look(NOW, LOST_HISTORY, 0, &mut vec![]);
+    forgotten.start(NOW, LOST_HISTORY, 0, &mut vec![]);
     let mut later = NOW;
     for _ in 0..8 {
         later = forgotten.deadline().unwrap();
         assert_eq!(forgotten.tick(later, &mut vec![]), None);
     }
     assert!(forgotten.deadline().unwrap() > later + Duration::from_secs(10), "the interval has grown");
-    forgotten.hear(later, ServerId(2), &says(Looking, vote(2, 5, 1), 9), &mut vec![]);
+    forgotten.on_notification(later, ServerId(2), &notification(Looking, vote(2, 5, 1), 9), &mut vec![]);
     assert_eq!(forgotten.deadline(), Some(later + ElectionTimeouts::default().repeat_min));
     // Votes from before it lost its history do not make it leader.
     let own = vote(1, 5, 1);
-    assert_eq!(hear(&mut forgotten, 2, says(Following, own, 9)).0, None);
-    assert_eq!(hear(&mut forgotten, 3, says(Following, own, 9)).0, None);
+    assert_eq!(deliver(&mut forgotten, 2, notification(Following, own, 9)).0, None);
+    assert_eq!(deliver(&mut forgotten, 3, notification(Following, own, 9)).0, None);
 }
 
 #[test]
@@ -364,8 +379,8 @@ fn a_server_of_weight_zero_is_never_elected() {
     let voters = [(1, 1), (2, 1), (3, 0)].map(|(id, weight)| (ServerId(id), Voter { weight, group: Some(1) }));
     let mut election =
         Election::new(ServerId(1), Arc::new(Ensemble::new(voters, []).unwrap()), ElectionTimeouts::default());
-    election.look(NOW, Zxid(1), 1, &mut vec![]);
-    hear(&mut election, 3, says(Looking, vote(3, 99, 9), 1));
+    election.start(NOW, Zxid(1), 1, &mut vec![]);
+    deliver(&mut election, 3, notification(Looking, vote(3, 99, 9), 1));
     assert_eq!(election.vote(), vote(1, 1, 1));
 }
 
@@ -408,15 +423,15 @@ impl Network {
         Network { random, now: NOW, members, histories, wires: vec![], faults }
     }
 
-    fn look(&mut self, index: usize) {
+    fn start_election(&mut self, index: usize) {
         let mut out = vec![];
         let Vote { zxid, epoch, .. } = self.histories[index];
-        self.members[index].look(self.now, zxid, epoch, &mut out);
+        self.members[index].start(self.now, zxid, epoch, &mut out);
         self.send(index, out);
     }
 
     fn send(&mut self, from: usize, out: Outbox) {
-        for (to, said) in out {
+        for (to, message) in out {
             let copies = match self.random.random_range(0..100) {
                 n if n < self.faults => 0,
                 n if n < 2 * self.faults => 2,
@@ -424,7 +439,7 @@ impl Network {
             };
             for _ in 0..copies {
                 let at = self.now + Duration::from_millis(self.random.random_range(1..150));
-                self.wires.push((at, ServerId(from as i64 + 1), to, said));
+                self.wires.push((at, ServerId(from as i64 + 1), to, message));
             }
         }
     }
@@ -438,10 +453,10 @@ impl Network {
         match (wire, timer) {
             (Some((at, index)), timer) if timer.is_none_or(|(due, _)| at <= due) => {
                 self.now = self.now.max(at);
-                let (_, from, to, said) = self.wires.swap_remove(index);
+                let (_, from, to, message) = self.wires.swap_remove(index);
                 let to = to.0 as usize - 1;
                 let before = self.members[to].round();
-                self.members[to].hear(self.now, from, &said, &mut out);
+                self.members[to].on_notification(self.now, from, &message, &mut out);
                 assert!(self.members[to].round() >= before, "rounds never go back");
                 self.send(to, out);
             }
@@ -471,7 +486,7 @@ fn on_a_quiet_network_the_newest_history_is_elected() {
         let voters = 2 + seed as i64 % 4;
         let mut network = Network::new(seed, voters, 0);
         // All members start before the first one could have finished.
-        (0..voters as usize).for_each(|index| network.look(index));
+        (0..voters as usize).for_each(|index| network.start_election(index));
         while network.leader().is_none() {
             network.step();
             assert!(network.now < NOW + Duration::from_secs(5), "seed {seed}");
@@ -487,11 +502,11 @@ fn after_all_faults_the_members_have_one_leader() {
     for seed in 0..1000 {
         let voters = 2 + seed as i64 % 4;
         let mut network = Network::new(seed, voters, 20);
-        (0..voters as usize).for_each(|index| network.look(index));
+        (0..voters as usize).for_each(|index| network.start_election(index));
         for _ in 0..network.random.random_range(0..200) {
             if network.random.random_ratio(1, 30) {
                 let restarted = (0..voters as usize).choose(&mut network.random).unwrap();
-                network.look(restarted);
+                network.start_election(restarted);
             }
             network.step();
         }
@@ -499,10 +514,10 @@ fn after_all_faults_the_members_have_one_leader() {
         let calm = network.now;
         // If two members were elected, one of them finds out later that no quorum follows it, and looks
         // again. So does a follower of a member that does not lead.
-        let mut patience = calm + Duration::from_secs(10);
+        let mut deadline = calm + Duration::from_secs(10);
         while network.leader().is_none_or(|leader| network.members[leader.0 as usize - 1].state() != Leading) {
-            if network.now > patience || network.members.iter().all(|member| member.state() != Looking) {
-                patience = network.now + Duration::from_secs(10);
+            if network.now > deadline || network.members.iter().all(|member| member.state() != Looking) {
+                deadline = network.now + Duration::from_secs(10);
                 let leads = |leader: ServerId| {
                     let members = network.members.iter();
                     let following =
@@ -512,7 +527,7 @@ fn after_all_faults_the_members_have_one_leader() {
                 };
                 let lost = |member: &Election| member.state() != Looking && !leads(member.vote().leader);
                 let lost: Vec<usize> = (0..voters as usize).filter(|index| lost(&network.members[*index])).collect();
-                lost.into_iter().for_each(|index| network.look(index));
+                lost.into_iter().for_each(|index| network.start_election(index));
             }
             network.step();
             assert!(network.now < calm + Duration::from_secs(600), "seed {seed}");

@@ -154,10 +154,14 @@ mod tests {
     fn other_server_lines_are_noticed() {
         let voters = (1..=2).map(|id| (ServerId(id), voter(1, None)));
         let ensemble = Ensemble::new(voters, [ServerId(3)]).unwrap();
-        let says = |id, is_observer| ensemble.contradiction(ServerId(id), is_observer).unwrap_or_default();
-        assert_eq!([says(2, false), says(3, true)], [""; 2]);
-        assert!(says(2, true).ends_with("votes") && says(3, false).ends_with("observes"));
-        assert!([says(4, false), says(4, true)].iter().all(|said| said.starts_with("has no server line here")));
+        let contradiction = |id, is_observer| ensemble.contradiction(ServerId(id), is_observer).unwrap_or_default();
+        assert_eq!([contradiction(2, false), contradiction(3, true)], [""; 2]);
+        assert!(contradiction(2, true).ends_with("votes") && contradiction(3, false).ends_with("observes"));
+        assert!(
+            [contradiction(4, false), contradiction(4, true)]
+                .iter()
+                .all(|message| message.starts_with("has no server line here"))
+        );
     }
 
     #[test]

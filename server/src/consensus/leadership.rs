@@ -89,7 +89,7 @@ enum Stage {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Learner {
+struct LearnerHandler {
     sid: ServerId,
     /// It connected as an observer. It is sent committed transactions, not proposals.
     is_observer: bool,
@@ -135,7 +135,7 @@ pub struct Leadership {
     followers: BTreeSet<ServerId>,
     /// The voters that have the leader's history on disk.
     synchronized: BTreeSet<ServerId>,
-    learners: BTreeMap<LinkId, Learner>,
+    learners: BTreeMap<LinkId, LearnerHandler>,
     quorum: AckTracker,
     /// The newest zxid assigned. It is proposed once its record is encoded.
     ordered: Zxid,
@@ -253,7 +253,7 @@ impl Leadership {
     /// The server id of the learner on `link`, if the learner is being synchronized and has not acknowledged
     /// `NEWLEADER` yet.
     pub fn synchronizing(&self, link: LinkId) -> Option<ServerId> {
-        let is_synchronizing = |learner: &&Learner| (Stage::Pausing..=Stage::Sent).contains(&learner.stage);
+        let is_synchronizing = |learner: &&LearnerHandler| (Stage::Pausing..=Stage::Sent).contains(&learner.stage);
         self.learners.get(&link).filter(is_synchronizing).map(|learner| learner.sid)
     }
 
@@ -283,7 +283,7 @@ impl Leadership {
 
     /// Returns true if all voters are connected, but too few of them may count for the first quorum. (A member without data
     /// counts only if all voters took part in the election.)
-    pub fn lacks_only_counting(&self) -> bool {
+    pub fn needs_full_election(&self) -> bool {
         let has_promised = |voter: ServerId| {
             let mut learners = self.learners.values();
             voter == self.me || learners.any(|learner| learner.sid == voter && learner.stage == Stage::Promised)
@@ -371,7 +371,7 @@ impl Leadership {
         let (sid, is_observer, votes) = (ServerId(-1), true, false);
         let (stage, have, have_crc) = (Stage::New, Zxid::ZERO, None);
         let (streams_to, has_begun, gets_snapshot) = (None, false, false);
-        let learner = Learner {
+        let learner = LearnerHandler {
             sid,
             is_observer,
             votes,
@@ -410,27 +410,27 @@ impl Leadership {
     }
 
     /// Handles a packet from a learner. An invalid packet closes the link.
-    pub fn hear(&mut self, link: LinkId, said: Message, out: &mut Vec<LeaderAction>) {
+    pub fn on_message(&mut self, link: LinkId, message: Message, out: &mut Vec<LeaderAction>) {
         if !self.learners.contains_key(&link) {
             return;
         }
-        if let Err(why) = self.step(link, said, out) {
+        if let Err(why) = self.step(link, message, out) {
             self.learners.remove(&link);
             out.push(LeaderAction::Drop(link, why));
         }
     }
 
-    fn step(&mut self, link: LinkId, said: Message, out: &mut Vec<LeaderAction>) -> Result<(), String> {
+    fn step(&mut self, link: LinkId, message: Message, out: &mut Vec<LeaderAction>) -> Result<(), String> {
         let learner = self.learners.get_mut(&link).expect("looked at just now");
-        match (learner.stage, said.kind) {
+        match (learner.stage, message.kind) {
             (Stage::New, PacketKind::FollowerInfo | PacketKind::ObserverInfo) => {
-                let info = LearnerInfo::decode(said.bytes())
+                let info = LearnerInfo::decode(message.bytes())
                     .map_err(|why| format!("its first packet cannot be decoded: {why}"))?;
                 learner.sid = info.sid;
-                learner.is_observer = said.kind == PacketKind::ObserverInfo;
+                learner.is_observer = message.kind == PacketKind::ObserverInfo;
                 learner.votes = !learner.is_observer && self.ensemble.is_voter(info.sid);
                 learner.stage = Stage::Known;
-                let epoch = said.zxid.epoch();
+                let epoch = message.zxid.epoch();
                 if epoch > EPOCH_MAX {
                     return Err(format!("server {} has promised the impossible epoch {epoch}", info.sid));
                 }
@@ -455,13 +455,13 @@ impl Leadership {
                 }
             }
             (Stage::Known, PacketKind::AckEpoch) if self.phase != Phase::Discovery => {
-                (learner.have, learner.have_crc, learner.stage) = (said.zxid, crc_in(&said), Stage::Promised);
+                (learner.have, learner.have_crc, learner.stage) = (message.zxid, crc_in(&message), Stage::Promised);
                 let (sid, votes) = (learner.sid, learner.votes);
-                match (epoch_in(&said)?, self.phase) {
+                match (epoch_in(&message)?, self.phase) {
                     (Some(current), Phase::Promising) => {
                         // The learner has a newer history. The members that elected this leader did not know
                         // of it.
-                        let last = said.extension(Extension::LogEnd).map_or(said.zxid, |last| Zxid(last as i64));
+                        let last = message.extension(Extension::LogEnd).map_or(message.zxid, |last| Zxid(last as i64));
                         let is_ahead = (current, last) > (self.epochs.current, self.epochs.last);
                         if is_ahead && !mutation::is_on(Mutation::HistoriesAreIgnored) {
                             Probe::LearnerAhead.hit();
@@ -479,7 +479,7 @@ impl Leadership {
                     _ => self.send_history(link, out),
                 }
             }
-            (Stage::Sent, PacketKind::Ack) if said.zxid == Zxid::new(self.epochs.accepted, 0) => {
+            (Stage::Sent, PacketKind::Ack) if message.zxid == Zxid::new(self.epochs.accepted, 0) => {
                 learner.stage = Stage::Synchronized;
                 if learner.votes {
                     self.synchronized.insert(learner.sid);
@@ -492,13 +492,16 @@ impl Leadership {
                 self.send_to_promised(out);
             }
             // Every learner acknowledges the epoch a second time, after `UPTODATE`.
-            (Stage::Sent | Stage::Synchronized, PacketKind::Ack) if said.zxid.counter() == 0 => {}
+            (Stage::Sent | Stage::Synchronized, PacketKind::Ack) if message.zxid.counter() == 0 => {}
             (Stage::Sent | Stage::Synchronized, PacketKind::Ack) => {
-                if said.zxid > self.proposed {
-                    return Err(format!("it acknowledges {}, but the newest proposal is {}", said.zxid, self.proposed));
+                if message.zxid > self.proposed {
+                    return Err(format!(
+                        "it acknowledges {}, but the newest proposal is {}",
+                        message.zxid, self.proposed
+                    ));
                 }
                 if learner.votes {
-                    self.quorum.ack(learner.sid, said.zxid);
+                    self.quorum.ack(learner.sid, message.zxid);
                     self.commit(out);
                 }
             }
@@ -506,7 +509,7 @@ impl Leadership {
             (Stage::Synchronized, PacketKind::Ping | PacketKind::Request | PacketKind::Revalidate)
                 if self.is_established() =>
             {
-                out.push(LeaderAction::Pass(link, said));
+                out.push(LeaderAction::Pass(link, message));
             }
             (stage, kind) => return Err(format!("unexpected packet {kind:?} from a learner in stage {stage:?}")),
         }

@@ -47,15 +47,15 @@ impl Rig {
         Rig(leadership)
     }
 
-    fn hear(&mut self, link: LinkId, said: Message) -> Vec<LeaderAction> {
+    fn on_message(&mut self, link: LinkId, message: Message) -> Vec<LeaderAction> {
         let mut out = vec![];
-        self.0.hear(link, said, &mut out);
+        self.0.on_message(link, message, &mut out);
         out
     }
 
     fn comes(&mut self, link: LinkId, kind: PacketKind, sid: i64, accepted: u32) -> Vec<LeaderAction> {
         self.0.connected(link);
-        self.hear(link, info(kind, sid, accepted))
+        self.on_message(link, info(kind, sid, accepted))
     }
 
     fn durable(&mut self, upto: Zxid) -> Vec<LeaderAction> {
@@ -81,8 +81,8 @@ impl Rig {
     fn established() -> Rig {
         let mut rig = Rig::new();
         rig.comes(A, PacketKind::FollowerInfo, 1, 2);
-        rig.hear(A, ack_epoch(Zxid::new(2, 3), 2));
-        let actions = rig.hear(A, about(PacketKind::Ack, Zxid::new(3, 0)));
+        rig.on_message(A, ack_epoch(Zxid::new(2, 3), 2));
+        let actions = rig.on_message(A, about(PacketKind::Ack, Zxid::new(3, 0)));
         assert_eq!(actions, [AdoptEpoch(3), Serve(3), Send(A, UP_TO_DATE)]);
         rig
     }
@@ -110,9 +110,9 @@ fn zookeeper_3104_a_learner_is_sent_what_it_lacks_then_newleader_then_new_propos
         about(PacketKind::Commit, three),
         about(PacketKind::NewLeader, new),
     ];
-    assert_eq!(rig.hear(A, ack_epoch(Zxid::new(2, 1), 2)), sent.map(|message| Send(A, message)));
-    assert_eq!(rig.hear(A, about(PacketKind::Ack, new)), [AdoptEpoch(3), Serve(3), Send(A, UP_TO_DATE)]);
-    assert_eq!(rig.hear(A, about(PacketKind::Ack, new)), [], "every learner acknowledges the epoch twice");
+    assert_eq!(rig.on_message(A, ack_epoch(Zxid::new(2, 1), 2)), sent.map(|message| Send(A, message)));
+    assert_eq!(rig.on_message(A, about(PacketKind::Ack, new)), [AdoptEpoch(3), Serve(3), Send(A, UP_TO_DATE)]);
+    assert_eq!(rig.on_message(A, about(PacketKind::Ack, new)), [], "every learner acknowledges the epoch twice");
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_learner_that_is_ahead_is_disconnected() {
     for (have, current) in [(Zxid::new(2, 4), 2), (Zxid::new(1, 1), 3)] {
         let mut rig = Rig::new();
         rig.comes(A, PacketKind::FollowerInfo, 1, 2);
-        let actions = rig.hear(A, ack_epoch(have, current));
+        let actions = rig.on_message(A, ack_epoch(have, current));
         assert!(matches!(&actions[..], [Drop(A, why)] if why.contains("ahead")), "{actions:?}");
     }
 }
@@ -131,7 +131,7 @@ fn a_learner_that_is_ahead_is_disconnected() {
 fn an_earlier_promise_of_the_same_epoch_does_not_count() {
     let mut rig = Rig::new();
     rig.comes(A, PacketKind::FollowerInfo, 1, 2);
-    assert_eq!(rig.hear(A, ack_epoch(Zxid::new(2, 3), -1)), []);
+    assert_eq!(rig.on_message(A, ack_epoch(Zxid::new(2, 3), -1)), []);
     assert!(!rig.0.is_established());
 }
 
@@ -151,8 +151,8 @@ fn transactions_on_a_quorum_are_committed_in_order() {
     rig.propose(two);
     // The follower's disk is faster. A quorum needs two of three, so the commit waits for the leader's own
     // disk.
-    assert_eq!(rig.hear(A, about(PacketKind::Ack, one)), []);
-    assert_eq!(rig.hear(A, about(PacketKind::Ack, two)), []);
+    assert_eq!(rig.on_message(A, about(PacketKind::Ack, one)), []);
+    assert_eq!(rig.on_message(A, about(PacketKind::Ack, two)), []);
     assert_eq!(rig.durable(one), [Send(A, about(PacketKind::Commit, one)), Commit(one)]);
     assert_eq!(rig.durable(two), [Send(A, about(PacketKind::Commit, two)), Commit(two)]);
 }
@@ -161,13 +161,13 @@ fn transactions_on_a_quorum_are_committed_in_order() {
 fn a_quorum_can_commit_before_the_leaders_own_disk() {
     let mut rig = Rig::established();
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
-    rig.hear(B, ack_epoch(Zxid::new(2, 3), 2));
-    assert_eq!(rig.hear(B, about(PacketKind::Ack, Zxid::new(3, 0))), [Send(B, UP_TO_DATE)]);
+    rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
+    assert_eq!(rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0))), [Send(B, UP_TO_DATE)]);
     let one = Zxid::new(3, 1);
     rig.propose(one);
-    rig.hear(A, about(PacketKind::Ack, one));
+    rig.on_message(A, about(PacketKind::Ack, one));
     let commit = |link| Send(link, about(PacketKind::Commit, one));
-    assert_eq!(rig.hear(B, about(PacketKind::Ack, one)), [commit(A), commit(B), Commit(one)]);
+    assert_eq!(rig.on_message(B, about(PacketKind::Ack, one)), [commit(A), commit(B), Commit(one)]);
     assert_eq!(rig.durable(one), []);
 }
 
@@ -177,14 +177,14 @@ fn a_new_follower_gets_outstanding_proposals_and_an_observer_gets_them_when_comm
     let one = Zxid::new(3, 1);
     rig.propose(one);
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
-    let actions = rig.hear(B, ack_epoch(Zxid::new(2, 3), 2));
+    let actions = rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
     let last_two = [Send(B, proposal(one)), Send(B, about(PacketKind::NewLeader, Zxid::new(3, 0)))];
     assert!(actions.ends_with(&last_two), "{actions:?}");
     let observer = LinkId(7);
     rig.comes(observer, PacketKind::ObserverInfo, 9, 2);
-    let actions = rig.hear(observer, ack_epoch(Zxid::new(2, 3), 2));
+    let actions = rig.on_message(observer, ack_epoch(Zxid::new(2, 3), 2));
     assert!(!actions.contains(&Send(observer, proposal(one))));
-    rig.hear(A, about(PacketKind::Ack, one));
+    rig.on_message(A, about(PacketKind::Ack, one));
     let actions = rig.durable(one);
     let inform = Message { kind: PacketKind::Inform, ..proposal(one) };
     assert!(actions.contains(&Send(observer, inform)) && actions.contains(&Send(B, about(PacketKind::Commit, one))));
@@ -197,23 +197,23 @@ fn acknowledgements_from_an_earlier_link_do_not_count() {
     let mut rig = Rig::established();
     let one = Zxid::new(3, 1);
     rig.propose(one);
-    assert_eq!(rig.hear(A, about(PacketKind::Ack, one)), []);
+    assert_eq!(rig.on_message(A, about(PacketKind::Ack, one)), []);
     rig.0.connected(B);
-    let actions = rig.hear(B, info(PacketKind::FollowerInfo, 1, 3));
+    let actions = rig.on_message(B, info(PacketKind::FollowerInfo, 1, 3));
     assert!(matches!(&actions[..], [Drop(A, _), Send(B, _)]), "the older link is closed: {actions:?}");
-    assert_eq!(rig.hear(A, about(PacketKind::Ack, one)), []);
-    rig.hear(B, ack_epoch(one, -1));
+    assert_eq!(rig.on_message(A, about(PacketKind::Ack, one)), []);
+    rig.on_message(B, ack_epoch(one, -1));
     assert_eq!(rig.durable(one), [], "the leader's own disk is no quorum");
-    rig.hear(B, about(PacketKind::Ack, Zxid::new(3, 0)));
-    assert_eq!(rig.hear(B, about(PacketKind::Ack, one)), [Send(B, about(PacketKind::Commit, one)), Commit(one)]);
+    rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0)));
+    assert_eq!(rig.on_message(B, about(PacketKind::Ack, one)), [Send(B, about(PacketKind::Commit, one)), Commit(one)]);
 }
 
 /// Returns what server 2 is sent if it connects on link B with history up to `have`, while the log reaches
 /// back to `reach`.
-fn told_with_a_log(rig: &mut Rig, have: Zxid, reach: Option<Zxid>) -> Vec<LeaderAction> {
+fn sync_with_log(rig: &mut Rig, have: Zxid, reach: Option<Zxid>) -> Vec<LeaderAction> {
     rig.0.set_log_reach(reach);
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
-    rig.hear(B, ack_epoch(have, 1))
+    rig.on_message(B, ack_epoch(have, 1))
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn a_learner_behind_the_memory_is_sent_the_log_and_then_the_memory() {
     let [have, one, two, three] = [Zxid::new(1, 5), Zxid::new(2, 1), Zxid::new(2, 2), Zxid::new(2, 3)];
     let mut rig = Rig::established();
     rig.propose(Zxid::new(3, 1));
-    let actions = told_with_a_log(&mut rig, have, Some(have));
+    let actions = sync_with_log(&mut rig, have, Some(have));
     let (sid, commit) = (ServerId(2), |zxid| about(PacketKind::Commit, zxid));
     let log_range = LogRange { sid, have, have_crc: None, upto: one, newest: three, continues: false };
     assert_eq!(actions, [SendLogRange(B, log_range)]);
@@ -241,7 +241,7 @@ fn what_follows_a_snapshot_comes_from_the_log_until_little_is_left() {
     let commits = |rig: &mut Rig, counters: std::ops::RangeInclusive<u32>| {
         for counter in counters {
             rig.propose(z(counter));
-            let actions = rig.hear(A, about(PacketKind::Ack, z(counter)));
+            let actions = rig.on_message(A, about(PacketKind::Ack, z(counter)));
             assert!(actions.iter().all(|action| !matches!(action, Send(B, _))), "{actions:?}");
             rig.durable(z(counter));
         }
@@ -250,7 +250,7 @@ fn what_follows_a_snapshot_comes_from_the_log_until_little_is_left() {
         let (sid, have, upto) = (ServerId(2), z(from), z(upto));
         SendLogRange(B, LogRange { sid, have, have_crc: None, upto, newest: upto, continues: true })
     };
-    assert_eq!(told_with_a_log(&mut rig, Zxid::ZERO, None), [Snapshot(B, z(0))]);
+    assert_eq!(sync_with_log(&mut rig, Zxid::ZERO, None), [Snapshot(B, z(0))]);
     commits(&mut rig, 1..=1500);
     assert_eq!(rig.0.needed_from(), Some(z(0)));
     assert_eq!(rig.streamed(B), [log_range(0, 1500)]);
@@ -267,14 +267,14 @@ fn what_follows_a_snapshot_comes_from_the_log_until_little_is_left() {
 fn a_learner_pauses_while_what_follows_its_snapshot_is_not_on_the_leaders_disk() {
     let (mut rig, other, end) = (Rig::established(), LinkId(5), Zxid::new(3, 1500));
     rig.comes(other, PacketKind::FollowerInfo, 2, 2);
-    rig.hear(other, ack_epoch(Zxid::new(2, 3), 2));
-    rig.hear(other, about(PacketKind::Ack, Zxid::new(3, 0)));
+    rig.on_message(other, ack_epoch(Zxid::new(2, 3), 2));
+    rig.on_message(other, about(PacketKind::Ack, Zxid::new(3, 0)));
     rig.0.history = CommittedLog::keeping(500, 60_000);
     rig.comes(B, PacketKind::ObserverInfo, 9, 2);
-    assert_eq!(rig.hear(B, ack_epoch(Zxid::ZERO, 0)), [Snapshot(B, Zxid::new(3, 0))]);
+    assert_eq!(rig.on_message(B, ack_epoch(Zxid::ZERO, 0)), [Snapshot(B, Zxid::new(3, 0))]);
     (1..=1500).for_each(|counter| drop(rig.propose(Zxid::new(3, counter))));
-    rig.hear(A, about(PacketKind::Ack, end));
-    rig.hear(other, about(PacketKind::Ack, end));
+    rig.on_message(A, about(PacketKind::Ack, end));
+    rig.on_message(other, about(PacketKind::Ack, end));
     assert_eq!((rig.0.committed(), rig.streamed(B)), (end, vec![]));
     assert_eq!((rig.0.synchronizing(B), rig.0.needed_from()), (Some(ServerId(9)), Some(Zxid::new(3, 0))));
     let upto = Zxid::new(3, 700);
@@ -286,9 +286,9 @@ fn a_learner_pauses_while_what_follows_its_snapshot_is_not_on_the_leaders_disk()
 #[test]
 fn a_learner_connects_again_if_what_follows_its_snapshot_is_gone() {
     let mut rig = Rig::established();
-    told_with_a_log(&mut rig, Zxid::ZERO, None);
+    sync_with_log(&mut rig, Zxid::ZERO, None);
     (1..=1500).for_each(|counter| drop(rig.propose(Zxid::new(3, counter))));
-    rig.hear(A, about(PacketKind::Ack, Zxid::new(3, 1500)));
+    rig.on_message(A, about(PacketKind::Ack, Zxid::new(3, 1500)));
     rig.durable(Zxid::new(3, 1500));
     assert!(matches!(rig.streamed(B)[..], [SendLogRange(B, _), ..]));
     let mut actions = vec![];
@@ -300,7 +300,7 @@ fn a_learner_connects_again_if_what_follows_its_snapshot_is_gone() {
 #[test]
 fn the_log_is_read_only_for_learners_that_need_it_and_that_it_reaches() {
     let from_log = |have, reach| {
-        let actions = told_with_a_log(&mut Rig::established(), have, reach);
+        let actions = sync_with_log(&mut Rig::established(), have, reach);
         actions.iter().any(|action| matches!(action, SendLogRange(..)))
     };
     let (early, late) = (Zxid::new(1, 5), Zxid::new(1, 6));
@@ -316,13 +316,13 @@ fn the_log_is_read_only_for_learners_that_need_it_and_that_it_reaches() {
 fn after_a_failed_log_transfer_a_learner_gets_a_snapshot_and_later_the_log_again() {
     let mut rig = Rig::established();
     let have = Zxid::new(1, 5);
-    assert!(matches!(told_with_a_log(&mut rig, have, Some(have))[0], SendLogRange(B, _)));
+    assert!(matches!(sync_with_log(&mut rig, have, Some(have))[0], SendLogRange(B, _)));
     rig.0.log_failed(B);
     rig.0.disconnected(B, &mut vec![]);
     for (sid, is_snapshot) in [(1, false), (2, true), (2, false)] {
         let link = LinkId(5);
         rig.comes(link, PacketKind::FollowerInfo, sid, 2);
-        let actions = rig.hear(link, ack_epoch(have, 1));
+        let actions = rig.on_message(link, ack_epoch(have, 1));
         assert_eq!(actions.contains(&Snapshot(link, Zxid::new(3, 0))), is_snapshot, "{sid}: {actions:?}");
         rig.0.disconnected(link, &mut vec![]);
     }
@@ -332,7 +332,7 @@ fn after_a_failed_log_transfer_a_learner_gets_a_snapshot_and_later_the_log_again
 fn if_the_log_lacks_the_range_the_learner_gets_a_snapshot_on_the_same_link() {
     let mut rig = Rig::established();
     let have = Zxid::new(1, 5);
-    assert!(matches!(told_with_a_log(&mut rig, have, Some(have))[0], SendLogRange(B, _)));
+    assert!(matches!(sync_with_log(&mut rig, have, Some(have))[0], SendLogRange(B, _)));
     let mut actions = vec![];
     rig.0.log_lacks(B, &mut actions);
     assert_eq!(actions, [Snapshot(B, Zxid::new(3, 0))]);
@@ -346,7 +346,7 @@ fn a_learner_outside_the_configuration_gets_a_snapshot_if_the_log_fails() {
     let (mut rig, have) = (Rig::established(), Zxid::new(1, 5));
     rig.0.set_log_reach(Some(have));
     rig.comes(B, PacketKind::ObserverInfo, 77, 2);
-    assert!(matches!(rig.hear(B, ack_epoch(have, 1))[0], SendLogRange(B, _)));
+    assert!(matches!(rig.on_message(B, ack_epoch(have, 1))[0], SendLogRange(B, _)));
     let mut actions = vec![];
     rig.0.log_lacks(B, &mut actions);
     assert_eq!(actions[0], Snapshot(B, Zxid::new(3, 0)), "{actions:?}");
@@ -360,7 +360,7 @@ fn a_log_that_fails_for_many_learners_is_no_longer_read_and_the_list_of_them_is_
         let link = LinkId(stranger as u64);
         rig.0.set_log_reach(Some(have));
         rig.comes(link, PacketKind::ObserverInfo, stranger, 2);
-        if matches!(rig.hear(link, ack_epoch(have, 1))[0], SendLogRange(..)) {
+        if matches!(rig.on_message(link, ack_epoch(have, 1))[0], SendLogRange(..)) {
             offered += 1;
             rig.0.log_failed(link);
         }
@@ -381,8 +381,9 @@ fn a_different_transaction_under_the_same_zxid_is_detected() {
         rig.0.history.push(have, own);
         rig.comes(B, PacketKind::FollowerInfo, 2, 2);
         let data = [2i32.to_be_bytes(), crc32c::crc32c(theirs).to_be_bytes()].concat();
-        let actions = rig.hear(B, Message::with(PacketKind::AckEpoch, have, data));
-        let is_diff = actions.iter().any(|action| matches!(action, Send(B, said) if said.kind == PacketKind::Diff));
+        let actions = rig.on_message(B, Message::with(PacketKind::AckEpoch, have, data));
+        let is_diff =
+            actions.iter().any(|action| matches!(action, Send(B, message) if message.kind == PacketKind::Diff));
         let is_snapshot = actions.iter().any(|action| matches!(action, Snapshot(B, _)));
         assert_eq!((is_diff, is_snapshot), (is_same, !is_same), "{actions:?}");
     }
@@ -400,13 +401,13 @@ fn the_log_is_read_only_up_to_what_is_durable() {
     rig.0.set_log_reach(Some(have));
     assert_eq!(log_range(&rig), Some(Zxid::new(2, 3)), "memory is empty, and the log has everything");
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
-    rig.hear(B, ack_epoch(Zxid::new(2, 3), 2));
+    rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
     rig.streamed(B);
-    rig.hear(B, about(PacketKind::Ack, Zxid::new(3, 0)));
+    rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0)));
     rig.propose(one);
     rig.propose(two);
-    rig.hear(A, about(PacketKind::Ack, one));
-    rig.hear(B, about(PacketKind::Ack, one));
+    rig.on_message(A, about(PacketKind::Ack, one));
+    rig.on_message(B, about(PacketKind::Ack, one));
     assert_eq!((rig.0.committed(), log_range(&rig)), (one, None));
     rig.durable(one);
     assert_eq!(log_range(&rig), Some(one));
@@ -416,7 +417,7 @@ fn the_log_is_read_only_up_to_what_is_durable() {
 fn all_learners_share_the_memory_of_a_proposal() {
     let mut rig = Rig::established();
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
-    rig.hear(B, ack_epoch(Zxid::new(2, 3), 2));
+    rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
     let (one, data) = (Zxid::new(3, 1), bytes(Zxid::new(3, 1)));
     let mut out = vec![];
     assert_eq!(rig.0.assign_zxid(u32::MAX), Some(one));
@@ -450,14 +451,14 @@ fn zookeeper_1277_an_epoch_that_is_used_up_ends() {
 fn an_acknowledgement_after_the_commit_is_still_recorded() {
     let mut rig = Rig::established();
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
-    rig.hear(B, ack_epoch(Zxid::new(2, 3), 2));
-    rig.hear(B, about(PacketKind::Ack, Zxid::new(3, 0)));
+    rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
+    rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0)));
     let one = Zxid::new(3, 1);
     rig.propose(one);
     rig.durable(one);
-    rig.hear(A, about(PacketKind::Ack, one));
+    rig.on_message(A, about(PacketKind::Ack, one));
     assert_eq!((rig.0.committed(), rig.0.acknowledged(B)), (one, Some(Zxid::new(3, 0))));
-    assert_eq!(rig.hear(B, about(PacketKind::Ack, one)), []);
+    assert_eq!(rig.on_message(B, about(PacketKind::Ack, one)), []);
     assert_eq!(rig.0.acknowledged(B), Some(one));
 }
 
@@ -476,7 +477,7 @@ fn a_sync_is_answered_right_after_the_commit_that_it_waits_for() {
     rig.propose(two);
     rig.durable(two);
     assert_eq!(
-        rig.hear(A, about(PacketKind::Ack, two)),
+        rig.on_message(A, about(PacketKind::Ack, two)),
         [
             Send(A, about(PacketKind::Commit, one)),
             Send(A, SYNCED),
@@ -499,21 +500,21 @@ fn a_standalone_server_commits_what_is_durable_on_its_own_disk() {
 #[test]
 fn an_invalid_packet_closes_the_link_and_has_no_other_effect() {
     let mut rig = Rig::established();
-    for said in [
+    for message in [
         about(PacketKind::Ack, Zxid::new(3, 99)),
         about(PacketKind::UpToDate, Zxid::ZERO),
         info(PacketKind::FollowerInfo, 1, u32::MAX),
     ] {
         rig.0.connected(B);
-        rig.hear(B, info(PacketKind::FollowerInfo, 2, 2));
-        rig.hear(B, ack_epoch(Zxid::new(2, 3), 2));
-        rig.hear(B, about(PacketKind::Ack, Zxid::new(3, 0)));
-        let actions = rig.hear(B, said.clone());
-        assert!(matches!(&actions[..], [Drop(B, _)]), "{said:?}: {actions:?}");
-        assert!(rig.0.is_established() && rig.hear(B, said).is_empty(), "the link is gone");
+        rig.on_message(B, info(PacketKind::FollowerInfo, 2, 2));
+        rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
+        rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0)));
+        let actions = rig.on_message(B, message.clone());
+        assert!(matches!(&actions[..], [Drop(B, _)]), "{message:?}: {actions:?}");
+        assert!(rig.0.is_established() && rig.on_message(B, message).is_empty(), "the link is gone");
     }
     rig.0.connected(B);
-    let actions = rig.hear(B, info(PacketKind::FollowerInfo, 2, u32::MAX));
+    let actions = rig.on_message(B, info(PacketKind::FollowerInfo, 2, u32::MAX));
     assert!(matches!(&actions[..], [Drop(B, why)] if why.contains("impossible epoch")), "{actions:?}");
 }
 
@@ -525,14 +526,14 @@ fn observers_wait_while_too_many_learners_are_synchronized() {
     let (end, acknowledged) = (Zxid::new(2, 3), about(PacketKind::Ack, Zxid::new(3, 0)));
     let mut joins = |link: u64, kind, sid, have| {
         rig.comes(LinkId(link), kind, sid, 2);
-        !rig.hear(LinkId(link), ack_epoch(have, 2)).is_empty()
+        !rig.on_message(LinkId(link), ack_epoch(have, 2)).is_empty()
     };
     let mut observes = |link, have| joins(link, PacketKind::ObserverInfo, link as i64, have);
     assert_eq!([observes(7, end), observes(8, end)], [true, false]);
     assert_eq!([observes(9, Zxid::ZERO), observes(10, Zxid::ZERO)], [true, false]);
     assert!(joins(2, PacketKind::FollowerInfo, 2, end));
-    assert_eq!(rig.hear(LinkId(2), acknowledged.clone()), [Send(LinkId(2), UP_TO_DATE)], "7 is not done yet");
-    let actions = rig.hear(LinkId(7), acknowledged);
+    assert_eq!(rig.on_message(LinkId(2), acknowledged.clone()), [Send(LinkId(2), UP_TO_DATE)], "7 is not done yet");
+    let actions = rig.on_message(LinkId(7), acknowledged);
     assert!(matches!(actions[..], [Send(LinkId(7), _), Send(LinkId(8), _), ..]), "{actions:?}");
     let mut actions = vec![];
     rig.0.disconnected(LinkId(9), &mut actions);
@@ -547,7 +548,7 @@ fn a_peer_with_a_negative_server_id_is_refused_and_closes_no_other_link() {
     rig.0.connected(B);
     let actions = rig.comes(LinkId(7), PacketKind::FollowerInfo, -1, 2);
     assert!(matches!(&actions[..], [Drop(LinkId(7), why)] if why.contains("invalid server id: -1")), "{actions:?}");
-    assert!(matches!(rig.hear(B, info(PacketKind::FollowerInfo, 2, 2))[..], [Send(B, _)]));
+    assert!(matches!(rig.on_message(B, info(PacketKind::FollowerInfo, 2, 2))[..], [Send(B, _)]));
 }
 
 #[test]

@@ -226,16 +226,16 @@ impl Learner {
     }
 
     /// Handles a packet from the leader.
-    pub fn hear(&mut self, said: Message, out: &mut Vec<LearnerAction>) {
-        if let Err(why) = self.step(said, out) {
+    pub fn on_message(&mut self, message: Message, out: &mut Vec<LearnerAction>) {
+        if let Err(why) = self.step(message, out) {
             out.push(LearnerAction::Leave(why));
         }
     }
 
-    fn step(&mut self, said: Message, out: &mut Vec<LearnerAction>) -> Result<(), String> {
-        let said = without_activation(said)?;
-        let zxid = said.zxid;
-        match (self.phase, said.kind) {
+    fn step(&mut self, message: Message, out: &mut Vec<LearnerAction>) -> Result<(), String> {
+        let message = without_activation(message)?;
+        let zxid = message.zxid;
+        match (self.phase, message.kind) {
             (Phase::Discovery, PacketKind::LeaderInfo) => self.promise(zxid.epoch(), out)?,
             (Phase::Choosing, PacketKind::Diff) => self.phase = Phase::Collecting,
             (Phase::Choosing, PacketKind::Trunc) if mutation::is_on(Mutation::TruncationIsSkipped) => {
@@ -253,18 +253,18 @@ impl Learner {
                 out.push(LearnerAction::Load(zxid));
             }
             (Phase::Broadcast, PacketKind::Proposal | PacketKind::Inform) => {
-                self.propose(said)?;
+                self.propose(message)?;
                 self.append_all(out);
-                self.tell(out);
+                self.report_applicable(out);
             }
             (_, PacketKind::Proposal | PacketKind::Inform) if self.takes_transactions() => {
-                self.propose(said)?;
+                self.propose(message)?;
                 self.collect(out);
             }
             (_, PacketKind::Commit) if self.takes_transactions() => {
                 self.commit(zxid)?;
                 self.collect(out);
-                self.tell(out);
+                self.report_applicable(out);
             }
             (Phase::Collecting, PacketKind::NewLeader) => {
                 if zxid != Zxid::new(self.epoch, 0) {
@@ -276,7 +276,7 @@ impl Learner {
                 }
                 self.phase = Phase::Flushing;
                 self.repeated_upto = None;
-                self.leaders_digest = said.extension(Extension::TreeDigest).map(|digest| (self.committed, digest));
+                self.leaders_digest = message.extension(Extension::TreeDigest).map(|digest| (self.committed, digest));
                 // Apache's leaders still count acknowledgements from an earlier link for proposals that are
                 // not committed yet. A member that has lost these proposals must log them again before it
                 // acknowledges `NEWLEADER`.
@@ -289,9 +289,9 @@ impl Learner {
             (Phase::Flushing | Phase::Verifying, PacketKind::UpToDate) => self.is_up_to_date = true,
             (Phase::Waiting, PacketKind::UpToDate) => self.begin_broadcast(out),
             (Phase::Broadcast, PacketKind::Ping | PacketKind::Revalidate | PacketKind::Sync) => {
-                out.push(LearnerAction::Pass(said));
+                out.push(LearnerAction::Pass(message));
             }
-            _ if self.is_void(&said) => {}
+            _ if self.is_void(&message) => {}
             (phase, kind) => return Err(format!("unexpected packet {kind:?} in phase {phase:?}")),
         }
         Ok(())
@@ -302,13 +302,13 @@ impl Learner {
     }
 
     /// Returns true for a packet that has no meaning where it comes, and takes nothing away. Apache's learners ignore it, too.
-    fn is_void(&self, said: &Message) -> bool {
+    fn is_void(&self, message: &Message) -> bool {
         if !self.takes_transactions() {
             return false;
         }
-        match said.kind {
+        match message.kind {
             // These were said before.
-            PacketKind::LeaderInfo | PacketKind::NewLeader => said.zxid == Zxid::new(self.epoch, 0),
+            PacketKind::LeaderInfo | PacketKind::NewLeader => message.zxid == Zxid::new(self.epoch, 0),
             PacketKind::UpToDate => self.phase == Phase::Broadcast,
             // The first one was said before, and changes nothing. The others come only here, because nobody is served yet.
             PacketKind::Diff | PacketKind::Ping | PacketKind::Revalidate | PacketKind::Sync => true,
@@ -342,7 +342,7 @@ impl Learner {
             // ACK is for a proposal.
             _ => {}
         }
-        self.tell(out);
+        self.report_applicable(out);
     }
 
     fn promise(&mut self, epoch: u32, out: &mut Vec<LearnerAction>) -> Result<(), String> {
@@ -385,13 +385,13 @@ impl Learner {
         self.phase = Phase::Collecting;
     }
 
-    fn propose(&mut self, said: Message) -> Result<(), String> {
-        let zxid = said.zxid;
+    fn propose(&mut self, message: Message) -> Result<(), String> {
+        let zxid = message.zxid;
         if self.repeated_upto.is_some_and(|upto| zxid <= upto) {
             return Ok(());
         }
         self.repeated_upto = None;
-        let is_committed = said.kind == PacketKind::Inform;
+        let is_committed = message.kind == PacketKind::Inform;
         // The leader has sent this transaction on this link before. (One that is older may differ from the one here.)
         if is_committed && zxid > self.epochs.last && zxid <= self.proposed {
             return self.commit(zxid);
@@ -402,7 +402,7 @@ impl Learner {
         }
         let to_ack = !is_committed && !self.is_observer;
         self.proposed = zxid;
-        self.proposals.push_back(Proposal { zxid, bytes: Some(said.data.unwrap_or_default()), to_ack });
+        self.proposals.push_back(Proposal { zxid, bytes: Some(message.data.unwrap_or_default()), to_ack });
         if is_committed {
             self.committed = zxid;
             self.committed_count = self.proposals.len();
@@ -477,7 +477,7 @@ impl Learner {
         self.append_all(out);
         self.acknowledge(out);
         self.serves_from = Some(self.committed);
-        self.tell(out);
+        self.report_applicable(out);
     }
 
     fn acknowledge(&mut self, out: &mut Vec<LearnerAction>) {
@@ -494,7 +494,7 @@ impl Learner {
     }
 
     /// Reports committed and durable transactions as applicable.
-    fn tell(&mut self, out: &mut Vec<LearnerAction>) {
+    fn report_applicable(&mut self, out: &mut Vec<LearnerAction>) {
         let upto = match mutation::is_on(Mutation::CommitsAreAppliedBeforeTheyAreDurable) {
             true => self.committed,
             false => self.committed.min(self.durable),
@@ -535,28 +535,28 @@ impl Learner {
 /// Converts the packets with which Apache's leaders commit a reconfiguration into normal ones. They also name
 /// the next leader. This member ignores that. It keeps its own configuration, and it looks for a new leader
 /// if its leader stops.
-fn without_activation(said: Message) -> Result<Message, String> {
-    let kind = match said.kind {
-        PacketKind::CommitAndActivate => return Ok(Message::about(PacketKind::Commit, said.zxid)),
+fn without_activation(message: Message) -> Result<Message, String> {
+    let kind = match message.kind {
+        PacketKind::CommitAndActivate => return Ok(Message::about(PacketKind::Commit, message.zxid)),
         PacketKind::InformAndActivate => PacketKind::Inform,
-        _ => return Ok(said),
+        _ => return Ok(message),
     };
-    let Some(data) = said.data.filter(|data| data.len() > DESIGNATED) else {
-        return Err(format!("{:?} without a transaction", said.kind));
+    let Some(data) = message.data.filter(|data| data.len() > DESIGNATED) else {
+        return Err(format!("{:?} without a transaction", message.kind));
     };
-    Ok(Message { kind, data: Some(data.slice(DESIGNATED..)), ..said })
+    Ok(Message { kind, data: Some(data.slice(DESIGNATED..)), ..message })
 }
 
 /// The epoch in an `ACKEPOCH`. `None` if the learner had promised the leader's epoch before, or has lost its
 /// history.
-pub(super) fn epoch_in(said: &Message) -> Result<Option<u32>, String> {
-    let number = Decoder::new(said.bytes()).int().map_err(|why| format!("ACKEPOCH: {why}"))?;
+pub(super) fn epoch_in(message: &Message) -> Result<Option<u32>, String> {
+    let number = Decoder::new(message.bytes()).int().map_err(|why| format!("ACKEPOCH: {why}"))?;
     Ok(u32::try_from(number).ok())
 }
 
 /// The checksum of the learner's last transaction in an `ACKEPOCH`. `None` if it was not sent.
-pub(super) fn crc_in(said: &Message) -> Option<u32> {
-    said.bytes().get(4..8).map(|crc| u32::from_be_bytes(crc.try_into().expect("four bytes")))
+pub(super) fn crc_in(message: &Message) -> Option<u32> {
+    message.bytes().get(4..8).map(|crc| u32::from_be_bytes(crc.try_into().expect("four bytes")))
 }
 
 #[cfg(test)]

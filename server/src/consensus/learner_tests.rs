@@ -35,15 +35,15 @@ impl Rig {
     fn new(is_observer: bool) -> Rig {
         let epochs = MemberEpochs { accepted: 4, current: 4, last: Zxid::new(4, 9) };
         let mut rig = Rig(Learner::new(ServerId(1), is_observer, epochs, &mut vec![]));
-        let actions = rig.hear(about(PacketKind::LeaderInfo, z(0)));
+        let actions = rig.on_message(about(PacketKind::LeaderInfo, z(0)));
         let answer = Message::with(PacketKind::AckEpoch, Zxid::new(4, 9), 4i32.to_be_bytes().to_vec());
         assert_eq!(actions, [Promise(EPOCH), Send(answer)], "it stores the promise before it replies");
         rig
     }
 
-    fn hear(&mut self, said: Message) -> Vec<LearnerAction> {
+    fn on_message(&mut self, message: Message) -> Vec<LearnerAction> {
         let mut out = vec![];
-        self.0.hear(said, &mut out);
+        self.0.on_message(message, &mut out);
         out
     }
 
@@ -54,20 +54,24 @@ impl Rig {
     }
 
     #[track_caller]
-    fn leaves(&mut self, said: Message) {
-        let actions = self.hear(said.clone());
-        assert!(matches!(actions.last(), Some(Leave(_))), "{said:?}: {actions:?}");
+    fn leaves(&mut self, message: Message) {
+        let actions = self.on_message(message.clone());
+        assert!(matches!(actions.last(), Some(Leave(_))), "{message:?}: {actions:?}");
     }
 }
 
 /// A learner that was sent one committed transaction and one that is not committed yet.
 fn with_history() -> Rig {
     let mut rig = Rig::new(false);
-    assert_eq!(rig.hear(about(PacketKind::Diff, z(1))), []);
-    assert_eq!(rig.hear(proposal(z(1))), []);
-    assert_eq!(rig.hear(about(PacketKind::Commit, z(1))), [append(z(1))], "it does not collect the history in memory");
-    assert_eq!(rig.hear(proposal(z(2))), []);
-    assert_eq!(rig.hear(about(PacketKind::Ping, z(2))), []);
+    assert_eq!(rig.on_message(about(PacketKind::Diff, z(1))), []);
+    assert_eq!(rig.on_message(proposal(z(1))), []);
+    assert_eq!(
+        rig.on_message(about(PacketKind::Commit, z(1))),
+        [append(z(1))],
+        "it does not collect the history in memory"
+    );
+    assert_eq!(rig.on_message(proposal(z(2))), []);
+    assert_eq!(rig.on_message(about(PacketKind::Ping, z(2))), []);
     rig
 }
 
@@ -75,17 +79,17 @@ fn with_history() -> Rig {
 #[test]
 fn transactions_that_are_committed_before_uptodate_go_to_the_log() {
     let mut rig = with_history();
-    assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0))), []);
-    assert_eq!(rig.hear(about(PacketKind::Commit, z(2))), [append(z(2))]);
+    assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0))), []);
+    assert_eq!(rig.on_message(about(PacketKind::Commit, z(2))), [append(z(2))]);
     assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0))], "only the history delays the ACK");
     assert_eq!(rig.durable(z(2)), [CatchUp(z(2))]);
-    assert_eq!(rig.hear(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), ack(z(2)), Serve]);
+    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), ack(z(2)), Serve]);
 }
 
 #[test]
 fn newleader_is_acknowledged_only_after_the_digests_were_compared() {
     let mut rig = with_history();
-    assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0)).with_extension(Extension::TreeDigest, u64::MAX)), []);
+    assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0)).with_extension(Extension::TreeDigest, u64::MAX)), []);
     assert_eq!(rig.durable(z(1)), [Verify(z(1), TreeDigest(u64::MAX))]);
     let mut out = vec![];
     rig.0.verified(&mut out);
@@ -98,26 +102,26 @@ fn newleader_is_acknowledged_only_after_the_digests_were_compared() {
 fn the_promise_of_a_member_that_lost_its_history_does_not_count() {
     let epochs = MemberEpochs { accepted: 4, current: 4, last: Zxid::ZERO };
     let mut rig = Rig(Learner::new(ServerId(1), false, epochs, &mut vec![]).with_lost_history());
-    let actions = rig.hear(about(PacketKind::LeaderInfo, z(0)));
+    let actions = rig.on_message(about(PacketKind::LeaderInfo, z(0)));
     let answer = Message::with(PacketKind::AckEpoch, Zxid::ZERO, ALREADY_PROMISED.to_be_bytes().to_vec());
     assert_eq!(actions, [Promise(EPOCH), Send(answer)]);
-    assert_eq!(rig.hear(about(PacketKind::Snap, z(0))), [Load(z(0))]);
+    assert_eq!(rig.on_message(about(PacketKind::Snap, z(0))), [Load(z(0))]);
     rig.0.loaded();
-    assert_eq!(rig.hear(proposal(z(1))), []);
+    assert_eq!(rig.on_message(proposal(z(1))), []);
     assert_eq!(
-        rig.hear(about(PacketKind::NewLeader, z(0))),
+        rig.on_message(about(PacketKind::NewLeader, z(0))),
         [append(z(1))],
         "it may have acknowledged this transaction before"
     );
     assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0))], "it has the leader's history now");
-    assert_eq!(rig.hear(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), ack(z(1)), Serve]);
+    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), ack(z(1)), Serve]);
 }
 
 /// Also ZOOKEEPER-3911 and 3023: what a learner claims to have must be durable.
 #[test]
 fn zookeeper_4646_newleader_is_acknowledged_when_the_history_is_durable_and_not_before() {
     let mut rig = with_history();
-    assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0))), []);
+    assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0))), []);
     assert_eq!(rig.durable(Zxid::new(4, 9)), []);
     assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0))]);
 }
@@ -126,7 +130,7 @@ fn zookeeper_4646_newleader_is_acknowledged_when_the_history_is_durable_and_not_
 #[test]
 fn zookeeper_4643_the_epoch_is_taken_over_after_the_history_is_durable_and_before_it_is_said() {
     let mut rig = with_history();
-    let actions = rig.hear(about(PacketKind::NewLeader, z(0)));
+    let actions = rig.on_message(about(PacketKind::NewLeader, z(0)));
     assert!(!actions.contains(&AdoptEpoch(EPOCH)));
     let actions = rig.durable(z(1));
     assert!(
@@ -138,11 +142,11 @@ fn zookeeper_4643_the_epoch_is_taken_over_after_the_history_is_durable_and_befor
 #[test]
 fn zookeeper_4394_what_is_not_committed_at_newleader_is_kept_and_a_commit_right_after_it_finds_it() {
     let mut rig = with_history();
-    rig.hear(about(PacketKind::NewLeader, z(0)));
+    rig.on_message(about(PacketKind::NewLeader, z(0)));
     rig.durable(z(1));
-    assert_eq!(rig.hear(about(PacketKind::Commit, z(2))), [append(z(2))], "it does not serve clients yet");
-    assert_eq!(rig.hear(proposal(z(3))), []);
-    let actions = rig.hear(about(PacketKind::UpToDate, Zxid(-1)));
+    assert_eq!(rig.on_message(about(PacketKind::Commit, z(2))), [append(z(2))], "it does not serve clients yet");
+    assert_eq!(rig.on_message(proposal(z(3))), []);
+    let actions = rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
     assert_eq!(actions, [ack(z(0)), append(z(3)), Commit(z(1))]);
     assert_eq!(
         rig.durable(z(2)),
@@ -150,7 +154,7 @@ fn zookeeper_4394_what_is_not_committed_at_newleader_is_kept_and_a_commit_right_
         "it serves once everything committed by UPTODATE is durable"
     );
     assert_eq!(rig.durable(z(3)), [ack(z(3))]);
-    assert_eq!(rig.hear(about(PacketKind::Commit, z(3))), [Commit(z(3))]);
+    assert_eq!(rig.on_message(about(PacketKind::Commit, z(3))), [Commit(z(3))]);
 }
 
 /// The first packet after the history must be the acknowledgement of the epoch. Otherwise Apache's leader
@@ -159,29 +163,29 @@ fn zookeeper_4394_what_is_not_committed_at_newleader_is_kept_and_a_commit_right_
 fn no_proposal_is_acknowledged_before_the_epoch() {
     let mut rig = with_history();
     assert_eq!(rig.durable(z(2)), [CatchUp(z(1))]);
-    assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0))), [AdoptEpoch(EPOCH), ack(z(0))]);
+    assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0))), [AdoptEpoch(EPOCH), ack(z(0))]);
 }
 
 #[test]
 fn a_commit_is_applied_only_when_the_transaction_is_durable_here() {
     let mut rig = serving();
-    assert_eq!(rig.hear(proposal(z(1))), [append(z(1))]);
-    assert_eq!(rig.hear(about(PacketKind::Commit, z(1))), []);
+    assert_eq!(rig.on_message(proposal(z(1))), [append(z(1))]);
+    assert_eq!(rig.on_message(about(PacketKind::Commit, z(1))), []);
     assert_eq!(rig.durable(z(1)), [ack(z(1)), Commit(z(1))]);
 }
 
 fn serving() -> Rig {
     let mut rig = Rig::new(false);
-    rig.hear(about(PacketKind::Diff, Zxid::new(4, 9)));
-    assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0))), [AdoptEpoch(EPOCH), ack(z(0))]);
-    assert_eq!(rig.hear(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), Serve]);
+    rig.on_message(about(PacketKind::Diff, Zxid::new(4, 9)));
+    assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0))), [AdoptEpoch(EPOCH), ack(z(0))]);
+    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), Serve]);
     rig
 }
 
 #[test]
 fn each_transaction_gets_its_own_acknowledgement() {
     let mut rig = serving();
-    (1..=3).for_each(|counter| drop(rig.hear(proposal(z(counter)))));
+    (1..=3).for_each(|counter| drop(rig.on_message(proposal(z(counter)))));
     assert_eq!(rig.durable(z(2)), [ack(z(1)), ack(z(2))]);
     assert_eq!(rig.durable(z(3)), [ack(z(3))]);
 }
@@ -190,11 +194,11 @@ fn each_transaction_gets_its_own_acknowledgement() {
 #[test]
 fn a_learner_leaves_after_a_gap_or_a_commit_out_of_order() {
     let mut rig = serving();
-    rig.hear(proposal(z(1)));
+    rig.on_message(proposal(z(1)));
     rig.leaves(proposal(z(3)));
     let mut rig = serving();
-    rig.hear(proposal(z(1)));
-    rig.hear(proposal(z(2)));
+    rig.on_message(proposal(z(1)));
+    rig.on_message(proposal(z(2)));
     rig.leaves(about(PacketKind::Commit, z(2)));
     serving().leaves(about(PacketKind::Commit, z(7)));
 }
@@ -211,13 +215,13 @@ fn a_learner_leaves_after_an_invalid_packet() {
 fn in_phase(phase: Phase) -> Rig {
     let mut rig = with_history();
     if phase != Phase::Collecting {
-        rig.hear(about(PacketKind::NewLeader, z(0)));
+        rig.on_message(about(PacketKind::NewLeader, z(0)));
     }
     if matches!(phase, Phase::Waiting | Phase::Broadcast) {
         rig.durable(z(1));
     }
     if phase == Phase::Broadcast {
-        rig.hear(about(PacketKind::UpToDate, Zxid(-1)));
+        rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
     }
     assert_eq!(rig.0.phase, phase);
     rig
@@ -226,17 +230,17 @@ fn in_phase(phase: Phase) -> Rig {
 /// Everything that was sent by now, and one more transaction, gets to the clients.
 fn goes_on(rig: &mut Rig) {
     if rig.0.phase == Phase::Collecting {
-        rig.hear(about(PacketKind::NewLeader, z(0)));
+        rig.on_message(about(PacketKind::NewLeader, z(0)));
     }
     rig.durable(z(1));
     if rig.0.phase == Phase::Waiting {
-        rig.hear(about(PacketKind::UpToDate, Zxid(-1)));
+        rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
     }
     assert_eq!(rig.0.phase, Phase::Broadcast);
-    assert_eq!(rig.hear(proposal(z(3))), [append(z(3))]);
+    assert_eq!(rig.on_message(proposal(z(3))), [append(z(3))]);
     rig.durable(z(3));
-    rig.hear(about(PacketKind::Commit, z(2)));
-    assert_eq!(rig.hear(about(PacketKind::Commit, z(3))), [Commit(z(3))]);
+    rig.on_message(about(PacketKind::Commit, z(2)));
+    assert_eq!(rig.on_message(about(PacketKind::Commit, z(3))), [Commit(z(3))]);
     assert!(rig.0.serves());
 }
 
@@ -271,10 +275,10 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
         (LATE, about(PacketKind::NewLeader, z(0))),
         (LAST, about(PacketKind::UpToDate, Zxid(-1))),
     ];
-    for (phases, said) in &ignored {
+    for (phases, message) in &ignored {
         for phase in *phases {
             let mut rig = in_phase(*phase);
-            assert_eq!(rig.hear(said.clone()), [], "{said:?} in {phase:?}");
+            assert_eq!(rig.on_message(message.clone()), [], "{message:?} in {phase:?}");
             goes_on(&mut rig);
         }
     }
@@ -295,8 +299,8 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
         // Only `NEWLEADER` says that the history is complete. Leaders before ZooKeeper 3.4 did not send it.
         (FIRST, about(PacketKind::UpToDate, Zxid(-1))),
     ];
-    for (phases, said) in refused {
-        phases.iter().for_each(|phase| in_phase(*phase).leaves(said.clone()));
+    for (phases, message) in refused {
+        phases.iter().for_each(|phase| in_phase(*phase).leaves(message.clone()));
     }
 }
 
@@ -304,7 +308,7 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
 #[test]
 fn an_early_uptodate_counts_when_the_history_is_durable() {
     let mut rig = in_phase(Phase::Flushing);
-    assert_eq!(rig.hear(about(PacketKind::UpToDate, Zxid(-1))), []);
+    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), []);
     assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0)), ack(z(0)), append(z(2)), Commit(z(1)), Serve]);
     goes_on(&mut rig);
 }
@@ -315,17 +319,17 @@ fn an_observer_may_get_a_proposal_and_an_inform_of_the_same_transaction() {
     let inform = |zxid| Message { kind: PacketKind::Inform, ..proposal(zxid) };
     for is_committed in [false, true] {
         let mut rig = Rig::new(true);
-        rig.hear(about(PacketKind::Diff, Zxid::new(4, 9)));
-        rig.hear(about(PacketKind::NewLeader, z(0)));
-        rig.hear(about(PacketKind::UpToDate, Zxid(-1)));
-        assert_eq!(rig.hear(proposal(z(1))), [append(z(1))]);
+        rig.on_message(about(PacketKind::Diff, Zxid::new(4, 9)));
+        rig.on_message(about(PacketKind::NewLeader, z(0)));
+        rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
+        assert_eq!(rig.on_message(proposal(z(1))), [append(z(1))]);
         assert_eq!(rig.durable(z(1)), []);
         if is_committed {
-            assert_eq!(rig.hear(about(PacketKind::Commit, z(1))), [Commit(z(1))]);
+            assert_eq!(rig.on_message(about(PacketKind::Commit, z(1))), [Commit(z(1))]);
         }
         let expected: &[LearnerAction] = if is_committed { &[] } else { &[Commit(z(1))] };
-        assert_eq!(rig.hear(inform(z(1))), expected);
-        assert_eq!(rig.hear(inform(z(2))), [append(z(2))]);
+        assert_eq!(rig.on_message(inform(z(1))), expected);
+        assert_eq!(rig.on_message(inform(z(2))), [append(z(2))]);
         assert_eq!(rig.durable(z(2)), [Commit(z(2))]);
     }
 }
@@ -337,18 +341,18 @@ fn a_leader_of_an_earlier_epoch_is_refused_and_one_of_the_promised_epoch_is_told
     rig.leaves(about(PacketKind::LeaderInfo, Zxid::new(6, 0)));
     let mut rig = Rig(Learner::new(ServerId(1), false, epochs, &mut vec![]));
     let answer = Message::with(PacketKind::AckEpoch, Zxid::new(3, 1), (-1i32).to_be_bytes().to_vec());
-    assert_eq!(rig.hear(about(PacketKind::LeaderInfo, Zxid::new(7, 0))), [Send(answer)]);
+    assert_eq!(rig.on_message(about(PacketKind::LeaderInfo, Zxid::new(7, 0))), [Send(answer)]);
 }
 
 #[test]
 fn trunc_and_snap_are_carried_out_before_new_transactions() {
     let mut rig = Rig::new(false);
-    assert_eq!(rig.hear(about(PacketKind::Trunc, Zxid::new(4, 7))), [Truncate(Zxid::new(4, 7))]);
-    assert_eq!(rig.hear(proposal(z(1))), []);
+    assert_eq!(rig.on_message(about(PacketKind::Trunc, Zxid::new(4, 7))), [Truncate(Zxid::new(4, 7))]);
+    assert_eq!(rig.on_message(proposal(z(1))), []);
     let mut rig = Rig::new(false);
-    assert_eq!(rig.hear(about(PacketKind::Snap, Zxid::new(4, 20))), [Load(Zxid::new(4, 20))]);
+    assert_eq!(rig.on_message(about(PacketKind::Snap, Zxid::new(4, 20))), [Load(Zxid::new(4, 20))]);
     rig.0.loaded();
-    assert_eq!(rig.hear(about(PacketKind::NewLeader, z(0))), [AdoptEpoch(EPOCH), ack(z(0))]);
+    assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0))), [AdoptEpoch(EPOCH), ack(z(0))]);
 }
 
 /// A busy leader of Apache's proposes what it applied while it prepared the snapshot once more.
@@ -357,18 +361,18 @@ fn transactions_that_the_snapshot_has_may_come_again_behind_it() {
     for kind in [PacketKind::Proposal, PacketKind::Inform] {
         let again = |zxid| Message { kind, ..proposal(zxid) };
         let mut rig = Rig::new(kind == PacketKind::Inform);
-        assert_eq!(rig.hear(about(PacketKind::Snap, z(20))), [Load(z(20))]);
+        assert_eq!(rig.on_message(about(PacketKind::Snap, z(20))), [Load(z(20))]);
         rig.0.loaded();
         for counter in 18..=20 {
-            assert_eq!(rig.hear(again(z(counter))), []);
-            assert_eq!(rig.hear(about(PacketKind::Commit, z(counter))), []);
+            assert_eq!(rig.on_message(again(z(counter))), []);
+            assert_eq!(rig.on_message(about(PacketKind::Commit, z(counter))), []);
         }
-        rig.hear(again(z(21)));
+        rig.on_message(again(z(21)));
         assert_eq!(rig.0.proposed, z(21));
         rig.leaves(again(z(20)));
     }
     let mut rig = Rig::new(false);
-    rig.hear(about(PacketKind::Snap, z(20)));
+    rig.on_message(about(PacketKind::Snap, z(20)));
     rig.0.loaded();
     rig.leaves(proposal(z(22)));
 }
@@ -376,15 +380,15 @@ fn transactions_that_the_snapshot_has_may_come_again_behind_it() {
 #[test]
 fn an_observer_logs_informs_without_acknowledging_them() {
     let mut rig = Rig::new(true);
-    rig.hear(about(PacketKind::Diff, Zxid::new(4, 9)));
+    rig.on_message(about(PacketKind::Diff, Zxid::new(4, 9)));
     assert_eq!(
-        rig.hear(about(PacketKind::NewLeader, z(0))),
+        rig.on_message(about(PacketKind::NewLeader, z(0))),
         [AdoptEpoch(EPOCH), ack(z(0))],
         "it acknowledges only the epoch"
     );
-    rig.hear(about(PacketKind::UpToDate, Zxid(-1)));
+    rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
     let inform = Message { kind: PacketKind::Inform, ..proposal(z(1)) };
-    assert_eq!(rig.hear(inform), [append(z(1))]);
+    assert_eq!(rig.on_message(inform), [append(z(1))]);
     assert_eq!(rig.durable(z(1)), [Commit(z(1))]);
 }
 
@@ -394,17 +398,17 @@ fn it_replies_to_a_recorded_leader_as_apaches_learner_did() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../net/proto/tests/golden/diff-with-8-txns-3.9.5.json");
     let recorded: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     let messages: Vec<(bool, Message)> = recorded["messages"].as_array().unwrap().iter().map(parse).collect();
-    let last = messages.iter().find(|(_, said)| said.kind == PacketKind::AckEpoch).unwrap().1.zxid;
+    let last = messages.iter().find(|(_, message)| message.kind == PacketKind::AckEpoch).unwrap().1.zxid;
     let epochs = MemberEpochs { accepted: last.epoch(), current: last.epoch(), last };
     let mut out = vec![];
     let info = LearnerInfo::decode(messages[0].1.bytes()).unwrap();
     let mut rig = Rig(Learner::new(info.sid, false, epochs, &mut out));
-    let mut said: Vec<Message> = vec![];
+    let mut sent: Vec<Message> = vec![];
     let mut note = |actions: Vec<LearnerAction>| -> Vec<Zxid> {
         let mut appended = vec![];
         for action in actions {
             match action {
-                Send(message) => said.push(message),
+                Send(message) => sent.push(message),
                 Append(zxid, _) => appended.push(zxid),
                 Leave(why) => panic!("{why}"),
                 _ => {}
@@ -415,13 +419,13 @@ fn it_replies_to_a_recorded_leader_as_apaches_learner_did() {
     note(out);
     // Each write is durable at once.
     for (_, words) in messages.iter().filter(|(is_leader, words)| *is_leader && words.kind != PacketKind::Ping) {
-        let appended = note(rig.hear(words.clone()));
+        let appended = note(rig.on_message(words.clone()));
         if let Some(last) = appended.last() {
             note(rig.durable(*last));
         }
     }
     let of_learner = messages.iter().filter(|(is_leader, words)| !is_leader && words.kind != PacketKind::Ping);
-    assert_eq!(said, of_learner.map(|(_, words)| words.clone()).collect::<Vec<_>>());
+    assert_eq!(sent, of_learner.map(|(_, words)| words.clone()).collect::<Vec<_>>());
     assert!(rig.0.serves());
 }
 

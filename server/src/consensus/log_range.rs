@@ -52,7 +52,7 @@ pub struct LogRangeWalk {
     /// True if `at` was itself read. False if it is only known as the predecessor of the first transaction
     /// read.
     any: bool,
-    told: Option<Sync>,
+    sync_mode: Option<Sync>,
     sent: u64,
 }
 
@@ -60,7 +60,7 @@ impl LogRangeWalk {
     /// Starts with a log that is read from the transaction after `after` on. `after` must not be newer than
     /// the learner's last transaction.
     pub fn new(log_range: LogRange, after: Zxid) -> LogRangeWalk {
-        LogRangeWalk { log_range, at: after, any: false, told: None, sent: 0 }
+        LogRangeWalk { log_range, at: after, any: false, sync_mode: None, sent: 0 }
     }
 
     /// Takes the next transaction of the log.
@@ -85,7 +85,7 @@ impl LogRangeWalk {
             (self.at, self.any) = (zxid, true);
             return Ok(Step { first: None, send: false });
         }
-        let first = match self.told {
+        let first = match self.sync_mode {
             None => self.begin(zxid)?,
             Some(_) => None,
         };
@@ -101,7 +101,7 @@ impl LogRangeWalk {
     /// The log does not have the whole range.
     pub fn end(&mut self) -> Result<Option<Message>, String> {
         let LogRange { have, upto, .. } = self.log_range;
-        match self.told {
+        match self.sync_mode {
             _ if !self.is_complete() => {
                 Err(format!("the log ends at {}, before {upto}, the oldest transaction in memory", self.at))
             }
@@ -116,9 +116,9 @@ impl LogRangeWalk {
         self.at == self.log_range.upto
     }
 
-    /// How the learner was told to begin. `None` if it was told nothing yet.
-    pub fn told(&self) -> Option<Sync> {
-        self.told
+    /// The sync mode that was sent to the learner. `None` if none was sent yet.
+    pub fn sync_mode(&self) -> Option<Sync> {
+        self.sync_mode
     }
 
     /// The number of transactions sent.
@@ -131,13 +131,13 @@ impl LogRangeWalk {
         let LogRange { have, newest, continues, .. } = self.log_range;
         // No log holds an epoch start.
         if self.at == have || have.counter() == 0 {
-            self.told = Some(Sync::Diff { have });
+            self.sync_mode = Some(Sync::Diff { have });
             return Ok((!continues).then(|| Message::about(PacketKind::Diff, newest)));
         }
         // Same rule as in memory: the learner's last transaction was never committed. If the epochs differ,
         // the leader cannot tell where the learner's uncommitted tail begins.
         if !continues && self.any && self.at.counter() > 0 && next.epoch() == have.epoch() {
-            self.told = Some(Sync::Trunc { to: self.at });
+            self.sync_mode = Some(Sync::Trunc { to: self.at });
             return Ok(Some(Message::about(PacketKind::Trunc, self.at)));
         }
         Err(format!("transaction {have} is not in the log, where {next} follows {}", self.at))
@@ -159,16 +159,16 @@ mod tests {
     /// Returns what a learner with the last transaction `have` is sent from a log that starts after `after`.
     fn walk(have: Zxid, upto: Zxid, after: Zxid, log: &[Zxid]) -> Result<(Message, Vec<Zxid>), String> {
         let mut walk = LogRangeWalk::new(log_range(have, upto), after);
-        let (mut told, mut sent) = (None, vec![]);
+        let (mut sync_mode, mut sent) = (None, vec![]);
         for zxid in log {
             let step = walk.next(*zxid, &[])?;
-            assert!(step.first.is_none() || (told.is_none() && sent.is_empty()), "DIFF or TRUNC is sent first");
-            told = told.or(step.first);
+            assert!(step.first.is_none() || (sync_mode.is_none() && sent.is_empty()), "DIFF or TRUNC is sent first");
+            sync_mode = sync_mode.or(step.first);
             sent.extend(step.send.then_some(*zxid));
         }
-        told = told.or(walk.end()?);
+        sync_mode = sync_mode.or(walk.end()?);
         assert_eq!(walk.sent(), sent.len() as u64);
-        Ok((told.expect("DIFF or TRUNC is sent at the end at the latest"), sent))
+        Ok((sync_mode.expect("DIFF or TRUNC is sent at the end at the latest"), sent))
     }
 
     const DIFF: Message =

@@ -57,7 +57,7 @@ enum Role {
     Leading(Box<Leadership>),
 }
 
-struct Member {
+struct SimMember {
     id: ServerId,
     is_observer: bool,
     disk: Disk,
@@ -86,7 +86,7 @@ struct Cluster {
     random: SmallRng,
     now: Duration,
     ensemble: Arc<Ensemble>,
-    members: Vec<Member>,
+    members: Vec<SimMember>,
     links: BTreeMap<LinkId, Link>,
     next_link: u64,
     notifications: Vec<(usize, usize, Notification<'static>)>,
@@ -110,7 +110,7 @@ impl Cluster {
         let equal = |id| (id, ensemble::Voter { weight: 1, group: None });
         let ensemble = Ensemble::new(all(1, voters).map(equal), all(1 + voters, observers)).unwrap();
         let ensemble = Arc::new(ensemble);
-        let members = all(1, voters + observers).map(|id| Member {
+        let members = all(1, voters + observers).map(|id| SimMember {
             id,
             is_observer: !ensemble.is_voter(id),
             disk: Disk::default(),
@@ -145,20 +145,20 @@ impl Cluster {
     }
 
     /// The member leaves its role and looks for a leader. Its log becomes durable first.
-    fn look(&mut self, index: usize) {
+    fn start_election(&mut self, index: usize) {
         self.cut_links(index);
         let member = &mut self.members[index];
         member.disk.durable = member.disk.log.len();
         member.role = Role::Looking;
         let mut out = vec![];
-        member.election.look(self.now, member.disk.last(), member.disk.current.into(), &mut out);
+        member.election.start(self.now, member.disk.last(), member.disk.current.into(), &mut out);
         self.notify(index, out);
     }
 
     fn notify(&mut self, from: usize, out: Outbox) {
-        for (to, said) in out {
+        for (to, notification) in out {
             if !self.faults || self.random.random_ratio(9, 10) {
-                self.notifications.push((from, Cluster::index(to), said));
+                self.notifications.push((from, Cluster::index(to), notification));
             }
         }
     }
@@ -183,7 +183,7 @@ impl Cluster {
             self.lead(link.leader, out);
         }
         if link.learner != by && matches!(self.members[link.learner].role, Role::Following(_, own) if own == id) {
-            self.look(link.learner);
+            self.start_election(link.learner);
         }
     }
 
@@ -224,7 +224,7 @@ impl Cluster {
         let at = Cluster::index(leader);
         if !matches!(self.members[at].role, Role::Leading(_)) || self.sides[at] != self.sides[index] {
             match tries {
-                0 => self.look(index),
+                0 => self.start_election(index),
                 _ => self.members[index].role = Role::Seeking(leader, tries - 1),
             }
             return;
@@ -292,7 +292,7 @@ impl Cluster {
                 leadership::LeaderAction::Commit(upto) => self.check_committed(index, upto),
                 leadership::LeaderAction::GiveUp(_) => {
                     self.count("given up");
-                    return self.look(index);
+                    return self.start_election(index);
                 }
                 leadership::LeaderAction::Drop(id, _) => {
                     self.count("dropped");
@@ -388,7 +388,7 @@ impl Cluster {
                 learner::LearnerAction::Pass(_) => {}
                 learner::LearnerAction::Leave(_) => {
                     self.count("left");
-                    return self.look(index);
+                    return self.start_election(index);
                 }
             }
         }
@@ -436,11 +436,11 @@ impl Cluster {
         match self.random.random_range(0..100) {
             0..40 => self.deliver(),
             40..60 => self.sync(index),
-            60..75 => self.hear_vote(),
+            60..75 => self.deliver_vote(),
             75..83 => self.propose(index),
             83..90 => self.seek(index),
             90..94 => self.pass_time(),
-            94..96 if matches!(self.members[index].role, Role::Down) => self.look(index),
+            94..96 if matches!(self.members[index].role, Role::Down) => self.start_election(index),
             96..98 if self.faults => {
                 if let Some(id) = self.links.keys().copied().choose(&mut self.random) {
                     self.cut(id, usize::MAX);
@@ -469,11 +469,11 @@ impl Cluster {
         if up {
             let Some(message) = link.to_leader.pop_front() else { return };
             let mut out = vec![];
-            let Member { role, disk, .. } = &mut self.members[leader];
+            let SimMember { role, disk, .. } = &mut self.members[leader];
             if let Role::Leading(leadership) = role {
                 let reach = (0..=disk.log.len()).choose(&mut self.random);
                 leadership.set_log_reach(reach.map(|at| at.checked_sub(1).map_or(Zxid::ZERO, |at| disk.log[at].0)));
-                leadership.hear(id, message, &mut out);
+                leadership.on_message(id, message, &mut out);
             }
             self.lead(leader, out);
         } else if link.streams && (link.to_learner.is_empty() || self.random.random()) {
@@ -503,7 +503,7 @@ impl Cluster {
             };
             let mut out = vec![];
             if let Role::Following(machine, _) = &mut self.members[learner].role {
-                machine.hear(message, &mut out);
+                machine.on_message(message, &mut out);
             }
             self.follow(learner, out);
         }
@@ -532,9 +532,9 @@ impl Cluster {
         }
     }
 
-    fn hear_vote(&mut self) {
+    fn deliver_vote(&mut self) {
         let Some(at) = (0..self.notifications.len()).choose(&mut self.random) else { return };
-        let (from, to, said) = self.notifications[at];
+        let (from, to, notification) = self.notifications[at];
         if self.sides[from] != self.sides[to] {
             return;
         }
@@ -545,7 +545,7 @@ impl Cluster {
         }
         let mut out = vec![];
         let from = self.members[from].id;
-        let elected = self.members[to].election.hear(self.now, from, &said, &mut out);
+        let elected = self.members[to].election.on_notification(self.now, from, &notification, &mut out);
         self.notify(to, out);
         elected.into_iter().for_each(|elected| self.elected(to, elected));
     }
@@ -603,7 +603,7 @@ impl Cluster {
             _ => false,
         };
         if gives_up {
-            self.look(index);
+            self.start_election(index);
         }
     }
 
@@ -613,7 +613,7 @@ impl Cluster {
             Role::Leading(leadership) => leadership.is_established(),
             _ => false,
         });
-        let serves = |member: &Member| match &member.role {
+        let serves = |member: &SimMember| match &member.role {
             Role::Leading(leadership) => leadership.is_established(),
             Role::Following(learner, _) => learner.serves(),
             _ => false,
@@ -625,14 +625,14 @@ impl Cluster {
     }
 
     fn describe(&self) -> String {
-        let role = |member: &Member| match &member.role {
+        let role = |member: &SimMember| match &member.role {
             Role::Down => "down".to_owned(),
             Role::Looking => format!("looking, {:?}", member.election.vote()),
             Role::Seeking(leader, _) => format!("seeking {leader}"),
             Role::Following(learner, link) => format!("following over {link:?}: {learner:?}"),
             Role::Leading(leadership) => format!("leading: {leadership:?}"),
         };
-        let line = |member: &Member| {
+        let line = |member: &SimMember| {
             let Disk { log, durable, accepted, current } = &member.disk;
             format!("{}: {accepted}/{current}, {durable} of {} durable, {}\n", member.id, log.len(), role(member))
         };
@@ -647,11 +647,11 @@ impl Cluster {
         // transaction must be committed.
         let before = self.committed.len();
         self.enough = before;
-        let mut patience = 200_000;
+        let mut steps_left = 200_000;
         while !self.is_calm() || self.committed.len() == before {
             self.step();
-            patience -= 1;
-            assert!(patience > 0, "seed {}: the ensemble does not recover\n{}", self.seed, self.describe());
+            steps_left -= 1;
+            assert!(steps_left > 0, "seed {}: the ensemble does not recover\n{}", self.seed, self.describe());
         }
     }
 }

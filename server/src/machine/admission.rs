@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn learners_and_cores_get_equal_shares_of_the_bytes() {
         let mut admission = Admission::new(Bounds::PRODUCTION, 1);
-        admission.current.put(ReplicaRequest::Heard(Vec::new()));
+        admission.current.put(ReplicaRequest::ActiveSessions(Vec::new()));
         admission.has_deferred = true;
         let (mut large, mut small) = (0, 0);
         while large < 4 {
@@ -118,7 +118,7 @@ mod tests {
         let mut admission = Admission::new(Bounds::PRODUCTION, 64);
         let batch = || {
             let mut batch = RequestBatch::new(1);
-            batch.put(ReplicaRequest::Heard(Vec::new()));
+            batch.put(ReplicaRequest::ActiveSessions(Vec::new()));
             batch
         };
         let is_own_turn = |_: &u32| {

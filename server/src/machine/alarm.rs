@@ -29,16 +29,16 @@ enum State {
 /// The last warning and its time.
 #[derive(Debug, Default)]
 pub(super) struct Alarm {
-    said: State,
+    reported: State,
     since: Duration,
     again_at: Option<Duration>,
 }
 
 impl Alarm {
     /// Checks the log, and logs a warning if the state has changed or the last warning is old.
-    pub(super) fn look<D: Disk>(&mut self, log: &Log<D>, now: Duration) {
+    pub(super) fn check<D: Disk>(&mut self, log: &Log<D>, now: Duration) {
         let Some(shortage) = log.shortage() else {
-            if self.said != State::Well {
+            if self.reported != State::Well {
                 let seconds = (now - self.since).as_secs();
                 tracing::warn!("log segments can be created again after {seconds} s; no write waits for disk space");
                 *self = Alarm::default();
@@ -46,13 +46,13 @@ impl Alarm {
             return;
         };
         let state = if log.is_waiting() { State::Out } else { State::Short };
-        if state == self.said && self.again_at.is_some_and(|at| now < at) {
+        if state == self.reported && self.again_at.is_some_and(|at| now < at) {
             return;
         }
-        if self.said == State::Well {
+        if self.reported == State::Well {
             self.since = now;
         }
-        (self.said, self.again_at) = (state, Some(now + AGAIN));
+        (self.reported, self.again_at) = (state, Some(now + AGAIN));
         let (what, todo) = cause(&shortage.error, shortage.bytes, log.dir());
         match state {
             State::Out => tracing::error!(
@@ -103,9 +103,9 @@ mod tests {
     #[test]
     fn only_a_full_disk_needs_room() {
         let dir = Path::new("/log");
-        let said = |errno: Errno| cause(&StorageError::io("create", dir)(errno.into()), 3 << 20, dir);
+        let cause_of = |errno: Errno| cause(&StorageError::io("create", dir)(errno.into()), 3 << 20, dir);
         for full in [Errno::NOSPC, Errno::DQUOT] {
-            assert_eq!(said(full), ("the log is full", "free 3 MiB in /log".to_owned()));
+            assert_eq!(cause_of(full), ("the log is full", "free 3 MiB in /log".to_owned()));
         }
         for (errno, todo) in [
             (Errno::PERM, "allow this server to create files in /log"),
@@ -114,8 +114,8 @@ mod tests {
             (Errno::ROFS, "read-only"),
             (Errno::IO, "make /log usable"),
         ] {
-            let (what, said) = said(errno);
-            assert!(what == "the log cannot grow" && said.contains(todo), "{errno}: {said}");
+            let (what, advice) = cause_of(errno);
+            assert!(what == "the log cannot grow" && advice.contains(todo), "{errno}: {advice}");
         }
     }
 }

@@ -57,7 +57,7 @@ impl Clients {
         let tree = self.exchange.tree.read();
         let mut port = ReplicaPort::new(&self.exchange, &mut self.stages, Route::Direct(direct));
         let result = work(&mut self.worker, &tree, &mut port);
-        self.says_whether_it_watches();
+        self.publish_watching();
         result
     }
 
@@ -80,15 +80,15 @@ impl Clients {
             worker.retry(&tree, port, now.uptime);
             self.exchange.made_room();
         };
-        let is_told_first = !mutation::is_on(Mutation::CoresReadBeforeTheyAreTold);
-        if is_told_first {
+        let is_notified_first = !mutation::is_on(Mutation::CoresReadBeforeTheyAreTold);
+        if is_notified_first {
             catch_up(&mut self.worker, &mut port);
         }
         let result = work(&mut self.worker, &tree, &mut port);
-        if !is_told_first {
+        if !is_notified_first {
             catch_up(&mut self.worker, &mut port);
         }
-        self.says_whether_it_watches();
+        self.publish_watching();
         drop(tree);
         self.hand_over();
         result
@@ -120,7 +120,7 @@ impl Clients {
         }
     }
 
-    fn says_whether_it_watches(&self) {
+    fn publish_watching(&self) {
         self.exchange.queues[self.core].watching.store(self.worker.wants_changes(), Ordering::Relaxed);
     }
 
@@ -156,15 +156,15 @@ impl Clients {
             return;
         }
         let all = std::mem::take(&mut self.owes_activity);
-        let heard = self.take_heard(all);
-        if !heard.is_empty() {
-            self.session_batch.put(ReplicaRequest::Heard(heard));
+        let active = self.take_active_sessions(all);
+        if !active.is_empty() {
+            self.session_batch.put(ReplicaRequest::ActiveSessions(active));
             self.hand_over();
         }
     }
 
     /// The sessions that were active since the last call: all of them, or only those that were silent for long before.
-    pub(super) fn take_heard(&mut self, all: bool) -> Vec<SessionId> {
+    pub(super) fn take_active_sessions(&mut self, all: bool) -> Vec<SessionId> {
         if all { self.worker.take_active_sessions() } else { self.worker.take_returned_sessions() }
     }
 }
@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn a_busy_core_tells_which_sessions_were_active_as_soon_as_there_is_room() {
         let (exchange, mut clients) = second_core(Bounds { request_batch: 1, ..Bounds::PRODUCTION });
-        let fill = |clients: &mut Clients| clients.session_batch.put(ReplicaRequest::Heard(Vec::new()));
+        let fill = |clients: &mut Clients| clients.session_batch.put(ReplicaRequest::ActiveSessions(Vec::new()));
         while !exchange.session_inbox.is_full() {
             fill(&mut clients);
             clients.hand_over();
@@ -251,7 +251,7 @@ mod tests {
     fn a_core_tells_at_once_that_a_client_is_back_after_a_long_silence() {
         let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
         let conn = clients.worker.open(Ipv4Addr::LOCALHOST.into());
-        let mut hear = |at_ms: u64, frame: Vec<u8>, opened: Option<(SessionId, i32)>| {
+        let mut receive = |at_ms: u64, frame: Vec<u8>, opened: Option<(SessionId, i32)>| {
             let now = Now { uptime: Duration::from_millis(at_ms), wall_ms: 0 };
             let _ =
                 clients.with_queue(now, |worker, tree, port| worker.frame(tree, port, now.uptime, conn.slot, &frame));
@@ -259,16 +259,16 @@ mod tests {
             clients.worker.deliver(now.uptime, &Delivery { items, ..Delivery::default() });
             clients.hand_over_activity(false);
             let batches = std::iter::from_fn(|| exchange.session_inbox.pop());
-            let heard = batches.flat_map(|batch| batch.messages).filter_map(|message| match message {
-                ReplicaRequest::Heard(sessions) => Some(sessions),
+            let active = batches.flat_map(|batch| batch.messages).filter_map(|message| match message {
+                ReplicaRequest::ActiveSessions(sessions) => Some(sessions),
                 _ => None,
             });
-            heard.collect::<Vec<_>>()
+            active.collect::<Vec<_>>()
         };
         let ping = RequestHeader { xid: Xid::PING, op: OpCode::Ping.code() }.to_vec();
         let none: [Vec<SessionId>; 0] = [];
-        assert_eq!(hear(1000, HELLO.to_vec(), Some((SessionId(7), 4000))), none);
-        assert_eq!(hear(3500, ping.clone(), None), [[SessionId(7)]]);
-        assert_eq!(hear(3600, ping, None), none);
+        assert_eq!(receive(1000, HELLO.to_vec(), Some((SessionId(7), 4000))), none);
+        assert_eq!(receive(3500, ping.clone(), None), [[SessionId(7)]]);
+        assert_eq!(receive(3600, ping, None), none);
     }
 }

@@ -35,17 +35,21 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    pub(super) fn knock(&mut self) {
-        self.peers.iter_mut().for_each(|peers| peers.is_knocked = true);
+    pub(super) fn mark_accept_ready(&mut self) {
+        self.peers.iter_mut().for_each(|peers| peers.is_accept_ready = true);
     }
 
     /// Takes votes, connections and packets from other members.
-    pub(super) fn hear(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    pub(super) fn receive_from_peers(
+        &mut self,
+        now: Now,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), String> {
         let Some(peers) = &mut self.peers else { return Ok(()) };
         peers.links.poll_streams();
-        while let Some(heard) = environment.next_peer_event() {
-            match heard {
-                PeerEvent::Vote(from, said) => self.replica.notified(now.uptime, from, &said),
+        while let Some(event) = environment.next_peer_event() {
+            match event {
+                PeerEvent::Vote(from, notification) => self.replica.notified(now.uptime, from, &notification),
                 PeerEvent::Gone(member) => self.replica.has_gone(now.uptime, member),
                 PeerEvent::Dialed(leader, connection) => {
                     let links = &mut self.peers().links;
@@ -56,14 +60,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
             self.execute_commands(now, environment)?;
         }
-        if std::mem::take(&mut self.peers().is_knocked) {
+        if std::mem::take(&mut self.peers().is_accept_ready) {
             self.accept(now, environment);
         }
         if !Probe::BacklogPausesLink.hit_if(self.is_behind()) {
             for link in self.peers().links.take_dirty() {
                 match self.peers().links.is_paused(link) {
                     true => self.peers().links.event(link, false, false),
-                    false => self.hear_link(now, link, environment)?,
+                    false => self.receive_from_link(now, link, environment)?,
                 }
             }
         }
@@ -99,14 +103,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     pub(super) fn has_peer_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
         self.peers.as_ref().is_some_and(|peers| {
             let has_pieces = || peers.links.has_pieces() && !mutation::is_on(Mutation::TransfersWaitForATimer);
-            peers.is_knocked
+            peers.is_accept_ready
                 || environment.has_peer_events()
                 || peers.links.has_dirty() && !self.is_behind()
                 || has_pieces()
         })
     }
 
-    fn hear_link(&mut self, now: Now, link: LinkId, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    fn receive_from_link(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), String> {
         let peers = self.peers.as_mut().expect("only a member of an ensemble has links");
         peers.flush(&mut self.replica, now, link);
         let is_unbegun = peers.links.is_unbegun(link);
@@ -157,7 +166,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     }
                     let exchange = self.exchange.clone();
                     let direct = self.direct(now);
-                    direct.replica.hear(&exchange.tree.read(), direct.log, now, link, message);
+                    direct.replica.on_message(&exchange.tree.read(), direct.log, now, link, message);
                     self.execute_commands(now, environment)?;
                 }
                 Some(LinkEvent::End(why)) => {
@@ -227,11 +236,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.figures.synchronized.0 += u64::from(is_sync);
                 self.send_on(link, message);
             }
-            Command::Notify(to, said) => {
-                if said.state == PeerState::Looking {
+            Command::Notify(to, notification) => {
+                if notification.state == PeerState::Looking {
                     self.check_position();
                 }
-                environment.notify(to, said);
+                environment.notify(to, notification);
             }
             Command::Dial(leader) => {
                 if !environment.dial(leader) {

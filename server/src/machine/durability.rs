@@ -40,7 +40,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let is_behind = leads
             && self.peers.is_some()
             && log.group.bytes_upto(replica.committed()) > self.options.bounds.backlog / 2;
-        self.alarm.look(log, now.uptime);
+        self.alarm.check(log, now.uptime);
         replica.log_is(now.uptime, LogState { waits_since: log.waits_since(), is_full: log.is_full(), is_behind });
         Ok(())
     }

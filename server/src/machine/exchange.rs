@@ -234,7 +234,7 @@ pub(super) enum ReplicaRequest {
         password: Box<[u8]>,
         timeout_ms: i32,
     },
-    Heard(Vec<SessionId>),
+    ActiveSessions(Vec<SessionId>),
 }
 
 /// The timing of a write at a hand-over: the time of the hand-over, and before it the time to decode the write and

@@ -1,6 +1,6 @@
 //! Slow storage work that must not run on a core thread: taking a snapshot, scrubbing files, or replacing the log and snapshots.
 //!
-//! **Not here**: when a job is due ([`super::upkeep`]); the threads that do them ([`crate::process`]).
+//! **Not here**: when a job is due ([`super::maintenance`]); the threads that do them ([`crate::process`]).
 
 use corral_engine::history::known_end::KnownEnd;
 use corral_engine::history::retention::SnapshotOutcome;

@@ -31,7 +31,7 @@ const READ: usize = 256 << 10;
 /// Reads from one link before the other links get their turn.
 const READS: usize = 8;
 /// Upper bound in bytes for the data of a link's first packet. The sender has not identified itself yet.
-const GREETING_MAX: usize = 4 << 10;
+const HANDSHAKE_MAX: usize = 4 << 10;
 /// Upper bound for open links. An ensemble needs a handful.
 pub(super) const LINKS_MAX: usize = 1024;
 
@@ -122,7 +122,7 @@ impl<S: Read + Write> Links<S> {
 
     /// Adds the connection of a learner.
     pub(super) fn accepted(&mut self, stream: S, remote: SocketAddr, watch: Watch<'_, S>) -> io::Result<LinkId> {
-        self.add(stream, remote, GREETING_MAX, watch)
+        self.add(stream, remote, HANDSHAKE_MAX, watch)
     }
 
     /// Adds a connection that this member has made to its leader.
@@ -467,12 +467,12 @@ mod tests {
     fn the_first_packet_of_a_link_has_a_small_limit() {
         let mut links = Links::new(1 << 20, QUEUE_MAX);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        for (len, is_taken) in [(GREETING_MAX, true), (GREETING_MAX + 1, false)] {
+        for (len, is_taken) in [(HANDSHAKE_MAX, true), (HANDSHAKE_MAX + 1, false)] {
             let mut theirs = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let (ours, remote) = listener.accept().unwrap();
             ours.set_nonblocking(true).unwrap();
             let link = links.accepted(ours, remote, &mut |_, _| Ok(())).unwrap();
-            let data = Some(&[0; 2 * GREETING_MAX][..len]);
+            let data = Some(&[0; 2 * HANDSHAKE_MAX][..len]);
             let packet = Packet { kind: PacketKind::FollowerInfo, zxid: Zxid(0), data, auth: None };
             theirs.write_all(&packet.to_vec()).unwrap();
             let came = std::iter::repeat_with(|| {
@@ -492,9 +492,9 @@ mod tests {
         let mut theirs = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (ours, remote) = listener.accept().unwrap();
         let link = links.dialed(ours, remote, &mut |_, _| Ok(())).unwrap();
-        let said = [(PacketKind::Ack, 1 << 32), (PacketKind::Ack, 5), (PacketKind::Ack, 6), (PacketKind::Ping, -1)];
-        let said = said.into_iter().chain([(PacketKind::Ack, 7), (PacketKind::Ack, 7), (PacketKind::Ack, 9)]);
-        let bytes: Vec<u8> = said.flat_map(|(kind, zxid)| Packet::without_data(kind, Zxid(zxid)).to_vec()).collect();
+        let packets = [(PacketKind::Ack, 1 << 32), (PacketKind::Ack, 5), (PacketKind::Ack, 6), (PacketKind::Ping, -1)];
+        let packets = packets.into_iter().chain([(PacketKind::Ack, 7), (PacketKind::Ack, 7), (PacketKind::Ack, 9)]);
+        let bytes: Vec<u8> = packets.flat_map(|(kind, zxid)| Packet::without_data(kind, Zxid(zxid)).to_vec()).collect();
         theirs.write_all(&bytes).unwrap();
         drop(theirs);
         while links.links[&link].ended.is_none() {

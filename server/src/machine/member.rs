@@ -6,7 +6,7 @@
 //! core; after a pause of this core no session expires before every client had time to be heard.
 //!
 //! **Not here**: decisions ([`crate::replica`]), the log's disk ([`super::durability`]), messages from and to other members
-//! ([`super::commands`]), storage maintenance ([`super::upkeep`]).
+//! ([`super::commands`]), storage maintenance ([`super::maintenance`]).
 
 use super::admission::Admission;
 use super::alarm::Alarm;
@@ -14,11 +14,11 @@ use super::deferred::bytes_of;
 use super::exchange::ReplicaRequest;
 use super::exchange::{CoreExchange, RequestBatch};
 use super::links::Links;
+use super::maintenance::Maintenance;
 use super::peers::Peers;
 use super::port::DirectPort;
 use super::retention::Retention;
 use super::scrubbing::{ScrubOptions, Scrubbing};
-use super::upkeep::Upkeep;
 use super::{CoreEnvironment, TurnEvent};
 use crate::budget::{Bounds, BudgetState};
 use crate::clients::delivery::Delivery;
@@ -87,7 +87,7 @@ pub struct Member<D: Disk, S> {
     pub(super) admission: Admission,
     pub(super) retention: Retention,
     pub(super) peers: Option<Peers<S>>,
-    pub(super) upkeep: Upkeep,
+    pub(super) maintenance: Maintenance,
     pub(super) scrubbing: Scrubbing,
     pub(super) alarm: Alarm,
     /// The newest committed transaction that was applied since the start, or since the history was replaced.
@@ -132,7 +132,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let mut member = Member {
             admission: Admission::new(options.bounds, exchange.queues.len()),
             exchange,
-            upkeep: Upkeep::new(Schedule::new(count, bytes, options.seed)),
+            maintenance: Maintenance::new(Schedule::new(count, bytes, options.seed)),
             scrubbing: Scrubbing::new(options.scrub, options.seed),
             retention: Retention::default(),
             options,
@@ -147,7 +147,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             no_expiry_before: Duration::ZERO,
             figures: Figures::default(),
         };
-        member.begin_upkeep()?;
+        member.begin_maintenance()?;
         Ok(member)
     }
 
@@ -229,7 +229,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 direct.admission.admitted(bytes, false);
             } else if let Some((link, message)) = peers.as_mut().and_then(|peers| peers.links.next_deferred()) {
                 direct.admission.admitted(bytes_of(&message), true);
-                direct.replica.hear(&tree, direct.log, now, link, message);
+                direct.replica.on_message(&tree, direct.log, now, link, message);
             } else {
                 direct.admission.has_deferred = false;
             }
@@ -339,7 +339,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
             let changes: Option<Arc<[Change]>> = (!changes.is_empty()).then(|| changes.into());
             let tree = (!mutation::is_on(Mutation::TheTreeIsFreeBeforeCoresAreTold)).then_some(tree);
-            let mut told = Vec::new();
+            let mut notified = Vec::new();
             for core in 0..exchange.cores() {
                 let slowest = self.timeline.take_slowest(core);
                 let changes = changes.as_ref().filter(|_| watched(core));
@@ -352,12 +352,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 } else {
                     let pushed = exchange.queues[core].deliveries.push(delivery);
                     pushed.expect("only core-0 pushes deliveries, and it has checked for room");
-                    told.push(core);
+                    notified.push(core);
                 }
             }
             // A woken core reads the tree, so release the lock first.
             drop(tree);
-            told.into_iter().for_each(|core| exchange.host.wake(core));
+            notified.into_iter().for_each(|core| exchange.host.wake(core));
         }
     }
 
@@ -381,7 +381,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let (role, reaping) = (self.replica.deadline(), self.replica.next_reaping());
         // A snapshot that was due in the last turn but was not started waits for something else, usually for
         // this member to serve.
-        let snapshot = self.upkeep.deadline().filter(|at| *at > self.last_turn);
+        let snapshot = self.maintenance.deadline().filter(|at| *at > self.last_turn);
         let deadlines =
             [expiry, reaping, role, self.log().deadline(), snapshot, self.alarm.deadline(), self.scrubbing.deadline()];
         deadlines.into_iter().flatten().min()

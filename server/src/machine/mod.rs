@@ -24,6 +24,7 @@ mod durability;
 mod exchange;
 mod jobs;
 mod links;
+mod maintenance;
 mod member;
 mod peers;
 mod port;
@@ -34,7 +35,6 @@ mod scrubbing;
 mod send_queue;
 mod shutdown;
 mod unreached;
-mod upkeep;
 mod votes;
 
 pub use crate::replica::half_tick;
@@ -121,7 +121,7 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     /// Returns true if another vote or connection is waiting.
     fn has_peer_events(&self) -> bool;
     /// Sends a vote to another member over the election port. The message may be lost.
-    fn notify(&mut self, to: ServerId, said: Notification<'static>);
+    fn notify(&mut self, to: ServerId, notification: Notification<'static>);
     /// Starts to connect to the quorum port of a leader. [`CoreEnvironment::next_peer_event`] returns the result. False if no
     /// attempt can be made now.
     fn dial(&mut self, leader: ServerId) -> bool;
@@ -159,8 +159,8 @@ pub struct Machine<D: Disk, S> {
     /// The member of the ensemble; only on `core-0`.
     pub member: Option<Member<D, S>>,
     /// How often the replica is told which sessions were active, and when it is told next.
-    heard_every: Duration,
-    next_heard: Duration,
+    activity_interval: Duration,
+    next_activity_report: Duration,
     shutdown: Option<shutdown::Shutdown>,
 }
 
@@ -173,7 +173,13 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         tick: Duration,
     ) -> Machine<D, S> {
         let clients = Clients::new(exchange, options);
-        Machine { clients, member, heard_every: half_tick(tick), next_heard: Duration::ZERO, shutdown: None }
+        Machine {
+            clients,
+            member,
+            activity_interval: half_tick(tick),
+            next_activity_report: Duration::ZERO,
+            shutdown: None,
+        }
     }
 
     /// Runs `work` with the worker, the tree and the way to the replica. The tree does not change while
@@ -195,7 +201,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     /// A learner may have connected: the next turn accepts it.
     pub fn learner_waiting(&mut self) {
         if let Some(member) = &mut self.member {
-            member.knock();
+            member.mark_accept_ready();
         }
     }
 
@@ -204,19 +210,19 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     /// # Errors
     /// One line for the operator. Nothing is acknowledged after an error.
     pub fn turn(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
-        let is_heard = now.uptime >= self.next_heard;
-        if is_heard {
-            self.next_heard = now.uptime + self.heard_every;
+        let is_activity_due = now.uptime >= self.next_activity_report;
+        if is_activity_due {
+            self.next_activity_report = now.uptime + self.activity_interval;
         }
         let Machine { clients, member, .. } = self;
         if let Some(member) = member {
             // A session that was active during this turn must not expire in it, however long the previous turn took.
-            let is_due = is_heard || member.replica.next_expiry().is_some_and(|at| at <= now.uptime);
-            member.replica.touch(&clients.take_heard(is_due), now.uptime);
+            let is_due = is_activity_due || member.replica.next_expiry().is_some_and(|at| at <= now.uptime);
+            member.replica.touch(&clients.take_active_sessions(is_due), now.uptime);
             member.admit(now);
             member.expire(now);
             member.reap(now);
-            member.hear(now, environment)?;
+            member.receive_from_peers(now, environment)?;
             member.shed(now);
             member.submit(now, environment)?;
             if member.has_commands() {
@@ -240,7 +246,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             member.send(later, environment)?;
             member.maintain(later, environment);
         } else {
-            clients.hand_over_activity(is_heard);
+            clients.hand_over_activity(is_activity_due);
         }
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
             self.with_tree(now, |worker, tree, port| worker.retry(tree, port, now.uptime));
@@ -278,6 +284,6 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     /// The time of the next turn if no event comes first, measured from the server's start.
     pub fn deadline(&self) -> Duration {
         let member = self.member.as_ref().and_then(Member::deadline);
-        member.into_iter().fold(self.next_heard, Duration::min)
+        member.into_iter().fold(self.next_activity_report, Duration::min)
     }
 }

@@ -24,12 +24,12 @@ pub(super) struct Peers<S> {
     pub(super) epochs: Epochs,
     pub(super) arrival: Option<Arrival>,
     /// A learner may have connected and must be accepted.
-    pub(super) is_knocked: bool,
+    pub(super) is_accept_ready: bool,
 }
 
 impl<S: Read + Write> Peers<S> {
     pub(super) fn new(links: Links<S>, epochs: Epochs) -> Peers<S> {
-        Peers { links, epochs, arrival: None, is_knocked: false }
+        Peers { links, epochs, arrival: None, is_accept_ready: false }
     }
 
     /// Flushes a link. The replica counts it as a sign of life if the other side takes any bytes, and continues when a

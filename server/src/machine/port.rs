@@ -76,7 +76,7 @@ impl DirectPort<'_> {
             ReplicaRequest::Renew { conn, id, password, timeout_ms } => {
                 self.replica.renew_session(self.now, conn, id, &password, timeout_ms);
             }
-            ReplicaRequest::Heard(sessions) => self.replica.touch(&sessions, self.now.uptime),
+            ReplicaRequest::ActiveSessions(sessions) => self.replica.touch(&sessions, self.now.uptime),
         }
         now
     }

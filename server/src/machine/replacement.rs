@@ -53,13 +53,13 @@ pub(super) fn with_room<D: Disk, S, R>(
                 Probe::HistoryWaitsForSpace.hit();
                 pause = longest.min(2 * pause);
             }
-            done => return done.map_err(said),
+            done => return done.map_err(error_message),
         }
     }
 }
 
 /// An error as a line for the operator.
-fn said(error: StorageError) -> String {
+fn error_message(error: StorageError) -> String {
     error.to_string()
 }
 
@@ -78,7 +78,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         self.close_log(environment)?;
         let snapshots = self.options.snapshots.dir.clone();
-        let newest = snapshot::list(&snapshots).map_err(said)?.first().map_or(Zxid::ZERO, |(start, _)| *start);
+        let newest = snapshot::list(&snapshots).map_err(error_message)?.first().map_or(Zxid::ZERO, |(start, _)| *start);
         // A leader's snapshot is known to be committed only when this member has served with it.
         let committed = if self.peers().epochs.is_incomplete() { self.served } else { self.served.max(newest) };
         if snapshot::holds_more(committed, upto) {
@@ -246,14 +246,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Closes the log before the history on the disk is truncated or replaced.
     fn close_log(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         self.log = None;
-        self.upkeep.forget_note();
+        self.maintenance.forget_note();
         self.scrubbing.reset();
         environment.cancel_jobs(&mut self.history);
-        self.history.release().map_err(said)
+        self.history.release().map_err(error_message)
     }
 
     fn open_log(&mut self, recovered: &Recovered, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         self.log = Some(environment.open_log(&self.options.log, recovered)?);
-        self.begin_upkeep()
+        self.begin_maintenance()
     }
 }

@@ -80,8 +80,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             waited: self.timeline.waited().clone(),
             slow_syncs: figures.slow_syncs,
             syncs: figures.syncs.clone(),
-            snapshots: self.upkeep.snapshots.clone(),
-            snapshot_failures: self.upkeep.failures,
+            snapshots: self.maintenance.snapshots.clone(),
+            snapshot_failures: self.maintenance.failures,
             scrub: self.scrubbing.figures,
         }
     }

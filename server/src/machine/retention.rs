@@ -8,7 +8,7 @@
 //! **Invariant**: no log is released while a snapshot is known to be corrupt.
 //!
 //! **Not here**: which snapshots are retained ([`corral_engine::history::retention`]), and when one is taken
-//! ([`super::upkeep`]).
+//! ([`super::maintenance`]).
 
 use super::{CoreEnvironment, Member};
 use crate::coverage::Probe;
@@ -107,7 +107,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let held = Some(self.learner_log_bytes()).filter(|held| *held > 0)?;
         let log = &self.options.log;
         let free = if is_full { 0 } else { log.files.room(&log.dir).unwrap_or(0) };
-        objection(held, self.options.bounds.learner_log(self.upkeep.newest_bytes.unwrap_or(0)), free)
+        objection(held, self.options.bounds.learner_log(self.maintenance.newest_bytes.unwrap_or(0)), free)
     }
 }
 

@@ -15,7 +15,7 @@
 //!
 //! **Invariant**: nothing is deleted before the snapshot that replaces it is durable.
 //!
-//! **Not here**: reading the files ([`corral_engine::history::scrub`]), and the job that does it ([`super::upkeep`]).
+//! **Not here**: reading the files ([`corral_engine::history::scrub`]), and the job that does it ([`super::maintenance`]).
 
 use super::Member;
 use super::jobs::ScrubEvent;
@@ -221,7 +221,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Returns true if a restart does not need this damaged file, and it would stay after a repair.
     fn is_left(&self, file: &Path) -> bool {
         // Snapshots are checked before the log, the newest one first. If it is damaged, a repair is in progress.
-        let newest = self.upkeep.newest.filter(|_| !self.scrubbing.options.deletes && !self.scrubbing.is_repairing());
+        let newest =
+            self.maintenance.newest.filter(|_| !self.scrubbing.options.deletes && !self.scrubbing.is_repairing());
         newest.is_some_and(|newest| match snapshot::start(file) {
             Some(start) => start < newest,
             None => self.log().is_covered(file, newest),
@@ -274,7 +275,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             return;
         }
         // The log before the newest snapshot may be gone. Without older snapshots, a restart needs this one.
-        let newest = self.upkeep.newest.filter(|_| has_snapshots);
+        let newest = self.maintenance.newest.filter(|_| has_snapshots);
         let newest = newest.map(|start| self.options.snapshots.dir.join(snapshot::file_name(start)));
         let newest = newest.filter(|path| matches!(path.try_exists(), Ok(false)));
         for file in newest.into_iter().chain(self.open_log_mut().find_missing(now.uptime)) {

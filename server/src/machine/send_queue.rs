@@ -281,9 +281,9 @@ mod tests {
             let bytes: Vec<u8> = hex.chunks(2).map(digit).collect();
             let Ok(Parsed::Complete(packet, _)) = Packet::parse(&bytes, 1 << 20) else { panic!("{message}") };
             let auth = Some(Identities::from_address([127, 0, 0, 1].into()).encoded().clone());
-            let said = Message::with(PacketKind::Request, Zxid(-1), packet.data.unwrap().to_vec());
+            let request = Message::with(PacketKind::Request, Zxid(-1), packet.data.unwrap().to_vec());
             let mut outbound = SendQueue::new(QUEUE_MAX);
-            outbound.packet(Message { auth, ..said });
+            outbound.packet(Message { auth, ..request });
             assert_eq!(outbound.own, bytes);
             count += 1;
         }

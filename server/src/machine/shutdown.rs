@@ -38,7 +38,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         self.shutdown = Some(Shutdown { deadline: now.uptime + TIMEOUT, barrier: None });
         self.clients.worker.begin_shutdown();
         // The next turn reports the last activity of this core's clients, which a follower passes on to its leader.
-        self.next_heard = now.uptime;
+        self.next_activity_report = now.uptime;
         if let Some(member) = &mut self.member
             && !mutation::is_on(Mutation::SessionsExpireDuringShutdown)
         {

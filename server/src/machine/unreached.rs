@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long attempts fail before there is a warning.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WARN_AFTER: Duration = Duration::from_secs(10);
 /// After this time the warning is repeated.
 const AGAIN: Duration = Duration::from_secs(60);
 /// After so long without an attempt, the next failure has nothing to do with the earlier ones.
 const PAUSE: Duration = Duration::from_secs(15);
 
-/// The places that could not be reached, such as a member and its port.
+/// The targets that could not be reached, such as a member and its port.
 #[derive(Debug)]
 pub(super) struct Unreached<P>(BTreeMap<P, Failures>);
 
@@ -29,9 +29,9 @@ impl<P: Ord> Unreached<P> {
     }
 
     /// An attempt has failed. Returns true if it is time for a warning.
-    pub(super) fn failed(&mut self, now: Duration, place: P) -> bool {
-        let first = || Failures { last: now, warn_at: now + PATIENCE };
-        let failures = self.0.entry(place).or_insert_with(first);
+    pub(super) fn failed(&mut self, now: Duration, target: P) -> bool {
+        let first = || Failures { last: now, warn_at: now + WARN_AFTER };
+        let failures = self.0.entry(target).or_insert_with(first);
         if now > failures.last + PAUSE {
             *failures = first();
         }
@@ -43,9 +43,9 @@ impl<P: Ord> Unreached<P> {
         is_due
     }
 
-    /// The place was reached.
-    pub(super) fn reached(&mut self, place: &P) {
-        self.0.remove(place);
+    /// The target was reached.
+    pub(super) fn reached(&mut self, target: &P) {
+        self.0.remove(target);
     }
 }
 

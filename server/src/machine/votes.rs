@@ -8,7 +8,7 @@
 //! once: a member that refuses has ended, and the election need not wait for its vote.
 //!
 //! The caller passes in what arrived ([`VoteConns::event`], [`VoteConns::accepted`], [`VoteConns::looked_up`]), and takes out
-//! what `core-0` must hear ([`VoteConns::take_heard`]).
+//! the events for `core-0` ([`VoteConns::take_events`]).
 //!
 //! **Invariants**: at most one connection to each member is used for votes, and a few more are being opened; another
 //! member can make this one buffer at most one frame.
@@ -93,7 +93,7 @@ pub struct VoteOptions {
     /// and less often to open a connection.
     pub retry: Duration,
     /// How long a connection may take to open (`cnxTimeout`).
-    pub patience: Duration,
+    pub connect_timeout: Duration,
 }
 
 /// The state of a connection.
@@ -133,7 +133,7 @@ pub struct VoteConns<S> {
     again: Option<(Duration, Duration)>,
     next_check: Duration,
     unreached: Unreached<(ServerId, PeerPort)>,
-    heard: Vec<PeerEvent<S>>,
+    events: Vec<PeerEvent<S>>,
 }
 
 impl<S: PeerStream> VoteConns<S> {
@@ -150,13 +150,13 @@ impl<S: PeerStream> VoteConns<S> {
             again: None,
             next_check: Duration::ZERO,
             unreached: Unreached::new(),
-            heard: Vec::new(),
+            events: Vec::new(),
         }
     }
 
     /// Takes the votes that have arrived and the results of [`VoteConns::dial`], for `core-0`.
-    pub fn take_heard(&mut self) -> Vec<PeerEvent<S>> {
-        std::mem::take(&mut self.heard)
+    pub fn take_events(&mut self) -> Vec<PeerEvent<S>> {
+        std::mem::take(&mut self.events)
     }
 
     /// When [`VoteConns::tick`] has something to do.
@@ -183,18 +183,18 @@ impl<S: PeerStream> VoteConns<S> {
     }
 
     /// Sends a vote to a member.
-    pub fn say(
+    pub fn send(
         &mut self,
         now: Duration,
         to: ServerId,
-        said: &Notification<'_>,
+        notification: &Notification<'_>,
         environment: &mut dyn VoteEnvironment<S>,
     ) {
-        let body = Notification { config: Some(&self.options.config_text), ..*said };
+        let body = Notification { config: Some(&self.options.config_text), ..*notification };
         let mut frame = Vec::with_capacity(4 + body.encoded_len());
         frame.put_u32(body.encoded_len() as u32);
         body.encode(&mut frame);
-        self.is_looking = said.state == PeerState::Looking;
+        self.is_looking = notification.state == PeerState::Looking;
         self.last.insert(to, frame.clone());
         self.queued.insert(to, frame);
         match self.open.get(&to) {
@@ -267,7 +267,7 @@ impl<S: PeerStream> VoteConns<S> {
             && error.kind() == ErrorKind::ConnectionRefused
             && self.known.contains(&to)
         {
-            self.heard.push(PeerEvent::Gone(to));
+            self.events.push(PeerEvent::Gone(to));
         }
         self.not_dialed(now, stage, &error.to_string());
     }
@@ -281,7 +281,7 @@ impl<S: PeerStream> VoteConns<S> {
             tracing::debug!("server {to} cannot be reached on its {name} port for now: {why}");
         }
         if port == PeerPort::Quorum {
-            self.heard.push(PeerEvent::Dialed(to, None));
+            self.events.push(PeerEvent::Dialed(to, None));
         }
     }
 
@@ -300,8 +300,8 @@ impl<S: PeerStream> VoteConns<S> {
 
     /// Closes connections that took too long to open, or whose other side has not said in time who it is.
     fn close_late(&mut self, now: Duration) {
-        let patience = self.options.patience;
-        let late = |conn: &Conn<S>| !matches!(conn.stage, Stage::Open(_)) && now > conn.since + patience;
+        let connect_timeout = self.options.connect_timeout;
+        let late = |conn: &Conn<S>| !matches!(conn.stage, Stage::Open(_)) && now > conn.since + connect_timeout;
         let late: Vec<usize> = self.conns.iter().filter(|(_, conn)| late(conn)).map(|(conn, _)| conn).collect();
         late.into_iter().for_each(|conn| self.close(now, conn, "no answer"));
     }
@@ -329,7 +329,7 @@ impl<S: PeerStream> VoteConns<S> {
         if port == PeerPort::Quorum {
             let Conn { stream, remote, .. } = self.conns.remove(conn);
             self.unreached.reached(&(to, port));
-            return self.heard.push(PeerEvent::Dialed(to, Some((stream, remote))));
+            return self.events.push(PeerEvent::Dialed(to, Some((stream, remote))));
         }
         // In one piece, because Apache reads it with a single read.
         let hello = Hello { sid: self.options.me, addresses: vec![&self.options.address] }.to_vec();
@@ -439,7 +439,9 @@ impl<S: PeerStream> VoteConns<S> {
             }
             let frame = conn.inbound.split_to(4 + len);
             match Notification::decode(&frame[4..]) {
-                Ok(said) => self.heard.push(PeerEvent::Vote(sid, Notification { config: None, ..said })),
+                Ok(notification) => {
+                    self.events.push(PeerEvent::Vote(sid, Notification { config: None, ..notification }))
+                }
                 Err(error) => tracing::debug!("server {sid} sent an invalid vote: {error}"),
             }
         }

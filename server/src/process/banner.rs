@@ -86,8 +86,8 @@ impl Described {
     pub fn new(config: &Config, store: &Store) -> Described {
         let mode = &store.mode;
         Described {
-            data: place(&config.data_dir),
-            log: place(&store.history.layout().log_dir()),
+            data: describe_dir(&config.data_dir),
+            log: describe_dir(&store.history.layout().log_dir()),
             mode: format!("{} / {} ({})", mode.io, mode.sync, mode.why),
             segment_bytes: store.segment_bytes,
         }
@@ -116,7 +116,7 @@ impl TreeSize {
     }
 }
 
-fn place(dir: &Path) -> String {
+fn describe_dir(dir: &Path) -> String {
     let Some(system) = FileSystem::of(dir) else { return dir.display().to_string() };
     let warning = match Durability::of(dir).volatile {
         Some(why) => format!(", NOT DURABLE: {why}"),

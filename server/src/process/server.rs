@@ -80,7 +80,7 @@ pub struct Server {
 pub(super) struct Opened {
     pub(super) store: Store,
     pub(super) restored: Restored,
-    /// Only a member of an ensemble has epochs and ports, and greets others.
+    /// Only a member of an ensemble has epochs, ports and peer handshake settings.
     pub(super) own: Option<(Epochs, Ports, PeerHandshake)>,
     /// Only with TLS for clients.
     pub(super) certificates: Option<Arc<Certificates<ServerOptions>>>,
@@ -107,21 +107,21 @@ impl Server {
         let damage = restored.damage();
         let Restored { tree, recovered, newest, .. } = restored;
         let membership = config.members.clone().zip(own);
-        let membership = membership.map(|(members, (epochs, ports, greetings))| Membership {
+        let membership = membership.map(|(members, (epochs, ports, handshake))| Membership {
             members,
             epochs,
             newest,
             ports,
-            greetings,
+            handshake,
         });
         let cores = config.host.core_threads;
         let listening = usize::from(config.host.replica_own_core);
         let Listeners { plain_address, secure_address, cores: sockets, for_tls } =
             Listeners::open(&config, cores - listening)?;
         facts.client_address = plain_address.or(secure_address);
-        let places = config.tls.as_ref().map_or(0, |tls| tls.handshakes_max.div_ceil(for_tls.len()));
+        let max_pending = config.tls.as_ref().map_or(0, |tls| tls.handshakes_max.div_ceil(for_tls.len()));
         let acceptors: Vec<TlsAcceptor> =
-            for_tls.into_iter().map(|own| TlsAcceptor::new(own, places)).collect::<Result<_, _>>()?;
+            for_tls.into_iter().map(|own| TlsAcceptor::new(own, max_pending)).collect::<Result<_, _>>()?;
         let watches = [
             certificates.as_ref().map(Certificates::watch).transpose()?,
             peer_certificates.as_ref().map(Certificates::watch).transpose()?,

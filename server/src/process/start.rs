@@ -73,10 +73,10 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     warnings.extend(peer_certificates.iter().flat_map(|it| it.warnings()));
     let logins = logins::load(&config, &mut warnings).map_err(StartError::Sasl)?;
     logging::warn_of_settings(&warnings);
-    let greetings = config.members.as_ref().map(|_| PeerHandshake::load(&config, peer_certificates.clone()));
-    let greetings = greetings.transpose().map_err(StartError::Sasl)?;
+    let handshake = config.members.as_ref().map(|_| PeerHandshake::load(&config, peer_certificates.clone()));
+    let handshake = handshake.transpose().map_err(StartError::Sasl)?;
     let mut store = Store::open(&config)?;
-    if logins.as_ref().is_some_and(|it| it.runs_aside) || greetings.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
+    if logins.as_ref().is_some_and(|it| it.runs_aside) || handshake.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
         logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
     }
     config.host = dedicated::claim(&config.host, &store.history.layout().log_dir());
@@ -106,10 +106,10 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     let described = Described::new(&config, &store);
     let size = TreeSize::new(tree, recovered);
     let members = config.members.as_ref();
-    let own = members.zip(greetings).map(|(members, greetings)| {
+    let own = members.zip(handshake).map(|(members, handshake)| {
         let epochs = store.history.epochs(recovered.last)?;
         let ports = Ports::open(members, config.quorum_listen_on_all, config.port_retries);
-        ports.map(|ports| (epochs, ports, greetings)).map_err(StartError::Ports)
+        ports.map(|ports| (epochs, ports, handshake)).map_err(StartError::Ports)
     });
     let own = own.transpose()?;
     let unclean_ends = last_end::begin(&config.data_dir);
@@ -133,14 +133,14 @@ const NARRATE_EVERY: Duration = Duration::from_secs(1);
 
 /// Logs which snapshot is read, and the progress of a long restore.
 fn narrate() -> impl FnMut(Progress<'_>) {
-    let mut said = Instant::now();
+    let mut last_report = Instant::now();
     move |progress| match progress {
         Progress::Snapshot(path, ReadProgress { bytes: 0, .. }) => {
             tracing::info!("Reading snapshot {}", path.display())
         }
-        _ if said.elapsed() < NARRATE_EVERY => {}
+        _ if last_report.elapsed() < NARRATE_EVERY => {}
         progress => {
-            said = Instant::now();
+            last_report = Instant::now();
             match progress {
                 Progress::Snapshot(_, ReadProgress { bytes, of, nodes }) => {
                     tracing::info!("read {} of {} MiB of the snapshot so far, {nodes} nodes", bytes >> 20, of >> 20);

@@ -171,7 +171,7 @@ impl Replica {
         let Role::Leading(leading) = &mut self.role else { unreachable!("only a leader assigns zxids") };
         let Some(zxid) = leading.leadership.assign_zxid(self.options.epoch_max) else {
             Probe::EpochExhausted.hit();
-            return self.look(now.uptime, "all zxids of the epoch are used");
+            return self.start_election(now.uptime, "all zxids of the epoch are used");
         };
         let header = TxnHeader { session, cxid, zxid, time_ms: now.wall_ms };
         decide(leading, zxid, &mut |txn, digest| log.append(&TxnEntry { header, txn, digest }, now.uptime));
@@ -265,9 +265,9 @@ impl Replica {
     }
 
     /// Handles the leader's reply to a learner that asked about a session.
-    pub(super) fn revalidated(&mut self, said: &Message) {
+    pub(super) fn revalidated(&mut self, message: &Message) {
         let Role::Following(following) = &mut self.role else { return };
-        let Ok(Revalidated { session, valid }) = Revalidated::decode(said.bytes()) else { return };
+        let Ok(Revalidated { session, valid }) = Revalidated::decode(message.bytes()) else { return };
         let Some(waiting) = following.renewals.get_mut(&session) else { return };
         let Some((conn, timeout_ms)) = waiting.pop_front() else { return };
         if waiting.is_empty() {
@@ -376,29 +376,29 @@ impl Replica {
     }
 
     /// Handles a learner's packet about sessions or requests.
-    pub(super) fn asked(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, said: &Message) {
+    pub(super) fn asked(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: &Message) {
         let Role::Leading(leading) = &mut self.role else { return };
-        match said.kind {
+        match message.kind {
             PacketKind::Ping if mutation::is_on(Mutation::ActivityIsLostOnTheWay) => {}
             PacketKind::Ping => {
-                ActiveSession::list(said.bytes())
+                ActiveSession::list(message.bytes())
                     .for_each(|touched| leading.sessions.touch(touched.session, now.uptime));
             }
             PacketKind::Revalidate => {
-                let Ok(ActiveSession { session, timeout_ms }) = ActiveSession::decode(said.bytes()) else {
+                let Ok(ActiveSession { session, timeout_ms }) = ActiveSession::decode(message.bytes()) else {
                     return self.refuse(link, "a REVALIDATE that cannot be decoded");
                 };
                 self.counters.revalidated += 1;
                 let renewed = leading.sessions.move_to(session, millis(timeout_ms), Owner::Learner(link), now.uptime);
                 let answer = Revalidated { session, valid: renewed.is_some() }.to_vec();
-                let answer = Message::with(PacketKind::Revalidate, said.zxid, answer);
+                let answer = Message::with(PacketKind::Revalidate, message.zxid, answer);
                 leading.renewals.push_back((self.epochs.last, link, answer));
                 if let Some(Some(Owner::Client(before))) = renewed {
                     self.enqueue(before, Item::Close { conn: before });
                 }
                 self.answer_renewals();
             }
-            _ => self.forwarded(tree, log, now, link, said),
+            _ => self.forwarded(tree, log, now, link, message),
         }
     }
 
@@ -415,12 +415,12 @@ impl Replica {
         }
     }
 
-    fn forwarded(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, said: &Message) {
-        let Ok(ForwardedRequest { session, xid, op, body }) = ForwardedRequest::decode(said.bytes()) else {
+    fn forwarded(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: &Message) {
+        let Ok(ForwardedRequest { session, xid, op, body }) = ForwardedRequest::decode(message.bytes()) else {
             return self.refuse(link, "a request that cannot be decoded");
         };
         let Role::Leading(leading) = &mut self.role else { return };
-        let place = (session, xid);
+        let request_id = (session, xid);
         match OpCode::from_code(op) {
             Some(OpCode::Sync) => {
                 let mut actions = Vec::new();
@@ -428,7 +428,7 @@ impl Replica {
                 self.lead(now.uptime, actions);
             }
             Some(OpCode::CreateSession) if !leading.sessions.learner_may_open(link, session) => {
-                self.refused(log, now, place, link, ErrorCode::SessionMoved);
+                self.refused(log, now, request_id, link, ErrorCode::SessionMoved);
             }
             Some(OpCode::CreateSession) => match Decoder::new(body).int() {
                 Ok(timeout_ms) => {
@@ -438,19 +438,26 @@ impl Replica {
             },
             Some(op) if crate::requests::is_write(op) => match leading.sessions.check_learner(link, session) {
                 Ok(()) => {
-                    let (who, from) = (&Identities::from_encoded(said.auth.clone()), TxnOrigin::Learner(link));
+                    let (who, from) = (&Identities::from_encoded(message.auth.clone()), TxnOrigin::Learner(link));
                     self.order(tree, log, now, Ordered { session, who, cxid: xid, from, op, body, reads: None });
                 }
-                Err(error) => self.refused(log, now, place, link, error),
+                Err(error) => self.refused(log, now, request_id, link, error),
             },
             // What is left of a write that was shed while it waited for admission.
-            Some(OpCode::Error) => self.refused(log, now, place, link, ErrorCode::ThrottledOp),
-            _ => self.refused(log, now, place, link, ErrorCode::Unimplemented),
+            Some(OpCode::Error) => self.refused(log, now, request_id, link, ErrorCode::ThrottledOp),
+            _ => self.refused(log, now, request_id, link, ErrorCode::Unimplemented),
         }
     }
 
-    fn refused(&mut self, log: &mut GroupCommit, now: Now, place: (SessionId, Xid), link: LinkId, error: ErrorCode) {
-        self.append_txn(log, now, place, (TxnOrigin::Learner(link), None), |_, _, append| {
+    fn refused(
+        &mut self,
+        log: &mut GroupCommit,
+        now: Now,
+        request_id: (SessionId, Xid),
+        link: LinkId,
+        error: ErrorCode,
+    ) {
+        self.append_txn(log, now, request_id, (TxnOrigin::Learner(link), None), |_, _, append| {
             append(Txn::Error(error.code()), None);
         });
     }

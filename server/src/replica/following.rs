@@ -27,7 +27,7 @@ use std::time::Duration;
 
 /// Upper bound for the active sessions in one reply to a ping, in bytes. Each takes 12. Apache's leaders close the link after a
 /// packet of more than 2 MiB.
-pub(super) const HEARD_BYTES_MAX: usize = 12 << 16;
+pub(super) const ACTIVE_SESSIONS_BYTES_MAX: usize = 12 << 16;
 
 /// Adds a learner's clock to its packet ([`super::lease`]).
 pub(super) fn stamp(message: Message, now: Duration) -> Message {
@@ -102,7 +102,7 @@ impl FollowerState {
     }
 
     /// Restarts the time-out, because something came from the leader.
-    pub(super) fn heard_of_leader(&mut self, now: Duration) {
+    pub(super) fn record_leader_activity(&mut self, now: Duration) {
         let (before, after) = self.timeouts;
         self.silent_until = now + if self.learner.is_synchronized() { after } else { before };
     }
@@ -136,10 +136,10 @@ impl FollowerState {
 
     /// Stamped pings that report the sessions which were active since the last report.
     fn heartbeat(&mut self, zxid: Zxid, now: Duration) -> Vec<Message> {
-        let heard = std::mem::take(&mut self.touched_sessions).into_iter();
+        let touched = std::mem::take(&mut self.touched_sessions).into_iter();
         let data: Vec<u8> =
-            heard.flat_map(|(session, timeout_ms)| ActiveSession { session, timeout_ms }.to_vec()).collect();
-        let parts = data.chunks(HEARD_BYTES_MAX).chain(data.is_empty().then_some(&[][..]));
+            touched.flat_map(|(session, timeout_ms)| ActiveSession { session, timeout_ms }.to_vec()).collect();
+        let parts = data.chunks(ACTIVE_SESSIONS_BYTES_MAX).chain(data.is_empty().then_some(&[][..]));
         parts.map(|part| stamp(Message::with(PacketKind::Ping, zxid, part.to_vec()), now)).collect()
     }
 

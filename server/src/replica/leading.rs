@@ -68,7 +68,7 @@ pub(super) struct LeaderState {
 /// The time-outs of a link to a learner.
 struct LinkTimeouts {
     /// When something came over the link.
-    heard_at: Duration,
+    last_seen: Duration,
     /// How long the learner may be silent until it is synchronized.
     silent_until: Duration,
     /// The proposal that it must acknowledge next, and the deadline.
@@ -134,13 +134,13 @@ impl LeaderState {
         let silent_until = now + self.beginning;
         self.links.insert(
             link,
-            LinkTimeouts { heard_at: now, silent_until, awaited_ack: None, has_taken_all: false, stamp: None },
+            LinkTimeouts { last_seen: now, silent_until, awaited_ack: None, has_taken_all: false, stamp: None },
         );
     }
 
     /// The epoch is established. From now on the synchronized learners answer pings.
     pub(super) fn established(&mut self, now: Duration) {
-        self.links.values_mut().for_each(|watched| watched.heard_at = now);
+        self.links.values_mut().for_each(|watched| watched.last_seen = now);
     }
 
     /// A learner has read or said something. That is progress only if it takes the leader's history: a voter with a newer one
@@ -172,9 +172,9 @@ impl LeaderState {
     }
 
     /// Restarts the time-out of a link, because something came over it.
-    pub(super) fn heard(&mut self, link: LinkId, now: Duration) {
+    pub(super) fn record_activity(&mut self, link: LinkId, now: Duration) {
         if let Some(watched) = self.links.get_mut(&link) {
-            watched.heard_at = now;
+            watched.last_seen = now;
             watched.silent_until = now + self.sync_timeout.max(watched.silent_until.saturating_sub(now));
             self.progress(link, now);
         }
@@ -232,7 +232,7 @@ impl LeaderState {
             let late = |until: &Duration| now >= *until;
             let synchronizing = self.leadership.synchronizing(*link);
             let is_silent = match self.leadership.is_synchronized(*link) {
-                true => self.leadership.is_established() && now >= watched.heard_at + self.sync_timeout,
+                true => self.leadership.is_established() && now >= watched.last_seen + self.sync_timeout,
                 false => now >= watched.silent_until,
             };
             let why = match watched.awaited_ack {

@@ -102,7 +102,7 @@ impl Replica {
                 true => "its log disk hangs or is too slow",
                 false => "the link to the leader is too slow",
             };
-            self.look(now, &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"));
+            self.start_election(now, &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"));
             return false;
         }
         match (std::mem::replace(&mut following.is_stale, is_stale), is_stale) {

@@ -108,7 +108,7 @@ pub struct ReplicaOptions {
     /// Ticks after which a silent member is given up (`syncLimit`).
     pub sync_limit: u32,
     /// The timing of elections.
-    pub patience: ElectionTimeouts,
+    pub election_timeouts: ElectionTimeouts,
     /// How long a leader waits for a voter that looks for a leader again, if it has no quorum without that voter
     /// (`leader.maxTimeToWaitForEpoch`). `None`: half a tick.
     pub epoch_wait: Option<Duration>,
@@ -309,7 +309,7 @@ impl Replica {
         now: Duration,
     ) -> Replica {
         let (me, ensemble) = (options.me, options.ensemble.clone());
-        let mut election = Election::new(me, ensemble.clone(), options.patience);
+        let mut election = Election::new(me, ensemble.clone(), options.election_timeouts);
         if options.newcomer == Newcomer::IsNew {
             election.declare_new();
         }

@@ -69,22 +69,25 @@ impl Replica {
     }
 
     /// Handles a notification that arrived on the election port.
-    pub fn notified(&mut self, now: Duration, from: ServerId, said: &Notification<'_>) {
+    pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>) {
         if let Role::Leading(leading) = &self.role
-            && said.state == PeerState::Looking
-            && said.round > self.election.round()
+            && notification.state == PeerState::Looking
+            && notification.round > self.election.round()
             && self.options.ensemble.is_voter(from)
             && leading.leadership.needs(from)
             && leading.has_waited_enough(now)
         {
             self.counters.deserted += 1;
-            self.look(now, &format!("no quorum has connected, and server {from} is looking for a leader again"));
+            self.start_election(
+                now,
+                &format!("no quorum has connected, and server {from} is looking for a leader again"),
+            );
         }
         let mut out = Outbox::new();
         let elected = match self.role {
             // It does not vote yet, and what it would reply may be out of date.
             Role::AwaitingLog => None,
-            _ => self.election.hear(now, from, said, &mut out),
+            _ => self.election.on_notification(now, from, notification, &mut out),
         };
         self.notify(out);
         elected.into_iter().for_each(|elected| self.elected(now, elected));
@@ -115,7 +118,7 @@ impl Replica {
                 let leader = *leader;
                 if now >= *by {
                     let limit = self.options.connect_limit;
-                    self.look(
+                    self.start_election(
                         now,
                         &format!("server {leader} was elected, but could not be reached in {limit} ticks (initLimit)"),
                     );
@@ -127,7 +130,7 @@ impl Replica {
                 if now >= following.deadline() {
                     let limit = following.limit();
                     let hint = if self.serving || self.election.may_count() { "" } else { NEWCOMER_HINT };
-                    self.look(now, &format!("the leader was silent for {limit} ticks{hint}"));
+                    self.start_election(now, &format!("the leader was silent for {limit} ticks{hint}"));
                 } else if self.serving {
                     let pings = following.due_heartbeat(now);
                     self.commands.extend(pings.into_iter().map(|ping| Command::Send(following.link, ping)));
@@ -190,7 +193,7 @@ impl Replica {
                 *tries += 1;
                 match *tries < TRIES {
                     true => *again_at = Some(now + PAUSE * (1 << *tries)),
-                    false => self.look(now, &format!("server {leader} was elected, but cannot be reached")),
+                    false => self.start_election(now, &format!("server {leader} was elected, but cannot be reached")),
                 }
             }
             (_, Some(link)) => self.commands.push(Command::Drop(link, "it is no longer needed".to_owned())),
@@ -225,7 +228,7 @@ impl Replica {
                         " before this member was synchronized; if it was too slow, a larger initLimit gives it more time"
                     }
                 };
-                self.look(now, &format!("the link to the leader was closed ({why}){hint}"));
+                self.start_election(now, &format!("the link to the leader was closed ({why}){hint}"));
             }
             _ => {}
         }
@@ -283,8 +286,8 @@ impl Replica {
     /// A part of a larger packet or snapshot has arrived on a link. This restarts its time-out.
     pub fn progress(&mut self, now: Duration, link: LinkId) {
         match &mut self.role {
-            Role::Leading(leading) => leading.heard(link, now),
-            Role::Following(following) if following.link == link => following.heard_of_leader(now),
+            Role::Leading(leading) => leading.record_activity(link, now),
+            Role::Following(following) if following.link == link => following.record_leader_activity(now),
             _ => {}
         }
     }
@@ -293,7 +296,7 @@ impl Replica {
     /// means nothing.
     pub fn reads_later(&mut self, now: Duration) {
         if let Role::Following(following) = &mut self.role {
-            following.heard_of_leader(now);
+            following.record_leader_activity(now);
         }
     }
 
@@ -305,34 +308,37 @@ impl Replica {
     }
 
     /// Handles a packet that arrived on a link.
-    pub fn hear(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, said: Message) {
+    pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
         self.progress(now.uptime, link);
-        if said.kind == PacketKind::Ack {
-            self.note_acknowledged(link, said.zxid, now);
+        if message.kind == PacketKind::Ack {
+            self.note_acknowledged(link, message.zxid, now);
         }
         match &mut self.role {
             Role::Leading(leading) => {
-                if matches!(said.kind, PacketKind::Ping | PacketKind::Ack) {
-                    leading.stamped(link, &said);
+                if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
+                    leading.stamped(link, &message);
                 }
                 let mut actions = Vec::new();
-                leading.leadership.hear(link, said, &mut actions);
-                for (link, said) in self.lead(now.uptime, actions) {
-                    self.asked(tree, log, now, link, &said);
+                leading.leadership.on_message(link, message, &mut actions);
+                for (link, message) in self.lead(now.uptime, actions) {
+                    self.asked(tree, log, now, link, &message);
                 }
                 if let Role::Leading(leading) = &self.role
-                    && leading.leadership.lacks_only_counting()
+                    && leading.leadership.needs_full_election()
                     && !self.election.was_complete()
                 {
-                    self.look(now.uptime, "all voters are now present, so a new election can count every vote");
+                    self.start_election(
+                        now.uptime,
+                        "all voters are now present, so a new election can count every vote",
+                    );
                 }
             }
             Role::Following(following) if following.link == link => {
-                if said.kind == PacketKind::LeaderInfo {
+                if message.kind == PacketKind::LeaderInfo {
                     following.synchronizes_since = Some(now.uptime);
                 }
                 let mut actions = Vec::new();
-                following.learner.hear(said, &mut actions);
+                following.learner.on_message(message, &mut actions);
                 self.follow(log, now.uptime, actions);
                 self.answer_syncs(tree);
             }
@@ -385,7 +391,7 @@ impl Replica {
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
         self.truncated(end);
         self.needs_snapshot_from = Some(self.election.vote().leader);
-        self.look(now, &format!("{why}. Nothing was changed, and this server asks for a snapshot instead"));
+        self.start_election(now, &format!("{why}. Nothing was changed, and this server asks for a snapshot instead"));
     }
 
     /// Adds logged transactions to the history in memory before they are applied. This member may be the next
@@ -407,7 +413,7 @@ impl Replica {
     }
 
     /// Leaves the current role, for this reason, and looks for a leader.
-    pub(super) fn look(&mut self, now: Duration, why: &str) {
+    pub(super) fn start_election(&mut self, now: Duration, why: &str) {
         match std::mem::replace(&mut self.role, Role::AwaitingLog) {
             Role::Leading(leading) => {
                 tracing::warn!("no longer leading: {why}");
@@ -440,7 +446,7 @@ impl Replica {
         let mut out = Outbox::new();
         let last = if self.is_lost() { LOST_HISTORY } else { self.epochs.last };
         self.election.set_candidate(self.is_candidate());
-        self.election.look(now, last, self.epochs.current.into(), &mut out);
+        self.election.start(now, last, self.epochs.current.into(), &mut out);
         let (round, current) = (self.election.round(), self.epochs.current);
         match self.is_lost() {
             false => tracing::info!("LOOKING: round {round}, epoch {current}, {}", self.epochs.last),
@@ -453,7 +459,7 @@ impl Replica {
     }
 
     fn notify(&mut self, out: Outbox) {
-        self.commands.extend(out.into_iter().map(|(to, said)| Command::Notify(to, said)));
+        self.commands.extend(out.into_iter().map(|(to, notification)| Command::Notify(to, notification)));
     }
 
     fn elected(&mut self, now: Duration, elected: Elected) {
@@ -518,7 +524,7 @@ impl Replica {
                     self.committed = upto;
                 }
                 leadership::LeaderAction::GiveUp(why) => {
-                    self.look(now, &why);
+                    self.start_election(now, &why);
                     break;
                 }
                 leadership::LeaderAction::Drop(link, why) => {
@@ -570,10 +576,10 @@ impl Replica {
                     }
                     Ok(entry) => {
                         let why = format!("proposal {zxid} contains transaction {}", entry.header.zxid);
-                        return self.look(now, &why);
+                        return self.start_election(now, &why);
                     }
                     Err(error) => {
-                        return self.look(now, &format!("transaction {zxid} cannot be decoded: {error}"));
+                        return self.start_election(now, &format!("transaction {zxid} cannot be decoded: {error}"));
                     }
                 },
                 learner::LearnerAction::Commit(upto) => {
@@ -590,7 +596,7 @@ impl Replica {
                     }
                 }
                 learner::LearnerAction::Pass(message) => self.on_session_packet(now, message),
-                learner::LearnerAction::Leave(why) => return self.look(now, &why),
+                learner::LearnerAction::Leave(why) => return self.start_election(now, &why),
             }
         }
     }

@@ -134,7 +134,7 @@ impl Replica {
         );
         self.is_diverged = true;
         self.withhold_tree();
-        self.look(now, "it needs a snapshot, because its tree differs from the leader's");
+        self.start_election(now, "it needs a snapshot, because its tree differs from the leader's");
     }
 
     /// Returns true if another member could lead instead of this one.

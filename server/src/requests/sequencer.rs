@@ -129,8 +129,8 @@ impl Sequencer {
     /// The digest that the tree will have after `txn`. `txn` must be the newest one that was sequenced. None
     /// for an error, and if digests are off.
     pub fn digest(&self, tree: &Tree, txn: &Txn<'_>) -> Option<TreeDigest> {
-        let says = self.options.digests && !matches!(txn, Txn::Error(_));
-        says.then(|| self.outstanding.digest(tree))
+        let has_digest = self.options.digests && !matches!(txn, Txn::Error(_));
+        has_digest.then(|| self.outstanding.digest(tree))
     }
 
     /// Tells the sequencer that all txns up to `zxid` are applied to the tree.

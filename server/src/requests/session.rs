@@ -95,11 +95,11 @@ fn unmarked(id: SessionId) -> SessionId {
 pub fn first_id_among(me: ServerId, members: impl IntoIterator<Item = ServerId>, wall_ms: i64) -> SessionId {
     let byte = |id: ServerId| id.0 as u8;
     let alike: Vec<ServerId> = members.into_iter().filter(|id| byte(*id) == byte(me)).collect();
-    let place = alike.iter().position(|id| *id == me).unwrap_or_default() as i64;
+    let index = alike.iter().position(|id| *id == me).unwrap_or_default() as i64;
     let bits = alike.len().next_power_of_two().trailing_zeros();
     let shift = 56 - bits;
     let clock = first_id(byte(me), wall_ms).0 & !(((1 << bits) - 1) << shift);
-    unmarked(SessionId(clock | place << shift))
+    unmarked(SessionId(clock | index << shift))
 }
 
 /// The password of a session, which every member of the ensemble accepts: 16 bytes derived from the session id.

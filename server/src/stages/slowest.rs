@@ -47,8 +47,8 @@ impl SlowestWrites {
             Some(same) => drop(self.recent.remove(same)),
             None => self.recent.truncate(COUNT - 1),
         }
-        let place = self.recent.partition_point(|it| it.total() > write.total());
-        self.recent.insert(place, write.clone());
+        let index = self.recent.partition_point(|it| it.total() > write.total());
+        self.recent.insert(index, write.clone());
     }
 
     /// The remembered writes at `now`, newest first.
@@ -73,10 +73,10 @@ pub fn condense(writes: &mut Vec<TimedWrite>, now: Duration) {
     // The slowest of the writes that are newer than the next one.
     let mut newer: Vec<Duration> = Vec::with_capacity(COUNT + 1);
     writes.retain(|write| {
-        let place = newer.partition_point(|total| *total >= write.total());
-        newer.insert(place, write.total());
+        let index = newer.partition_point(|total| *total >= write.total());
+        newer.insert(index, write.total());
         newer.truncate(COUNT);
-        place < COUNT
+        index < COUNT
     });
     writes.truncate(KEPT_MAX);
 }

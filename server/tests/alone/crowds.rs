@@ -85,7 +85,7 @@ impl Crowd {
             let begin = self.streams.len();
             for _ in begin..end.min(begin + BATCH) {
                 let mut stream = open_connection(server).expect("the server listens");
-                greet(&mut stream, timeout).expect("just connected");
+                send_connect_request(&mut stream, timeout).expect("just connected");
                 self.streams.push(stream);
             }
             for stream in &mut self.streams[begin..] {
@@ -134,7 +134,7 @@ fn open_connection(server: SocketAddr) -> io::Result<TcpStream> {
 }
 
 /// Sends the handshake that requests a new session.
-fn greet(stream: &mut TcpStream, timeout: Duration) -> io::Result<()> {
+fn send_connect_request(stream: &mut TcpStream, timeout: Duration) -> io::Result<()> {
     let request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,
@@ -198,8 +198,8 @@ fn the_server_raises_its_descriptor_limit_above_the_shells() {
     assert!(server.metric("zk_num_alive_connections") >= count as f64);
     assert!(server.metric("zk_open_file_descriptor_count") > count as f64);
     assert_eq!(server.metric("zk_global_sessions"), count as f64);
-    let said = server.log_text();
-    assert!(!said.contains("Too many connections") && !said.contains("cannot accept"), "{said}");
+    let log_text = server.log_text();
+    assert!(!log_text.contains("Too many connections") && !log_text.contains("cannot accept"), "{log_text}");
 }
 
 fn a_log_with_more_segments_than_descriptors_is_replayed() {
@@ -236,7 +236,7 @@ fn when_descriptors_are_scarce_only_new_clients_are_refused() {
     let timeout = Duration::from_secs(600);
     let come = || -> io::Result<TcpStream> {
         let mut stream = open_connection(server.address)?;
-        greet(&mut stream, timeout)?;
+        send_connect_request(&mut stream, timeout)?;
         read_handshake_reply(&mut stream)?;
         Ok(stream)
     };
@@ -273,8 +273,8 @@ fn when_descriptors_are_scarce_only_new_clients_are_refused() {
         (names.count() > 2).then_some(())
     });
     crowd.ask(&Request::Ping);
-    let said = server.log_text();
-    assert!(!said.contains("ERROR") && !said.contains("no snapshot was taken"), "{said}");
+    let log_text = server.log_text();
+    assert!(!log_text.contains("ERROR") && !log_text.contains("no snapshot was taken"), "{log_text}");
     eprintln!("{count} clients with {limit} descriptors, {spent:?} of CPU time per second when full");
     // Closed connections make room for new ones.
     crowd.streams.truncate(count - 10);
@@ -290,8 +290,8 @@ fn when_descriptors_are_scarce_only_new_clients_are_refused() {
 /// Returns the id of the leader and its epoch.
 fn leader_and_epoch(ensemble: &Ensemble) -> (usize, u64) {
     let leader = ensemble.leader();
-    let said = four_letter_word(ensemble.address(leader), "srvr", WAIT_MAX).expect("the leader replies");
-    let zxid = said.lines().find_map(|line| line.strip_prefix("Zxid: 0x")).expect("the reply has a zxid");
+    let reply = four_letter_word(ensemble.address(leader), "srvr", WAIT_MAX).expect("the leader replies");
+    let zxid = reply.lines().find_map(|line| line.strip_prefix("Zxid: 0x")).expect("the reply has a zxid");
     (leader, u64::from_str_radix(zxid, 16).expect("a number") >> 32)
 }
 
@@ -358,9 +358,9 @@ fn sessions_that_expire_at_once_do_not_block_other_clients() {
                 scope.spawn(move || write_and_read(address, path, stop, done))
             });
         let writers: Vec<_> = writers.collect();
-        let patience = Duration::from_secs(timeout) + WAIT_MAX;
+        let wait_limit = Duration::from_secs(timeout) + WAIT_MAX;
         let begun = || (counts(leader)[1] < owned as u64).then(|| restarted.elapsed());
-        let first = eventually_within(patience, "sessions expire", begun);
+        let first = eventually_within(wait_limit, "sessions expire", begun);
         // Only the two writers remain. Only the leader counts the sessions of the whole ensemble.
         for id in 1..=3 {
             let is_over = || counts(id)[1] == 0 && (id != leader || counts(id)[0] == 2);
@@ -501,16 +501,16 @@ fn a_member_with_a_fifth_of_a_cpu_joins_under_load() {
         let written: u64 = writers.into_iter().map(|writer| writer.join().expect("no request has failed")).sum();
         (joined, (written as usize * VALUE) >> 20)
     });
-    let said = [ensemble.log_text(LEADER), ensemble.log_text(JOINS)];
-    let (sent, high) = (said[0].matches("SNAP of").count(), ensemble.high_water_mib(LEADER));
+    let log_text = [ensemble.log_text(LEADER), ensemble.log_text(JOINS)];
+    let (sent, high) = (log_text[0].matches("SNAP of").count(), ensemble.high_water_mib(LEADER));
     eprintln!(
         "{} nodes: joined {joined:?} after {sent} snapshots, {mib} MiB were written in the meantime, leader {high} MiB",
         paths.len()
     );
     assert!(joined > INIT, "{joined:?}: the join was too fast to prove anything");
     assert!(mib > Bounds::PRODUCTION.learner >> 20, "{mib} MiB would fit into the leader's memory for this learner");
-    assert!(sent <= 4, "{sent} snapshots: {}", said[0]);
-    assert!(sent == 1 || said.iter().all(|said| said.contains("initLimit")), "{said:?}");
+    assert!(sent <= 4, "{sent} snapshots: {}", log_text[0]);
+    assert!(sent == 1 || log_text.iter().all(|log_text| log_text.contains("initLimit")), "{log_text:?}");
     assert!(high < 250, "{high} MiB");
     assert_eq!(leader_and_epoch(&ensemble), before, "the others must not hold an election");
     assert_eq!(common_tree(&ensemble).len(), paths.len() + 4);
@@ -557,8 +557,8 @@ fn an_aborted_snapshot_transfer_is_explained_in_both_logs() {
     ensemble.resume(JOINS);
     eventually("the member joins", || ensemble.mode(JOINS));
     for id in [LEADER, JOINS] {
-        let said = ensemble.log_text(id);
-        assert!(said.contains("a larger initLimit") || said.contains("for initLimit ticks"), "{said}");
+        let log_text = ensemble.log_text(id);
+        assert!(log_text.contains("a larger initLimit") || log_text.contains("for initLimit ticks"), "{log_text}");
     }
     // One snapshot is enough if it fitted into the socket buffers as a whole.
     assert!(ensemble.log_text(LEADER).matches("SNAP of").count() <= 4, "{}", ensemble.log_text(LEADER));

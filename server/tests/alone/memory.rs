@@ -111,8 +111,8 @@ fn a_watch_takes_at_most_100_bytes_and_a_client_sets_100_000_in_twelve_packets()
     // The server removes the watches of closed connections.
     drop(clients);
     eventually("no watches are left", || {
-        let said = corral_net::client::four_letter_word(server.address, "mntr", WAIT_MAX).expect("the server replies");
-        said.contains("zk_watch_count\t0").then_some(())
+        let reply = corral_net::client::four_letter_word(server.address, "mntr", WAIT_MAX).expect("the server replies");
+        reply.contains("zk_watch_count\t0").then_some(())
     });
 }
 

@@ -91,7 +91,7 @@ fn own_net() -> [u8; 3] {
     }
 }
 
-struct Member {
+struct MemberProcess {
     dir: PathBuf,
     child: Option<Child>,
 }
@@ -102,7 +102,7 @@ static NEXT: AtomicUsize = AtomicUsize::new(0);
 /// An ensemble whose members are numbered from 1.
 pub(crate) struct Ensemble {
     net: [u8; 3],
-    members: Vec<Member>,
+    members: Vec<MemberProcess>,
     observers: usize,
     dir: tempfile::TempDir,
     /// The network between the members, if the test can cut it.
@@ -127,7 +127,8 @@ impl Ensemble {
 
     fn in_net(net: [u8; 3], network: Option<Network>, count: usize, observers: usize) -> Ensemble {
         let dir = temp_dir();
-        let members = (1..=count).map(|id| Member { dir: dir.path().join(id.to_string()), child: None }).collect();
+        let members =
+            (1..=count).map(|id| MemberProcess { dir: dir.path().join(id.to_string()), child: None }).collect();
         let ensemble = Ensemble { net, members, observers, dir, network, variables: Vec::new() };
         (1..=count).for_each(|id| ensemble.configure(id));
         ensemble
@@ -398,7 +399,7 @@ impl Ensemble {
     pub(crate) fn assert_nobody_serves_for(&self, time: Duration) {
         let end = Instant::now() + time;
         while Instant::now() < end {
-            (1..=self.count()).for_each(|id| assert_eq!(self.mode(id), None, "{id} serves: {}", self.all_said()));
+            (1..=self.count()).for_each(|id| assert_eq!(self.mode(id), None, "{id} serves: {}", self.all_log_text()));
         }
     }
 
@@ -408,7 +409,7 @@ impl Ensemble {
         eventually("a member leads", || (1..=self.count()).find(leads))
     }
 
-    fn all_said(&self) -> String {
+    fn all_log_text(&self) -> String {
         (1..=self.count()).map(|id| format!("--- {id}\n{}", self.log_text(id))).collect()
     }
 
@@ -420,8 +421,8 @@ impl Ensemble {
         let all = running.iter().map(|id| {
             self.await_serving(*id);
             assert!(!self.log_text(*id).contains("the tree differs from the leader's"), "{id}: {}", self.log_text(*id));
-            let said = four_letter_word(self.address(*id), "hash", WAIT_MAX).expect("the member replies");
-            let lines = said.lines().map(|line| line.split_once(": ").expect("a zxid and a digest"));
+            let reply = four_letter_word(self.address(*id), "hash", WAIT_MAX).expect("the member replies");
+            let lines = reply.lines().map(|line| line.split_once(": ").expect("a zxid and a digest"));
             lines.map(|(zxid, digest)| (i64::from_str_radix(zxid, 16).expect("hex"), digest.to_owned())).collect()
         });
         let all: Vec<BTreeMap<i64, String>> = all.collect();
@@ -452,10 +453,10 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", self.all_said());
+            eprintln!("{}", self.all_log_text());
             for id in 1..=self.count() {
-                let said = self.log_text(id);
-                let last: Vec<&str> = said.lines().rev().take(6).collect();
+                let log_text = self.log_text(id);
+                let last: Vec<&str> = log_text.lines().rev().take(6).collect();
                 // `.ci/run` repeats what follows such a line.
                 eprintln!("---- the end of the log of member {id}, the newest line first ----\n{}\n", last.join("\n"));
             }
@@ -509,8 +510,8 @@ fn with_answer<T>(client: &mut BlockingClient, ask: impl Fn(&mut BlockingClient)
         };
         assert_eq!(error.code(), None, "{error}");
         if matches!(error, ClientError::TimedOut { .. }) {
-            let said = four_letter_word(client.address(), "srvr", WAIT_MAX).expect("the server replies");
-            assert!(!said.contains("-corral-"), "{error}: {said}");
+            let reply = four_letter_word(client.address(), "srvr", WAIT_MAX).expect("the server replies");
+            assert!(!reply.contains("-corral-"), "{error}: {reply}");
         }
         *client = connect(&[client.address()]);
         None

@@ -274,9 +274,9 @@ pub(crate) fn pause(child: &Child) {
 pub(crate) fn run_to_end(dir: &Path, settings: &[&str]) -> (Option<i32>, String) {
     let mut child = command(dir, settings).spawn().expect("the server was built");
     let status = wait(&mut child);
-    let mut said = String::new();
-    child.stderr.take().expect("piped").read_to_string(&mut said).expect("the log is UTF-8");
-    (status.code(), said)
+    let mut stderr = String::new();
+    child.stderr.take().expect("piped").read_to_string(&mut stderr).expect("the log is UTF-8");
+    (status.code(), stderr)
 }
 
 /// The segments of a server's log, oldest first.
@@ -301,9 +301,9 @@ pub(crate) fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
     eventually_within(WAIT_MAX, what, check)
 }
 
-/// Calls `check` until it returns a value. Panics after `patience`.
-pub(crate) fn eventually_within<T>(patience: Duration, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let late = Instant::now() + patience;
+/// Calls `check` until it returns a value. Panics after `timeout`.
+pub(crate) fn eventually_within<T>(timeout: Duration, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+    let late = Instant::now() + timeout;
     loop {
         if let Some(found) = check() {
             return found;

@@ -157,8 +157,8 @@ fn namespace() -> File {
     command.args(["--net", "--", "sh", "-c", "echo it is made && read until_it_is_opened"]);
     let mut first =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("`with_own_network` has tried this");
-    let mut said = String::new();
-    BufReader::new(first.stdout.take().expect("piped")).read_line(&mut said).expect("the namespace was made");
+    let mut first_line = String::new();
+    BufReader::new(first.stdout.take().expect("piped")).read_line(&mut first_line).expect("the namespace was made");
     let opened = File::open(format!("/proc/{}/ns/net", first.id())).expect("the process is still there");
     drop(first.stdin.take());
     first.wait().expect("the test owns this process");

@@ -100,7 +100,7 @@ impl Client {
     }
 
     /// Checks a reply or an event.
-    pub(crate) fn hear(&mut self, frame: &[u8]) {
+    pub(crate) fn on_frame(&mut self, frame: &[u8]) {
         if self.sent.pop_front_if(|(_, _, ask)| *ask == Ask::Connect).is_some() {
             return;
         }

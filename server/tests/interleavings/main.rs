@@ -99,11 +99,11 @@ impl Case {
             tempfile::tempdir_in(if memory.is_dir() { memory } else { Path::new(env!("CARGO_TARGET_TMPDIR")) })?;
         let mut alone = Command::new(std::env::current_exe()?);
         let output = alone.args([ALONE, self.name]).current_dir(scratch.path()).output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         match self.finds {
-            None if !output.status.success() => Err(format!("{}: {said}", output.status).into()),
-            Some(finds) if output.status.success() || !said.contains(finds) => {
-                Err(format!("expected `{finds}`, but got {}: {said}", output.status).into())
+            None if !output.status.success() => Err(format!("{}: {stderr}", output.status).into()),
+            Some(finds) if output.status.success() || !stderr.contains(finds) => {
+                Err(format!("expected `{finds}`, but got {}: {stderr}", output.status).into())
             }
             _ => Ok(()),
         }

@@ -198,7 +198,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
         init_limit: 10,
         connect_limit: 10,
         sync_limit: 5,
-        patience: ElectionTimeouts::default(),
+        election_timeouts: ElectionTimeouts::default(),
         epoch_wait: None,
         sync_limits: SyncLimits::default(),
         leader_serves: true,
@@ -215,17 +215,17 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
         cores: exchange.cores(),
     };
     let [data_dir, log_home] = [dir; 2].map(Path::to_owned);
-    let places = DataLayout { data_dir, log_home, member: None, has_others: false, accept_loss: None };
+    let layout = DataLayout { data_dir, log_home, member: None, has_others: false, accept_loss: None };
     let log = LogOptions {
         files: real(),
-        dir: places.log_dir(),
+        dir: layout.log_dir(),
         mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::MIN, why: String::new() },
         segment_bytes: 32 << 10,
         pipeline_depth: 1,
         group_commit_delay: Duration::ZERO,
     };
     let snapshots =
-        SnapshotOptions { files: real(), dir: places.snapshot_dir(), compression: Compression::None, rate_limit: 0 };
+        SnapshotOptions { files: real(), dir: layout.snapshot_dir(), compression: Compression::None, rate_limit: 0 };
     let options = MemberOptions {
         tick: TICK,
         log: log.clone(),
@@ -238,7 +238,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
         bounds: Bounds::PRODUCTION,
         seed: 1,
     };
-    let history = History::open(real(), places, Identity(1)).expect("the directory is new");
+    let history = History::open(real(), layout, Identity(1)).expect("the directory is new");
     let recovered = recover(&log.dir, |_| ()).expect("the directory is empty");
     let (supply, maker) = SegmentAllocator::new(log.segment_bytes, recovered.next_segment);
     maker.step(&mut SegmentFactory::new(&log, SmallRng::seed_from_u64(1)));
@@ -261,7 +261,7 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
         for slot in dirty {
             let (out, is_closing) = worker.output(slot).expect("connections stay open");
             assert!(!is_closing, "a connection is closed");
-            split_frames(out.rest()).for_each(|frame| self.0[slot as usize].hear(frame));
+            split_frames(out.rest()).for_each(|frame| self.0[slot as usize].on_frame(frame));
             out.advance(out.rest().len());
             worker.sent(slot);
         }

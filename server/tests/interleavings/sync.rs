@@ -55,11 +55,11 @@ impl<T> ArrayQueue<T> {
     }
 
     pub(crate) fn push(&self, item: T) -> Result<(), T> {
-        let mut place = self.0.lock().unwrap();
-        match *place {
+        let mut slot = self.0.lock().unwrap();
+        match *slot {
             Some(_) => Err(item),
             None => {
-                *place = Some(item);
+                *slot = Some(item);
                 Ok(())
             }
         }

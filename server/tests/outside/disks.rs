@@ -151,8 +151,8 @@ fn full_disk_of_a_leader() {
     let full = ensemble.leader();
     let ballast = images[full - 1].fill(1 << 20);
     await_handover(&ensemble, full, &writers);
-    let said = ensemble.log_text(full);
-    assert!(said.contains("its log disk is full") && said.contains("syncLimit"), "{said}");
+    let log_text = ensemble.log_text(full);
+    assert!(log_text.contains("its log disk is full") && log_text.contains("syncLimit"), "{log_text}");
     // The member with the full disk must not be elected again after a restart of all members.
     (1..=3).for_each(|id| ensemble.kill(id));
     (1..=3).for_each(|id| ensemble.start(id, &Implementation::Corral));
@@ -172,8 +172,8 @@ fn hanging_disk_of_a_leader() {
     await_handover(&ensemble, hanging, &writers);
     images[hanging - 1].thaw();
     ensemble.await_serving(hanging);
-    let said = ensemble.log_text(hanging);
-    assert!(said.contains("its log disk hangs"), "{said}");
+    let log_text = ensemble.log_text(hanging);
+    assert!(log_text.contains("its log disk hangs"), "{log_text}");
     ensemble.check(&writers.finish());
 }
 
@@ -202,11 +202,11 @@ fn not_direct() {
     let memory = temp_dir();
     let mounted = std::process::Command::new("mount").args(["-t", "tmpfs", "tmpfs"]).arg(memory.path()).status();
     assert!(mounted.unwrap().success());
-    for place in [image.path(), memory.path()] {
-        let server = Server::start(&place.join("auto"), &["preAllocSize=64"]);
+    for location in [image.path(), memory.path()] {
+        let server = Server::start(&location.join("auto"), &["preAllocSize=64"]);
         assert!(server.banner.contains("pwrite") && server.banner.contains("page cache"), "{}", server.banner);
-        let (code, said) = run_to_end(&place.join("direct"), &["log.io=uring-direct"]);
-        assert!(code == Some(3) && said.contains("page cache"), "{said}");
+        let (code, stderr) = run_to_end(&location.join("direct"), &["log.io=uring-direct"]);
+        assert!(code == Some(3) && stderr.contains("page cache"), "{stderr}");
     }
     assert!(std::process::Command::new("umount").arg("--lazy").arg(memory.path()).status().unwrap().success());
 }
@@ -230,8 +230,8 @@ fn in_memory() {
     File::create(path("image")).and_then(|file| file.set_len(64 << 20)).unwrap();
     run("mkfs.ext4", &["-q", &path("image")]);
     run("mount", &["-o", "loop", &path("image"), &path("mounted")]);
-    for place in ["", "merged", "mounted"] {
-        let server = Server::start(&memory.path().join(place).join("data"), &["preAllocSize=64"]);
+    for location in ["", "merged", "mounted"] {
+        let server = Server::start(&memory.path().join(location).join("data"), &["preAllocSize=64"]);
         assert!(server.banner.contains("NOT DURABLE: tmpfs is in memory"), "{}", server.banner);
         create(&mut server.client(), "/n", b"").unwrap();
     }
@@ -330,8 +330,8 @@ fn full_disk_with_a_copy() {
     std::thread::scope(|scope| {
         scope.spawn(|| count_up(client, &acknowledged));
         eventually("a write to the segment waits", || {
-            let said = server.log_text();
-            (said.contains("writes wait") && said.contains("cannot write the log")).then_some(())
+            let log_text = server.log_text();
+            (log_text.contains("writes wait") && log_text.contains("cannot write the log")).then_some(())
         });
         let stuck = acknowledged.load(Ordering::SeqCst);
         assert!((stuck..=stuck + 1).contains(&value(&mut reader)), "reads must work while writes wait");
@@ -365,8 +365,8 @@ fn small_blocks() {
     let image = Image::new("ext4", 640);
     image.unmount();
     image.mount_with_sectors(4096);
-    let (code, said) = run_to_end(&image.path().join("small"), &["log.io=uring-direct", "log.blockBytes=512"]);
-    assert!(code == Some(3) && said.contains("log.blockBytes=512 is too small: direct I/O needs 4096 B"), "{said}");
+    let (code, stderr) = run_to_end(&image.path().join("small"), &["log.io=uring-direct", "log.blockBytes=512"]);
+    assert!(code == Some(3) && stderr.contains("log.blockBytes=512 is too small: direct I/O needs 4096 B"), "{stderr}");
     let server = Server::start(&image.path().join("auto"), &[]);
     assert!(server.banner.contains("blocks of 4096 B: "), "{}", server.banner);
 }
@@ -382,8 +382,11 @@ fn full_data_disk() {
     let failures = || server.metric("zk_snapshot_failures");
     eventually("a snapshot has failed", || (failures() > 0.0).then_some(()));
     let snapshots = || std::fs::read_dir(image.path().join("corral-snapshots")).unwrap().count();
-    let said = server.log_text();
-    assert!(said.contains("no snapshot was taken") && said.contains(image.path().to_str().unwrap()), "{said}");
+    let log_text = server.log_text();
+    assert!(
+        log_text.contains("no snapshot was taken") && log_text.contains(image.path().to_str().unwrap()),
+        "{log_text}"
+    );
     assert!(log.path().join("corral-log/log-0000000001").exists(), "the log must be kept");
     eventually("the server tries again without a write", || (failures() > 1.0).then_some(()));
     eventually("no unfinished snapshot is left", || (snapshots() == 0).then_some(()));
@@ -410,8 +413,11 @@ fn full_disk_of_a_learner() {
     let ballast = image.fill(1 << 20);
     ensemble.start(3, &Implementation::Corral);
     eventually("it says what it waits for", || ensemble.log_text(3).contains("takes no part").then_some(()));
-    let said = ensemble.log_text(3);
-    assert!(said.contains("cannot write the snapshot") && said.contains("free up space on that disk"), "{said}");
+    let log_text = ensemble.log_text(3);
+    assert!(
+        log_text.contains("cannot write the snapshot") && log_text.contains("free up space on that disk"),
+        "{log_text}"
+    );
     std::fs::remove_file(ballast).unwrap();
     ensemble.await_serving(3);
     assert!(get(&mut connect(&[ensemble.address(3)]), "/n99").is_some());
@@ -463,8 +469,8 @@ fn full_disk_of_the_epochs() {
     let ballast = image.fill(0);
     let server = Server::start(&data, &settings);
     eventually("it says what it waits for", || server.log_text().contains("takes no part").then_some(()));
-    let said = server.log_text();
-    assert!(said.contains(data.to_str().unwrap()) && said.contains("free up space on that disk"), "{said}");
+    let log_text = server.log_text();
+    assert!(log_text.contains(data.to_str().unwrap()) && log_text.contains("free up space on that disk"), "{log_text}");
     std::fs::remove_file(ballast).unwrap();
     assert!(serves(&server).is_err(), "it has the node");
 }
@@ -499,8 +505,8 @@ fn every_mode_works_or_is_refused(kind: &str) {
             let settings = [format!("log.io={io}"), format!("log.sync={sync}")];
             let settings = [&settings[0], &settings[1], "preAllocSize=64", "snapCount=100"];
             if let Err(why) = WriteMode::choose(image.path(), wished, sync_wished, None) {
-                let (code, said) = run_to_end(&dir, &settings);
-                assert!(code == Some(3) && said.contains(&format!("log.io={io}")), "{why}: {said}");
+                let (code, stderr) = run_to_end(&dir, &settings);
+                assert!(code == Some(3) && stderr.contains(&format!("log.io={io}")), "{why}: {stderr}");
                 continue;
             }
             let banner = write_and_find_again(&dir, &settings);
@@ -535,11 +541,11 @@ fn failing_disk(kind: &str, settings: &[&str; 2]) {
         });
         let status = server.wait();
         assert_eq!(status.code(), Some(1), "{}", server.log_text());
-        let said = server.log_text();
-        let last = said.lines().last().unwrap();
+        let log_text = server.log_text();
+        let last = log_text.lines().last().unwrap();
         assert!(
             last.starts_with("corral-server: ") && last.contains("corral-log") && last.contains("os error 5"),
-            "{said}"
+            "{log_text}"
         );
         drop(server);
         image.unmount();

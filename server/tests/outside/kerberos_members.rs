@@ -77,8 +77,11 @@ fn members() {
     log_in_as(&ensemble, &kdc, 3, "bob");
     ensemble.start(3, &CORRAL);
     eventually("the others refuse it", || {
-        let said = [1, 2].map(|id| ensemble.log_text(id));
-        said.iter().any(|said| said.contains("bob@LAB.EXAMPLE does not name a host of a server line")).then_some(())
+        let log_text = [1, 2].map(|id| ensemble.log_text(id));
+        log_text
+            .iter()
+            .any(|log_text| log_text.contains("bob@LAB.EXAMPLE does not name a host of a server line"))
+            .then_some(())
     });
     assert_eq!(ensemble.mode(3), None);
     ensemble.kill(3);
@@ -111,6 +114,6 @@ fn canonical_names() {
         command.envs(kdc.environment());
         Server::run(command)
     });
-    let follows = || four_letter_word(members[0].address, "srvr", WAIT_MAX).is_ok_and(|said| said.contains("Mode: "));
+    let follows = || four_letter_word(members[0].address, "srvr", WAIT_MAX).is_ok_and(|reply| reply.contains("Mode: "));
     eventually("they form a quorum", || follows().then_some(()));
 }

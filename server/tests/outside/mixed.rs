@@ -130,10 +130,10 @@ fn fields(admin: SocketAddr) -> BTreeSet<String> {
     for name in names {
         all.insert(format!("command {name}"));
         if !NOT_COMPARED.contains(&name) {
-            let (status, said) = http::get(admin, &format!("/commands/{name}"));
-            let said: serde_json::Value = serde_json::from_str(&said).expect("a command answers in JSON");
-            assert!(status == 200 && said["error"].is_null(), "{name}: {said}");
-            add_fields(name, &said, &mut all);
+            let (status, reply) = http::get(admin, &format!("/commands/{name}"));
+            let reply: serde_json::Value = serde_json::from_str(&reply).expect("a command answers in JSON");
+            assert!(status == 200 && reply["error"].is_null(), "{name}: {reply}");
+            add_fields(name, &reply, &mut all);
         }
     }
     all
@@ -232,13 +232,13 @@ fn joins_a_busy_leader(apache: &Implementation) {
             let before = ensemble.log_text(1).len();
             ensemble.start(1, &CORRAL);
             assert_eq!(ensemble.await_serving(1), "follower");
-            let said = &ensemble.log_text(1)[before..];
+            let log_text = &ensemble.log_text(1)[before..];
             assert_eq!(
-                said.matches("receiving a snapshot of").count(),
+                log_text.matches("receiving a snapshot of").count(),
                 1,
-                "round {round}: the first attempt counts: {said}"
+                "round {round}: the first attempt counts: {log_text}"
             );
-            assert!(!said.contains("transactions are missing"), "round {round}: {said}");
+            assert!(!log_text.contains("transactions are missing"), "round {round}: {log_text}");
         }
     });
     let writers = Writers::start(&ensemble.addresses(), 3);
@@ -266,16 +266,16 @@ fn assert_synced_by(ensemble: &Ensemble, kinds: [&Implementation; 3], id: usize,
         SyncMode::Trunc => ("Truncating log to get in sync", ""),
         SyncMode::Snap => ("Getting a snapshot from leader", "Sending snapshot last zxid"),
     };
-    let said = |id: usize| ensemble.log_text(id)[before[id - 1]..].to_owned();
-    let (learner_said, leader_said) = (said(id), said(leader));
-    let all = format!("{by:?} to {id}: {learner_said}\n--- {leader}:\n{leader_said}");
+    let new_log_text = |id: usize| ensemble.log_text(id)[before[id - 1]..].to_owned();
+    let (learner_log, leader_log) = (new_log_text(id), new_log_text(leader));
+    let all = format!("{by:?} to {id}: {learner_log}\n--- {leader}:\n{leader_log}");
     if kinds[id - 1] != &CORRAL {
-        assert!(learner_said.contains(of_learner), "{all}");
+        assert!(learner_log.contains(of_learner), "{all}");
         return;
     }
-    assert!(leader_said.contains(of_leader), "{all}");
+    assert!(leader_log.contains(of_leader), "{all}");
     for (sync, words) in [(SyncMode::Trunc, "the log was truncated to"), (SyncMode::Snap, "receiving a snapshot of")] {
-        assert_eq!(learner_said.contains(words), sync == by, "{all}");
+        assert_eq!(learner_log.contains(words), sync == by, "{all}");
     }
 }
 
@@ -297,7 +297,7 @@ fn write_some(ensemble: &Ensemble, at: usize, prefix: &str, count: usize) {
 }
 
 /// Returns the current length of each member's log.
-fn said_so_far(ensemble: &Ensemble) -> Vec<usize> {
+fn log_lengths(ensemble: &Ensemble) -> Vec<usize> {
     (1..=ensemble.count()).map(|id| ensemble.log_text(id).len()).collect()
 }
 
@@ -314,7 +314,7 @@ fn each_follows_the_other(apache: &Implementation) {
         for (missed, by) in [(50, SyncMode::Diff), (1500, SyncMode::Snap)] {
             ensemble.kill(away);
             write_some(&ensemble, ensemble.leader(), &format!("/{by:?}"), missed);
-            let before = said_so_far(&ensemble);
+            let before = log_lengths(&ensemble);
             ensemble.start(away, kinds[away - 1]);
             ensemble.await_serving(away);
             assert_synced_by(&ensemble, kinds, away, by, &before);
@@ -355,7 +355,7 @@ fn tails_disappear(apache: &Implementation) {
             ensemble.start(id, new);
         }
         ensemble.await_all();
-        let before = said_so_far(&ensemble);
+        let before = log_lengths(&ensemble);
         ensemble.start(3, old);
         ensemble.await_serving(3);
         assert_synced_by(&ensemble, [new, new, old], 3, SyncMode::Trunc, &before);
@@ -378,7 +378,7 @@ fn each_observes(apache: &Implementation) {
         for (missed, by) in [(50, SyncMode::Diff), (1500, SyncMode::Snap)] {
             ensemble.kill(3);
             write_some(&ensemble, ensemble.leader(), &format!("/{by:?}"), missed);
-            let before = said_so_far(&ensemble);
+            let before = log_lengths(&ensemble);
             ensemble.start(3, kinds[2]);
             assert_eq!(ensemble.await_serving(3), "observer");
             assert_synced_by(&ensemble, kinds, 3, by, &before);
@@ -410,8 +410,11 @@ fn lost_history(apache: &Implementation) {
     ensemble.corrupt_log(1);
     ensemble.start(1, &CORRAL);
     assert_eq!(ensemble.await_serving(1), "follower");
-    let said = ensemble.log_text(1);
-    assert!(said.contains("does not vote: its data is lost") && said.contains("receiving a snapshot of"), "{said}");
+    let log_text = ensemble.log_text(1);
+    assert!(
+        log_text.contains("does not vote: its data is lost") && log_text.contains("receiving a snapshot of"),
+        "{log_text}"
+    );
     writers.await_more(200);
     let promised = writers.finish();
     ensemble.check(&promised);
@@ -439,10 +442,10 @@ fn missed_more_than_memory(apache: &Implementation) {
         ensemble.start(away, apache);
         ensemble.await_serving(away);
         let line = format!("server {away}, which has ");
-        let said = ensemble.log_text(3);
+        let log_text = ensemble.log_text(3);
         assert!(
-            said.lines().any(|it| it.contains(&line) && it.contains("is synchronized from the log: DIFF")),
-            "{said}"
+            log_text.lines().any(|it| it.contains(&line) && it.contains("is synchronized from the log: DIFF")),
+            "{log_text}"
         );
     }
     writers.await_more(200);

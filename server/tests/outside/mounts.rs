@@ -69,9 +69,9 @@ fn start(data: &Path, log: &Path) -> Server {
 
 /// Starts a server that must refuse. Returns the last line of its log.
 fn refused(data: &Path, log: &Path) -> String {
-    let (code, said) = run_to_end(data, &settings(log).each_ref().map(String::as_str));
-    assert_eq!(code, Some(3), "{said}");
-    said.lines().last().expect("it says why").to_owned()
+    let (code, stderr) = run_to_end(data, &settings(log).each_ref().map(String::as_str));
+    assert_eq!(code, Some(3), "{stderr}");
+    stderr.lines().last().expect("it says why").to_owned()
 }
 
 /// Creates 200 nodes, so that a snapshot becomes due.
@@ -100,9 +100,9 @@ fn unmounted_log() {
     assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0));
     log.unmount();
     for _ in 0..2 {
-        let said = refused(data.path(), log.path());
+        let stderr = refused(data.path(), log.path());
         for words in ["the log is missing from this directory", "up to 0x", "is its disk mounted", "log.acceptLoss="] {
-            assert!(said.contains(words), "{words:?} is missing: {said}");
+            assert!(stderr.contains(words), "{words:?} is missing: {stderr}");
         }
     }
     log.mount();
@@ -118,8 +118,8 @@ fn swapped_logs() {
     }
     let [(one, its_log), (other, others_log)] = &servers;
     for (data, log) in [(one, others_log), (other, its_log)] {
-        let said = refused(data.path(), log.path());
-        assert!(said.contains("were disks swapped?"), "{said}");
+        let stderr = refused(data.path(), log.path());
+        assert!(stderr.contains("were disks swapped?"), "{stderr}");
     }
     for (data, log) in &servers {
         assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
@@ -135,8 +135,8 @@ fn covered_log() {
     log.mount();
     assert_eq!(server.wait().code(), Some(1), "{}", server.log_text());
     assert!(server.log_text().lines().last().unwrap().contains("was a disk mounted over it"), "{}", server.log_text());
-    let said = refused(data.path(), log.path());
-    assert!(said.contains("the log is missing from this directory") && said.contains("up to 0x"), "{said}");
+    let stderr = refused(data.path(), log.path());
+    assert!(stderr.contains("the log is missing from this directory") && stderr.contains("up to 0x"), "{stderr}");
     log.unmount();
     assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
 }
@@ -177,8 +177,8 @@ fn read_only_snapshots() {
     // A stop must not wait for that disk either.
     assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0), "{}", server.log_text());
     drop(server);
-    let said = refused(data.path(), log.path());
-    assert!(said.contains(path) && said.contains("os error 30"), "{said}");
+    let stderr = refused(data.path(), log.path());
+    assert!(stderr.contains(path) && stderr.contains("os error 30"), "{stderr}");
     data.unmount();
     data.mount();
     let server = start(data.path(), log.path());
@@ -212,10 +212,10 @@ fn hanging_snapshots() {
     let mut names = (0..).map(|n| format!("/n{n}"));
     let mut write =
         || create(&mut client, &names.next().expect("there is no last one"), b"").expect("writes must go on");
-    let said = format!("{} has not responded for", data.path().display());
+    let message = format!("{} has not responded for", data.path().display());
     eventually("the server names the directory", || {
         write();
-        server.log_text().contains(&said).then_some(())
+        server.log_text().contains(&message).then_some(())
     });
     (0..200).for_each(|_| write());
     assert!(server.metric("zk_directory_waits_ms") >= 3000.0);
@@ -224,7 +224,7 @@ fn hanging_snapshots() {
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
 
     let hanging = Hanging::over(data.path());
-    let times = |server: &Server| server.log_text().matches(&said).count();
+    let times = |server: &Server| server.log_text().matches(&message).count();
     eventually("the server names the directory again", || (times(&server) == 2).then_some(()));
     write();
     // A stop does not wait for it either.

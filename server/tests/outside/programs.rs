@@ -50,15 +50,15 @@ pub(crate) fn tests() -> Vec<Test> {
     ]
 }
 
-/// A test that needs something installed at `place`. It is ignored if `place` is `None`.
+/// A test that needs something installed at `location`. It is ignored if `location` is `None`.
 fn with_program(
     name: &str,
-    place: Option<PathBuf>,
+    location: Option<PathBuf>,
     needs: &str,
     run: impl Fn(&Path) -> Result<(), Failed> + Send + 'static,
 ) -> Test {
-    let missing = place.is_none().then(|| format!("needs {needs}"));
-    test(name, missing, move || run(&place.expect("the test is not ignored")))
+    let missing = location.is_none().then(|| format!("needs {needs}"));
+    test(name, missing, move || run(&location.expect("the test is not ignored")))
 }
 
 fn kazoos_own_tests(python: &Path) -> Result<(), Failed> {

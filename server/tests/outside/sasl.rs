@@ -8,7 +8,7 @@ use crate::common::sasl::{PROVIDER, bobs_sections, log_in, write_jaas};
 use crate::common::trials::{Test, test};
 use crate::common::{self, Server, eventually, temp_dir};
 use crate::programs::{program, run};
-use crate::tls::{says, secure_c_client};
+use crate::tls::{assert_prints, secure_c_client};
 use corral_proto::acl::{AclList, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathWatch, Request};
 use corral_proto::{Acl, ErrorCode};
@@ -78,8 +78,8 @@ fn kerberos_is_tried() {
     let jaas = format!("sasl.jaasFile={}", dir.path().join("jaas.conf").display());
     let mut command = common::command(&dir.path().join("data"), &[&jaas]);
     let output = command.envs(kdc.environment()).stderr(std::process::Stdio::piped()).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(1) && said.contains("cannot write the replay cache"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && stderr.contains("cannot write the replay cache"), "{stderr}");
 }
 
 /// The shell of a release, which logs in with the section `Client`.
@@ -96,12 +96,12 @@ fn java_shell(class_path: &str, dir: &Path, server: &Server) -> Command {
 
 fn java_client_with_password(class_path: &str) {
     let (server, dir) = start(&[]);
-    says(java_shell(class_path, dir.path(), &server).arg("whoami"), "sasl: bob");
+    assert_prints(java_shell(class_path, dir.path(), &server).arg("whoami"), "sasl: bob");
 }
 
 fn java_client_with_ticket(class_path: &str) {
     let (server, _kdc, dir) = start_with_tickets("svc/host1", &[]);
-    says(java_shell(class_path, dir.path(), &server).arg("whoami"), "sasl: svc/host1@LAB.EXAMPLE");
+    assert_prints(java_shell(class_path, dir.path(), &server).arg("whoami"), "sasl: svc/host1@LAB.EXAMPLE");
 }
 
 /// Runs the suite of the C client. Only who has logged in gets a session.
@@ -139,7 +139,7 @@ fn kazoo_with_password(python: &Path) {
         try: c.start(); c.get('/a')\n\
         except e.AuthFailedError: print('refused')\n\
         except c.handler.timeout_exception: print('refused' if time.monotonic() - began < 10 else 'no answer')";
-    says(Command::new(python).args(["-c", program, &server.address.to_string()]), "b'x'\nrefused");
+    assert_prints(Command::new(python).args(["-c", program, &server.address.to_string()]), "b'x'\nrefused");
 }
 
 /// kazoo wants the server to prove that it has read the ticket, which takes a round more.
@@ -150,7 +150,7 @@ fn kazoo_with_ticket(python: &Path) {
         c = k.KazooClient(sys.argv[1], sasl_options={'mechanism': 'GSSAPI'})\n\
         c.start(); c.create('/a', b'x'); print(c.get('/a')[0]); c.stop()";
     let address = format!("localhost:{}", server.address.port());
-    says(Command::new(python).args(["-c", program, &address]).envs(kdc.environment()), "b'x'");
+    assert_prints(Command::new(python).args(["-c", program, &address]).envs(kdc.environment()), "b'x'");
 }
 
 /// A client that has logged in creates a node for itself, first at a Corral follower of an Apache leader, then at an Apache

@@ -38,9 +38,10 @@ fn check_page() {
         );
         assert_eq!(browser.evaluate("document.querySelectorAll('[aria-labelledby=hour] svg').length"), 5);
         papers.push(browser.evaluate("getComputedStyle(document.body).backgroundColor"));
-        let said = ["Runtime.consoleAPICalled", "Runtime.exceptionThrown", "Log.entryAdded"];
-        let said: Vec<_> = browser.events.iter().filter(|(method, _)| said.contains(&method.as_str())).collect();
-        assert!(said.is_empty(), "{text}: {said:?}");
+        let console_events = ["Runtime.consoleAPICalled", "Runtime.exceptionThrown", "Log.entryAdded"];
+        let console_events: Vec<_> =
+            browser.events.iter().filter(|(method, _)| console_events.contains(&method.as_str())).collect();
+        assert!(console_events.is_empty(), "{text}: {console_events:?}");
         let asked = browser.events.iter().filter(|(method, _)| method == "Network.requestWillBeSent");
         assert!(asked.into_iter().all(|(_, request)| request["request"]["url"] == *url), "it loads only itself");
     }

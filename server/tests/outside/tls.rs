@@ -100,7 +100,7 @@ fn start() -> (Server, tempfile::TempDir, SocketAddr) {
 
 /// Runs a program that must print this.
 #[track_caller]
-pub(crate) fn says(command: &mut Command, expected: &str) {
+pub(crate) fn assert_prints(command: &mut Command, expected: &str) {
     let output = command.output().expect("the program is installed");
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(out.contains(expected), "{out}\n{err}");
@@ -116,7 +116,7 @@ fn java_client(class_path: &str) {
     command.arg(format!("-Dzookeeper.ssl.keyStore.location={}", at("bob.pem")));
     command.arg(format!("-Dzookeeper.ssl.trustStore.location={}", at("ca.pem")));
     command.args(["org.apache.zookeeper.ZooKeeperMain", "-waitforconnection", "-server"]);
-    says(command.arg(format!("localhost:{}", address.port())).arg("whoami"), "x509: CN=bob,O=Lab");
+    assert_prints(command.arg(format!("localhost:{}", address.port())).arg("whoami"), "x509: CN=bob,O=Lab");
 }
 
 fn kazoo_client(python: &Path) {
@@ -124,7 +124,7 @@ fn kazoo_client(python: &Path) {
     let program = "import sys, kazoo.client as k\n\
         c = k.KazooClient(sys.argv[1], use_ssl=True, ca='ca.pem', certfile='bob.pem', keyfile='bob.pem')\n\
         c.start(); c.create('/a', b'x' * 100000); print(len(c.get('/a')[0])); c.stop()";
-    says(Command::new(python).args(["-c", program, &address.to_string()]).current_dir(&dir), "100000");
+    assert_prints(Command::new(python).args(["-c", program, &address.to_string()]).current_dir(&dir), "100000");
 }
 
 fn c_client(shell: &Path) -> Result<(), Failed> {
@@ -137,7 +137,7 @@ fn c_client(shell: &Path) -> Result<(), Failed> {
 fn openssl_client() {
     let (_server, dir, address) = start();
     let pipe = format!("printf srvr | openssl s_client -quiet -connect {address} -cert bob.pem -key bob.pem");
-    says(Command::new("sh").args(["-c", &pipe]).current_dir(&dir), "Mode: standalone");
+    assert_prints(Command::new("sh").args(["-c", &pipe]).current_dir(&dir), "Mode: standalone");
 }
 
 /// A client with a certificate creates a node for itself, first at a Corral follower of an Apache leader, then at an Apache

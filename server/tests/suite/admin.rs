@@ -42,9 +42,9 @@ fn commands_say_what_the_four_letter_words_say() {
     assert!(names.len() > 20, "{list}");
     // These need an identity.
     for name in names.into_iter().filter(|name| !["restore", "shed_connections", "snapshot"].contains(name)) {
-        let said = command(admin, name);
+        let reply = command(admin, name);
         let error = if name == "leader" { json!("server is not initialized") } else { Value::Null };
-        assert_eq!((&said["command"], &said["error"]), (&json!(name), &error), "{said}");
+        assert_eq!((&reply["command"], &reply["error"]), (&json!(name), &error), "{reply}");
     }
     // Counters of clients were reset just now.
     create(&mut client, "/b", b"").unwrap();
@@ -72,9 +72,9 @@ fn a_password_hash_in_the_configuration_is_not_shown() {
     let dir = temp_dir();
     let digest = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs=";
     let (_server, admin) = start(dir.path(), &[digest]);
-    let said = command(admin, "system_properties");
-    assert_eq!(said["zookeeper.DigestAuthenticationProvider.superDigest"], "(hidden)", "{said}");
-    assert_eq!(said["zookeeper.admin.serverPort"], "0");
+    let reply = command(admin, "system_properties");
+    assert_eq!(reply["zookeeper.DigestAuthenticationProvider.superDigest"], "(hidden)", "{reply}");
+    assert_eq!(reply["zookeeper.admin.serverPort"], "0");
 }
 
 #[test]
@@ -102,8 +102,8 @@ fn clients_are_served_although_the_port_is_in_use() {
         Server::start(dir.path(), &["admin.enableServer=true", &format!("admin.serverPort={}", address.port())]);
     assert_eq!(server.admin, None);
     create(&mut server.client(), "/a", b"").unwrap();
-    let said = server.log_text();
-    assert!(said.contains(&format!("{address}: cannot start the admin server")), "{said}");
+    let log_text = server.log_text();
+    assert!(log_text.contains(&format!("{address}: cannot start the admin server")), "{log_text}");
 }
 
 /// More clients than there is room for send nothing, send without end, or do not read. Monitoring goes on.
@@ -114,9 +114,9 @@ fn hostile_clients_do_not_stop_monitoring() {
     let mut hostile: Vec<TcpStream> = Vec::new();
     for nth in 0..100 {
         let mut stream = TcpStream::connect(admin).unwrap();
-        let said = ["", "GET /commands/stat HT", "GET /metrics HTTP/1.1\r\n\r\n", "\0\0\0\0"][nth % 4];
+        let request = ["", "GET /commands/stat HT", "GET /metrics HTTP/1.1\r\n\r\n", "\0\0\0\0"][nth % 4];
         // The server may have closed the connection already.
-        let _ = stream.write_all(said.as_bytes());
+        let _ = stream.write_all(request.as_bytes());
         hostile.push(stream);
         if nth % 10 == 0 {
             assert_eq!(get(admin, "/commands/ruok").0, 200);

@@ -19,9 +19,9 @@ fn field(status: &str, name: &str) -> String {
 }
 
 fn conf(server: &Server) -> Vec<String> {
-    let said = four_letter_word(server.address, "conf", WAIT_MAX).unwrap();
+    let reply = four_letter_word(server.address, "conf", WAIT_MAX).unwrap();
     let keys = ["cpu.pin=", "cpu.busyPollUs=", "memory.lock="];
-    keys.map(|key| said.lines().find_map(|line| line.strip_prefix(key)).expect("conf has it").to_owned()).to_vec()
+    keys.map(|key| reply.lines().find_map(|line| line.strip_prefix(key)).expect("conf has it").to_owned()).to_vec()
 }
 
 /// Does nothing on a host with a single processor.

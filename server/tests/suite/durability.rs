@@ -69,10 +69,10 @@ fn a_torn_last_write_is_restored_completely_or_not_at_all() {
 
 /// Returns the number of log records per disk write while `load` runs.
 fn batch_size(server: &Server, load: impl FnOnce()) -> f64 {
-    let look = || (server.metric("zk_log_records"), server.metric("zk_log_batches"));
-    let before = look();
+    let sample = || (server.metric("zk_log_records"), server.metric("zk_log_batches"));
+    let before = sample();
     load();
-    let after = look();
+    let after = sample();
     (after.0 - before.0) / (after.1 - before.1)
 }
 
@@ -157,8 +157,8 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
     let first = dir.path().join("corral-log/log-0000000001");
     if !first.exists() {
         whole_snapshots().iter().for_each(|(_, path)| damage(path));
-        let (code, said) = common::run_to_end(dir.path(), &settings);
-        assert_eq!(code, Some(3), "{said}");
+        let (code, stderr) = common::run_to_end(dir.path(), &settings);
+        assert_eq!(code, Some(3), "{stderr}");
     }
 }
 

@@ -163,9 +163,9 @@ fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
     assert!(ensemble.log_text(1).contains("receiving a snapshot of"), "{}", ensemble.log_text(1));
     early.set_read_timeout(Some(WAIT_MAX)).unwrap();
     early.write_all(b"srvr").unwrap();
-    let mut said = String::new();
-    early.read_to_string(&mut said).expect("the server answers");
-    assert!(said.contains("Mode: follower"), "{said}");
+    let mut reply = String::new();
+    early.read_to_string(&mut reply).expect("the server answers");
+    assert!(reply.contains("Mode: follower"), "{reply}");
 }
 
 /// Regression: two members lost their data and reused the zxids of the third one, in the same epoch, for other
@@ -209,10 +209,10 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
     ensemble.await_all();
     ensemble.start(1, &CORRAL);
     ensemble.await_serving(1);
-    let said = ensemble.log_text(1);
-    assert!(said.contains("the leader does not have this server's data"), "{said}");
+    let log_text = ensemble.log_text(1);
+    assert!(log_text.contains("the leader does not have this server's data"), "{log_text}");
     let aside = ensemble.dir(1).join("corral-log.given-up-1");
-    assert!(said.contains(aside.to_str().unwrap()) && std::fs::read_dir(aside).unwrap().count() > 0, "{said}");
+    assert!(log_text.contains(aside.to_str().unwrap()) && std::fs::read_dir(aside).unwrap().count() > 0, "{log_text}");
     // Afterwards it is an ordinary member again.
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/after", b"").unwrap();
@@ -303,10 +303,10 @@ fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
     writers.await_more(200);
     let promised = writers.finish();
     ensemble.check(&promised);
-    let said = ensemble.log_text(damaged);
-    assert!(said.contains("is corrupt at offset 4") && said.contains("receiving a snapshot of"), "{said}");
+    let log_text = ensemble.log_text(damaged);
+    assert!(log_text.contains("is corrupt at offset 4") && log_text.contains("receiving a snapshot of"), "{log_text}");
     let aside = ensemble.dir(damaged).join("corral-log.damaged-1");
-    assert!(said.contains(&format!("set aside as {}", aside.display())), "{said}");
+    assert!(log_text.contains(&format!("set aside as {}", aside.display())), "{log_text}");
     assert!(aside.join(oldest).exists(), "the damaged segment must be kept");
     // It votes again: with it, the ensemble survives the loss of another member.
     ensemble.kill(damaged % 3 + 1);
@@ -377,12 +377,12 @@ fn comes_back_after_long(settings: &str, meanwhile: impl FnOnce(&Ensemble, usize
     let promised = writers.finish();
     ensemble.check(&promised);
     assert_eq!(ensemble.leader(), leader);
-    let said = (ensemble.log_text(leader).split_off(before[0]), ensemble.log_text(late).split_off(before[1]));
+    let log_text = (ensemble.log_text(leader).split_off(before[0]), ensemble.log_text(late).split_off(before[1]));
     // A restart must find the received txns in the follower's log.
     ensemble.kill(late);
     ensemble.start(late, &CORRAL);
     ensemble.check(&promised);
-    said
+    log_text
 }
 
 #[test]
@@ -413,8 +413,8 @@ fn a_learner_that_lacks_little_is_not_sent_a_large_tree() {
     ensemble.start(late, &CORRAL);
     ensemble.await_serving(late);
     assert!(ensemble.log_text(leader).contains("is synchronized from the log"), "{}", ensemble.log_text(leader));
-    let said = ensemble.log_text(late).split_off(before);
-    assert!(!said.contains("receiving a snapshot of"), "{said}");
+    let log_text = ensemble.log_text(late).split_off(before);
+    assert!(!log_text.contains("receiving a snapshot of"), "{log_text}");
 }
 
 #[test]

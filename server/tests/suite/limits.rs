@@ -48,9 +48,9 @@ fn too_many_new_connections_are_closed_without_a_reply() {
     let tokens = ["connection_throttle_tokens=3", "connection_throttle_fill_time=1000000000"];
     let server = Server::start(dir.path(), &[&tokens[..], &["maxClientCnxns=4", "coreThreads=2"]].concat());
     let _clients = [(); 3].map(|()| server.client());
-    let mut said = Vec::new();
-    connect(&server).read_to_end(&mut said).unwrap();
-    assert_eq!((said.as_slice(), server.metric("zk_connection_rejected")), (&[][..], 1.0));
+    let mut reply = Vec::new();
+    connect(&server).read_to_end(&mut reply).unwrap();
+    assert_eq!((reply.as_slice(), server.metric("zk_connection_rejected")), (&[][..], 1.0));
     assert_eq!(
         (server.metric("zk_connection_token_deficit"), server.metric("zk_connection_drop_probability")),
         (3.0, 0.0)
@@ -85,11 +85,11 @@ fn a_large_request_is_refused_while_others_fill_the_budget() {
 fn the_log_says_why_a_client_is_sent_away() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &["jute.maxbuffer=2000"]);
-    let says = |words: &str| eventually(words, || server.log_text().contains(words).then_some(()));
+    let wait_for_log = |words: &str| eventually(words, || server.log_text().contains(words).then_some(()));
     set(&mut server.client(), "/", &[b'x'; 3000]).expect_err("the request is too long");
-    says("at most 2000 bytes are allowed (jute.maxbuffer)");
-    let mut said = Vec::new();
-    connect_after(&server, Zxid(0x7777)).read_to_end(&mut said).unwrap();
-    assert_eq!(said, [0; 0]);
-    says("a client has seen 0x7777, but this server has only 0x");
+    wait_for_log("at most 2000 bytes are allowed (jute.maxbuffer)");
+    let mut reply = Vec::new();
+    connect_after(&server, Zxid(0x7777)).read_to_end(&mut reply).unwrap();
+    assert_eq!(reply, [0; 0]);
+    wait_for_log("a client has seen 0x7777, but this server has only 0x");
 }

@@ -79,8 +79,9 @@ fn each_of_many_watches_and_ephemeral_nodes_is_listed_once() {
     }
     let word = |word| four_letter_word(server.address, word, WAIT_MAX).unwrap();
     assert_eq!(word("wchs"), "2 connections watching 4500 paths\nTotal watches:9000\n");
-    let listed = |said: String| -> Vec<String> {
-        said.lines()
+    let listed = |reply: String| -> Vec<String> {
+        reply
+            .lines()
             .filter_map(|line| line.strip_prefix('\t'))
             .filter(|it| it.starts_with('/'))
             .map(Into::into)

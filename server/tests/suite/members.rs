@@ -45,17 +45,21 @@ fn other_members_are_accepted_when_there_are_free_descriptors_again() {
     // The leader also answers servers that are not in its configuration.
     let sid = ServerId(200);
     let vote = Vote { leader: sid, zxid: Zxid::ZERO, epoch: 0 };
-    let said = Notification { state: PeerState::Looking, vote, round: 1, version: 2, config: None }.to_vec();
+    let notification = Notification { state: PeerState::Looking, vote, round: 1, version: 2, config: None }.to_vec();
     let hello = Hello { sid, addresses: vec!["127.0.0.1:1"] }.to_vec();
     let info = LearnerInfo { sid, protocol: PROTOCOL, config_version: 0 }.to_vec();
-    let greetings = [
-        (3888, [&hello[..], &(said.len() as u32).to_be_bytes(), &said].concat(), "on the election port"),
+    let first_messages = [
+        (
+            3888,
+            [&hello[..], &(notification.len() as u32).to_be_bytes(), &notification].concat(),
+            "on the election port",
+        ),
         (2888, Packet::with_data(PacketKind::ObserverInfo, Zxid::ZERO, &info).to_vec(), "cannot accept a learner"),
     ];
-    let waiting = greetings.map(|(port, greeting, complaint)| {
+    let waiting = first_messages.map(|(port, first_message, complaint)| {
         let mut stream = TcpStream::connect(SocketAddr::new(host, port)).unwrap();
         stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
-        stream.write_all(&greeting).unwrap();
+        stream.write_all(&first_message).unwrap();
         // One connection can lead to two events.
         eventually("the leader tries again", || ensemble.log_text(leader).match_indices(complaint).nth(2).map(drop));
         stream
@@ -126,13 +130,13 @@ fn the_data_of_another_member_is_refused() {
     set_id("1");
     Server::start(&data, &settings).kill();
     set_id("2");
-    let (code, said) = run_to_end(&data, &settings);
-    let last = said.lines().last().unwrap();
-    assert_eq!(code, Some(3), "{said}");
-    assert!(last.contains("this is the data of server 1") && last.contains("this is server 2"), "{said}");
+    let (code, stderr) = run_to_end(&data, &settings);
+    let last = stderr.lines().last().unwrap();
+    assert_eq!(code, Some(3), "{stderr}");
+    assert!(last.contains("this is the data of server 1") && last.contains("this is server 2"), "{stderr}");
     // The line says how to start with a copy of another member's data.
     let files = [data.join("epochs"), dir.path().join("log/epochs")];
-    assert!(files.iter().all(|file| last.contains(file.to_str().unwrap())), "{said}");
+    assert!(files.iter().all(|file| last.contains(file.to_str().unwrap())), "{stderr}");
     files.iter().for_each(|file| fs::remove_file(file).unwrap());
     Server::start(&data, &settings).kill();
 }
@@ -155,9 +159,9 @@ fn damaged_epochs_are_written_again_from_their_copy() {
         files.iter().for_each(|file| assert_eq!(fs::read(file).unwrap(), whole, "{}", file.display()));
     }
     files.iter().for_each(|file| fs::write(file, "").unwrap());
-    let (code, said) = run_to_end(&data, &settings);
-    let last = said.lines().last().unwrap();
-    assert!(code == Some(3) && last.contains(&format!("{} is corrupt", files[0].display())), "{said}");
+    let (code, stderr) = run_to_end(&data, &settings);
+    let last = stderr.lines().last().unwrap();
+    assert!(code == Some(3) && last.contains(&format!("{} is corrupt", files[0].display())), "{stderr}");
 }
 
 /// `corral-tool restore` leaves the note. Regression: the restored state was gone without a word.
@@ -222,8 +226,8 @@ fn a_write_without_access_does_not_reach_the_leader_if_configured() {
         let create = CreateRequest { path: &path, data: None, acl: AclList::READ_ONLY, flags: 0 };
         client.request(&Request::Create(create)).expect("the root is open to everybody");
         let zxid = || {
-            let said = four_letter_word(ensemble.address(id), "srvr", WAIT_MAX).expect("the member replies");
-            said.lines().find(|line| line.starts_with("Zxid: ")).expect("every server has one").to_owned()
+            let reply = four_letter_word(ensemble.address(id), "srvr", WAIT_MAX).expect("the member replies");
+            reply.lines().find(|line| line.starts_with("Zxid: ")).expect("every server has one").to_owned()
         };
         let before = zxid();
         assert_eq!(set(&mut client, &path, b"x").unwrap_err().code(), Some(ErrorCode::NoAuth));

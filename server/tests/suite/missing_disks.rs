@@ -36,9 +36,9 @@ impl Dirs {
     /// Starts the server with additional settings and expects it to refuse. Returns its stderr.
     fn refused_with(&self, more: &[&str]) -> String {
         let log = self.log_setting();
-        let (code, said) = run_to_end(&self.data, &[&[log.as_str(), "snapCount=100"], more].concat());
-        assert_eq!(code, Some(3), "{said}");
-        said
+        let (code, stderr) = run_to_end(&self.data, &[&[log.as_str(), "snapCount=100"], more].concat());
+        assert_eq!(code, Some(3), "{stderr}");
+        stderr
     }
 
     fn log_setting(&self) -> String {
@@ -47,10 +47,10 @@ impl Dirs {
 
     /// Starts the server and expects it to refuse, with these words in its last line.
     fn refuses(&self, words: &[&str]) {
-        let said = self.refused_with(&[]);
-        let last = said.lines().last().unwrap_or_default();
+        let stderr = self.refused_with(&[]);
+        let last = stderr.lines().last().unwrap_or_default();
         for word in words {
-            assert!(last.contains(word), "{word:?} is missing: {said}");
+            assert!(last.contains(word), "{word:?} is missing: {stderr}");
         }
     }
 
@@ -140,11 +140,11 @@ fn a_log_moves_to_a_disk_of_its_own() {
         let epochs = || fs::read_to_string(dirs.data.join("epochs")).unwrap_or_default();
         let setting = "log.acceptLoss=".to_owned() + &Identity::read(&dirs.data).unwrap().unwrap().to_string();
         for more in [&[][..], &[setting.as_str()]] {
-            let said = dirs.refused_with(&[&settings, more].concat());
-            assert!(said.contains("is still in") && !said.contains("acceptLoss"), "{said}");
+            let stderr = dirs.refused_with(&[&settings, more].concat());
+            assert!(stderr.contains("is still in") && !stderr.contains("acceptLoss"), "{stderr}");
         }
-        let said = dirs.refused_with(&settings);
-        let command = &said[said.find("mv ").expect("the message has a command")..];
+        let stderr = dirs.refused_with(&settings);
+        let command = &stderr[stderr.find("mv ").expect("the message has a command")..];
         assert!(std::process::Command::new("sh").args(["-c", command]).status().unwrap().success(), "{command}");
         for _ in 0..2 {
             let server = dirs.start_with(&settings);
@@ -182,17 +182,17 @@ fn an_old_copy_of_the_log_is_not_taken_for_the_log() {
 fn a_damaged_identity_is_written_again() {
     let dirs = Dirs::new();
     dirs.fill();
-    let places = [dirs.data.clone(), dirs.log.clone(), dirs.log.join("corral-log")];
+    let identity_dirs = [dirs.data.clone(), dirs.log.clone(), dirs.log.join("corral-log")];
     let identity = Identity::read(&dirs.data).unwrap();
     let damage = |dir: &PathBuf| fs::write(dir.join("corral-identity"), "").unwrap();
-    for damaged in [&places[..1], &places[1..2], &places[2..], &places[..2]] {
+    for damaged in [&identity_dirs[..1], &identity_dirs[1..2], &identity_dirs[2..], &identity_dirs[..2]] {
         damaged.iter().for_each(damage);
         dirs.has_all();
-        places.iter().for_each(|dir| assert_eq!(Identity::read(dir).unwrap(), identity, "{}", dir.display()));
+        identity_dirs.iter().for_each(|dir| assert_eq!(Identity::read(dir).unwrap(), identity, "{}", dir.display()));
     }
     // Without any copy, the message says what the file is for, and names it.
-    places.iter().for_each(damage);
-    for dir in &places[..2] {
+    identity_dirs.iter().for_each(damage);
+    for dir in &identity_dirs[..2] {
         let file = dir.join("corral-identity");
         fs::remove_file(dirs.data.join(known_end::FILE)).unwrap_or_default();
         dirs.refuses(&[file.to_str().unwrap(), "there is no copy", "delete the file"]);
@@ -219,8 +219,8 @@ fn swapped_disks_are_noticed() {
     let away = move_away(&one.log);
     fs::rename(&other.log, &one.log).unwrap();
     one.refuses(&[one.log.to_str().unwrap(), one.data.to_str().unwrap(), "swapped"]);
-    let said = one.refused_with(&["log.acceptLoss=0123456789abcdef"]);
-    assert!(said.contains("swapped"), "`log.acceptLoss` must not accept another server's log: {said}");
+    let stderr = one.refused_with(&["log.acceptLoss=0123456789abcdef"]);
+    assert!(stderr.contains("swapped"), "`log.acceptLoss` must not accept another server's log: {stderr}");
     fs::rename(&one.log, &other.log).unwrap();
     put_back(&away, &one.log);
     one.has_all();
@@ -236,8 +236,8 @@ fn an_accepted_loss_is_logged_and_no_other_loss_is_accepted() {
     create(&mut server.client(), "/lost", b"").unwrap();
     server.kill();
     fs::remove_dir_all(&dirs.log).unwrap();
-    let said = dirs.refused_with(&[]);
-    let setting = said
+    let stderr = dirs.refused_with(&[]);
+    let setting = stderr
         .split_whitespace()
         .find(|word| word.starts_with("log.acceptLoss="))
         .expect("the message names the setting");
@@ -279,11 +279,11 @@ fn a_log_that_ends_before_the_snapshot_is_refused() {
     copy(&dirs.log, &old);
     dirs.fill();
     put_back(&old, &dirs.log);
-    let said = dirs.refused_with(&[]);
+    let stderr = dirs.refused_with(&[]);
     // The message depends on whether txns were written while the newest snapshot was taken: then the snapshot
     // needs them.
     let words = ["the end of the log is missing", "but the log ends at"];
-    assert!(words.iter().any(|words| said.contains(words)), "{said}");
+    assert!(words.iter().any(|words| stderr.contains(words)), "{stderr}");
 }
 
 /// An older copy of the log, and no snapshot that shows it. The server has noted how far the log had reached: when it
@@ -318,8 +318,8 @@ fn an_older_copy_of_the_log_is_refused_without_a_snapshot_too() {
         assert!(get(&mut dirs.start().client(), "/second").is_some());
         // The loss can be accepted, but only this one.
         put_back(&old, &dirs.log);
-        let said = dirs.refused_with(&[]);
-        let setting = said.split_whitespace().find(|word| word.starts_with("log.acceptLoss=")).unwrap();
+        let stderr = dirs.refused_with(&[]);
+        let setting = stderr.split_whitespace().find(|word| word.starts_with("log.acceptLoss=")).unwrap();
         let mut server = dirs.start_with(&[setting]);
         assert!(server.log_text().contains("accepts the loss"), "{}", server.log_text());
         assert!(get(&mut server.client(), "/first").is_some() && get(&mut server.client(), "/second").is_none());

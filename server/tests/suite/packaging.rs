@@ -30,9 +30,9 @@ fn the_packaged_configuration_is_valid() {
 fn systemd_accepts_the_unit() {
     let unit = packaging("debian/corral-server.corral.service");
     let Ok(output) = Command::new("systemd-analyze").arg("verify").arg(unit).output() else { return };
-    let said = String::from_utf8(output.stderr).unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
     let is_expected = |line: &str| line.contains("/usr/bin/corral-server is not executable");
-    assert!(said.lines().all(is_expected), "{said}");
+    assert!(stderr.lines().all(is_expected), "{stderr}");
 }
 
 /// By default the journal keeps 10,000 lines of a service in 30 s.

@@ -75,9 +75,9 @@ fn start(mut command: Command) -> Start {
         child.kill().expect("the test owns this process");
     }
     let status = wait(&mut child);
-    let mut said = String::new();
-    child.stderr.take().expect("piped").read_to_string(&mut said).expect("the log is UTF-8");
-    if serves { Start::Serves(said) } else { Start::Refused(status.code(), said) }
+    let mut stderr = String::new();
+    child.stderr.take().expect("piped").read_to_string(&mut stderr).expect("the log is UTF-8");
+    if serves { Start::Serves(stderr) } else { Start::Refused(status.code(), stderr) }
 }
 
 /// Starts the server again and again, with another call failing each time. `is_sound` checks the disk after
@@ -96,17 +96,17 @@ fn each_call_fails_once(dir: &Path, server: &Command, is_sound: impl Fn(&str)) {
             }
             starts += 1;
             match started {
-                Start::Serves(said) => {
-                    assert!(!said.contains("damaged") && !said.contains("corrupt"), "{what}: {said}")
+                Start::Serves(output) => {
+                    assert!(!output.contains("damaged") && !output.contains("corrupt"), "{what}: {output}")
                 }
-                Start::Refused(code, said) => {
+                Start::Refused(code, output) => {
                     refusals += 1;
-                    let last = said.lines().last().unwrap_or_default();
-                    assert!(matches!(code, Some(1..=3)), "{what}: {code:?} {said}");
-                    assert!(last.contains("(os error") || last.contains("cannot"), "{what}: {said}");
+                    let last = output.lines().last().unwrap_or_default();
+                    assert!(matches!(code, Some(1..=3)), "{what}: {code:?} {output}");
+                    assert!(last.contains("(os error") || last.contains("cannot"), "{what}: {output}");
                     assert!(
-                        !said.contains("damaged") && !said.contains("corrupt") && !said.contains("panicked"),
-                        "{what}: {said}"
+                        !output.contains("damaged") && !output.contains("corrupt") && !output.contains("panicked"),
+                        "{what}: {output}"
                     );
                 }
             }

@@ -109,10 +109,10 @@ fn handshakes_and_words_of_a_read_only_server_are_like_apaches() {
     assert_eq!(shake_hands(&ensemble, Some(true), &unknown), expired);
 
     assert_eq!(word(&ensemble, "isro"), "ro", "it is allowed without being listed");
-    let said = word(&ensemble, "srvr");
-    let lines: Vec<&str> = said.lines().collect();
+    let output = word(&ensemble, "srvr");
+    let lines: Vec<&str> = output.lines().collect();
     assert_eq!(lines[1], "READ-ONLY mode; serving only read-only clients");
-    assert!(lines.contains(&"Mode: read-only"), "{said}");
+    assert!(lines.contains(&"Mode: read-only"), "{output}");
     assert!(word(&ensemble, "mntr").contains("\nzk_server_state\tread-only\n"));
 }
 

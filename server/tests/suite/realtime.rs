@@ -32,7 +32,7 @@ const READERS: usize = 6;
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     asked: Duration,
-    told: Duration,
+    replied: Duration,
     key: usize,
     version: i32,
 }
@@ -56,7 +56,7 @@ impl Client {
             Response::Data(_, stat) | Response::Stat(stat) => stat.version,
             other => panic!("{other:?}"),
         };
-        self.seen.push(Seen { asked, told: self.begun.elapsed(), key, version });
+        self.seen.push(Seen { asked, replied: self.begun.elapsed(), key, version });
     }
 
     fn write(&mut self) {
@@ -100,13 +100,13 @@ impl Client {
 
 /// Checks that no request saw an older version than a reply that had arrived before the request was sent.
 fn check(mut seen: Vec<Seen>) {
-    let mut told = seen.clone();
-    told.sort_by_key(|seen| seen.told);
+    let mut by_reply_time = seen.clone();
+    by_reply_time.sort_by_key(|seen| seen.replied);
     seen.sort_by_key(|seen| seen.asked);
     let mut newest: [Option<Seen>; KEYS.len()] = [None; KEYS.len()];
-    let mut told = told.into_iter().peekable();
+    let mut by_reply_time = by_reply_time.into_iter().peekable();
     for one in seen {
-        while let Some(before) = told.next_if(|before| before.told < one.asked) {
+        while let Some(before) = by_reply_time.next_if(|before| before.replied < one.asked) {
             let newest = &mut newest[before.key];
             *newest = newest.filter(|newest| newest.version >= before.version).or(Some(before));
         }
@@ -151,9 +151,9 @@ fn a_later_request_never_sees_an_older_version() {
 
 #[test]
 fn the_check_notices_a_read_of_an_older_version() {
-    let at = |asked, told, version| Seen {
+    let at = |asked, replied, version| Seen {
         asked: Duration::from_millis(asked),
-        told: Duration::from_millis(told),
+        replied: Duration::from_millis(replied),
         key: 0,
         version,
     };

@@ -70,8 +70,8 @@ fn the_users_of_a_java_server_are_taken_over() {
 fn what_is_wrong_with_a_jaas_file_is_one_line() {
     let dir = temp_dir();
     let jaas = write_jaas(dir.path(), "Server {\n  a.B required x=y;\n};");
-    let (code, said) = run_to_end(&dir.path().join("data"), &[&format!("sasl.jaasFile={}", jaas.display())]);
-    assert!(code == Some(1) && said.contains("jaas.conf:1: section Server: it has no users"), "{said}");
+    let (code, stderr) = run_to_end(&dir.path().join("data"), &[&format!("sasl.jaasFile={}", jaas.display())]);
+    assert!(code == Some(1) && stderr.contains("jaas.conf:1: section Server: it has no users"), "{stderr}");
 }
 
 #[test]

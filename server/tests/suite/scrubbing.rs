@@ -83,8 +83,8 @@ fn a_standalone_server_replaces_damaged_files() {
         writers.await_more(100);
     }
     let promised = writers.finish();
-    let said = server.log_text();
-    assert!(said.contains("log-0000000001 is corrupt at offset 4"), "{said}");
+    let log_text = server.log_text();
+    assert!(log_text.contains("log-0000000001 is corrupt at offset 4"), "{log_text}");
     assert!(metric(server.address, "zk_scrub_passes") > 0 && metric(server.address, "zk_scrub_read_bytes") > 0);
     server.kill();
     server = Server::start(dir.path(), &SETTINGS);
@@ -132,16 +132,16 @@ fn damaged_files_that_nothing_needs_stay_without_a_repair() {
     for _ in 0..2 {
         let server = Server::start(dir.path(), &[&settings[..], &["snapCount=1000000"]].concat());
         eventually("all files are checked twice", || (metric(server.address, "zk_scrub_passes") > 1).then_some(()));
-        let said = server.log_text();
+        let log_text = server.log_text();
         for path in &damaged {
-            let lines = said.lines().filter(|line| line.contains(&format!("{} is corrupt", path.display())));
+            let lines = log_text.lines().filter(|line| line.contains(&format!("{} is corrupt", path.display())));
             let lines: Vec<&str> = lines.collect();
             assert!(
                 lines.len() == 1 && lines[0].contains("WARN") && lines[0].contains("Recovery does not need"),
-                "{said}"
+                "{log_text}"
             );
         }
-        assert!(!said.contains("ERROR") && metric(server.address, "zk_cnt_snapshottime") == 0, "{said}");
+        assert!(!log_text.contains("ERROR") && metric(server.address, "zk_cnt_snapshottime") == 0, "{log_text}");
         promised.check(&dump(server.address));
         server.kill();
     }

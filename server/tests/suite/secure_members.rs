@@ -53,8 +53,10 @@ fn a_running_ensemble_changes_to_tls_and_sasl_without_losing_a_write() {
     ensemble.check(&promised);
     let leader = ensemble.leader();
     assert!(is_refused(&ensemble, leader, 2888, FOLLOWERINFO));
-    let said = || ensemble.log_text(leader);
-    eventually("the reason is in the log", || said().contains("it does not use TLS; set sslQuorum=true").then_some(()));
+    let leader_log = || ensemble.log_text(leader);
+    eventually("the reason is in the log", || {
+        leader_log().contains("it does not use TLS; set sslQuorum=true").then_some(())
+    });
 }
 
 /// Snapshots are large, and a member with TLS takes them in pieces of any length.
@@ -125,16 +127,16 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     ensemble.set_for_member(3, &peer_stores(&own, &elsewhere.join("both.pem")));
     [1, 2, 3].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
     [1, 2].into_iter().for_each(|id| _ = ensemble.await_serving(id));
-    let said = |id: usize, words: &str| {
+    let wait_for_log = |id: usize, words: &str| {
         eventually(&format!("member {id} says {words:?}: {}", ensemble.log_text(id)), || {
             ensemble.log_text(id).contains(words).then_some(())
         });
     };
-    said(1, "its certificate is not signed by any CA in the trust store");
-    said(3, "it does not accept this side's certificate");
+    wait_for_log(1, "its certificate is not signed by any CA in the trust store");
+    wait_for_log(3, "it does not accept this side's certificate");
     std::fs::copy(&of_another_host, &own).unwrap();
-    said(3, "but the old ones stay in use");
-    said(3, "other members would reject this one: its certificate is not valid for name");
+    wait_for_log(3, "but the old ones stay in use");
+    wait_for_log(3, "other members would reject this one: its certificate is not valid for name");
     assert_eq!(ensemble.mode(3), None);
     // A running member takes the right one, and joins.
     std::fs::write(&own, right).unwrap();
@@ -145,11 +147,11 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     let wrong = std::fs::read_to_string(&jaas).unwrap().replace("secret", "guessed");
     std::fs::write(&jaas, wrong).unwrap();
     ensemble.start(3, &CORRAL);
-    let said = |id: usize, words: &str| {
+    let wait_for_log = |id: usize, words: &str| {
         eventually(&format!("member {id} says {words:?}"), || ensemble.log_text(id).contains(words).then_some(()));
     };
-    said(3, "it does not accept the login of this member");
-    said(1, "its login is refused: ");
+    wait_for_log(3, "it does not accept the login of this member");
+    wait_for_log(1, "its login is refused: ");
     assert_eq!(ensemble.mode(3), None);
     for id in 1..=3 {
         assert!(!ensemble.log_text(id).contains("secret") && !ensemble.log_text(id).contains("guessed"));

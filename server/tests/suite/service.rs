@@ -29,12 +29,12 @@ fn with_fault(server: &Command, calls: &str, fault: &str) -> Command {
 fn fails_with_one_line(mut server: Command, why: &str) {
     let mut child = server.stderr(Stdio::piped()).spawn().unwrap();
     let status = wait(&mut child);
-    let mut said = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-    let last = said.lines().last().unwrap_or_default();
-    assert!(matches!(status.code(), Some(1 | 3)), "{status}: {said}");
-    assert!(last.starts_with("corral-server: ") && last.contains(why), "{said}");
-    assert!(!said.contains("panicked"), "{said}");
+    let mut stderr = String::new();
+    child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
+    let last = stderr.lines().last().unwrap_or_default();
+    assert!(matches!(status.code(), Some(1 | 3)), "{status}: {stderr}");
+    assert!(last.starts_with("corral-server: ") && last.contains(why), "{stderr}");
+    assert!(!stderr.contains("panicked"), "{stderr}");
 }
 
 /// Regression: if only `io_uring_enter` was refused, the server started and then exited.
@@ -124,8 +124,8 @@ fn a_client_over_ipv4_has_an_ipv4_address_on_a_listener_for_both() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &["clientPortAddress=::"]);
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], server.address.port()));
-    let said = four_letter_word(address, "cons", WAIT_MAX).unwrap();
-    assert!(said.starts_with(" /127.0.0.1:"), "{said}");
+    let reply = four_letter_word(address, "cons", WAIT_MAX).unwrap();
+    assert!(reply.starts_with(" /127.0.0.1:"), "{reply}");
 }
 
 #[test]
@@ -136,8 +136,8 @@ fn names_that_cannot_be_resolved_are_waited_for() {
     let [own, ..] = three_members();
     let server = Server::start(dir.path(), &[&[own.as_str()], &others[..]].concat());
     eventually("the names are named", || {
-        let said = server.log_text();
-        (said.contains("the name of server 2") && said.contains("the name of server 3")).then_some(())
+        let log_text = server.log_text();
+        (log_text.contains("the name of server 2") && log_text.contains("the name of server 3")).then_some(())
     });
     drop(server);
     let mut child = command(dir.path(), &[&["server.1=one.invalid:1:2"], &others[..]].concat()).spawn().unwrap();
@@ -156,14 +156,17 @@ fn systemd_learns_that_the_server_is_ready_and_alive() {
     let mut command = command(&dir.path().join("data"), &["coreThreads=2"]);
     command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "200000");
     let mut server = Server::run(command);
-    let told = || {
+    let receive_notification = || {
         let mut message = [0; 100];
         let len = socket.recv(&mut message).expect("the server sends it in time");
         String::from_utf8_lossy(&message[..len]).trim().to_owned()
     };
-    assert_eq!([told(), told(), told()], ["READY=1", "WATCHDOG=1", "WATCHDOG=1"]);
+    assert_eq!(
+        [receive_notification(), receive_notification(), receive_notification()],
+        ["READY=1", "WATCHDOG=1", "WATCHDOG=1"]
+    );
     assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0));
-    assert!((0..100).any(|_| told() == "STOPPING=1"));
+    assert!((0..100).any(|_| receive_notification() == "STOPPING=1"));
 }
 
 /// Nobody can read the metrics of a server that has just failed. So the next start reports it.
@@ -213,10 +216,10 @@ fn the_configuration_can_be_checked_without_a_start() {
         (server.status.code(), String::from_utf8(server.stdout).unwrap())
     };
     assert_eq!(check("dataDir=/absent\nclientPort=2181\n"), (Some(0), "ok\n".to_owned()));
-    let (code, said) = check("dataDir=\nclientPrt=2181\ntickTime=soon\nskipACL=yes\nclientPort=1\n");
-    let lines: Vec<&str> = said.lines().collect();
-    assert_eq!((code, lines.len()), (Some(2), 3), "{said}");
+    let (code, output) = check("dataDir=\nclientPrt=2181\ntickTime=soon\nskipACL=yes\nclientPort=1\n");
+    let lines: Vec<&str> = output.lines().collect();
+    assert_eq!((code, lines.len()), (Some(2), 3), "{output}");
     for (line, word) in lines.iter().zip([":1: dataDir", ":2: clientPrt", ":3: tickTime"]) {
-        assert!(line.starts_with("error: ") && line.contains(word), "{said}");
+        assert!(line.starts_with("error: ") && line.contains(word), "{output}");
     }
 }

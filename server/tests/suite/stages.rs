@@ -15,18 +15,18 @@ const STAGES: [&str; 7] = ["decode", "queue", "sequence", "log", "quorum", "appl
 const WRITES: u64 = 200;
 
 fn histograms(address: SocketAddr) -> BTreeMap<String, Histogram> {
-    let said = four_letter_word(address, "hist", WAIT_MAX).unwrap();
+    let reply = four_letter_word(address, "hist", WAIT_MAX).unwrap();
     let line = |line: &str| {
         let (name, pairs) = line.split_once('\t').expect("a name and its pairs");
         (name.to_owned(), Histogram::parse(pairs).expect(pairs))
     };
-    said.lines().map(line).collect()
+    reply.lines().map(line).collect()
 }
 
 /// The lines of `slow`, each by column.
 fn slowest_writes(address: SocketAddr) -> Vec<BTreeMap<String, String>> {
-    let said = four_letter_word(address, "slow", WAIT_MAX).unwrap();
-    let mut lines = said.lines().map(|line| line.split('\t').map(str::to_owned));
+    let reply = four_letter_word(address, "slow", WAIT_MAX).unwrap();
+    let mut lines = reply.lines().map(|line| line.split('\t').map(str::to_owned));
     let names: Vec<String> = lines.next().expect("the names of the columns").collect();
     lines.map(|cells| names.iter().cloned().zip(cells).collect()).collect()
 }

@@ -9,12 +9,12 @@ use std::fs;
 
 /// Checks that the server does not start, exits with `code`, and has all these words in the last line of its stderr.
 fn refused(dir: &std::path::Path, settings: &[&str], code: i32, words: &[&str]) {
-    let (status, said) = run_to_end(dir, settings);
-    assert_eq!(status, Some(code), "{said}");
-    let last = said.lines().last().unwrap_or_default();
-    assert!(last.starts_with("corral-server: "), "{said}");
+    let (status, stderr) = run_to_end(dir, settings);
+    assert_eq!(status, Some(code), "{stderr}");
+    let last = stderr.lines().last().unwrap_or_default();
+    assert!(last.starts_with("corral-server: "), "{stderr}");
     for word in words {
-        assert!(last.contains(word), "{word:?} is missing: {said}");
+        assert!(last.contains(word), "{word:?} is missing: {stderr}");
     }
 }
 
@@ -64,8 +64,8 @@ fn the_configuration_file_may_stand_without_its_option() {
         (&["clientPort=1"], "a setting needs -o: -o clientPort=1"),
         (&["no.cfg"], "no.cfg: cannot be read"),
     ] {
-        let (code, said) = run(arguments);
-        assert!(code == Some(2) && said.contains(words) && said.lines().count() == 1, "{said}");
+        let (code, text) = run(arguments);
+        assert!(code == Some(2) && text.contains(words) && text.lines().count() == 1, "{text}");
     }
 }
 
@@ -94,11 +94,11 @@ fn apaches_sample_configuration_is_accepted_with_one_warning() {
     assert!(first.starts_with("Corral"), "{first}");
     common::signal(child.id(), libc::SIGTERM);
     assert_eq!(wait(&mut child).code(), Some(0));
-    let mut said = String::new();
-    std::io::Read::read_to_string(&mut child.stderr.take().unwrap(), &mut said).unwrap();
-    let warnings: Vec<_> = said.lines().filter(|line| line.contains("WARN")).collect();
-    assert_eq!(warnings.len(), 1, "{said}");
-    assert!(["localSessionsEnabled", "emulate353TTLNodes"].iter().all(|key| warnings[0].contains(key)), "{said}");
+    let mut stderr = String::new();
+    std::io::Read::read_to_string(&mut child.stderr.take().unwrap(), &mut stderr).unwrap();
+    let warnings: Vec<_> = stderr.lines().filter(|line| line.contains("WARN")).collect();
+    assert_eq!(warnings.len(), 1, "{stderr}");
+    assert!(["localSessionsEnabled", "emulate353TTLNodes"].iter().all(|key| warnings[0].contains(key)), "{stderr}");
 }
 
 #[test]
@@ -202,9 +202,9 @@ fn help_names_the_options_and_an_unknown_option_is_one_line_and_exit_code_2() {
     assert!(output.status.success() && help.contains("--config") && help.contains("key=value"), "{help}");
     let dir = temp_dir();
     let output = command(dir.path(), &[]).arg("--nonsense").output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!((output.status.code(), said.lines().count()), (Some(2), 1), "{said}");
-    assert!(said.starts_with("corral-server: ") && said.contains("--nonsense"), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 1), "{stderr}");
+    assert!(stderr.starts_with("corral-server: ") && stderr.contains("--nonsense"), "{stderr}");
 }
 
 /// Regression: recovery held all segments open at once. A log of more than 100 segments then exceeded a low
@@ -239,8 +239,8 @@ fn the_disk_of_a_log_is_measured_once() {
     let works = WriteMode::choose(dir.path(), None, None, None).unwrap().io == LogIo::UringDirect;
     let (with, times) = ("log.measure=true", dir.path().join(trial::FILE));
     let trials = |settings: &[&str]| {
-        let said = Server::start(dir.path(), settings).log_text();
-        said.lines().filter(|line| line.contains("measured the log's disk: a write takes")).count()
+        let log_text = Server::start(dir.path(), settings).log_text();
+        log_text.lines().filter(|line| line.contains("measured the log's disk: a write takes")).count()
     };
     assert_eq!([trials(&[]), trials(&[with, "log.sync=dsync"])], [0, 0], "the mode is configured");
     assert_eq!([trials(&[with]), trials(&[with])], [usize::from(works), 0]);

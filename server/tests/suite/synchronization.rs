@@ -17,8 +17,8 @@ const CORRAL: Implementation = Implementation::Corral;
 /// Leaves member `id` as a crash does right after it has installed a snapshot from a leader that was never established. That
 /// leader had the history of member `from` and one more transaction, which no quorum has.
 fn install_uncommitted_snapshot(ensemble: &Ensemble, id: usize, from: usize) {
-    let places = |id| (ensemble.dir(id).join("corral-snapshots"), ensemble.dir(id).join("corral-log"));
-    let (snapshots, log) = places(from);
+    let dirs_of = |id| (ensemble.dir(id).join("corral-snapshots"), ensemble.dir(id).join("corral-log"));
+    let (snapshots, log) = dirs_of(from);
     let mut tree = restore(&snapshots, &log, 1, |_| ()).unwrap().tree;
     let zxid = tree.last_applied().next().unwrap();
     let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid, time_ms: 1 };
@@ -26,7 +26,7 @@ fn install_uncommitted_snapshot(ensemble: &Ensemble, id: usize, from: usize) {
     let mut epochs = Epochs::open(files::real(), ensemble.dir(id), Zxid::ZERO).unwrap();
     epochs.promise(zxid.epoch() + 1).unwrap();
     epochs.set_incomplete(true).unwrap();
-    let (dir, log) = places(id);
+    let (dir, log) = dirs_of(id);
     let options = SnapshotOptions { files: files::real(), dir, compression: Compression::None, rate_limit: 0 };
     adopt(&options, &log, &RwLock::new(tree), 0).unwrap();
 }

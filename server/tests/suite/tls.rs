@@ -325,9 +325,9 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
     let old = ca.issue_until("old", 2001);
     let refused = |own: &Path, trusted: &Path, words: &str| {
         let settings = settings(own, trusted);
-        let (code, said) = run_to_end(&data, &settings.iter().map(String::as_str).collect::<Vec<_>>());
-        let last = said.lines().last().unwrap_or_default();
-        assert!(code == Some(1) && last.starts_with("corral-server: ") && last.contains(words), "{said}");
+        let (code, output) = run_to_end(&data, &settings.iter().map(String::as_str).collect::<Vec<_>>());
+        let last = output.lines().last().unwrap_or_default();
+        assert!(code == Some(1) && last.starts_with("corral-server: ") && last.contains(words), "{output}");
     };
     refused(&missing, &ca.path, &format!("ssl.keyStore.location: {}: there is no such file", missing.display()));
     refused(&old, &ca.path, "old.pem: the certificate of CN=old,O=Lab expired on 2001-01-01; renew it");
@@ -337,17 +337,17 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
         let mut command = command(&data, &settings.iter().map(String::as_str).collect::<Vec<_>>());
         let mut child = command.arg("--check-config").spawn().unwrap();
         let code = common::wait(&mut child).code();
-        let mut said = String::new();
-        child.stdout.take().unwrap().read_to_string(&mut said).unwrap();
-        (code, said)
+        let mut output = String::new();
+        child.stdout.take().unwrap().read_to_string(&mut output).unwrap();
+        (code, output)
     };
-    let (code, said) = check(&ca.issue("server"));
+    let (code, output) = check(&ca.issue("server"));
     assert!(
-        code == Some(0) && said.ends_with("\ncertificate: CN=server,O=Lab, valid until 4000-01-01\nok\n"),
-        "{said}"
+        code == Some(0) && output.ends_with("\ncertificate: CN=server,O=Lab, valid until 4000-01-01\nok\n"),
+        "{output}"
     );
-    let (code, said) = check(&ca.issue_for_clients_only("client"));
-    assert!(code == Some(2) && said.contains("clients would reject the certificate of CN=client,O=Lab"), "{said}");
-    let (code, said) = check(&old);
-    assert!(code == Some(2) && said.starts_with("error: ssl.keyStore.location: "), "{said}");
+    let (code, output) = check(&ca.issue_for_clients_only("client"));
+    assert!(code == Some(2) && output.contains("clients would reject the certificate of CN=client,O=Lab"), "{output}");
+    let (code, output) = check(&old);
+    assert!(code == Some(2) && output.starts_with("error: ssl.keyStore.location: "), "{output}");
 }

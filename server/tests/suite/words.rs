@@ -27,17 +27,17 @@ fn the_version_begins_with_three_numbers() {
         ("envi", "zookeeper.version="),
         ("mntr", "zk_version\t"),
     ] {
-        let said = self::word(&server, word);
-        let version = said.lines().find_map(|line| line.strip_prefix(before)).expect("the reply has a version");
+        let reply = self::word(&server, word);
+        let version = reply.lines().find_map(|line| line.strip_prefix(before)).expect("the reply has a version");
         let numbers: Vec<&str> = version.split('-').next().expect("the version is not empty").split('.').collect();
         assert!(numbers.len() == 3 && numbers.iter().all(|number| number.parse::<u32>().is_ok()), "{version}");
         let (of, built) = version.split_once(", built on ").unwrap_or((version, ""));
         assert!(of.ends_with(concat!("corral-", env!("CARGO_PKG_VERSION"))), "{version}");
         assert!(built.is_empty() || built.starts_with("20") && built.ends_with(" UTC"), "{version}");
     }
-    let said = word(&server, "envi");
-    assert!(said.starts_with("Environment:\n") && said.contains("\nos.name=Linux\n"), "{said}");
-    assert!(said.lines().skip(1).all(|line| line.contains('=')), "{said}");
+    let reply = word(&server, "envi");
+    assert!(reply.starts_with("Environment:\n") && reply.contains("\nos.name=Linux\n"), "{reply}");
+    assert!(reply.lines().skip(1).all(|line| line.contains('=')), "{reply}");
 }
 
 /// `echo ruok | nc -N` closes its sending side before the reply comes.
@@ -50,9 +50,9 @@ fn a_half_closed_connection_gets_its_reply() {
         stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
         pieces.iter().for_each(|piece| stream.write_all(piece.as_bytes()).unwrap());
         stream.shutdown(Shutdown::Write).unwrap();
-        let mut said = String::new();
-        stream.read_to_string(&mut said).unwrap();
-        assert_eq!(said, "imok", "{pieces:?}");
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).unwrap();
+        assert_eq!(reply, "imok", "{pieces:?}");
     }
     assert_eq!([word(&server, "isro"), word(&server, "gtmk")], ["rw", "306"]);
 }
@@ -100,9 +100,9 @@ fn each_of_many_connections_gets_the_reply_to_its_own_word() {
         waiting.push((ask(word), begins));
     }
     for (mut stream, begins) in waiting {
-        let mut said = String::new();
-        stream.read_to_string(&mut said).unwrap();
-        assert!(said.starts_with(begins), "{said:?} instead of {begins:?}");
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).unwrap();
+        assert!(reply.starts_with(begins), "{reply:?} instead of {begins:?}");
     }
 }
 
@@ -115,19 +115,19 @@ fn srst_and_crst_reset_the_statistics() {
     for _ in 0..100 {
         get(&mut client, "/a");
     }
-    let number = |said: &str, before: &str| {
-        let line = said.lines().find_map(|line| line.trim().strip_prefix(before)).expect("the reply has this line");
+    let number = |reply: &str, before: &str| {
+        let line = reply.lines().find_map(|line| line.trim().strip_prefix(before)).expect("the reply has this line");
         line.split(['/', ',', ')']).map(|number| number.parse::<f64>().expect("a number")).collect::<Vec<_>>()
     };
-    let said = word(&server, "srvr");
-    let latency = number(&said, "Latency min/avg/max: ");
-    assert!(latency[0] <= latency[1] && latency[1] <= latency[2], "{said}");
-    assert!(number(&said, "Received: ")[0] > 100.0, "{said}");
+    let reply = word(&server, "srvr");
+    let latency = number(&reply, "Latency min/avg/max: ");
+    assert!(latency[0] <= latency[1] && latency[1] <= latency[2], "{reply}");
+    assert!(number(&reply, "Received: ")[0] > 100.0, "{reply}");
     assert_eq!(word(&server, "srst"), "Server stats reset.\n");
     assert!(number(&word(&server, "srvr"), "Received: ")[0] < 10.0);
-    let received = |said: String| {
+    let received = |reply: String| {
         let own =
-            said.lines().find(|line| line.contains("sid=")).expect("the client's connection is listed").to_owned();
+            reply.lines().find(|line| line.contains("sid=")).expect("the client's connection is listed").to_owned();
         own.split("recved=").nth(1).and_then(|rest| rest.split(',').next()?.parse::<u64>().ok()).expect("a number")
     };
     assert!(received(word(&server, "cons")) > 100);
@@ -145,8 +145,8 @@ fn crst_closes_no_connection() {
     let session = Session::new(Duration::from_secs(2));
     let mut client = BlockingClient::connect(server.address, session, WAIT_MAX).expect("the server serves");
     let uptime_ms = || {
-        let said = word(&server, "mntr");
-        let uptime = said.lines().find_map(|line| line.strip_prefix("zk_uptime\t")).expect("the metric");
+        let reply = word(&server, "mntr");
+        let uptime = reply.lines().find_map(|line| line.strip_prefix("zk_uptime\t")).expect("the metric");
         uptime.parse::<u64>().expect("a number")
     };
     let began = uptime_ms();
@@ -171,17 +171,17 @@ fn sessions_their_nodes_and_connections_are_dumped() {
     let ephemeral = Request::Create(CreateRequest { path: "/e", data: None, acl: AclList::OPEN, flags: 1 });
     client.request(&ephemeral).expect("the node is created");
     let session = client.session().id;
-    let said = word(&server, "dump");
-    let lines: Vec<&str> = said.lines().collect();
+    let reply = word(&server, "dump");
+    let lines: Vec<&str> = reply.lines().collect();
     let is_date = |line: &str| {
         let date = line.strip_prefix("1 expire at ").and_then(|rest| rest.strip_suffix(':')).unwrap_or_default();
         let words: Vec<&str> = date.split(' ').collect();
         words.len() == 6 && words[3].len() == 8 && words[4] == "UTC" && words[5].starts_with("20")
     };
-    assert!(is_date(lines[2]) && is_date(lines[10]), "{said}");
+    assert!(is_date(lines[2]) && is_date(lines[10]), "{reply}");
     let (id, rest) = (format!("\t{session}"), [lines[2], lines[10]]);
     let ip = lines[11].strip_suffix(&format!(" sessionId: {session}")).expect("the session");
-    assert!(ip.starts_with("\tip: /127.0.0.1:"), "{said}");
+    assert!(ip.starts_with("\tip: /127.0.0.1:"), "{reply}");
     let all = [
         "SessionTracker dump:",
         "Session Sets (1)/(1):",
@@ -208,14 +208,14 @@ fn hash_reports_the_tree_digest_of_every_128th_txn() {
     let mut client = server.client();
     // The first txn opened the session.
     (2..=300).for_each(|n| create(&mut client, &format!("/n{n}"), b"data").unwrap());
-    let said = word(&server, "hash");
-    let lines: Vec<(&str, &str)> = said.lines().filter_map(|line| line.split_once(": ")).collect();
-    assert_eq!(lines.iter().map(|line| line.0).collect::<Vec<_>>(), ["80", "100"], "{said}");
-    assert!(lines.iter().all(|line| line.1.parse::<i64>().is_ok()) && lines[0].1 != lines[1].1, "{said}");
+    let reply = word(&server, "hash");
+    let lines: Vec<(&str, &str)> = reply.lines().filter_map(|line| line.split_once(": ")).collect();
+    assert_eq!(lines.iter().map(|line| line.0).collect::<Vec<_>>(), ["80", "100"], "{reply}");
+    assert!(lines.iter().all(|line| line.1.parse::<i64>().is_ok()) && lines[0].1 != lines[1].1, "{reply}");
     drop(client);
     drop(server);
     let again = Server::start(dir.path(), &[]);
-    assert_eq!(word(&again, "hash"), said, "a restart computes the digests again from the log");
+    assert_eq!(word(&again, "hash"), reply, "a restart computes the digests again from the log");
     let differences = word(&again, "mntr")
         .lines()
         .find_map(|line| line.strip_prefix("zk_digest_mismatches_count\t").map(str::to_owned));

@@ -14,11 +14,11 @@
 
 #![expect(clippy::disallowed_methods, reason = "the environment selects the scopes")]
 
-use crate::laws::{History, Law};
-use crate::member::{Id, Input, Member, Output, OutputOf, Place, Protocol, Write};
+use crate::member::{Id, Input, Instance, MemberConfig, Output, OutputOf, Protocol, Write};
 use crate::mutation::{self, Mutation};
 use crate::paxos::Paxos;
 use crate::raft::Raft;
+use crate::safety::{History, SafetyProperty};
 use crate::scenario::x;
 use crate::three_phase::ThreePhase;
 use crate::two_phase::TwoPhase;
@@ -59,7 +59,7 @@ const MEMBERS: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Node<P: Protocol> {
-    member: Option<Member<P>>,
+    member: Option<Instance<P>>,
     /// Empty if the member cannot crash any more, because nobody will read it.
     log: Vec<P::Record>,
     lives: u32,
@@ -111,8 +111,8 @@ where
 
     fn start(&mut self, id: Id) {
         let node = self.node(id);
-        let place = Place { me: id, members: MEMBERS, life: node.lives, patience: 1 };
-        let (member, outputs) = Member::start(place, &node.log);
+        let config = MemberConfig { me: id, members: MEMBERS, life: node.lives, timeout_ticks: 1 };
+        let (member, outputs) = Instance::start(config, &node.log);
         (node.member, node.lives) = (Some(member), node.lives + 1);
         self.carry_out(id, outputs);
     }
@@ -297,8 +297,8 @@ where
     }
 }
 
-/// Visits all states of a scope, or stops at the first broken law. Returns that law.
-fn search<P>(name: &str, scope: Scope<P>) -> Option<Law>
+/// Visits all states of a scope, or stops at the first violated safety property. Returns that property.
+fn search<P>(name: &str, scope: Scope<P>) -> Option<SafetyProperty>
 where
     P: Protocol + Send + Sync + 'static,
     P::Message: Ord + Send + Sync + 'static,
@@ -306,7 +306,7 @@ where
 {
     let (requests, budget, mutation) = (scope.requests.len(), scope.budget, scope.mutation);
     let name = format!("{name}, {requests} requests, {budget:?}, {mutation:?}");
-    // Breadth-first search finds the shortest way to a broken law. Depth-first search needs less memory.
+    // Breadth-first search finds the shortest way to a broken safety property. Depth-first search needs less memory.
     let builder = scope.checker().threads(2);
     match mutation.is_some() || budget.early > 0 {
         true => judge(builder.spawn_bfs().join(), &name),
@@ -314,7 +314,7 @@ where
     }
 }
 
-fn judge<P>(checker: impl Checker<Scope<P>>, name: &str) -> Option<Law>
+fn judge<P>(checker: impl Checker<Scope<P>>, name: &str) -> Option<SafetyProperty>
 where
     P: Protocol + Send + Sync + 'static,
     P::Message: Ord + Send + Sync + 'static,
@@ -328,9 +328,9 @@ where
     };
     let history = path.last_state().history.clone();
     path.into_actions().iter().for_each(|step| println!("    {step:?}"));
-    let law = Law::ALL.into_iter().find(|law| history.broken(*law).is_some());
-    println!("    {:?}", law.and_then(|law| history.broken(law)));
-    law
+    let property = SafetyProperty::ALL.into_iter().find(|property| history.broken(*property).is_some());
+    println!("    {:?}", property.and_then(|property| history.broken(property)));
+    property
 }
 
 /// Two clients write the same register, through two members.
@@ -341,7 +341,7 @@ fn is_thorough() -> bool {
     std::env::var("CORRAL_EXHAUSTIVE").is_ok_and(|text| text == "1")
 }
 
-fn two_phase(requests: &'static [(u8, Write)], budget: Budget, mutation: Option<Mutation>) -> Option<Law> {
+fn two_phase(requests: &'static [(u8, Write)], budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
     let lost = |_: &_| false;
     search::<TwoPhase>(
         "2pc",
@@ -354,13 +354,13 @@ fn two_phase_commit_always_agrees() {
     let crash = Budget { ticks: 1, crashes: 1, restarts: 1, ..NONE };
     assert_eq!(two_phase(ONE, crash, None), None);
     assert_eq!(two_phase(RIVALS, NONE, None), None);
-    assert_eq!(two_phase(RIVALS, NONE, Some(Mutation::MajoritiesCommit)), Some(Law::Agreement));
+    assert_eq!(two_phase(RIVALS, NONE, Some(Mutation::MajoritiesCommit)), Some(SafetyProperty::Agreement));
     if is_thorough() {
         assert_eq!(two_phase(ONE, Budget { ticks: 2, duplicates: 1, ..crash }, None), None);
     }
 }
 
-fn three_phase(budget: Budget, mutation: Option<Mutation>) -> Option<Law> {
+fn three_phase(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
     let (requests, lost) = (ONE, |_: &_| false);
     search::<ThreePhase>(
         "3pc",
@@ -374,11 +374,11 @@ fn three_phase(budget: Budget, mutation: Option<Mutation>) -> Option<Law> {
 fn three_phase_commit_agrees_while_silence_means_death() {
     let crashes = Budget { ticks: 8, crashes: 2, restarts: 1, ..NONE };
     assert_eq!(three_phase(crashes, None), None);
-    assert_eq!(three_phase(Budget { ticks: 6, early: 6, ..NONE }, None), Some(Law::Agreement));
-    assert_eq!(three_phase(crashes, Some(Mutation::PreCommitIsSkipped)), Some(Law::Agreement));
+    assert_eq!(three_phase(Budget { ticks: 6, early: 6, ..NONE }, None), Some(SafetyProperty::Agreement));
+    assert_eq!(three_phase(crashes, Some(Mutation::PreCommitIsSkipped)), Some(SafetyProperty::Agreement));
 }
 
-fn paxos(budget: Budget, mutation: Option<Mutation>) -> Option<Law> {
+fn paxos(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
     let (requests, lost) = (RIVALS, |message: &_| {
         use crate::paxos::Message::{Chosen, Overtaken};
         matches!(message, Chosen(..) | Overtaken(_))
@@ -397,14 +397,14 @@ fn paxos(budget: Budget, mutation: Option<Mutation>) -> Option<Law> {
 fn paxos_never_chooses_two_values() {
     let duel = Budget { ticks: 2, ..NONE };
     assert_eq!(paxos(duel, None), None);
-    assert_eq!(paxos(duel, Some(Mutation::AcceptedValuesAreIgnored)), Some(Law::Agreement));
-    assert_eq!(paxos(duel, Some(Mutation::PromisesAreBroken)), Some(Law::Agreement));
+    assert_eq!(paxos(duel, Some(Mutation::AcceptedValuesAreIgnored)), Some(SafetyProperty::Agreement));
+    assert_eq!(paxos(duel, Some(Mutation::PromisesAreBroken)), Some(SafetyProperty::Agreement));
     if is_thorough() {
         assert_eq!(paxos(Budget { crashes: 1, restarts: 1, ..duel }, None), None);
     }
 }
 
-fn raft(budget: Budget, mutation: Option<Mutation>) -> Option<Law> {
+fn raft(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
     let (requests, lost) = (RIVALS, |message: &_| {
         use crate::raft::Message::{Append, Appended, Vote};
         matches!(message, Append { entry: None, .. } | Vote(_, false) | Appended(_, false, _))
@@ -427,7 +427,7 @@ fn raft(budget: Budget, mutation: Option<Mutation>) -> Option<Law> {
 fn raft_never_replaces_a_committed_entry() {
     let two_terms = Budget { ticks: 2, ..NONE };
     assert_eq!(raft(two_terms, None), None);
-    assert_eq!(raft(two_terms, Some(Mutation::ShorterLogsWin)), Some(Law::Agreement));
+    assert_eq!(raft(two_terms, Some(Mutation::ShorterLogsWin)), Some(SafetyProperty::Agreement));
     if is_thorough() {
         assert_eq!(raft(Budget { crashes: 1, restarts: 1, ..two_terms }, None), None);
     }

@@ -2,7 +2,7 @@
 //!
 //! It shows what each protocol guarantees, how it fails, and what it costs on a given disk.
 //!
-//! - [`member`] is the interface that all protocols implement. [`laws`] has the safety properties that they guarantee.
+//! - [`member`] is the interface that all protocols implement. [`safety`] has the safety properties that they guarantee.
 //! - [`two_phase`] (with its [`registers`]), [`three_phase`], [`paxos`] and [`raft`] are written for readability. [`zab`] runs
 //!   the code of Corral's server.
 //! - [`simulation`] runs any of them on a simulated network and disk, and [`real`] on a real disk.
@@ -11,9 +11,9 @@
 //!
 //! **Not here**: production implementations of these protocols. Logs and histories are never compacted.
 
-pub mod laws;
 pub mod member;
 pub mod mutation;
+pub mod safety;
 
 pub mod paxos;
 pub mod raft;

@@ -142,7 +142,7 @@ pub enum Output<M, R> {
 
 /// What a member knows from the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Place {
+pub struct MemberConfig {
     /// Its own number.
     pub me: Id,
     /// The number of members. They are numbered from 1.
@@ -150,10 +150,10 @@ pub struct Place {
     /// How often the member has started before.
     pub life: u32,
     /// After so many ticks of silence a member is given up.
-    pub patience: u32,
+    pub timeout_ticks: u32,
 }
 
-impl Place {
+impl MemberConfig {
     /// All members, this one included.
     pub fn all(&self) -> impl Iterator<Item = Id> + use<> {
         (1..=self.members).map(Id)
@@ -172,7 +172,7 @@ impl Place {
 
     /// The interval between heartbeats, in ticks.
     pub fn heartbeat(&self) -> u32 {
-        (self.patience / 5).max(1)
+        (self.timeout_ticks / 5).max(1)
     }
 }
 
@@ -184,7 +184,7 @@ pub trait Protocol: Clone + Debug + Eq + Hash + Sized {
     type Record: Clone + Debug + Eq + Hash + Display;
 
     /// Starts a member with the records that its log has. All else that it knew is lost.
-    fn start(place: Place, log: &[Self::Record], out: &mut Outbox<Self::Message, Self::Record>) -> Self;
+    fn start(config: MemberConfig, log: &[Self::Record], out: &mut Outbox<Self::Message, Self::Record>) -> Self;
 
     /// A client asks for a write.
     fn request(&mut self, write: Write, out: &mut Outbox<Self::Message, Self::Record>);
@@ -292,26 +292,26 @@ pub type OutputOf<P> = Output<<P as Protocol>::Message, <P as Protocol>::Record>
 
 /// A member that runs protocol `P`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Member<P: Protocol> {
+pub struct Instance<P: Protocol> {
     me: Id,
     protocol: P,
     outbox: Outbox<P::Message, P::Record>,
 }
 
-impl<P: Protocol> Member<P> {
+impl<P: Protocol> Instance<P> {
     /// Starts a member with its log, all of which is durable.
-    pub fn start(place: Place, log: &[P::Record]) -> (Member<P>, Vec<OutputOf<P>>) {
+    pub fn start(config: MemberConfig, log: &[P::Record]) -> (Instance<P>, Vec<OutputOf<P>>) {
         let records = log.len() as u64;
         let mut outbox = Outbox { outputs: Vec::new(), appended: records, durable: records, waiting: VecDeque::new() };
-        let protocol = P::start(place, log, &mut outbox);
-        let mut member = Member { me: place.me, protocol, outbox };
+        let protocol = P::start(config, log, &mut outbox);
+        let mut member = Instance { me: config.me, protocol, outbox };
         let outputs = member.outputs();
         (member, outputs)
     }
 
     /// Handles one input.
     pub fn step(&mut self, input: Input<P::Message>) -> Vec<OutputOf<P>> {
-        let Member { protocol, outbox, .. } = self;
+        let Instance { protocol, outbox, .. } = self;
         match input {
             Input::Request(write) => protocol.request(write, outbox),
             Input::Message { from, message } => protocol.message(from, message, outbox),

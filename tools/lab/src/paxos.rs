@@ -15,7 +15,7 @@
 //!
 //! **Not here**: removing old slots, changing the members.
 
-use crate::member::{Answer, Id, Outbox, Place, Protocol, Write};
+use crate::member::{Answer, Id, MemberConfig, Outbox, Protocol, Write};
 use crate::mutation::{self, Mutation};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -120,7 +120,7 @@ enum Proposer {
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Paxos {
-    place: Place,
+    config: MemberConfig,
     // The proposer.
     proposer: Proposer,
     ballot: Ballot,
@@ -151,7 +151,7 @@ impl Protocol for Paxos {
     type Message = Message;
     type Record = Record;
 
-    fn start(place: Place, log: &[Record], _: &mut Out) -> Paxos {
+    fn start(config: MemberConfig, log: &[Record], _: &mut Out) -> Paxos {
         let (mut promised, mut accepted) = (Ballot::default(), Accepted::new());
         for record in log {
             match record {
@@ -163,14 +163,14 @@ impl Protocol for Paxos {
             }
         }
         Paxos {
-            place,
+            config,
             proposer: Proposer::Idle,
             ballot: Ballot::default(),
             next: 1,
             queue: VecDeque::new(),
             proposed: BTreeMap::new(),
             ticks: 0,
-            silence: place.others().map(|id| (id, 0)).collect(),
+            silence: config.others().map(|id| (id, 0)).collect(),
             promised,
             accepted,
             chosen: BTreeMap::new(),
@@ -206,11 +206,11 @@ impl Protocol for Paxos {
                     && let Some((value, acceptors)) = open.get_mut(&slot)
                 {
                     acceptors.insert(from);
-                    if self.place.is_majority(acceptors.len()) {
+                    if self.config.is_majority(acceptors.len()) {
                         // Section 2.3: the proposer is the distinguished learner and tells the others.
                         let value = *value;
                         open.remove(&slot);
-                        self.place.all().for_each(|id| out.send(id, Message::Chosen(slot, value)));
+                        self.config.all().for_each(|id| out.send(id, Message::Chosen(slot, value)));
                     }
                 }
             }
@@ -234,12 +234,12 @@ impl Protocol for Paxos {
     fn tick(&mut self, out: &mut Out) {
         self.silence.values_mut().for_each(|ticks| *ticks += 1);
         self.ticks += 1;
-        if self.ticks.is_multiple_of(self.place.heartbeat()) {
-            self.place.others().for_each(|id| out.send(id, Message::Alive(self.open)));
+        if self.ticks.is_multiple_of(self.config.heartbeat()) {
+            self.config.others().for_each(|id| out.send(id, Message::Alive(self.open)));
         }
-        let is_leader = self.distinguished() == Some(self.place.me);
+        let is_leader = self.distinguished() == Some(self.config.me);
         match &self.proposer {
-            Proposer::Idle if is_leader && self.ticks > self.place.patience => self.prepare(self.promised, out),
+            Proposer::Idle if is_leader && self.ticks > self.config.timeout_ticks => self.prepare(self.promised, out),
             Proposer::Idle => {}
             _ if !is_leader => {
                 self.proposer = Proposer::Idle;
@@ -247,12 +247,12 @@ impl Protocol for Paxos {
                 self.queue.drain(..).for_each(|write| out.reply(write, Answer::NotLeader(leader)));
             }
             // Messages were lost. The same ballot can be tried again.
-            Proposer::Preparing(_) if self.ticks.is_multiple_of(self.place.patience) => {
-                self.place.all().for_each(|id| out.send(id, Message::Prepare(self.ballot, self.open)));
+            Proposer::Preparing(_) if self.ticks.is_multiple_of(self.config.timeout_ticks) => {
+                self.config.all().for_each(|id| out.send(id, Message::Prepare(self.ballot, self.open)));
             }
-            Proposer::Leading(open) if self.ticks.is_multiple_of(self.place.patience) => {
+            Proposer::Leading(open) if self.ticks.is_multiple_of(self.config.timeout_ticks) => {
                 for (slot, (value, _)) in open {
-                    self.place.all().for_each(|id| out.send(id, Message::Accept(self.ballot, *slot, *value)));
+                    self.config.all().for_each(|id| out.send(id, Message::Accept(self.ballot, *slot, *value)));
                 }
             }
             _ => {}
@@ -281,18 +281,18 @@ impl Paxos {
 
     /// The member that should propose, as far as this member can tell.
     fn distinguished(&self) -> Option<Id> {
-        let is_alive = |id: &Id| self.silence.get(id).is_none_or(|ticks| *ticks <= self.place.patience);
-        self.place.all().find(is_alive)
+        let is_alive = |id: &Id| self.silence.get(id).is_none_or(|ticks| *ticks <= self.config.timeout_ticks);
+        self.config.all().find(is_alive)
     }
 
     /// Phase 1a, with a ballot above `than`. Section 2.5: the ballot is in the log first, so that it is never used
     /// again after a restart.
     fn prepare(&mut self, than: Ballot, out: &mut Out) {
-        self.ballot = Ballot { round: than.max(self.promised).round + 1, proposer: self.place.me.0 };
+        self.ballot = Ballot { round: than.max(self.promised).round + 1, proposer: self.config.me.0 };
         self.proposer = Proposer::Preparing(BTreeMap::new());
         self.promised = self.ballot;
         out.append(Record::Promised(self.ballot));
-        self.place.all().for_each(|id| out.send_durably(id, Message::Prepare(self.ballot, self.open)));
+        self.config.all().for_each(|id| out.send_durably(id, Message::Prepare(self.ballot, self.open)));
     }
 
     /// Phase 1b.
@@ -314,7 +314,7 @@ impl Paxos {
     /// From phase 1 to phase 2, when a majority has promised.
     fn lead(&mut self, out: &mut Out) {
         let Proposer::Preparing(promises) = &self.proposer else { return };
-        if !self.place.is_majority(promises.len()) {
+        if !self.config.is_majority(promises.len()) {
             return;
         }
         let mut newest = Accepted::new();
@@ -355,7 +355,7 @@ impl Paxos {
     fn propose(&mut self, slot: u64, value: Option<Write>, out: &mut Out) {
         if let Proposer::Leading(open) = &mut self.proposer {
             open.insert(slot, (value, BTreeSet::new()));
-            self.place.all().for_each(|id| out.send(id, Message::Accept(self.ballot, slot, value)));
+            self.config.all().for_each(|id| out.send(id, Message::Accept(self.ballot, slot, value)));
         }
     }
 

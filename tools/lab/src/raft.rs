@@ -11,7 +11,7 @@
 //!
 //! **Not here**: snapshots (section 7), changing the members (section 6).
 
-use crate::member::{Answer, Id, Outbox, Place, Protocol, Write};
+use crate::member::{Answer, Id, MemberConfig, Outbox, Protocol, Write};
 use crate::mutation::{self, Mutation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -104,7 +104,7 @@ enum Role {
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Raft {
-    place: Place,
+    config: MemberConfig,
     term: u32,
     voted_for: Option<Id>,
     log: Vec<Entry>,
@@ -122,9 +122,9 @@ impl Protocol for Raft {
     type Message = Message;
     type Record = Record;
 
-    fn start(place: Place, log: &[Record], _: &mut Out) -> Raft {
+    fn start(config: MemberConfig, log: &[Record], _: &mut Out) -> Raft {
         let mut raft = Raft {
-            place,
+            config,
             term: 0,
             voted_for: None,
             log: Vec::new(),
@@ -172,7 +172,7 @@ impl Protocol for Raft {
                     && term == self.term
                 {
                     votes.insert(from);
-                    if self.place.is_majority(votes.len()) {
+                    if self.config.is_majority(votes.len()) {
                         self.lead(out);
                     }
                 }
@@ -185,9 +185,9 @@ impl Protocol for Raft {
     fn tick(&mut self, out: &mut Out) {
         self.ticks += 1;
         match self.role {
-            Role::Leader { .. } if self.ticks >= self.place.heartbeat() => {
+            Role::Leader { .. } if self.ticks >= self.config.heartbeat() => {
                 self.ticks = 0;
-                self.place.others().for_each(|id| self.send(id, out));
+                self.config.others().for_each(|id| self.send(id, out));
             }
             Role::Leader { .. } => {}
             _ if self.ticks > self.timeout() => self.stand(out),
@@ -227,18 +227,18 @@ impl Raft {
 
     /// Section 5.2: time-outs differ, so that members seldom stand at the same time. The paper's are random.
     fn timeout(&self) -> u32 {
-        let Place { me, life, patience, .. } = self.place;
+        let MemberConfig { me, life, timeout_ticks, .. } = self.config;
         let spread = u32::from(me.0).wrapping_mul(4).wrapping_add(self.term.wrapping_mul(7)).wrapping_add(life);
-        patience + spread % patience
+        timeout_ticks + spread % timeout_ticks
     }
 
     /// Section 5.2: stands for election in a new term.
     fn stand(&mut self, out: &mut Out) {
         self.term += 1;
-        (self.voted_for, self.role, self.ticks) = (Some(self.place.me), Role::Candidate(BTreeSet::new()), 0);
+        (self.voted_for, self.role, self.ticks) = (Some(self.config.me), Role::Candidate(BTreeSet::new()), 0);
         out.append(Record::Term(self.term, self.voted_for));
         let last = (self.term_at(self.last()), self.last());
-        self.place.all().for_each(|id| out.send_durably(id, Message::RequestVote(self.term, last)));
+        self.config.all().for_each(|id| out.send_durably(id, Message::RequestVote(self.term, last)));
     }
 
     /// Section 5.4.1: a candidate whose log is older would lack committed entries.
@@ -258,8 +258,8 @@ impl Raft {
 
     /// Section 8: the entry without a write lets a new leader find out what is committed.
     fn lead(&mut self, out: &mut Out) {
-        let next = self.place.others().map(|id| (id, self.last() + 1)).collect();
-        self.role = Role::Leader { next, matched: self.place.all().map(|id| (id, 0)).collect() };
+        let next = self.config.others().map(|id| (id, self.last() + 1)).collect();
+        self.role = Role::Leader { next, matched: self.config.all().map(|id| (id, 0)).collect() };
         self.append(None, out);
     }
 
@@ -268,8 +268,8 @@ impl Raft {
         let entry = (self.term, write);
         self.log.push(entry);
         out.append(Record::Entry(self.last(), entry));
-        out.send_durably(self.place.me, Message::Appended(self.term, true, self.last()));
-        self.place.others().for_each(|id| self.send(id, out));
+        out.send_durably(self.config.me, Message::Appended(self.term, true, self.last()));
+        self.config.others().for_each(|id| self.send(id, out));
     }
 
     /// Sends a follower all entries that it lacks, or a heartbeat if it has all. It does not wait for answers. (The
@@ -327,7 +327,7 @@ impl Raft {
             && (self.term_at(on_majority) == self.term || mutation::is_on(Mutation::EarlierTermsAreCounted))
         {
             self.commit(on_majority, out);
-            self.place.others().for_each(|id| self.send(id, out));
+            self.config.others().for_each(|id| self.send(id, out));
         }
     }
 

@@ -8,7 +8,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "this measures time, on real threads")]
 
-use crate::member::{Answer, Id, Input, Member, Output, OutputOf, Place, Protocol, Write};
+use crate::member::{Answer, Id, Input, Instance, MemberConfig, Output, OutputOf, Protocol, Write};
 use corral_engine::disk::WriteMode;
 use corral_engine::disk::device::Device;
 use corral_engine::histogram::Histogram;
@@ -24,7 +24,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const TICK: Duration = Duration::from_millis(20);
-const PATIENCE: u32 = 50;
+const TIMEOUT_TICKS: u32 = 50;
 /// Longer than any election and any flush on a disk that works.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// The requests in flight when throughput is measured.
@@ -46,7 +46,7 @@ pub struct Figures {
     pub writes_per_second: f64,
 }
 
-enum Told<M> {
+enum InboxMessage<M> {
     Input(Input<M>),
     Stop,
 }
@@ -68,13 +68,14 @@ where
 {
     thread::scope(|scope| {
         let (news, client) = channel();
-        let (inboxes, receivers): (Vec<_>, Vec<_>) = (0..members).map(|_| channel::<Told<P::Message>>()).unzip();
+        let (inboxes, receivers): (Vec<_>, Vec<_>) =
+            (0..members).map(|_| channel::<InboxMessage<P::Message>>()).unzip();
         let mut logs = Vec::new();
         for (inbox, id) in inboxes.iter().cloned().zip(1..) {
             let (records, appended) = channel::<String>();
             let (dir, news) = (dir.join(format!("member-{id}")), news.clone());
             scope.spawn(move || {
-                let durable = |records| _ = inbox.send(Told::Input(Input::Durable(records)));
+                let durable = |records| _ = inbox.send(InboxMessage::Input(Input::Durable(records)));
                 if let Err(why) = write_log(&dir, &appended, &news, durable) {
                     let _ = news.send(News::Failed(why));
                 }
@@ -88,9 +89,9 @@ where
             }
         }
         for ((inbox, records), id) in receivers.into_iter().zip(logs).zip(1..) {
-            let place = Place { me: Id(id), members, life: 0, patience: PATIENCE };
+            let config = MemberConfig { me: Id(id), members, life: 0, timeout_ticks: TIMEOUT_TICKS };
             let (peers, news) = (inboxes.clone(), news.clone());
-            scope.spawn(move || run_member::<P>(place, &inbox, &peers, &records, &news));
+            scope.spawn(move || run_member::<P>(config, &inbox, &peers, &records, &news));
         }
         let mut load = Load { inboxes: &inboxes, news: &client, to: 0, next: 1, sent: BTreeMap::new() };
         let measured = load.run(1, Duration::ZERO).and_then(|_| {
@@ -100,15 +101,15 @@ where
             let writes_per_second = committed.count() as f64 / seconds;
             Ok(Figures { p50_us: us(latency.p50), p99_us: us(latency.p99), writes_per_second })
         });
-        inboxes.iter().for_each(|inbox| _ = inbox.send(Told::Stop));
+        inboxes.iter().for_each(|inbox| _ = inbox.send(InboxMessage::Stop));
         measured
     })
 }
 
 fn run_member<P: Protocol>(
-    place: Place,
-    inbox: &Receiver<Told<P::Message>>,
-    peers: &[Sender<Told<P::Message>>],
+    config: MemberConfig,
+    inbox: &Receiver<InboxMessage<P::Message>>,
+    peers: &[Sender<InboxMessage<P::Message>>],
     records: &Sender<String>,
     client: &Sender<News>,
 ) {
@@ -117,8 +118,8 @@ fn run_member<P: Protocol>(
         for output in outputs {
             match output {
                 Output::Send { to, message } => {
-                    let message = Input::Message { from: place.me, message };
-                    let _ = peers[usize::from(to.0) - 1].send(Told::Input(message));
+                    let message = Input::Message { from: config.me, message };
+                    let _ = peers[usize::from(to.0) - 1].send(InboxMessage::Input(message));
                 }
                 Output::Append(record) => _ = records.send(record.to_string()),
                 Output::Commit { .. } => {}
@@ -126,17 +127,17 @@ fn run_member<P: Protocol>(
             }
         }
     };
-    let (mut member, outputs) = Member::<P>::start(place, &[]);
+    let (mut member, outputs) = Instance::<P>::start(config, &[]);
     carry_out(outputs);
     let mut tick = Instant::now() + TICK;
     loop {
         let input = match inbox.recv_timeout(tick.saturating_duration_since(Instant::now())) {
-            Ok(Told::Input(input)) => input,
+            Ok(InboxMessage::Input(input)) => input,
             Err(RecvTimeoutError::Timeout) => {
                 tick = Instant::now() + TICK;
                 Input::Tick
             }
-            Ok(Told::Stop) | Err(RecvTimeoutError::Disconnected) => return,
+            Ok(InboxMessage::Stop) | Err(RecvTimeoutError::Disconnected) => return,
         };
         carry_out(member.step(input));
     }
@@ -184,7 +185,7 @@ fn write_log(dir: &Path, records: &Receiver<String>, news: &Sender<News>, durabl
 
 /// A client that keeps a number of requests in flight.
 struct Load<'a, M> {
-    inboxes: &'a [Sender<Told<M>>],
+    inboxes: &'a [Sender<InboxMessage<M>>],
     news: &'a Receiver<News>,
     /// The member that leads, as far as the client knows.
     to: usize,
@@ -230,6 +231,6 @@ impl<M> Load<'_, M> {
     }
 
     fn send(&self, write: Write) {
-        let _ = self.inboxes[self.to].send(Told::Input(Input::Request(write)));
+        let _ = self.inboxes[self.to].send(InboxMessage::Input(Input::Request(write)));
     }
 }

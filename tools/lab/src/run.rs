@@ -3,8 +3,8 @@
 //! **Not here**: the scenarios.
 
 use crate::Failure;
-use crate::laws::Law;
 use crate::member::{Answer, Write};
+use crate::safety::SafetyProperty;
 use crate::scenario::{Name, Subject, with_protocol};
 use crate::simulation::{Settings, Simulation};
 use crate::{diagram, page};
@@ -87,10 +87,10 @@ pub(crate) fn write_file(file: &PathBuf, text: &str) -> Result<(), Failure> {
 /// What was promised, and what became of it.
 fn verdict<P: Subject>(run: &Simulation<P>) -> Vec<Vec<String>> {
     let mut rows = vec![["", "guaranteed", "in this run"].map(str::to_owned).to_vec()];
-    for law in Law::ALL {
-        let promised = if law == Law::Agreement { P::AGREES } else { "always" };
-        let kept = run.history.broken(law).map_or("holds".to_owned(), |how| format!("violated: {how}"));
-        rows.push(vec![law.to_string(), promised.to_owned(), kept]);
+    for property in SafetyProperty::ALL {
+        let promised = if property == SafetyProperty::Agreement { P::AGREES } else { "always" };
+        let kept = run.history.broken(property).map_or("holds".to_owned(), |how| format!("violated: {how}"));
+        rows.push(vec![property.to_string(), promised.to_owned(), kept]);
     }
     let answers: Vec<String> = run.requests.iter().map(|(write, times)| answer(run, *write, *times)).collect();
     rows.push(vec!["progress".to_owned(), P::GOES_ON.to_owned(), answers.join("; ")]);

@@ -9,8 +9,8 @@
 //!
 //! **Not here**: which faults happen when (`scenario`), drawing what happened (`diagram`).
 
-use crate::laws::History;
-use crate::member::{Answer, Decision, Id, Input, Member, Output, OutputOf, Place, Protocol, Write};
+use crate::member::{Answer, Decision, Id, Input, Instance, MemberConfig, Output, OutputOf, Protocol, Write};
+use crate::safety::History;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,15 +28,15 @@ pub struct Settings {
     pub flush: u64,
     /// The time between two ticks of a member.
     pub tick: u64,
-    /// See [`Place::patience`].
-    pub patience: u32,
+    /// See [`MemberConfig::timeout_ticks`].
+    pub timeout_ticks: u32,
     /// Whether to record what happens, for a diagram.
     pub trace: bool,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { members: 3, seed: 0, delay: 10, flush: 5, tick: 10, patience: 15, trace: true }
+        Settings { members: 3, seed: 0, delay: 10, flush: 5, tick: 10, timeout_ticks: 15, trace: true }
     }
 }
 
@@ -102,7 +102,7 @@ enum Due<P: Protocol> {
 }
 
 struct Node<P: Protocol> {
-    member: Option<Member<P>>,
+    member: Option<Instance<P>>,
     life: u32,
     log: Vec<P::Record>,
     durable: usize,
@@ -137,7 +137,7 @@ pub struct Simulation<P: Protocol> {
     groups: BTreeMap<Id, u8>,
     /// Single links that are cut.
     cuts: BTreeSet<(Id, Id)>,
-    /// What was decided, and the laws that were broken.
+    /// What was decided, and the safety properties that were broken.
     pub history: History,
     /// What happened.
     pub events: Vec<Event>,
@@ -148,7 +148,7 @@ pub struct Simulation<P: Protocol> {
     /// When each request was made, and when it was answered.
     pub requests: BTreeMap<Write, (u64, Option<u64>)>,
     /// The last message on each way.
-    said: BTreeMap<(Id, Id), String>,
+    last_message: BTreeMap<(Id, Id), String>,
 }
 
 /// A client asks at most so many times for the leader.
@@ -181,7 +181,7 @@ impl<P: Protocol> Simulation<P> {
             prologue: 0,
             locks: Vec::new(),
             requests: BTreeMap::new(),
-            said: BTreeMap::new(),
+            last_message: BTreeMap::new(),
         };
         (1..=settings.members).for_each(|id| simulation.start(Id(id)));
         simulation
@@ -199,7 +199,7 @@ impl<P: Protocol> Simulation<P> {
 
     /// The protocol's state at a member. `None` if the member is down.
     pub fn protocol(&self, id: Id) -> Option<&P> {
-        self.nodes[usize::from(id.0) - 1].member.as_ref().map(Member::protocol)
+        self.nodes[usize::from(id.0) - 1].member.as_ref().map(Instance::protocol)
     }
 
     /// The members that lead, each in its own opinion.
@@ -301,7 +301,7 @@ impl<P: Protocol> Simulation<P> {
     /// Runs until a member sends a message that begins with `text`. Needs [`Settings::trace`].
     pub fn run_until_sent(&mut self, text: &str) -> bool {
         let seen = self.events.len();
-        let begins = |event: &Event| matches!(event, Event::Message { text: said, .. } if said.starts_with(text));
+        let begins = |event: &Event| matches!(event, Event::Message { text: sent, .. } if sent.starts_with(text));
         self.run_until(10_000, |simulation| simulation.events[seen..].iter().any(begins))
     }
 
@@ -377,10 +377,10 @@ impl<P: Protocol> Simulation<P> {
     }
 
     fn start(&mut self, id: Id) {
-        let Settings { members, patience, tick, .. } = self.settings;
+        let Settings { members, timeout_ticks, tick, .. } = self.settings;
         let node = self.node(id);
-        let place = Place { me: id, members, life: node.life, patience };
-        let (member, outputs) = Member::start(place, &node.log);
+        let config = MemberConfig { me: id, members, life: node.life, timeout_ticks };
+        let (member, outputs) = Instance::start(config, &node.log);
         node.life += 1;
         let life = node.life;
         node.member = Some(member);
@@ -457,7 +457,7 @@ impl<P: Protocol> Simulation<P> {
         }
         let event = self.settings.trace.then(|| {
             let text = message.to_string();
-            let is_same = self.said.insert((from, to), text.clone()).is_some_and(|last| last == text);
+            let is_same = self.last_message.insert((from, to), text.clone()).is_some_and(|last| last == text);
             let (sent, ended) = (self.now, self.now + delay);
             let is_routine = is_same || P::is_heartbeat(&message);
             self.events.push(Event::Message { from, to, text, sent, ended, arrived: false, is_routine });

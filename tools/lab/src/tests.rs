@@ -7,11 +7,11 @@
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
 use crate::count::{Cost, count};
-use crate::laws::Law;
 use crate::member::{Answer, Id, Protocol, Write};
 use crate::mutation::{self, Mutation};
 use crate::paxos::Paxos;
 use crate::raft::Raft;
+use crate::safety::SafetyProperty;
 use crate::scenario::{Subject, earlier_term, x};
 use crate::simulation::{Settings, Simulation, Weather};
 use crate::three_phase::ThreePhase;
@@ -38,7 +38,7 @@ fn locked_ms<P: Protocol>(run: &Simulation<P>) -> u64 {
 
 #[track_caller]
 fn sound<P: Protocol>(run: &Simulation<P>) {
-    Law::ALL.into_iter().for_each(|law| assert_eq!(run.history.broken(law), None, "{law}"));
+    SafetyProperty::ALL.into_iter().for_each(|property| assert_eq!(run.history.broken(property), None, "{property}"));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn three_phase_commit_goes_on_without_its_coordinator() {
 fn three_phase_commit_diverges_under_a_partition() {
     let mut run = Simulation::<ThreePhase>::new(Settings::default());
     (ThreePhase::scenarios().iter().find(|known| known.name == "partition").unwrap().play)(&mut run, 30);
-    assert_eq!(run.history.broken(Law::Agreement), Some("1 commits x=1, 3 aborts x=1"));
+    assert_eq!(run.history.broken(SafetyProperty::Agreement), Some("1 commits x=1, 3 aborts x=1"));
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn raft_does_not_commit_an_entry_of_an_earlier_term_by_counting() {
         let mut run = Simulation::<Raft>::new(Settings::default());
         earlier_term(&mut run);
         mutation::set(None);
-        run.history.broken(Law::Agreement).map(str::to_owned)
+        run.history.broken(SafetyProperty::Agreement).map(str::to_owned)
     };
     assert_eq!(broken(None), None);
     assert!(broken(Some(Mutation::EarlierTermsAreCounted)).is_some());
@@ -176,14 +176,16 @@ fn seeds() -> std::ops::RangeInclusive<u64> {
     1..=std::env::var("CORRAL_LAB_SEEDS").map_or(200, |text| text.parse().expect("a number"))
 }
 
-/// Runs seeds in a storm. Returns the first seed that breaks a law, and how.
+/// Runs seeds in a storm. Returns the first seed that breaks a safety property, and how.
 fn first_broken<P: Protocol>(seeds: impl Iterator<Item = u64>) -> Option<(u64, String)> {
     seeds.into_iter().find_map(|seed| {
         let mut run = storm::<P>(seed, STORMY, true);
         let last = Write { key: 9, value: 99 };
         run.ask(Id(1), last);
         let goes_on = run.run_until(10_000, |run| run.history.knowing(last) == run.members().count());
-        let how = Law::ALL.into_iter().find_map(|law| Some(format!("{law}: {}", run.history.broken(law)?)));
+        let how = SafetyProperty::ALL
+            .into_iter()
+            .find_map(|property| Some(format!("{property}: {}", run.history.broken(property)?)));
         let stuck = || (!goes_on).then(|| "no progress after the faults".to_owned());
         how.or_else(stuck).map(|how| (seed, how))
     })

@@ -16,7 +16,7 @@
 //!
 //! **Not here**: recovery after all members failed. They would have to find out which of them failed last.
 
-use crate::member::{Answer, Decision, Id, Outbox, Place, Protocol, Write};
+use crate::member::{Answer, Decision, Id, MemberConfig, Outbox, Protocol, Write};
 use crate::mutation::{self, Mutation};
 use crate::registers::{Registers, Undo};
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +119,7 @@ struct InDoubt {
 /// One member: a participant, and a coordinator if its client asks or if it takes over.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ThreePhase {
-    place: Place,
+    config: MemberConfig,
     coordinated: BTreeMap<Write, Coordination>,
     in_doubt: BTreeMap<Write, InDoubt>,
     decided: BTreeMap<Write, bool>,
@@ -134,9 +134,10 @@ impl Protocol for ThreePhase {
     type Message = Message;
     type Record = Record;
 
-    fn start(place: Place, log: &[Record], _: &mut Out) -> ThreePhase {
+    fn start(config: MemberConfig, log: &[Record], _: &mut Out) -> ThreePhase {
         let (coordinated, in_doubt, decided, clients) = Default::default();
-        let mut member = ThreePhase { place, coordinated, in_doubt, decided, clients, registers: Registers::default() };
+        let mut member =
+            ThreePhase { config, coordinated, in_doubt, decided, clients, registers: Registers::default() };
         for record in log {
             match record {
                 Record::Prepared(write, undo) => {
@@ -155,7 +156,7 @@ impl Protocol for ThreePhase {
     fn request(&mut self, write: Write, out: &mut Out) {
         self.clients.insert(write);
         self.enter(write, Phase::Voting(BTreeSet::new()));
-        self.place.all().for_each(|id| out.send(id, Message::Prepare(write)));
+        self.config.all().for_each(|id| out.send(id, Message::Prepare(write)));
     }
 
     fn message(&mut self, from: Id, message: Message, out: &mut Out) {
@@ -166,7 +167,7 @@ impl Protocol for ThreePhase {
             Message::Acknowledge(write) => {
                 if let Some(Coordination { phase: Phase::PreCommitting(acks), .. }) = self.coordinated.get_mut(&write) {
                     acks.insert(from);
-                    if acks.len() == usize::from(self.place.members) {
+                    if acks.len() == usize::from(self.config.members) {
                         self.decide(write, true, out);
                     }
                 }
@@ -176,7 +177,7 @@ impl Protocol for ThreePhase {
             Message::State(write, doubt) => {
                 if let Some(Coordination { phase: Phase::Asking(states), .. }) = self.coordinated.get_mut(&write) {
                     states.insert(from, doubt);
-                    if states.len() == usize::from(self.place.members) {
+                    if states.len() == usize::from(self.config.members) {
                         self.terminate(write, out);
                     }
                 }
@@ -185,12 +186,12 @@ impl Protocol for ThreePhase {
     }
 
     fn tick(&mut self, out: &mut Out) {
-        let Place { patience, me, .. } = self.place;
+        let MemberConfig { timeout_ticks, me, .. } = self.config;
         // Whoever has not answered a coordinator by now is taken for dead.
         for (write, Coordination { phase, ticks }) in self.coordinated.clone() {
             self.coordinated.insert(write, Coordination { phase: phase.clone(), ticks: ticks + 1 });
             match phase {
-                _ if ticks < patience => {}
+                _ if ticks < timeout_ticks => {}
                 Phase::Voting(_) => self.decide(write, false, out),
                 Phase::Asking(_) => self.terminate(write, out),
                 Phase::PreCommitting(_) => self.decide(write, true, out),
@@ -201,12 +202,12 @@ impl Protocol for ThreePhase {
         for (write, mut in_doubt) in self.in_doubt.clone() {
             in_doubt.ticks += 1;
             let is_coordinated = self.coordinated.contains_key(&write);
-            if in_doubt.ticks > patience * (1 + u32::from(me.0)) && !is_coordinated {
+            if in_doubt.ticks > timeout_ticks * (1 + u32::from(me.0)) && !is_coordinated {
                 in_doubt.ticks = 0;
                 if !in_doubt.was_down {
                     self.enter(write, Phase::Asking(BTreeMap::new()));
                 }
-                self.place.all().for_each(|id| out.send(id, Message::Ask(write)));
+                self.config.all().for_each(|id| out.send(id, Message::Ask(write)));
             }
             self.in_doubt.insert(write, in_doubt);
         }
@@ -244,7 +245,7 @@ impl ThreePhase {
             return self.decide(write, false, out);
         }
         votes.insert(from);
-        if votes.len() == usize::from(self.place.members) {
+        if votes.len() == usize::from(self.config.members) {
             match mutation::is_on(Mutation::PreCommitIsSkipped) {
                 true => self.decide(write, true, out),
                 false => self.start_pre_commit(write, out),
@@ -255,7 +256,7 @@ impl ThreePhase {
     /// Phase 2, the coordinator.
     fn start_pre_commit(&mut self, write: Write, out: &mut Out) {
         self.enter(write, Phase::PreCommitting(BTreeSet::new()));
-        self.place.all().for_each(|id| out.send(id, Message::PreCommit(write)));
+        self.config.all().for_each(|id| out.send(id, Message::PreCommit(write)));
     }
 
     /// Phase 2, the participant.
@@ -274,13 +275,13 @@ impl ThreePhase {
     fn decide(&mut self, write: Write, commit: bool, out: &mut Out) {
         self.enter(write, Phase::Deciding);
         out.append(Record::Decided(write, commit));
-        self.place.all().for_each(|id| out.send_durably(id, Message::Decided(write, commit)));
+        self.config.all().for_each(|id| out.send_durably(id, Message::Decided(write, commit)));
     }
 
     /// The first decision stays. A member that is writing its own decision to its log waits for that.
     fn learn(&mut self, from: Id, write: Write, commit: bool, out: &mut Out) {
         let is_deciding = self.coordinated.get(&write).is_some_and(|own| own.phase == Phase::Deciding);
-        if is_deciding && from != self.place.me {
+        if is_deciding && from != self.config.me {
             return;
         }
         self.coordinated.remove(&write);

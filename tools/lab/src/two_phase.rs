@@ -14,7 +14,7 @@
 //!
 //! **Not here**: acknowledgements that let the coordinator forget a decision. This one remembers all.
 
-use crate::member::{Answer, Decision, Id, Outbox, Place, Protocol, Write};
+use crate::member::{Answer, Decision, Id, MemberConfig, Outbox, Protocol, Write};
 use crate::mutation::{self, Mutation};
 use crate::registers::{Registers, Undo};
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ struct InDoubt {
 /// One member: a participant, and the coordinator of what its own clients ask for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TwoPhase {
-    place: Place,
+    config: MemberConfig,
     voting: BTreeMap<Write, Voting>,
     in_doubt: BTreeMap<Write, InDoubt>,
     decided: BTreeMap<Write, bool>,
@@ -95,16 +95,16 @@ impl Protocol for TwoPhase {
 
     /// Section 7.4, recovery: a participant in doubt has to ask. A coordinator that finds no decision in its log has
     /// told nobody to commit, so it aborts.
-    fn start(place: Place, log: &[Record], out: &mut Out) -> TwoPhase {
+    fn start(config: MemberConfig, log: &[Record], out: &mut Out) -> TwoPhase {
         let (voting, in_doubt, decided) = Default::default();
-        let mut member = TwoPhase { place, voting, in_doubt, decided, registers: Registers::default() };
+        let mut member = TwoPhase { config, voting, in_doubt, decided, registers: Registers::default() };
         let mut own = Vec::new();
         for record in log {
             match record {
                 Record::Prepared(write, undo, coordinator) => {
                     member.registers.redo(*write);
-                    member.in_doubt.insert(*write, InDoubt { undo: *undo, ticks: place.patience });
-                    own.extend((*coordinator == place.me).then_some(*write));
+                    member.in_doubt.insert(*write, InDoubt { undo: *undo, ticks: config.timeout_ticks });
+                    own.extend((*coordinator == config.me).then_some(*write));
                 }
                 Record::Decided(write, commit) => member.end(*write, *commit),
             }
@@ -112,7 +112,7 @@ impl Protocol for TwoPhase {
         own.retain(|write| member.in_doubt.contains_key(write));
         for write in own {
             member.abort(write, out);
-            place.others().for_each(|id| out.send_durably(id, Message::Decided(write, false)));
+            config.others().for_each(|id| out.send_durably(id, Message::Decided(write, false)));
         }
         member
     }
@@ -120,7 +120,7 @@ impl Protocol for TwoPhase {
     /// Phase 1.
     fn request(&mut self, write: Write, out: &mut Out) {
         self.voting.insert(write, Voting::default());
-        self.place.all().for_each(|id| out.send(id, Message::Prepare(write)));
+        self.config.all().for_each(|id| out.send(id, Message::Prepare(write)));
     }
 
     fn message(&mut self, from: Id, message: Message, out: &mut Out) {
@@ -133,20 +133,20 @@ impl Protocol for TwoPhase {
     }
 
     fn tick(&mut self, out: &mut Out) {
-        let patience = self.place.patience;
+        let timeout_ticks = self.config.timeout_ticks;
         // Without all votes, the coordinator aborts.
         let mut late = Vec::new();
         for (write, voting) in self.voting.iter_mut().filter(|(_, voting)| !voting.is_decided) {
             voting.ticks += 1;
-            late.extend((voting.ticks > patience).then_some(*write));
+            late.extend((voting.ticks > timeout_ticks).then_some(*write));
         }
         late.into_iter().for_each(|write| self.decide(write, false, out));
         // The cooperative termination protocol of section 7.4: a participant in doubt asks all others.
         for (write, in_doubt) in &mut self.in_doubt {
             in_doubt.ticks += 1;
-            if in_doubt.ticks > patience {
+            if in_doubt.ticks > timeout_ticks {
                 in_doubt.ticks = 0;
-                self.place.others().for_each(|id| out.send(id, Message::Ask(*write)));
+                self.config.others().for_each(|id| out.send(id, Message::Ask(*write)));
             }
         }
     }
@@ -179,8 +179,8 @@ impl TwoPhase {
             voting.yes.insert(from);
         }
         let votes = voting.yes.len();
-        if votes == usize::from(self.place.members)
-            || (mutation::is_on(Mutation::MajoritiesCommit) && self.place.is_majority(votes))
+        if votes == usize::from(self.config.members)
+            || (mutation::is_on(Mutation::MajoritiesCommit) && self.config.is_majority(votes))
         {
             self.decide(write, true, out);
         } else if !yes {
@@ -193,7 +193,7 @@ impl TwoPhase {
     fn decide(&mut self, write: Write, commit: bool, out: &mut Out) {
         self.voting.entry(write).or_default().is_decided = true;
         out.append(Record::Decided(write, commit));
-        self.place.all().for_each(|id| out.send_durably(id, Message::Decided(write, commit)));
+        self.config.all().for_each(|id| out.send_durably(id, Message::Decided(write, commit)));
     }
 
     /// AC2: the first decision stays.

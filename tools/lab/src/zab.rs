@@ -13,7 +13,7 @@
 //!
 //! **Not here**: the protocol, which is in `server/src/consensus`.
 
-use crate::member::{Answer, Id, Outbox, Place, Protocol, Write};
+use crate::member::{Answer, Id, MemberConfig, Outbox, Protocol, Write};
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::{Notification, PacketKind};
@@ -127,7 +127,7 @@ struct Link {
     peer: Id,
     id: u64,
     sent: u32,
-    heard: u32,
+    received: u32,
     early: BTreeMap<u32, Body>,
     /// Ticks since the last packet that was in order.
     silence: u32,
@@ -135,7 +135,7 @@ struct Link {
 
 impl Link {
     fn new(peer: Id, id: u64) -> Link {
-        Link { peer, id, sent: 0, heard: 0, early: BTreeMap::new(), silence: 0 }
+        Link { peer, id, sent: 0, received: 0, early: BTreeMap::new(), silence: 0 }
     }
 
     fn send(&mut self, body: Body) -> Message {
@@ -144,12 +144,12 @@ impl Link {
     }
 
     fn receive(&mut self, number: u32, body: Body) -> Vec<Body> {
-        if number >= self.heard {
+        if number >= self.received {
             self.early.insert(number, body);
         }
         let mut ready = Vec::new();
-        while let Some(body) = self.early.remove(&self.heard) {
-            (self.heard, self.silence) = (self.heard + 1, 0);
+        while let Some(body) = self.early.remove(&self.received) {
+            (self.received, self.silence) = (self.received + 1, 0);
             ready.push(body);
         }
         ready
@@ -167,7 +167,7 @@ enum Role {
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Zab {
-    place: Place,
+    config: MemberConfig,
     ensemble: Arc<Ensemble>,
     election: Election,
     role: Role,
@@ -205,16 +205,16 @@ impl Protocol for Zab {
     type Message = Message;
     type Record = Record;
 
-    fn start(place: Place, log: &[Record], out: &mut Out) -> Zab {
-        let ensemble = Arc::new(Ensemble::of_equals(place.all().map(server)));
+    fn start(config: MemberConfig, log: &[Record], out: &mut Out) -> Zab {
+        let ensemble = Arc::new(Ensemble::of_equals(config.all().map(server)));
         let timeouts = ElectionTimeouts {
-            finish: TICK * (place.patience / 3),
-            repeat_min: TICK * place.patience,
-            repeat_max: TICK * place.patience * 4,
+            finish: TICK * (config.timeout_ticks / 3),
+            repeat_min: TICK * config.timeout_ticks,
+            repeat_max: TICK * config.timeout_ticks * 4,
         };
         let mut zab = Zab {
-            place,
-            election: Election::new(server(place.me), ensemble.clone(), timeouts),
+            config,
+            election: Election::new(server(config.me), ensemble.clone(), timeouts),
             ensemble,
             role: Role::Looking(None),
             log: Vec::new(),
@@ -238,7 +238,7 @@ impl Protocol for Zab {
                 Record::Replaced(txns) => zab.log.clone_from(txns),
             }
         }
-        zab.look(out);
+        zab.start_election(out);
         zab
     }
 
@@ -261,13 +261,13 @@ impl Protocol for Zab {
         match message {
             Message::Vote(vote) => {
                 let mut votes = Vec::new();
-                let elected = self.election.hear(self.now(), server(from), &vote, &mut votes);
+                let elected = self.election.on_notification(self.now(), server(from), &vote, &mut votes);
                 self.vote(votes, elected, out);
             }
             Message::Packet(link, number, body) => self.packet(from, link, number, body, out),
             Message::Closed(closed) => match &mut self.role {
                 // A leader that has heard of its election later than this member refuses the first link.
-                Role::Following(_, link) if link.id == closed && link.heard > 0 => self.look(out),
+                Role::Following(_, link) if link.id == closed && link.received > 0 => self.start_election(out),
                 Role::Leading(..) => self.disconnected(LinkId(closed), out),
                 _ => {}
             },
@@ -277,20 +277,20 @@ impl Protocol for Zab {
     fn tick(&mut self, out: &mut Out) {
         self.begin(out);
         (self.ticks, self.in_role) = (self.ticks + 1, self.in_role + 1);
-        let patience = self.place.patience;
+        let timeout_ticks = self.config.timeout_ticks;
         let mut votes = Vec::new();
         let elected = self.election.tick(self.now(), &mut votes);
         self.vote(votes, elected, out);
-        let beats = self.ticks.is_multiple_of(self.place.heartbeat());
+        let beats = self.ticks.is_multiple_of(self.config.heartbeat());
         let mut pings = Vec::new();
         match &mut self.role {
             Role::Looking(_) => {}
             Role::Following(_, link) => {
                 link.silence += 1;
-                if link.silence > patience || self.in_role > patience && link.heard == 0 {
-                    return self.look(out);
+                if link.silence > timeout_ticks || self.in_role > timeout_ticks && link.received == 0 {
+                    return self.start_election(out);
                 }
-                if link.heard == 0 && self.in_role.is_multiple_of(2 * self.place.heartbeat()) {
+                if link.received == 0 && self.in_role.is_multiple_of(2 * self.config.heartbeat()) {
                     self.role = Role::Looking(Some(link.peer));
                     return self.begin(out);
                 }
@@ -300,15 +300,15 @@ impl Protocol for Zab {
                 links.values_mut().for_each(|link| link.silence += 1);
                 let is_late = match leadership.is_established() {
                     true => !leadership.has_quorum(),
-                    false => self.in_role > 3 * patience,
+                    false => self.in_role > 3 * timeout_ticks,
                 };
                 if is_late {
-                    return self.look(out);
+                    return self.start_election(out);
                 }
                 if beats {
                     pings.extend(links.values_mut().map(|link| (link.peer, link.send(Body::Ping))));
                 }
-                let silent = links.iter().filter(|(_, link)| link.silence > patience).map(|(id, _)| *id);
+                let silent = links.iter().filter(|(_, link)| link.silence > timeout_ticks).map(|(id, _)| *id);
                 silent.collect::<Vec<_>>().into_iter().for_each(|link| self.disconnected(link, out));
             }
         }
@@ -355,7 +355,7 @@ impl Zab {
     }
 
     /// Closes all links and looks for a leader.
-    fn look(&mut self, out: &mut Out) {
+    fn start_election(&mut self, out: &mut Out) {
         let closed = match std::mem::replace(&mut self.role, Role::Looking(None)) {
             Role::Looking(_) => Vec::new(),
             Role::Leading(_, links) => links.into_values().collect(),
@@ -364,7 +364,7 @@ impl Zab {
         closed.into_iter().for_each(|link| out.send(link.peer, Message::Closed(link.id)));
         self.unflushed.clear();
         let (last, mut votes) = (self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid), Vec::new());
-        self.election.look(self.now(), last, self.current.into(), &mut votes);
+        self.election.start(self.now(), last, self.current.into(), &mut votes);
         self.vote(votes, None, out);
     }
 
@@ -374,7 +374,7 @@ impl Zab {
             self.in_role = 0;
             self.role = Role::Looking(Some(member(elected.vote.leader)));
             // A learner waits for the next tick, because the leader may hear of its election a little later.
-            if elected.vote.leader == server(self.place.me) {
+            if elected.vote.leader == server(self.config.me) {
                 self.begin(out);
             }
         }
@@ -388,7 +388,7 @@ impl Zab {
         }
         let last = self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let epochs = MemberEpochs { accepted: self.accepted, current: self.current, last };
-        if leader == self.place.me {
+        if leader == self.config.me {
             let (mut history, mut actions) = (CommittedLog::new(), Vec::new());
             self.log.iter().for_each(|(zxid, write)| history.push(*zxid, &encode(*write)));
             let leadership = Leadership::new(server(leader), self.ensemble.clone(), epochs, history, &mut actions);
@@ -396,9 +396,9 @@ impl Zab {
             self.lead(actions, out);
         } else {
             self.opened += 1;
-            let id = u64::from(self.place.me.0) << 56 | u64::from(self.place.life) << 24 | u64::from(self.opened);
+            let id = u64::from(self.config.me.0) << 56 | u64::from(self.config.life) << 24 | u64::from(self.opened);
             let mut actions = Vec::new();
-            let learner = Learner::new(server(self.place.me), false, epochs, &mut actions);
+            let learner = Learner::new(server(self.config.me), false, epochs, &mut actions);
             self.role = Role::Following(Box::new(learner), Link::new(leader, id));
             self.follow(actions, None, out);
         }
@@ -441,12 +441,12 @@ impl Zab {
             match &mut self.role {
                 Role::Leading(leadership, _) => {
                     let mut actions = Vec::new();
-                    leadership.hear(link, packet, &mut actions);
+                    leadership.on_message(link, packet, &mut actions);
                     self.lead(actions, out);
                 }
                 Role::Following(learner, _) => {
                     let mut actions = Vec::new();
-                    learner.hear(packet, &mut actions);
+                    learner.on_message(packet, &mut actions);
                     self.follow(actions, snapshot, out);
                 }
                 Role::Looking(_) => return,
@@ -475,7 +475,7 @@ impl Zab {
                     self.commit(self.log.len(), out);
                 }
                 LeaderAction::Commit(upto) => self.commit(self.upto(upto), out),
-                LeaderAction::GiveUp(_) => return self.look(out),
+                LeaderAction::GiveUp(_) => return self.start_election(out),
                 LeaderAction::Drop(link, _) => {
                     if let Role::Leading(_, links) = &mut self.role
                         && let Some(link) = links.remove(&link)
@@ -515,7 +515,7 @@ impl Zab {
                     self.election.established(epoch.into());
                     self.commit(self.upto(upto), out);
                 }
-                LearnerAction::Leave(_) => return self.look(out),
+                LearnerAction::Leave(_) => return self.start_election(out),
                 LearnerAction::Verify(..) => unreachable!("these leaders have no tree, and send no digest"),
                 LearnerAction::CatchUp(_) | LearnerAction::Pass(_) => {}
             }

@@ -86,21 +86,21 @@ impl History {
         self.broadcast.insert(zxid, bytes);
     }
 
-    /// A member delivers a transaction. `place` is the number of transactions that it has delivered before.
+    /// A member delivers a transaction. `index` is the number of transactions that it has delivered before.
     /// `on_quorum` tells whether the transaction is durable on a quorum now.
-    pub(super) fn delivers(&mut self, place: usize, entry: Entry, on_quorum: impl FnOnce() -> bool) {
+    pub(super) fn delivers(&mut self, index: usize, entry: Entry, on_quorum: impl FnOnce() -> bool) {
         let (zxid, bytes) = entry;
-        match self.committed.get(place) {
+        match self.committed.get(index) {
             Some(known) => assert!(*known == entry, "total order: {zxid} is delivered in the place of {}", known.0),
             None => {
-                assert!(place == self.committed.len(), "agreement: {zxid} is delivered after a gap");
+                assert!(index == self.committed.len(), "agreement: {zxid} is delivered after a gap");
                 let last = self.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
                 assert!(zxid.epoch() >= last.epoch(), "global primary order: {zxid} is delivered after {last}");
                 let follows = zxid.epoch() > last.epoch() && zxid.counter() == 1 || Some(zxid) == last.next();
                 assert!(follows, "local primary order: {zxid} is delivered after {last}");
                 let is_known = self.broadcast.get(&zxid) == Some(&bytes);
                 assert!(is_known, "integrity: {zxid} is delivered, but no leader broadcast these bytes");
-                let later = self.epochs.range(zxid.epoch() + 1..).find(|(_, begun_with)| **begun_with <= place);
+                let later = self.epochs.range(zxid.epoch() + 1..).find(|(_, begun_with)| **begun_with <= index);
                 assert!(
                     later.is_none(),
                     "primary integrity: {zxid} is committed, but the leader of epoch {} began without it",
@@ -122,8 +122,8 @@ impl History {
             end_of(&own[..=same]),
             self.committed[same].0
         );
-        for (place, entry) in own.iter().enumerate().skip(same) {
-            self.delivers(place, *entry, || on_quorum(entry.0));
+        for (index, entry) in own.iter().enumerate().skip(same) {
+            self.delivers(index, *entry, || on_quorum(entry.0));
         }
     }
 

@@ -28,7 +28,7 @@ pub fn current_step() -> u64 {
 }
 
 /// Adds a line about the member `who`, or about the whole ensemble.
-pub(super) fn tell(step: u64, now: Duration, who: Option<usize>, what: impl FnOnce() -> String) {
+pub(super) fn record(step: u64, now: Duration, who: Option<usize>, what: impl FnOnce() -> String) {
     LINES.with_borrow_mut(|lines| {
         if let Some(lines) = lines {
             let who = who.map_or(String::new(), |member| format!("server {}", member + 1));

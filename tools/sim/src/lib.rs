@@ -69,7 +69,7 @@ pub fn in_parallel(numbers: Range<u64>, threads: usize, run: impl Fn(u64) -> Cou
 /// violated guarantee is a panic.
 pub fn simulate(plan: Plan, scratch: &Path, writes: bool) -> Counts {
     journal::begin(writes);
-    journal::tell(0, Duration::ZERO, None, || format!("{:?}, {:?}", plan.size, plan.settings));
+    journal::record(0, Duration::ZERO, None, || format!("{:?}, {:?}", plan.size, plan.settings));
     with_world(plan, scratch, World::run)
 }
 

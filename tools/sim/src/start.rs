@@ -24,9 +24,9 @@ use std::path::{Path, PathBuf};
 pub(super) const FINE: &str = "the directory of the run can be changed";
 
 /// A fault of a start while it lasts.
-pub(super) struct Trouble {
+pub(super) struct ActiveStartFault {
     kind: StartFault,
-    /// Directories that are out of sight, each with its real place.
+    /// Directories that are out of sight, each with its real path.
     hidden: Vec<(PathBuf, PathBuf)>,
     before: Option<Contents>,
 }
@@ -34,46 +34,46 @@ pub(super) struct Trouble {
 /// All files below a directory.
 type Contents = BTreeMap<PathBuf, Vec<u8>>;
 
-impl Trouble {
-    /// Begins a fault. `other`: the places of another member. Returns `None` if the fault says nothing about this member: a new
+impl ActiveStartFault {
+    /// Begins a fault. `other`: the data layout of another member. Returns `None` if the fault says nothing about this member: a new
     /// one has nothing that could be missing.
     pub(super) fn begin(
         kind: StartFault,
         sim_disk: &SimulatedDisk,
-        places: &mut DataLayout,
+        layout: &mut DataLayout,
         other: &DataLayout,
-    ) -> Option<Trouble> {
-        let mut trouble = Trouble { kind, hidden: Vec::new(), before: None };
-        let is_in_use = |places: &DataLayout| {
-            matches!(Identity::read(&places.data_dir), Ok(Some(_)))
-                && matches!(Epochs::are_in(&places.data_dir), Ok(true))
-                && matches!(Epochs::say_lost(&places.data_dir, &places.log_home), Ok(false))
-                && has_segments(places)
+    ) -> Option<ActiveStartFault> {
+        let mut active_fault = ActiveStartFault { kind, hidden: Vec::new(), before: None };
+        let is_in_use = |layout: &DataLayout| {
+            matches!(Identity::read(&layout.data_dir), Ok(Some(_)))
+                && matches!(Epochs::are_in(&layout.data_dir), Ok(true))
+                && matches!(Epochs::say_lost(&layout.data_dir, &layout.log_home), Ok(false))
+                && has_segments(layout)
         };
-        let is_split = places.data_dir != places.log_home;
+        let is_split = layout.data_dir != layout.log_home;
         match kind {
             StartFault::PowerLoss(calls) => sim_disk.cut_power_after(Some(calls)),
             StartFault::Refused(calls, refusal) => sim_disk.set_fault(Some((calls, error_kind(refusal)))),
             StartFault::ReadOnly => sim_disk.set_read_only(true),
-            _ if !is_in_use(places) => return None,
+            _ if !is_in_use(layout) => return None,
             StartFault::NoLogDisk | StartFault::NoDataDisk | StartFault::OthersLogDisk if !is_split => return None,
             StartFault::OthersLogDisk | StartFault::OthersDisks if !is_in_use(other) => return None,
-            StartFault::NoLogDisk => trouble.hide(&places.log_home, None),
-            StartFault::NoDataDisk => trouble.hide(&places.data_dir, None),
-            StartFault::OthersLogDisk => trouble.hide(&places.log_home, Some(&other.log_home)),
+            StartFault::NoLogDisk => active_fault.hide(&layout.log_home, None),
+            StartFault::NoDataDisk => active_fault.hide(&layout.data_dir, None),
+            StartFault::OthersLogDisk => active_fault.hide(&layout.log_home, Some(&other.log_home)),
             StartFault::OthersDisks => {
-                trouble.hide(&places.data_dir, Some(&other.data_dir));
+                active_fault.hide(&layout.data_dir, Some(&other.data_dir));
                 if is_split {
-                    trouble.hide(&places.log_home, Some(&other.log_home));
+                    active_fault.hide(&layout.log_home, Some(&other.log_home));
                 }
             }
             StartFault::NewLogDisk => {
-                places.log_home = elsewhere(places);
-                fs::create_dir_all(&places.log_home).expect(FINE);
+                layout.log_home = elsewhere(layout);
+                fs::create_dir_all(&layout.log_home).expect(FINE);
             }
         }
-        trouble.before = (!trouble.is_of_the_disk()).then(|| contents(root(places)));
-        Some(trouble)
+        active_fault.before = (!active_fault.is_of_the_disk()).then(|| contents(root(layout)));
+        Some(active_fault)
     }
 
     /// True if the disk itself fails. Then a start may also succeed: not every call matters.
@@ -95,7 +95,7 @@ impl Trouble {
     pub(super) fn end(
         self,
         sim_disk: &SimulatedDisk,
-        places: &mut DataLayout,
+        layout: &mut DataLayout,
         outcome: Result<(), &StorageError>,
     ) -> Option<String> {
         let has_power = sim_disk.has_power();
@@ -106,7 +106,7 @@ impl Trouble {
             let Err(refused @ StorageError::Refused { .. }) = outcome else {
                 panic!("R5: a start with {} ends with {outcome:?}", self.kind);
             };
-            assert!(*before == contents(root(places)), "a refused start has changed something: {refused}");
+            assert!(*before == contents(root(layout)), "a refused start has changed something: {refused}");
         }
         for (aside, dir) in &self.hidden {
             fs::remove_dir_all(dir).expect(FINE);
@@ -114,9 +114,9 @@ impl Trouble {
         }
         if self.kind == StartFault::NewLogDisk {
             // As the message says: mv OLD NEW.
-            let old = elsewhere(places);
-            fs::rename(old.join(LOG_DIR), places.log_dir()).expect(FINE);
-            if old != places.data_dir {
+            let old = elsewhere(layout);
+            fs::rename(old.join(LOG_DIR), layout.log_dir()).expect(FINE);
+            if old != layout.data_dir {
                 fs::remove_dir_all(old).expect(FINE);
             }
         }
@@ -132,8 +132,8 @@ impl Trouble {
 }
 
 /// True if a member has a log.
-fn has_segments(places: &DataLayout) -> bool {
-    let log_dir = places.log_dir();
+fn has_segments(layout: &DataLayout) -> bool {
+    let log_dir = layout.log_dir();
     log_dir.is_dir() && !segment::list(&log_dir).expect(FINE).is_empty()
 }
 
@@ -147,13 +147,13 @@ fn error_kind(refusal: Refusal) -> ErrorKind {
 }
 
 /// The directory of everything that a member has.
-fn root(places: &DataLayout) -> &Path {
-    places.data_dir.parent().expect("each member has a directory of its own")
+fn root(layout: &DataLayout) -> &Path {
+    layout.data_dir.parent().expect("each member has a directory of its own")
 }
 
 /// The other place that its log can have: on the disk of the data, or on one of its own.
-fn elsewhere(places: &DataLayout) -> PathBuf {
-    if places.log_home == places.data_dir { root(places).join("log") } else { places.data_dir.clone() }
+fn elsewhere(layout: &DataLayout) -> PathBuf {
+    if layout.log_home == layout.data_dir { root(layout).join("log") } else { layout.data_dir.clone() }
 }
 
 fn contents(dir: &Path) -> Contents {

@@ -9,14 +9,14 @@ use corral_server::machine::{PeerPort, VoteConns, VoteOptions};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// [`VoteOptions::patience`]: five seconds at a `tickTime` of two, as in production.
-pub(super) const PATIENCE: Duration = Duration::from_millis(125);
+/// [`VoteOptions::connect_timeout`]: five seconds at a `tickTime` of two, as in production.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(125);
 /// [`VoteOptions::retry`], in the same proportion.
 const RETRY: Duration = Duration::from_micros(12_500);
 
 /// What `core-0` orders.
 pub(super) enum VoteCommand {
-    Say(ServerId, Notification<'static>),
+    Send(ServerId, Notification<'static>),
     Dial(ServerId),
 }
 
@@ -36,7 +36,13 @@ impl VoteThread {
     pub(super) fn new(me: ServerId) -> VoteThread {
         let (address, config_text) = (format!("host-{me}:3888"), "version=0".to_owned());
         VoteThread {
-            conns: VoteConns::new(VoteOptions { me, address, config_text, retry: RETRY, patience: PATIENCE }),
+            conns: VoteConns::new(VoteOptions {
+                me,
+                address,
+                config_text,
+                retry: RETRY,
+                connect_timeout: CONNECT_TIMEOUT,
+            }),
             commands: VecDeque::new(),
             called: Vec::new(),
             events: Vec::new(),

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "base-";
 /// The file that says where the copy has ended in the server's log.
-const PLACE: &str = "place-in-log";
+const POSITION_FILE: &str = "place-in-log";
 
 /// A snapshot and the log after it.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ impl Base {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn place(backup: &Path, start: Zxid) -> Result<PathBuf, Failure> {
+    pub fn next_dir(backup: &Path, start: Zxid) -> Result<PathBuf, Failure> {
         let newest = Base::list(backup)?.first().map_or(0, |base| {
             let name = base.dir.file_name().unwrap_or_default().to_string_lossy();
             number(&name[PREFIX.len()..])
@@ -87,14 +87,14 @@ impl Base {
 
     /// Where the last copied batch is in the server's log. A copy can go on from there without reading all before it. `None`
     /// if that is not known.
-    pub fn place_in_log(&self) -> Option<Position> {
-        parse_place(&fs::read_to_string(self.dir.join(PLACE)).ok()?)
+    pub fn log_position(&self) -> Option<Position> {
+        parse_position(&fs::read_to_string(self.dir.join(POSITION_FILE)).ok()?)
     }
 
     /// Notes where the last copied batch is in the server's log. The note is a help: if it is lost or wrong, more is read.
-    pub fn note_place_in_log(&self, place: Position) {
-        if self.place_in_log() != Some(place) {
-            let _ = fs::write(self.dir.join(PLACE), format!("{} {}\n", place.segment, place.offset));
+    pub fn save_log_position(&self, position: Position) {
+        if self.log_position() != Some(position) {
+            let _ = fs::write(self.dir.join(POSITION_FILE), format!("{} {}\n", position.segment, position.offset));
         }
     }
 
@@ -114,7 +114,7 @@ fn number(name: &str) -> u64 {
 }
 
 /// Parses the place of a batch: the number of its segment, and its offset there.
-fn parse_place(text: &str) -> Option<Position> {
+fn parse_position(text: &str) -> Option<Position> {
     let (segment, offset) = text.strip_suffix('\n')?.split_once(' ')?;
     Some(Position { segment: segment.parse().ok()?, offset: offset.parse().ok()? })
 }

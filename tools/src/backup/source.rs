@@ -131,11 +131,13 @@ impl Source {
             }
             let dir = NewDir::create(&unfinished)?;
             if let Some((start, last, lacks)) = self.copy_into(&Base { dir: unfinished.clone() }, notes)? {
-                let place = Base::place(to, start)?;
-                RealFiles.rename(&unfinished, &place).map_err(StorageError::io("rename the backup to", &place))?;
+                let base_dir = Base::next_dir(to, start)?;
+                RealFiles
+                    .rename(&unfinished, &base_dir)
+                    .map_err(StorageError::io("rename the backup to", &base_dir))?;
                 sync_dir(&RealFiles, to)?;
                 dir.keep();
-                return Ok(Copied { dir: place, last, lacks });
+                return Ok(Copied { dir: base_dir, last, lacks });
             }
         }
         let log = self.files.log.display();
@@ -197,8 +199,8 @@ impl Source {
             Err(error) if is_gone(&error) => return Ok(End::Gone),
             opened => opened?,
         };
-        if let Some(place) = base.place_in_log() {
-            reader.skip_to(place, from)?;
+        if let Some(position) = base.log_position() {
+            reader.skip_to(position, from)?;
         }
         let (mut done, mut pause) = (Ok(()), Duration::from_millis(1));
         let mut is_awaited = false;
@@ -236,7 +238,7 @@ impl Source {
                 self.files.log.display()
             )));
         }
-        reader.batch_position().into_iter().for_each(|place| base.note_place_in_log(place));
+        reader.batch_position().into_iter().for_each(|position| base.save_log_position(position));
         let missing = self.files.missing(from, reader.last())?;
         Ok(missing.map_or(End::Complete, |why| {
             End::Lacks(format!("{why}; if the server has a separate dataLogDir, specify it with --log-dir"))

@@ -39,7 +39,7 @@ impl Admin {
     ///
     /// # Errors
     /// A phrase that follows the name of the member.
-    pub(super) fn shed(&self, percentage: u64, patience: Duration) -> Result<u64, String> {
+    pub(super) fn shed(&self, percentage: u64, timeout: Duration) -> Result<u64, String> {
         let body = format!("{{\"percentage\": {percentage}}}");
         // Responses to HTTP/1.0 are not chunked, and end with the connection.
         let request = format!(
@@ -49,8 +49,8 @@ impl Admin {
             body.len()
         );
         let response = match &self.way {
-            Way::Direct(addresses) => over_tcp(addresses, &request, patience),
-            Way::Command(command) => over_command(command, &request, patience),
+            Way::Direct(addresses) => over_tcp(addresses, &request, timeout),
+            Way::Command(command) => over_command(command, &request, timeout),
         };
         let unreachable = |error| format!("has an admin server that does not answer: {error}");
         closed(&response.map_err(unreachable)?)
@@ -68,11 +68,11 @@ fn closed(response: &str) -> Result<u64, String> {
     }
 }
 
-fn over_tcp(addresses: &[SocketAddr], request: &str, patience: Duration) -> Result<String, String> {
+fn over_tcp(addresses: &[SocketAddr], request: &str, timeout: Duration) -> Result<String, String> {
     let mut last = "it has no address".to_owned();
     for address in addresses {
         let exchanged = TcpStream::connect_timeout(address, CONNECT).and_then(|mut stream| {
-            stream.set_read_timeout(Some(patience))?;
+            stream.set_read_timeout(Some(timeout))?;
             stream.write_all(request.as_bytes())?;
             read(stream)
         });
@@ -84,14 +84,14 @@ fn over_tcp(addresses: &[SocketAddr], request: &str, patience: Duration) -> Resu
     Err(last)
 }
 
-fn over_command(command: &str, request: &str, patience: Duration) -> Result<String, String> {
+fn over_command(command: &str, request: &str, timeout: Duration) -> Result<String, String> {
     let exchange = || {
         let mut child =
             Command::new("sh").arg("-c").arg(command).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let mut input = child.stdin.take().expect("it is a pipe");
         let output = child.stdout.take().expect("it is a pipe");
         // The input stays open until the response is complete: its end would say that nobody waits any more.
-        let response = input.write_all(request.as_bytes()).and_then(|()| read(Patient { output, patience }));
+        let response = input.write_all(request.as_bytes()).and_then(|()| read(TimeoutReader { output, timeout }));
         drop(input);
         if response.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
             child.kill()?;
@@ -108,16 +108,16 @@ fn over_command(command: &str, request: &str, patience: Duration) -> Result<Stri
 }
 
 /// The output of a command that may wait for ever, for example for a password.
-struct Patient {
+struct TimeoutReader {
     output: ChildStdout,
-    patience: Duration,
+    timeout: Duration,
 }
 
-impl Read for Patient {
+impl Read for TimeoutReader {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
-        let timeout = Timespec::try_from(self.patience).unwrap_or_default();
+        let timeout = Timespec::try_from(self.timeout).unwrap_or_default();
         match poll(&mut [PollFd::new(&self.output, PollFlags::IN)], Some(&timeout))? {
-            0 => Err(std::io::Error::new(ErrorKind::TimedOut, format!("timed out after {:?}", self.patience))),
+            0 => Err(std::io::Error::new(ErrorKind::TimedOut, format!("timed out after {:?}", self.timeout))),
             _ => self.output.read(out),
         }
     }

@@ -20,7 +20,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 #[derive(Debug, Args)]
-pub(super) struct Place {
+pub(super) struct Location {
     /// The directory of the ensemble
     #[arg(long, value_name = "DIR", default_value = "corral-ensemble")]
     pub(super) dir: PathBuf,
@@ -34,14 +34,14 @@ pub(super) const STEP: Duration = Duration::from_millis(20);
 
 /// One member, as its files describe it.
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct LocalMember {
     pub(super) id: u8,
     dir: PathBuf,
     pub(super) client: SocketAddr,
     admin: Option<SocketAddr>,
 }
 
-impl Member {
+impl LocalMember {
     fn config(&self) -> PathBuf {
         self.dir.join("zoo.cfg")
     }
@@ -118,7 +118,7 @@ impl Member {
 }
 
 /// The members in `dir`, numbered from 1 without gaps.
-pub(super) fn members(dir: &Path) -> Result<Vec<Member>, Failure> {
+pub(super) fn members(dir: &Path) -> Result<Vec<LocalMember>, Failure> {
     let missing = || {
         Failure::Usage(format!(
             "{}: there is no ensemble here; create one with `corral-tool ensemble start`",
@@ -137,12 +137,17 @@ pub(super) fn members(dir: &Path) -> Result<Vec<Member>, Failure> {
                 dir.display()
             )));
         };
-        members.push(Member { id, dir: dir.join(id.to_string()), client, admin: port("admin.serverPort=").map(at) });
+        members.push(LocalMember {
+            id,
+            dir: dir.join(id.to_string()),
+            client,
+            admin: port("admin.serverPort=").map(at),
+        });
     }
     if members.is_empty() { Err(missing()) } else { Ok(members) }
 }
 
-pub(super) fn chosen(all: Vec<Member>, ids: &[u8]) -> Result<Vec<Member>, Failure> {
+pub(super) fn chosen(all: Vec<LocalMember>, ids: &[u8]) -> Result<Vec<LocalMember>, Failure> {
     if let Some(unknown) = ids.iter().find(|id| !all.iter().any(|member| member.id == **id)) {
         return Err(Failure::Usage(format!(
             "there is no member {unknown}; the ensemble has members 1 to {}",
@@ -166,14 +171,14 @@ pub(super) fn server_program(given: Option<&Path>) -> Result<PathBuf, Failure> {
 /// A member that is restarted with `server`.
 pub(super) struct Local {
     name: String,
-    member: Member,
+    member: LocalMember,
     identity: String,
     server: PathBuf,
     is_stopping: bool,
 }
 
 impl Local {
-    pub(super) fn new(member: Member, server: PathBuf, identity: String) -> Local {
+    pub(super) fn new(member: LocalMember, server: PathBuf, identity: String) -> Local {
         Local { name: member.id.to_string(), member, identity, server, is_stopping: false }
     }
 }
@@ -203,8 +208,8 @@ impl Target for Local {
         let check = Command::new(&self.server).arg("--config").arg(self.member.config()).arg("--check-config").output();
         let check = check.map_err(|error| format!("cannot be started by {}: {error}", self.server.display()))?;
         if !check.status.success() {
-            let said = String::from_utf8_lossy(&check.stdout);
-            let why = said.lines().find_map(|line| line.strip_prefix("error: "));
+            let stdout = String::from_utf8_lossy(&check.stdout);
+            let why = stdout.lines().find_map(|line| line.strip_prefix("error: "));
             let why = why.map_or_else(|| check.status.to_string(), str::to_owned);
             return Err(format!("would not start again: {} rejects its configuration: {why}", self.server.display()));
         }

@@ -21,8 +21,8 @@ use crate::time::parse_duration;
 use clap::{Args, Subcommand};
 use corral_net::ClientSecurity;
 use corral_server::process::client_options::ClientOptions;
-use local::{Local, Member, Place, STEP, chosen, members, server_program};
-use remote::{AdminPlace, Host, Remote};
+use local::{Local, LocalMember, Location, STEP, chosen, members, server_program};
+use remote::{AdminEndpoint, Host, Remote};
 use roll::Target;
 use rustix::process::Signal;
 use std::io::Write;
@@ -52,13 +52,13 @@ enum Action {
     /// sessions
     Spread(Spread),
     /// Show the address, process id, role and newest zxid of each member
-    Status(Place),
+    Status(Location),
 }
 
 #[derive(Debug, Args)]
 struct Start {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Start only these members
     #[arg(value_name = "MEMBER")]
     members: Vec<u8>,
@@ -80,7 +80,7 @@ struct Start {
 #[derive(Debug, Args)]
 struct Which {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Only these members [default: all]
     #[arg(value_name = "MEMBER")]
     members: Vec<u8>,
@@ -89,7 +89,7 @@ struct Which {
 #[derive(Debug, Args)]
 struct Roll {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Only these members, given by id or by their address in --hosts [default: all]
     #[arg(value_name = "MEMBER")]
     members: Vec<String>,
@@ -120,7 +120,7 @@ struct Roll {
 #[derive(Debug, Args)]
 struct Spread {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// The client addresses of all members, if they are not on this machine
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', conflicts_with = "dir")]
     hosts: Vec<Host>,
@@ -146,10 +146,10 @@ struct AdminOptions {
 }
 
 impl AdminOptions {
-    fn place(&self) -> AdminPlace {
+    fn endpoint(&self) -> AdminEndpoint {
         // Everybody has an address, and the admin server wants to be told an identity.
         let identity = self.auth.as_ref().map_or("ip".to_owned(), |auth| format!("digest {auth}"));
-        AdminPlace { port: self.admin_port, via: self.admin_via.clone(), identity }
+        AdminEndpoint { port: self.admin_port, via: self.admin_via.clone(), identity }
     }
 
     /// What to do if an admin server of these members cannot be reached.
@@ -172,7 +172,7 @@ impl AdminOptions {
 }
 
 /// How long to wait for members to serve, or to stop.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `ensemble`.
 ///
@@ -185,13 +185,13 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         Action::Kill(which) => signal_members(which, Signal::KILL, out),
         Action::Roll(options) => roll(options, out),
         Action::Spread(options) => spread(options, out),
-        Action::Status(place) => status(&members(&place.dir)?, out),
+        Action::Status(location) => status(&members(&location.dir)?, out),
     }
 }
 
 /// Writes the configurations of a new ensemble.
 fn make(start: &Start) -> Result<(), Failure> {
-    let dir = &start.place.dir;
+    let dir = &start.location.dir;
     let failed =
         |error: std::io::Error| Failure::Failed(format!("{}: cannot create an ensemble: {error}", dir.display()));
     std::fs::create_dir_all(dir).map_err(failed)?;
@@ -221,7 +221,7 @@ fn make(start: &Start) -> Result<(), Failure> {
 }
 
 /// Refuses options for a new ensemble that the existing one does not have.
-fn refuse_other(start: &Start, members: &[Member]) -> Result<(), Failure> {
+fn refuse_other(start: &Start, members: &[LocalMember]) -> Result<(), Failure> {
     let port = members[0].client.port();
     let other = [
         start.port.is_some_and(|wanted| wanted != port).then_some("--port"),
@@ -229,7 +229,7 @@ fn refuse_other(start: &Start, members: &[Member]) -> Result<(), Failure> {
         start.options.iter().any(|line| !members[0].has_line(line)).then_some("--option"),
     ];
     let Some(option) = other.into_iter().flatten().next() else { return Ok(()) };
-    let (dir, count) = (start.place.dir.display(), members.len());
+    let (dir, count) = (start.location.dir.display(), members.len());
     Err(Failure::Usage(format!(
         "{option} applies only to a new ensemble, but {dir} already has one, with {count} members starting at port \
          {port}; choose another directory with --dir, or edit the members' zoo.cfg files"
@@ -240,17 +240,18 @@ fn start(start: &Start, out: &mut dyn Write) -> Result<(), Failure> {
     if let Some(option) = start.options.iter().find(|option| !option.contains('=')) {
         return Err(Failure::Usage(format!("option {option:?} must have the form KEY=VALUE")));
     }
-    if !start.place.dir.join("1/zoo.cfg").exists() {
+    if !start.location.dir.join("1/zoo.cfg").exists() {
         make(start)?;
     }
     let server = server_program(start.server.as_deref())?;
-    let all = members(&start.place.dir)?;
+    let all = members(&start.location.dir)?;
     refuse_other(start, &all)?;
-    for member in chosen(members(&start.place.dir)?, &start.members)?.iter().filter(|member| member.pid().is_none()) {
+    for member in chosen(members(&start.location.dir)?, &start.members)?.iter().filter(|member| member.pid().is_none())
+    {
         member.launch(&server)?;
     }
     let running = || all.iter().filter(|member| member.pid().is_some());
-    let late = Instant::now() + PATIENCE;
+    let late = Instant::now() + TIMEOUT;
     // Without a majority of running members, none of them ever serves.
     while running().count() > all.len() / 2 && running().any(|member| member.mode().is_none()) && Instant::now() < late
     {
@@ -267,12 +268,12 @@ fn start(start: &Start, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 fn signal_members(which: &Which, signal: Signal, out: &mut dyn Write) -> Result<(), Failure> {
-    let all = members(&which.place.dir)?;
-    let doomed = chosen(members(&which.place.dir)?, &which.members)?;
+    let all = members(&which.location.dir)?;
+    let doomed = chosen(members(&which.location.dir)?, &which.members)?;
     for member in &doomed {
         member.signal(signal)?;
     }
-    let late = Instant::now() + PATIENCE;
+    let late = Instant::now() + TIMEOUT;
     while let Some(member) = doomed.iter().find(|member| member.pid().is_some()) {
         if Instant::now() > late {
             return Err(Failure::Failed(format!(
@@ -298,9 +299,9 @@ fn remotes(
     hosts: &[Host],
     security: &ClientSecurity,
     command: &str,
-    admin: &AdminPlace,
+    admin: &AdminEndpoint,
 ) -> Result<Vec<Box<dyn Target>>, Failure> {
-    if let Some((_, twice)) = hosts.iter().enumerate().find(|(place, host)| hosts[..*place].contains(host)) {
+    if let Some((_, twice)) = hosts.iter().enumerate().find(|(index, host)| hosts[..*index].contains(host)) {
         return Err(Failure::Usage(format!("--hosts lists {} twice", twice.name)));
     }
     Ok(hosts
@@ -310,23 +311,23 @@ fn remotes(
 }
 
 /// The members on this machine. `server` restarts them.
-fn locals(place: &Place, server: &Path, admin: &AdminPlace) -> Result<Vec<Box<dyn Target>>, Failure> {
+fn locals(location: &Location, server: &Path, admin: &AdminEndpoint) -> Result<Vec<Box<dyn Target>>, Failure> {
     let local = |member| Box::new(Local::new(member, server.to_owned(), admin.identity.clone())) as Box<dyn Target>;
-    Ok(members(&place.dir)?.into_iter().map(local).collect())
+    Ok(members(&location.dir)?.into_iter().map(local).collect())
 }
 
 fn roll(options: &Roll, out: &mut dyn Write) -> Result<(), Failure> {
-    let (admin, security) = (options.admin.place(), security(&options.hosts, &options.client)?);
+    let (admin, security) = (options.admin.endpoint(), security(&options.hosts, &options.client)?);
     let mut all = match &options.restart {
         Some(command) => remotes(&options.hosts, &security, command, &admin)?,
-        None => locals(&options.place, &server_program(options.server.as_deref())?, &admin)?,
+        None => locals(&options.location, &server_program(options.server.as_deref())?, &admin)?,
     };
     let names: Vec<&str> = all.iter().map(|member| member.name()).collect();
     if let Some(unknown) = options.members.iter().find(|name| !names.contains(&name.as_str())) {
         return Err(Failure::Usage(format!("there is no member {unknown}; the ensemble has {}", names.join(", "))));
     }
     let is_chosen =
-        |place: &usize| options.members.is_empty() || options.members.iter().any(|name| name == names[*place]);
+        |index: &usize| options.members.is_empty() || options.members.iter().any(|name| name == names[*index]);
     let chosen = (0..all.len()).filter(is_chosen).collect();
     match roll::roll(&mut all, chosen, options.timeout, options.dry_run, out)? {
         Some(clients) if !options.no_spread => {
@@ -337,18 +338,18 @@ fn roll(options: &Roll, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 fn spread(options: &Spread, out: &mut dyn Write) -> Result<(), Failure> {
-    let (admin, security) = (options.admin.place(), security(&options.hosts, &options.client)?);
+    let (admin, security) = (options.admin.endpoint(), security(&options.hosts, &options.client)?);
     let all = match &options.hosts[..] {
-        [] => locals(&options.place, Path::new(""), &admin)?,
+        [] => locals(&options.location, Path::new(""), &admin)?,
         hosts => remotes(hosts, &security, "", &admin)?,
     };
-    roll::look(&all).map_err(|roll::Lack { member, what }| {
+    roll::poll_members(&all).map_err(|roll::Lack { member, what }| {
         Failure::Failed(format!("the clients were not rebalanced, because member {} {what}", all[member].name()))
     })?;
     spread::spread(&all, None, &options.admin.todo(&options.hosts, &options.client), out)
 }
 
-fn status(members: &[Member], out: &mut dyn Write) -> Result<(), Failure> {
+fn status(members: &[LocalMember], out: &mut dyn Write) -> Result<(), Failure> {
     writeln!(out, "member  client address    process   mode       zxid")?;
     for member in members {
         let pid = member.pid().map_or("-".to_owned(), |pid| pid.as_raw_nonzero().to_string());
@@ -376,8 +377,8 @@ mod tests {
     #[test]
     fn options_for_a_new_ensemble_are_refused_for_another_one_that_exists() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let place = ["start", "--dir", dir.path().to_str().unwrap()];
-        let parse = |words: &[&str]| Line::parse_from([&place[..], words].concat()).start;
+        let base_args = ["start", "--dir", dir.path().to_str().unwrap()];
+        let parse = |words: &[&str]| Line::parse_from([&base_args[..], words].concat()).start;
         make(&parse(&["--port", "2191", "-o", "tickTime=200"])).unwrap();
         let all = members(dir.path()).unwrap();
         for words in [&[][..], &["--port", "2191"], &["--servers", "3", "-o", "tickTime=200"]] {

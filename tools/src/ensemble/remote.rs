@@ -68,14 +68,14 @@ pub(super) struct Remote {
     security: ClientSecurity,
     /// The command that restarts it.
     command: String,
-    admin: AdminPlace,
+    admin: AdminEndpoint,
     running: Option<Child>,
     old: Option<Witness>,
 }
 
 /// Where the admin server of a member is, and who asks it.
 #[derive(Clone, Debug)]
-pub(super) struct AdminPlace {
+pub(super) struct AdminEndpoint {
     pub(super) port: u16,
     /// A command that connects its standard input and output with it.
     pub(super) via: Option<String>,
@@ -85,7 +85,7 @@ pub(super) struct AdminPlace {
 impl Remote {
     /// `command` restarts the member. `{host}` and `{port}` in commands stand for the member's address. With TLS, that is its
     /// port for TLS.
-    pub(super) fn new(host: Host, security: ClientSecurity, command: &str, admin: AdminPlace) -> Remote {
+    pub(super) fn new(host: Host, security: ClientSecurity, command: &str, admin: AdminEndpoint) -> Remote {
         Remote { command: host.insert_into(command), host, security, admin, running: None, old: None }
     }
 

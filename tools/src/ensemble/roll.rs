@@ -63,7 +63,7 @@ pub(super) struct Lack {
     pub(super) what: String,
 }
 
-/// Restarts those members of an ensemble whose places are in `chosen`, or says in which order it would. `timeout` is the longest
+/// Restarts those members of an ensemble whose indexes are in `chosen`, or says in which order it would. `timeout` is the longest
 /// time for one member. Returns how many clients each member had before. `None` if nothing was to be restarted.
 ///
 /// # Errors
@@ -75,7 +75,7 @@ pub(super) fn roll(
     is_dry: bool,
     out: &mut dyn Write,
 ) -> Result<Option<Vec<u64>>, Failure> {
-    let mut now = look(members).map_err(|Lack { member, what }| {
+    let mut now = poll_members(members).map_err(|Lack { member, what }| {
         Failure::Failed(format!(
             "nothing was restarted, because member {} {what}; fix this first, because a restart could cause a loss \
              of quorum",
@@ -97,17 +97,17 @@ pub(super) fn roll(
             "the leader, member {leader}, does not report which members are synchronized, because `mntr` is not in \
              its 4lw.commands.whitelist; a member is assumed to have rejoined once it serves clients"
         );
-        say(out, &text)?;
+        report(out, &text)?;
     }
     let voters = now.views.iter().filter(|view| view.mode != "observer").count() as u64;
     if now.counts.voters.unwrap_or(voters) < 3 {
-        say(out, "the ensemble has fewer than three voters, so it is unavailable while one of them restarts")?;
+        report(out, "the ensemble has fewer than three voters, so it is unavailable while one of them restarts")?;
     }
     let (began, count) = (Instant::now(), chosen.len());
     while !chosen.is_empty() {
         let member = chosen.remove(0);
         let name = members[member].name().to_owned();
-        say(out, &format!("member {name} ({}): restart", now.views[member].mode))?;
+        report(out, &format!("member {name} ({}): restart", now.views[member].mode))?;
         let began = Instant::now();
         now = restart(members, member, &now.views[member], timeout, out).map_err(|why| {
             let others: Vec<&str> = chosen.iter().map(|member| members[*member].name()).collect();
@@ -117,27 +117,27 @@ pub(super) fn roll(
             };
             Failure::Failed(format!("{why}; {others}"))
         })?;
-        say(out, &format!("member {name} ({}): back after {}", now.views[member].mode, seconds(began.elapsed())))?;
+        report(out, &format!("member {name} ({}): back after {}", now.views[member].mode, seconds(began.elapsed())))?;
         // Another member may lead now.
         chosen.sort_by_key(|member| *member == now.leader);
     }
     let (count, leader) = (counted(count as u64, "member"), members[now.leader].name());
-    say(out, &format!("restarted {count} in {}; member {leader} leads", seconds(began.elapsed())))?;
+    report(out, &format!("restarted {count} in {}; member {leader} leads", seconds(began.elapsed())))?;
     Ok(Some(clients))
 }
 
 /// Asks all members.
-pub(super) fn look(members: &[Box<dyn Target>]) -> Result<Complete, Lack> {
+pub(super) fn poll_members(members: &[Box<dyn Target>]) -> Result<Complete, Lack> {
     let (mut views, mut lacks) = (Vec::new(), Vec::new());
-    for (place, member) in members.iter().enumerate() {
+    for (index, member) in members.iter().enumerate() {
         match member.ask() {
             Ok(view) => views.push(view),
-            Err(what) => lacks.push((place, what)),
+            Err(what) => lacks.push((index, what)),
         }
     }
     // All are named: without its leader no member serves, and the leader may be the last of them.
     if let Some((member, first)) = lacks.first() {
-        let others = lacks[1..].iter().map(|(place, what)| format!(", member {} {what}", members[*place].name()));
+        let others = lacks[1..].iter().map(|(index, what)| format!(", member {} {what}", members[*index].name()));
         return Err(Lack { member: *member, what: first.clone() + &others.collect::<String>() });
     }
     let mut leaders = (0..views.len()).filter(|member| views[*member].mode == "leader");
@@ -189,7 +189,7 @@ fn restart(
         if waited >= reminder {
             reminder = waited + REMINDER;
             // If the output is closed, the next line after the restart fails, too, and ends the roll.
-            let _ = say(out, &format!("member {name}: waiting for {}: {what}", seconds(waited)));
+            let _ = report(out, &format!("member {name}: waiting for {}: {what}", seconds(waited)));
         }
         // Servers log each question, so one that takes long is asked less often.
         let pause = (waited / 10).clamp(Duration::from_millis(20), Duration::from_millis(500));
@@ -204,14 +204,14 @@ fn is_back(members: &[Box<dyn Target>], member: usize, before: &View) -> Result<
     if now.zxid < before.last_txn() {
         return Err(lack(format!("serves, but its zxid is {:#x}, and was {:#x} before", now.zxid, before.zxid)));
     }
-    look(members)
+    poll_members(members)
 }
 
 /// Writes a line with the time, at once.
 ///
 /// # Errors
 /// Also if the reader has closed the output. Other tools are done then, but here members may be left.
-pub(super) fn say(out: &mut dyn Write, text: &str) -> Result<(), Failure> {
+pub(super) fn report(out: &mut dyn Write, text: &str) -> Result<(), Failure> {
     writeln!(out, "{:.0}  {text}", Timestamp::now())
         .and_then(|()| out.flush())
         .map_err(|error| Failure::Failed(format!("the tool has stopped, because it cannot write its output: {error}")))

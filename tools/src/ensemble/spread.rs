@@ -7,7 +7,7 @@
 //!
 //! **Not here**: how a member closes connections ([`super::admin`]).
 
-use super::roll::{Target, look, say};
+use super::roll::{Target, poll_members, report};
 use super::view::View;
 use crate::failure::Failure;
 use std::io::Write;
@@ -63,9 +63,9 @@ pub(super) fn spread(
     if clients(&now) != clients(&first) {
         text += &format!("{} before rebalancing, ", listed(&clients(&first)));
     }
-    say(out, &format!("{text}{} now", listed(&clients(&now))))?;
+    report(out, &format!("{text}{} now", listed(&clients(&now))))?;
     match problem {
-        Some(why) => say(out, &format!("the clients were not rebalanced, because {why}; {todo}")),
+        Some(why) => report(out, &format!("the clients were not rebalanced, because {why}; {todo}")),
         None => Ok(()),
     }
 }
@@ -100,9 +100,9 @@ fn shed(members: &[Box<dyn Target>], now: &[View], shares: &[u64]) -> Result<(),
         let threads: Vec<_> = all
             .map(|((member, view), share)| {
                 let (name, admin) = (member.name(), member.admin());
-                let patience = Duration::from_secs(15 + view.clients / SLOWEST);
+                let timeout = Duration::from_secs(15 + view.clients / SLOWEST);
                 scope.spawn(move || {
-                    let closed = admin.and_then(|admin| admin.shed(*share, patience));
+                    let closed = admin.and_then(|admin| admin.shed(*share, timeout));
                     closed.map(drop).map_err(|what| format!("member {name} {what}"))
                 })
             })
@@ -115,7 +115,7 @@ fn shed(members: &[Box<dyn Target>], now: &[View], shares: &[u64]) -> Result<(),
 fn settle(members: &[Box<dyn Target>], wanted: u64) -> Option<Vec<View>> {
     let (mut most, mut moved) = (0, Instant::now());
     loop {
-        let now = look(members).ok()?.views;
+        let now = poll_members(members).ok()?.views;
         let all: u64 = clients(&now).iter().sum();
         if all > most {
             (most, moved) = (all, Instant::now());

@@ -36,8 +36,8 @@ impl View {
     fn parse(answer: &str) -> Result<View, String> {
         let Some((mode, zxid)) = mode_and_zxid(answer) else {
             return Err(match answer.lines().next() {
-                Some(said) if said.ends_with("is not currently serving requests") => "does not serve".to_owned(),
-                Some(said) => format!("does not serve: {said}"),
+                Some(line) if line.ends_with("is not currently serving requests") => "does not serve".to_owned(),
+                Some(line) => format!("does not serve: {line}"),
                 None => "closes the connection without an answer".to_owned(),
             });
         };

@@ -79,8 +79,8 @@ pub(super) fn import_file(options: &Options) -> Result<(Tree, String), Failure> 
     }
     let named = from.file_name().and_then(|name| snapshot_zxid(name.to_str()?));
     let image = snapshot::read_alone(from, named).map_err(apache::failure)?;
-    let says_last = image.digest.is_some_and(|(zxid, _)| zxid > Zxid::ZERO);
-    if named.is_none() && !says_last && image.tree.last_applied() > Zxid::ZERO {
+    let records_last_zxid = image.digest.is_some_and(|(zxid, _)| zxid > Zxid::ZERO);
+    if named.is_none() && !records_last_zxid && image.tree.last_applied() > Zxid::ZERO {
         return refuse(
             "the snapshot's last zxid cannot be determined from its contents or its name; name it snapshot.N, where \
              N is that zxid in hexadecimal",

@@ -78,7 +78,7 @@ fn import_with_log(
     source: &Directory,
     notes: &mut dyn FnMut(&str),
 ) -> Result<(Tree, String), Failure> {
-    let place = source.path.display();
+    let source_path = source.path.display();
     let (start, image) = match source.snapshots.is_empty() {
         true => (Zxid::ZERO, Image { tree: Tree::new(0), digest: None }),
         false => newest(source, notes, snapshot::read)?,
@@ -95,7 +95,7 @@ fn import_with_log(
     })?;
     if beginning.as_ref().is_some_and(|beginning| beginning.is_missing(&server.tree, &progress)) {
         return Err(Failure::Usage(format!(
-            "{place}: there is no snapshot here, and the log does not begin with the server's first transaction; \
+            "{source_path}: there is no snapshot here, and the log does not begin with the server's first transaction; \
              specify the server's dataDir, and its dataLogDir with --log-dir"
         )));
     }
@@ -104,7 +104,7 @@ fn import_with_log(
             true => String::new(),
             false => format!(", or with --without-log only the newest snapshot, up to {start}"),
         };
-        Failure::Failed(format!("{place}: {why}. Nothing was imported: import the data of another member{other}"))
+        Failure::Failed(format!("{source_path}: {why}. Nothing was imported: import the data of another member{other}"))
     })?;
     let tree = finish(server, source, notes)?;
     let digest = match progress.digest {

@@ -101,8 +101,8 @@ fn chain(
         recycled(segments.iter().filter(|segment| segment.number() >= stop).take(2))?;
         if let Some(why) = claim {
             damage.get_or_insert(format!("{why}; the last transaction before it is {last}"));
-        } else if let Some(place) = trailing {
-            notes(&format!("torn tail: {place}: skipping an incomplete write that was never acknowledged"));
+        } else if let Some(location) = trailing {
+            notes(&format!("torn tail: {location}: skipping an incomplete write that was never acknowledged"));
         }
         break;
     }

@@ -73,20 +73,20 @@ pub struct Survey {
 }
 
 /// The most surveys of a log that seems damaged but looks different each time.
-const LOOKS_MAX: usize = 20;
+const SURVEYS_MAX: usize = 20;
 
 impl Survey {
     /// Surveys the log in `dir`. With `after`, only those parts count that a server needs if its snapshot holds
     /// everything up to that transaction.
     ///
     /// A write of a running server can look like damage for a moment, and it may delete a segment meanwhile. So the
-    /// survey repeats until two in a row find the same damage, at most `LOOKS_MAX` times.
+    /// survey repeats until two in a row find the same damage, at most `SURVEYS_MAX` times.
     ///
     /// # Errors
     /// When a file cannot be read, or transactions between `after` and the log are missing.
     pub fn of(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Survey), Failure> {
         let mut before = None;
-        for _ in 1..LOOKS_MAX {
+        for _ in 1..SURVEYS_MAX {
             match Survey::once(dir, after) {
                 Ok((_, survey)) if !survey.faults.is_empty() && before.as_ref() != Some(&survey.faults) => {
                     before = Some(survey.faults);
@@ -156,11 +156,11 @@ impl Survey {
     ) -> Result<(), Failure> {
         let mut lost_end = None;
         for group in groups {
-            let said = |piece: &Piece| {
+            let claimed_durable = |piece: &Piece| {
                 let of = |position: Position| claims.get(&position.segment).copied().unwrap_or_default();
                 piece.max_durable.max(of(piece.at)).max(of(piece.end.at))
             };
-            let durable = group.iter().map(said).max().unwrap_or_default();
+            let durable = group.iter().map(claimed_durable).max().unwrap_or_default();
             let ((end, after), first) = (self.end(), &group[0]);
             if first.late {
                 self.leftovers.extend(group);

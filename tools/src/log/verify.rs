@@ -18,7 +18,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// The most attempts when recovery and survey disagree, or when a segment is gone. Both happen while a server runs.
-const LOOKS_MAX: usize = 100;
+const ATTEMPTS_MAX: usize = 100;
 
 /// The log to check.
 #[derive(Debug, clap::Args)]
@@ -39,7 +39,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(&options.dir)?;
     let server = server::find(&options.dir, &dir);
     let mut after = options.after;
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..ATTEMPTS_MAX {
         let (segments, survey, surveyed_after) = server::survey(&dir, after, server.as_ref(), out)?;
         after = surveyed_after;
         let from = after.unwrap_or(survey.begin.after);

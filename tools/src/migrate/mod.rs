@@ -19,7 +19,7 @@ use corral_server::config::text;
 use corral_server::process::client_options::ClientOptions;
 use rules::{Finding, Weight};
 use serde_json::json;
-use server::{PATIENCE, ServerView};
+use server::{ServerView, TIMEOUT};
 use std::io::Write;
 use std::path::PathBuf;
 
@@ -64,7 +64,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         match ServerView::ask(name, &security, options.admin_port) {
             Ok((server, endpoint)) => {
                 if members.is_none() && server.mode().is_some() {
-                    let tree = look_at_tree(&endpoint, options);
+                    let tree = inspect_tree(&endpoint, options);
                     let (text, acls) = tree.map_err(|error| Failure::Failed(error.to_string()))?;
                     members = Some(text);
                     found.extend(acls);
@@ -108,8 +108,8 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 /// Reads the list of members, and checks the access control lists.
-fn look_at_tree(server: &Endpoint, options: &Options) -> Result<(String, Vec<Finding>), ClientError> {
-    let mut client = BlockingClient::connect(server, Session::new(PATIENCE), PATIENCE)?;
+fn inspect_tree(server: &Endpoint, options: &Options) -> Result<(String, Vec<Finding>), ClientError> {
+    let mut client = BlockingClient::connect(server, Session::new(TIMEOUT), TIMEOUT)?;
     if let Some(user) = &options.auth {
         client.request(&Request::Auth { scheme: Some("digest"), auth: Some(user.as_bytes()) })?;
     }

@@ -172,10 +172,11 @@ fn local_sessions(settings: &mut Vec<Setting>) -> Option<Finding> {
     if !is_ensemble || !last.value.eq_ignore_ascii_case("true") {
         return None;
     }
-    let place = place(&last.origin, KEY);
+    let location = location(&last.origin, KEY);
     settings.retain(|setting| setting.key != KEY);
-    let what =
-        format!("{place}: while a Corral server leads, writes of local sessions fail: the leader does not know them");
+    let what = format!(
+        "{location}: while a Corral server leads, writes of local sessions fail: the leader does not know them"
+    );
     let action = "set it to false on all members, and perform a rolling restart before replacing the first one";
     Some(Finding::new(Weight::Blocks, what, action))
 }
@@ -196,7 +197,7 @@ fn java_settings(server: &ServerView, file: &[Setting]) -> Vec<Setting> {
 }
 
 /// Where a setting is.
-fn place(origin: &Origin, key: &str) -> String {
+fn location(origin: &Origin, key: &str) -> String {
     match origin {
         Origin::File { line: 0, .. } | Origin::CommandLine => format!("Java property {key}"),
         origin @ (Origin::File { .. } | Origin::Java(_)) => format!("{origin}: {key}"),
@@ -211,15 +212,15 @@ fn problem(error: &ConfigError) -> Finding {
                 Some(value) => format!("disable it: {key}={value}"),
                 None => "disable it by removing the key".to_owned(),
             };
-            Finding::new(Weight::Blocks, format!("{}: {reason}", place(origin, key)), action)
+            Finding::new(Weight::Blocks, format!("{}: {reason}", location(origin, key)), action)
         }
         ConfigError::UnknownKey { origin, key, nearest } => {
             let action = nearest.map_or("remove it".to_owned(), |nearest| format!("remove it, or write {nearest}"));
-            let what = format!("{}: unknown key, which ZooKeeper ignores", place(origin, key));
+            let what = format!("{}: unknown key, which ZooKeeper ignores", location(origin, key));
             Finding::new(Weight::Change, what, action)
         }
         ConfigError::BadValue { origin, key, wrong, allowed } => {
-            Finding::new(Weight::Change, format!("{}: {wrong}", place(origin, key)), format!("allowed: {allowed}"))
+            Finding::new(Weight::Change, format!("{}: {wrong}", location(origin, key)), format!("allowed: {allowed}"))
         }
         error => Finding::new(Weight::Change, error.to_string(), ""),
     }

@@ -11,7 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// The longest wait for a reply.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One server, as it describes itself.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl ServerView {
     ) -> Result<(ServerView, Endpoint), ClientError> {
         let mut last = None;
         for endpoint in endpoints(name, security)? {
-            match four_letter_word(&endpoint, "srvr", PATIENCE) {
+            match four_letter_word(&endpoint, "srvr", TIMEOUT) {
                 Ok(text) => {
                     let port = if security.tls.is_some() { "secureClientPort" } else { "clientPort" };
                     return Ok((ServerView::at(name, &endpoint, port, &text, admin_port), endpoint));
@@ -75,7 +75,7 @@ impl ServerView {
         let mut metrics = fields("monitor");
         if metrics.is_empty() {
             metrics =
-                four_letter_word(endpoint, "mntr", PATIENCE).map_or_else(|_| BTreeMap::new(), |it| pairs(&it, "\t"));
+                four_letter_word(endpoint, "mntr", TIMEOUT).map_or_else(|_| BTreeMap::new(), |it| pairs(&it, "\t"));
         }
         ServerView {
             name: name.to_owned(),
@@ -123,8 +123,8 @@ fn is_of_another(settings: &BTreeMap<String, String>, config: Option<&str>, key:
 
 /// The response to a command of the admin server. `None` if there is no such server or command.
 fn command_of(admin: SocketAddr, command: &str) -> Option<Value> {
-    let mut stream = TcpStream::connect_timeout(&admin, PATIENCE).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    let mut stream = TcpStream::connect_timeout(&admin, TIMEOUT).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     // Responses to HTTP/1.0 are not chunked, and end with the connection.
     stream.write_all(format!("GET /commands/{command} HTTP/1.0\r\nHost: {admin}\r\n\r\n").as_bytes()).ok()?;
     let mut response = Vec::new();

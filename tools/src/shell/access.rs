@@ -97,7 +97,7 @@ fn set_acl(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), E
 /// Splits a list at its commas, except those within the name of a certificate: `x509:CN=bob,O=Example:r`.
 fn entries(text: &str) -> Vec<&str> {
     let (mut entries, mut start) = (Vec::new(), 0);
-    for end in text.match_indices(',').map(|(place, _)| place).chain([text.len()]) {
+    for end in text.match_indices(',').map(|(index, _)| index).chain([text.len()]) {
         let entry = &text[start..end];
         let is_whole = !entry.starts_with("x509:") || entry.matches(':').count() > 1;
         if is_whole || end == text.len() {

@@ -124,8 +124,8 @@ mod tests {
 
     #[test]
     fn an_old_command_names_the_new_one() {
-        let said = |name: &str| Error::UnknownCommand(name.to_owned()).to_string();
-        assert_eq!(said("rmr"), "Command not found: rmr (use deleteall)");
-        assert_eq!(said("rm"), "Command not found: rm (help lists the commands)");
+        let message = |name: &str| Error::UnknownCommand(name.to_owned()).to_string();
+        assert_eq!(message("rmr"), "Command not found: rmr (use deleteall)");
+        assert_eq!(message("rm"), "Command not found: rm (help lists the commands)");
     }
 }

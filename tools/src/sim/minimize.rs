@@ -78,12 +78,12 @@ fn attempt(options: &Options, faults: &[usize]) -> Result<Option<Failed>, Failur
     if output.status.success() {
         return Ok(None);
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let report = said.lines().find_map(|line| {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let report = stderr.lines().find_map(|line| {
         let (step, why) = line.split_once(FAILS)?.1.trim().split_once(": ")?;
         Some(Failed { step: step.parse().ok()?, why: why.to_owned() })
     });
-    report.map(Some).ok_or_else(|| Failure::Failed(format!("a simulation failed without a report: {said}")))
+    report.map(Some).ok_or_else(|| Failure::Failed(format!("a simulation failed without a report: {stderr}")))
 }
 
 fn command(options: &Options, faults: &[usize]) -> Result<Command, Failure> {

@@ -141,7 +141,7 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
         if options.trace {
             journal::take().iter().try_for_each(|line| writeln!(out, "{line}"))?;
         }
-        writeln!(out, "{noun} {}: {}", numbers.start, told(&counts))?;
+        writeln!(out, "{noun} {}: {}", numbers.start, format_counts(&counts))?;
         Coverage::take()
     } else {
         bar.set_length(numbers.end - numbers.start);
@@ -152,7 +152,7 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
             counts
         });
         bar.finish_and_clear();
-        writeln!(out, "{noun}s {} to {}: {}", numbers.start, numbers.end.saturating_sub(1), told(&counts))?;
+        writeln!(out, "{noun}s {} to {}: {}", numbers.start, numbers.end.saturating_sub(1), format_counts(&counts))?;
         let unreached = coverage.unreached();
         match unreached.is_empty() {
             // The cases are not meant to reach every probe.
@@ -168,7 +168,7 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
     Ok(())
 }
 
-fn told(counts: &Counts) -> String {
+fn format_counts(counts: &Counts) -> String {
     let Counts {
         steps,
         commits,
@@ -215,7 +215,8 @@ fn report_panics(options: &Options, bar: ProgressBar) {
         let _one = reporting.lock();
         bar.finish_and_clear();
         let message = panic.payload_as_str().unwrap_or("a panic without a message");
-        let place = panic.location().map_or(String::new(), |place| format!(" ({}:{})", place.file(), place.line()));
+        let location =
+            panic.location().map_or(String::new(), |location| format!(" ({}:{})", location.file(), location.line()));
         let lines = journal::take();
         let from = if options.trace { 0 } else { lines.len().saturating_sub(LAST) };
         lines[from..].iter().for_each(|line| println!("{line}"));
@@ -229,7 +230,7 @@ fn report_panics(options: &Options, bar: ProgressBar) {
             }
             None => ("a run without a crash".to_owned(), None),
         };
-        eprintln!("corral-tool: {run} {FAILS} {}: {message}{place}", journal::current_step());
+        eprintln!("corral-tool: {run} {FAILS} {}: {message}{location}", journal::current_step());
         if let Some(arguments) = arguments {
             eprintln!("corral-tool: reproduce it with: corral-tool sim {arguments}");
         }
@@ -259,17 +260,17 @@ impl Scratch {
         Scratch::new_in(&if shm.is_dir() { shm.to_owned() } else { std::env::temp_dir() })
     }
 
-    fn new_in(place: &Path) -> std::io::Result<Scratch> {
+    fn new_in(parent: &Path) -> std::io::Result<Scratch> {
         const NAME: &str = "corral-simulation-";
         for entry in
-            fs::read_dir(place)?.flatten().filter(|entry| entry.file_name().as_bytes().starts_with(NAME.as_bytes()))
+            fs::read_dir(parent)?.flatten().filter(|entry| entry.file_name().as_bytes().starts_with(NAME.as_bytes()))
         {
             if File::open(entry.path()).is_ok_and(|dir| dir.try_lock().is_ok()) {
                 let _ = fs::remove_dir_all(entry.path());
             }
         }
         for number in 0u64.. {
-            let path = place.join(format!("{NAME}{number}"));
+            let path = parent.join(format!("{NAME}{number}"));
             match fs::create_dir(&path) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
                 made => made?,
@@ -304,14 +305,14 @@ mod tests {
     /// Regression: a simulator in a container deleted the directories of those outside.
     #[test]
     fn only_directories_that_nobody_uses_are_deleted() {
-        let place = tempfile::tempdir().unwrap();
-        let used = Scratch::new_in(place.path()).unwrap();
-        let other = Scratch::new_in(place.path()).unwrap();
+        let parent = tempfile::tempdir().unwrap();
+        let used = Scratch::new_in(parent.path()).unwrap();
+        let other = Scratch::new_in(parent.path()).unwrap();
         assert!(used.path().is_dir() && other.path().is_dir());
         // As after a killed process: the lock is gone, and the directory is not.
-        let left = place.path().join("corral-simulation-left");
+        let left = parent.path().join("corral-simulation-left");
         fs::create_dir(&left).unwrap();
-        let last = Scratch::new_in(place.path()).unwrap();
+        let last = Scratch::new_in(parent.path()).unwrap();
         assert!(!left.exists() && used.path().is_dir() && other.path().is_dir() && last.path().is_dir());
     }
 }

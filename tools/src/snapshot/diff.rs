@@ -43,12 +43,12 @@ pub struct Options {
 /// # Errors
 /// [`Failure::Failed`] (exit code 1) when they differ, [`Failure::Usage`] (2) when they cannot be compared.
 pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let trouble = |failure: Failure| match failure {
+    let map_failure = |failure: Failure| match failure {
         Failure::Failed(why) | Failure::Missing(why) => Failure::Usage(why),
         other => other,
     };
-    let log = options.log.as_deref().map(log_dir).transpose().map_err(trouble)?;
-    let (a, b) = states(options, log.as_deref(), notes).map_err(trouble)?;
+    let log = options.log.as_deref().map(log_dir).transpose().map_err(map_failure)?;
+    let (a, b) = states(options, log.as_deref(), notes).map_err(map_failure)?;
     let (mut only_a, mut only_b, mut changed) = (0_u64, 0_u64, 0_u64);
     let names = a.keys().chain(b.keys().filter(|name| !a.contains_key(*name)));
     let mut names: Vec<&String> = names.collect();

@@ -36,18 +36,18 @@ fn found(path: &Path) -> Result<Vec<PathBuf>, Failure> {
 /// # Errors
 /// When it is anything else.
 pub fn file(path: &Path) -> Result<PathBuf, Failure> {
-    let told = |why: &str| Failure::Usage(format!("{}: {why}", path.display()));
+    let usage_error = |why: &str| Failure::Usage(format!("{}: {why}", path.display()));
     let mut file = File::open(path).map_err(|error| unseen(path, &error))?;
     let mut magic = [0; 8];
     match file.read_exact(&mut magic) {
         Err(error) if error.kind() == ErrorKind::IsADirectory => {
-            Err(told("this is a directory; specify a snapshot in it"))
+            Err(usage_error("this is a directory; specify a snapshot in it"))
         }
         Ok(()) if magic.starts_with(APACHE) => {
-            Err(told("this is an Apache ZooKeeper snapshot; convert it with `corral-tool import`"))
+            Err(usage_error("this is an Apache ZooKeeper snapshot; convert it with `corral-tool import`"))
         }
         Ok(()) if &magic == b"CORRALSN" => Ok(path.to_owned()),
-        _ => Err(told("this is not a Corral snapshot")),
+        _ => Err(usage_error("this is not a Corral snapshot")),
     }
 }
 

@@ -21,7 +21,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// A password for nodes that not everybody may read.
 const USER: &[u8] = b"user:secret";
 
@@ -92,9 +92,9 @@ impl Apache {
             .spawn()
             .unwrap();
         let server = Apache { child, address };
-        let late = Instant::now() + PATIENCE;
+        let late = Instant::now() + TIMEOUT;
         // Apache's server may leave a word unanswered that comes while it starts.
-        let is_up = |said: String| said.contains("Mode: standalone");
+        let is_up = |response: String| response.contains("Mode: standalone");
         while !four_letter_word(address, "srvr", Duration::from_secs(1)).is_ok_and(is_up) {
             assert!(Instant::now() < late, "{}", fs::read_to_string(data.with_extension("log")).unwrap());
             std::thread::sleep(Duration::from_millis(20));
@@ -115,7 +115,7 @@ fn free_address() -> SocketAddr {
 }
 
 fn connect(address: SocketAddr, session: Session) -> BlockingClient {
-    let mut client = BlockingClient::connect(address, session, PATIENCE).unwrap();
+    let mut client = BlockingClient::connect(address, session, TIMEOUT).unwrap();
     client.request(&Request::Auth { scheme: Some("digest"), auth: Some(USER) }).unwrap();
     client
 }
@@ -217,8 +217,8 @@ fn data_moves_to_corral_and_back(jars: &str, compression: &str) {
     assert_eq!(client.session().id, session.id, "the session goes on");
     assert_eq!(dump(&mut client), before);
     client.request(&Request::Create(CreateRequest { path: "/last", flags: 0, ..create })).unwrap();
-    let said = fs::read_to_string(back.with_extension("log")).unwrap();
-    assert!(!said.contains("Digests are not matching"), "{said}");
+    let log_text = fs::read_to_string(back.with_extension("log")).unwrap();
+    assert!(!log_text.contains("Digests are not matching"), "{log_text}");
 }
 
 fn a_downloaded_snapshot_starts_both_servers(jars: &str) {
@@ -241,11 +241,11 @@ fn a_downloaded_snapshot_starts_both_servers(jars: &str) {
 
     tool([&"import", &file, &copy]).expect_success();
     let copied = Embedded::start(&EmbeddedOptions { dir: copy, settings: Vec::new() }).unwrap();
-    assert_eq!(dump(&mut connect(copied.address(), Session::new(PATIENCE))), before);
+    assert_eq!(dump(&mut connect(copied.address(), Session::new(TIMEOUT))), before);
     let server = Apache::start(jars, &apache, &apache, "");
-    assert_eq!(dump(&mut connect(server.address, Session::new(PATIENCE))), before);
-    let said = fs::read_to_string(apache.with_extension("log")).unwrap();
-    assert!(!said.contains("Digests are not matching"), "{said}");
+    assert_eq!(dump(&mut connect(server.address, Session::new(TIMEOUT))), before);
+    let log_text = fs::read_to_string(apache.with_extension("log")).unwrap();
+    assert!(!log_text.contains("Digests are not matching"), "{log_text}");
 }
 
 fn a_check_finds_what_must_change(jars: &str) {
@@ -266,7 +266,7 @@ fn a_check_finds_what_must_change(jars: &str) {
     let own = [Acl { perms: perms::ALL, scheme: Some("key"), id: Some("1") }, everybody];
     let acl = encode_acls(own.into_iter());
     let create = CreateRequest { path: "/bobs", data: None, acl: AclList::from_encoded(&acl).unwrap(), flags: 0 };
-    connect(server.address, Session::new(PATIENCE)).request(&Request::Create(create)).unwrap();
+    connect(server.address, Session::new(TIMEOUT)).request(&Request::Create(create)).unwrap();
     let found = tool([&"migrate", &"--check", &address, &"--admin-port", &port]);
     found.expect_exit(1);
     assert!(

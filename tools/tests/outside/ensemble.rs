@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// The longest time that an election may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The tests of this module.
 pub(crate) fn tests() -> Vec<Test> {
@@ -21,10 +21,10 @@ pub(crate) fn missing_server() -> Option<String> {
     (!is_built).then(|| "needs corral-server to be built".to_owned())
 }
 
-/// The client port of the first of three members. Each test that runs at the same time has its own `place`, from 0 to 5.
-pub(crate) fn first_port(place: u32) -> u16 {
+/// The client port of the first of three members. Each test that runs at the same time has its own `slot`, from 0 to 5.
+pub(crate) fn first_port(slot: u32) -> u16 {
     // Below the range of ephemeral ports, which the system gives to other processes.
-    (10_000 + std::process::id() % 1_000 * 18 + place * 3) as u16
+    (10_000 + std::process::id() % 1_000 * 18 + slot * 3) as u16
 }
 
 /// Kills all members when the test ends, also after a panic.
@@ -68,7 +68,7 @@ fn an_ensemble_elects_a_new_leader_after_a_kill() {
     let table = tool(&["kill", &first], &dir).unwrap();
     assert_eq!(table.matches(" down ").count(), 1, "{table}");
     // If the old leader came back before the others have elected, it might lead again.
-    let late = Instant::now() + PATIENCE;
+    let late = Instant::now() + TIMEOUT;
     while !tool(&["status"], &dir).unwrap().contains(" leader ") {
         assert!(Instant::now() < late, "two of three members elect no leader");
     }

@@ -56,16 +56,16 @@ fn every_option_is_taken() {
         let words: Vec<&str> = words.collect();
         let is_shell = program.ends_with("corral-cli");
         let output = Command::new(program).args(&words).arg(if is_shell { "-help" } else { UNKNOWN }).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         // The first unknown word is the one that a program complains about.
-        is_shell || output.status.success() || !words.last().is_some_and(|last| said.contains(&format!("'{last}'")))
+        is_shell || output.status.success() || !words.last().is_some_and(|last| stderr.contains(&format!("'{last}'")))
     });
 }
 
 fn the_shell_has_every_command() {
     let help = Command::new(built().join("corral-cli")).arg("help").output().unwrap();
-    let said = String::from_utf8(help.stdout).unwrap() + &String::from_utf8(help.stderr).unwrap();
-    let names: BTreeSet<&str> = said.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    let help_text = String::from_utf8(help.stdout).unwrap() + &String::from_utf8(help.stderr).unwrap();
+    let names: BTreeSet<&str> = help_text.lines().filter_map(|line| line.split_whitespace().next()).collect();
     assert_none_is_missing("shell", |name| names.contains(name));
 }
 

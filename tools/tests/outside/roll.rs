@@ -96,8 +96,8 @@ fn await_end(pid: &str) {
 }
 
 /// What the tool said, without the times.
-fn steps(said: &str) -> Vec<&str> {
-    said.lines().map(|line| line.split_once("  ").map_or(line, |(_, text)| text)).collect()
+fn steps(output: &str) -> Vec<&str> {
+    output.lines().map(|line| line.split_once("  ").map_or(line, |(_, text)| text)).collect()
 }
 
 /// Runs `roll` for members that are known only by their addresses.
@@ -137,15 +137,18 @@ fn a_client_writes_on_and_keeps_its_session() {
         acknowledged += 1;
     }
     let roll = roll.wait_with_output().unwrap();
-    let said = String::from_utf8(roll.stdout).unwrap();
-    assert!(roll.status.success(), "{said}{}", String::from_utf8_lossy(&roll.stderr));
+    let output = String::from_utf8(roll.stdout).unwrap();
+    assert!(roll.status.success(), "{output}{}", String::from_utf8_lossy(&roll.stderr));
 
     let after = processes(&dir);
-    assert!(before.iter().zip(&after).all(|(before, after)| before.0 != after.0 && after.0 != "-"), "{said}{after:?}");
-    let restarts: Vec<&str> = steps(&said).into_iter().filter(|step| step.ends_with(": restart")).collect();
+    assert!(
+        before.iter().zip(&after).all(|(before, after)| before.0 != after.0 && after.0 != "-"),
+        "{output}{after:?}"
+    );
+    let restarts: Vec<&str> = steps(&output).into_iter().filter(|step| step.ends_with(": restart")).collect();
     let leader = 1 + before.iter().position(|(_, role)| role == "leader").unwrap();
-    assert!(restarts.len() == 3 && restarts[2] == format!("member {leader} (leader): restart"), "{said}");
-    assert!(steps(&said).iter().any(|step| step.starts_with("restarted 3 members in ")), "{said}");
+    assert!(restarts.len() == 3 && restarts[2] == format!("member {leader} (leader): restart"), "{output}");
+    assert!(steps(&output).iter().any(|step| step.starts_with("restarted 3 members in ")), "{output}");
 
     writer.create("/last", 0);
     assert_eq!(writer.client.session().id, session);
@@ -203,7 +206,7 @@ fn clients_are_spread_over_the_members_again() {
         assert_eq!(writer.client.session().id, session);
     };
     // Nothing in here may panic, because the clients would go on.
-    let (said, counts) = std::thread::scope(|scope| {
+    let (runs, counts) = std::thread::scope(|scope| {
         for (client, writer) in writers.into_iter().enumerate() {
             scope.spawn(move || write(client, writer));
         }
@@ -225,7 +228,7 @@ fn clients_are_spread_over_the_members_again() {
         is_over.store(true, Ordering::Relaxed);
         ((rolled, left, refused, over_command), (after_roll, after_left, after_spread))
     });
-    let (rolled, left, refused, over_command) = said;
+    let (rolled, left, refused, over_command) = runs;
     let (after_roll, after_left, after_spread) = counts;
     let is_even = |clients: &[usize]| clients.iter().all(|count| *count >= FEWEST);
     let (rolled, left) = (rolled.unwrap(), left.unwrap());
@@ -282,10 +285,10 @@ fn a_roll_stops_before_it_costs_the_quorum() {
 
     // The command returns before the old process has ended.
     let restart = format!("({}) &", restart_command(port, &dir, ""));
-    let said = roll(&restart, &[]).expect_success();
-    assert!(steps(&said)[0].contains("does not report which members are synchronized"), "{said}");
+    let output = roll(&restart, &[]).expect_success();
+    assert!(steps(&output)[0].contains("does not report which members are synchronized"), "{output}");
     let now = processes(&dir);
-    assert!(now.iter().zip(&started).all(|(now, old)| now.0 != old.0 && now.0 != "-"), "{said}{now:?}");
+    assert!(now.iter().zip(&started).all(|(now, old)| now.0 != old.0 && now.0 != "-"), "{output}{now:?}");
 
     let config = dir.join("2/zoo.cfg");
     let text = std::fs::read_to_string(&config).unwrap();
@@ -327,12 +330,12 @@ fn members_are_asked_over_tls() {
     let restarted: Vec<bool> = now.iter().zip(&started).map(|(now, old)| now.0 != old.0).collect();
     assert_eq!(restarted, [0, 1, 2].map(|member| member == follower));
     let refused = roll_hosts(port, "false", &["--client-configuration", stranger.to_str().unwrap()]);
-    let said = refused.expect_exit(1);
-    assert!(said.contains("nothing was restarted") && said.contains("certificate"), "{said}");
+    let output = refused.expect_exit(1);
+    assert!(output.contains("nothing was restarted") && output.contains("certificate"), "{output}");
     let hosts: Vec<String> = addresses(port).iter().map(SocketAddr::to_string).collect();
     let mut spread = Command::new(env!("CARGO_BIN_EXE_corral-tool"));
-    let said = run(spread.args(["ensemble", "spread", "--hosts", &hosts.join(",")]).args(client)).expect_success();
-    assert!(steps(&said)[0].starts_with("clients of "), "{said}");
+    let output = run(spread.args(["ensemble", "spread", "--hosts", &hosts.join(",")]).args(client)).expect_success();
+    assert!(steps(&output)[0].starts_with("clients of "), "{output}");
     let local = tool(&["spread", client[0], client[1]], &dir).unwrap_err();
     assert_eq!(local, "corral-tool: --client-configuration requires --hosts\n");
 }
@@ -359,11 +362,11 @@ fn apaches_servers_are_restarted_by_a_command() {
     // Otherwise the end of the session would be one more txn.
     writer.client.close().unwrap();
     let command = restart_command(port, &dir, &format!("--server {program}"));
-    let said = roll_hosts(port, &command, &[]).expect_success();
+    let output = roll_hosts(port, &command, &[]).expect_success();
     let now = processes(&dir);
-    assert!(now.iter().zip(&started).all(|(now, old)| now.0 != old.0 && now.0 != "-"), "{said}{now:?}");
-    let restarts: Vec<&str> = steps(&said).into_iter().filter(|step| step.ends_with(": restart")).collect();
-    assert!(restarts.len() == 3 && restarts[2].ends_with(" (leader): restart"), "{said}");
+    assert!(now.iter().zip(&started).all(|(now, old)| now.0 != old.0 && now.0 != "-"), "{output}{now:?}");
+    let restarts: Vec<&str> = steps(&output).into_iter().filter(|step| step.ends_with(": restart")).collect();
+    assert!(restarts.len() == 3 && restarts[2].ends_with(" (leader): restart"), "{output}");
 
     // The new leader shows the zxid with which its epoch begins. Back as a follower, it shows that of the last txn, which is
     // older.

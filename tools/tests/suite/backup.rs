@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn tool(arguments: &[&str], paths: &[&Path]) -> Run {
     run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(arguments).args(paths))
@@ -41,7 +41,7 @@ fn under_load(server: &Embedded, during: impl FnOnce(&dyn Fn(u64))) {
         for number in 0..2 {
             let (written, stop, address) = (&written, &stop, server.address());
             scope.spawn(move || {
-                let mut client = BlockingClient::connect(address, Session::new(PATIENCE), PATIENCE).unwrap();
+                let mut client = BlockingClient::connect(address, Session::new(TIMEOUT), TIMEOUT).unwrap();
                 for n in 0.. {
                     let path = format!("/{number}-{}-{n}", client.session().id);
                     let create = CreateRequest { path: &path, data: None, acl: AclList::OPEN, flags: n % 2 };
@@ -584,9 +584,9 @@ fn what_an_export_says_about_a_running_server_and_a_backup_works() {
     let server = start(&data, 3);
     under_load(&server, |more| more(10));
     let run = tool(&["export"], &[&data, &new]);
-    let said = run.expect_exit(1).replace("BACKUP", copies.to_str().unwrap()).replace("COPY", copy.to_str().unwrap());
-    let commands: Vec<&str> = said.split('`').skip(1).step_by(2).collect();
-    assert_eq!(commands.len(), 3, "{said}");
+    let stderr = run.expect_exit(1).replace("BACKUP", copies.to_str().unwrap()).replace("COPY", copy.to_str().unwrap());
+    let commands: Vec<&str> = stderr.split('`').skip(1).step_by(2).collect();
+    assert_eq!(commands.len(), 3, "{stderr}");
     for command in commands {
         let words: Vec<&str> = command.strip_prefix("corral-tool ").unwrap().split(' ').collect();
         tool(&words, &[]).expect_success();

@@ -14,7 +14,7 @@ use std::process::Command;
 use std::time::Duration;
 
 const TOOL: &str = env!("CARGO_BIN_EXE_corral-tool");
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The commands. `IN` is the bad input, `NEW` a new directory, and `GOOD` a snapshot that can be read.
 const COMMANDS: [&str; 13] = [
@@ -37,7 +37,7 @@ const COMMANDS: [&str; 13] = [
 fn server(dir: &Path) -> [PathBuf; 2] {
     let options = EmbeddedOptions { dir: dir.to_owned(), settings: vec!["preAllocSize=64".to_owned()] };
     let server = Embedded::start(&options).unwrap();
-    let mut client = BlockingClient::connect(server.address(), Session::new(PATIENCE), PATIENCE).unwrap();
+    let mut client = BlockingClient::connect(server.address(), Session::new(TIMEOUT), TIMEOUT).unwrap();
     for nth in 0..100 {
         let path = format!("/{nth}");
         let create = CreateRequest { path: &path, data: Some(&[7; 100]), acl: AclList::OPEN, flags: 0 };
@@ -82,33 +82,33 @@ fn tree(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn what_cannot_be_read_is_reported_in_one_line_and_left_alone() {
     let dir = tempdir();
     let [good, segment] = server(&dir.path().join("server"));
-    let place = |name: &str| dir.path().join(name);
+    let path_of = |name: &str| dir.path().join(name);
     let half = |name: &str, of: &Path| {
         let bytes = fs::read(of).unwrap();
-        fs::write(place(name), &bytes[..bytes.len() / 2]).unwrap();
+        fs::write(path_of(name), &bytes[..bytes.len() / 2]).unwrap();
     };
-    fs::write(place("empty-file"), "").unwrap();
-    fs::write(place("text"), "no key: here=1\n".repeat(100)).unwrap();
-    fs::create_dir(place("empty-directory")).unwrap();
+    fs::write(path_of("empty-file"), "").unwrap();
+    fs::write(path_of("text"), "no key: here=1\n".repeat(100)).unwrap();
+    fs::create_dir(path_of("empty-directory")).unwrap();
     half("half-a-snapshot", &good);
     half("half-a-segment", &segment);
     let mut newer = fs::read(&good).unwrap();
     newer[8..12].copy_from_slice(&99u32.to_be_bytes());
     let sum = crc32c::crc32c(&newer[..32]);
     newer[32..36].copy_from_slice(&sum.to_be_bytes());
-    fs::write(place("newer-snapshot"), newer).unwrap();
-    fs::write(place("locked-file"), fs::read(&good).unwrap()).unwrap();
-    fs::create_dir(place("locked-directory")).unwrap();
+    fs::write(path_of("newer-snapshot"), newer).unwrap();
+    fs::write(path_of("locked-file"), fs::read(&good).unwrap()).unwrap();
+    fs::create_dir(path_of("locked-directory")).unwrap();
     let locked = ["locked-file", "locked-directory"];
     let lock = |mode| {
-        locked.iter().for_each(|name| fs::set_permissions(place(name), PermissionsExt::from_mode(mode)).unwrap())
+        locked.iter().for_each(|name| fs::set_permissions(path_of(name), PermissionsExt::from_mode(mode)).unwrap())
     };
     lock(0);
     let mut wrong = Vec::new();
     let others =
         ["missing", "empty-file", "text", "empty-directory", "half-a-snapshot", "half-a-segment", "newer-snapshot"];
     for name in others.into_iter().chain(locked) {
-        let (input, new) = (place(name), place("new"));
+        let (input, new) = (path_of(name), path_of("new"));
         let before = tree(&input);
         for command in COMMANDS {
             let words = command.split(' ').map(|word| match word {
@@ -120,7 +120,7 @@ fn what_cannot_be_read_is_reported_in_one_line_and_left_alone() {
             let done = as_anybody(TOOL, &words.collect::<Vec<_>>());
             let is_one_line = done.err.lines().count() == 1 && done.err.starts_with("corral-tool: ");
             // A check lists what is wrong in its output.
-            let is_named = [&done.out, &done.err].iter().any(|said| said.contains(path(&input)));
+            let is_named = [&done.out, &done.err].iter().any(|output| output.contains(path(&input)));
             if done.code == Some(0) || !is_one_line || !is_named || new.exists() {
                 wrong.push(format!("{command} of {name}: {done:?}"));
             }

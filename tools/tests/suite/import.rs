@@ -159,8 +159,11 @@ fn an_exported_directory_is_complete_until_apaches_server_has_used_it() {
 
     let refused = || {
         let run = tool(&["import"], &back, &again);
-        let said = run.expect_exit(2);
-        assert!(["--log-dir", "--without-log", "after 0x100000010"].iter().all(|words| said.contains(words)), "{said}");
+        let stderr = run.expect_exit(2);
+        assert!(
+            ["--log-dir", "--without-log", "after 0x100000010"].iter().all(|words| stderr.contains(words)),
+            "{stderr}"
+        );
         assert!(!again.exists());
     };
     fs::write(back.join("version-2/acceptedEpoch"), "3").unwrap();

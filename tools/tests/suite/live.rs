@@ -12,7 +12,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Runs of each command.
 const RUNS: usize = 10;
 
@@ -33,7 +33,7 @@ fn with_running_server(retained: usize, check: impl FnOnce(&Path)) {
             let stop = &stop;
             scope.spawn(move || {
                 let path = format!("/{number}");
-                let mut client = BlockingClient::connect(address, Session::new(PATIENCE), PATIENCE).unwrap();
+                let mut client = BlockingClient::connect(address, Session::new(TIMEOUT), TIMEOUT).unwrap();
                 let create = CreateRequest { path: &path, data: None, acl: AclList::OPEN, flags: 0 };
                 client.request(&Request::Create(create)).unwrap();
                 while !stop.load(Ordering::Relaxed) {

@@ -145,12 +145,12 @@ fn acl(acl: corral_proto::Acl<'_>) -> Value {
 
 /// Asserts that `found` has every field of `facts` with the same value. It may have more fields.
 #[track_caller]
-fn assert_says(found: &Value, facts: &Value) {
+fn assert_contains(found: &Value, facts: &Value) {
     match facts {
-        Value::Object(fields) => fields.iter().for_each(|(name, fact)| assert_says(&found[name], fact)),
+        Value::Object(fields) => fields.iter().for_each(|(name, fact)| assert_contains(&found[name], fact)),
         Value::Array(items) => {
             assert_eq!(found.as_array().unwrap().len(), items.len());
-            items.iter().zip(found.as_array().unwrap()).for_each(|(fact, found)| assert_says(found, fact));
+            items.iter().zip(found.as_array().unwrap()).for_each(|(fact, found)| assert_contains(found, fact));
         }
         fact => assert_eq!(found, fact),
     }
@@ -169,7 +169,7 @@ fn json_has_one_object_a_line_with_the_same_facts() {
         assert_eq!(found["session"], "0x1000000000000001");
         assert_eq!((&found["cxid"], &found["timeMs"]), (&json!(header.cxid.0), &json!(header.time_ms)));
         assert_eq!(found["time"], format!("2026-11-21T23:34:18.{:03}Z", header.time_ms % 1000));
-        assert_says(found, &facts(&txn));
+        assert_contains(found, &facts(&txn));
         // The position is right: the file has a record head of eight bytes there, then the record.
         let file = file(dir.path(), found["segment"].as_u64().unwrap() as u32);
         let at = found["offset"].as_u64().unwrap() as usize + 8;
@@ -283,7 +283,7 @@ fn wrong_input_is_one_line_and_exit_code_2() {
     let (file, none) = (dir.path().join("file"), dir.path().join("none"));
     fs::write(&file, [b'x'; 10_000]).unwrap();
     let (file, none) = (file.to_str().unwrap(), none.to_str().unwrap());
-    for (args, says) in [
+    for (args, expected) in [
         (vec!["ls", path], "there is no log here"),
         (vec!["ls", none], "no such directory"),
         (vec!["verify", file], "this is a file"),
@@ -298,7 +298,7 @@ fn wrong_input_is_one_line_and_exit_code_2() {
         (vec!["list", path], "list"),
     ] {
         let run = tool(&args);
-        assert!(run.expect_exit(2).contains(says), "{args:?}: {run:?}");
+        assert!(run.expect_exit(2).contains(expected), "{args:?}: {run:?}");
         assert_eq!(run.out, "");
     }
 }

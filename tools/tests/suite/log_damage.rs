@@ -52,7 +52,7 @@ fn a_sound_log_verifies_and_repairs_to_a_copy() {
 
 #[test]
 fn a_torn_tail_is_reported_and_is_not_damage() {
-    for (at, len, says) in [
+    for (at, len, expected) in [
         // The header of the last batch, its records, all of it.
         (0, 40, "torn tail: "),
         (1000, 100, "left over: segment 2 offset 36864: 5 transactions 0x74..0x78 (the checksum of a record is wrong)"),
@@ -62,7 +62,7 @@ fn a_torn_tail_is_reported_and_is_not_damage() {
         let records = sample(dir.path());
         overwrite(&file(dir.path(), 2), batch_at(23) + at, &vec![0x5a; len]);
         let out = run_on_dir("verify", dir.path(), &[]).expect_success();
-        assert!(out.contains(says) && out.contains("ok: a server recovers 115 transactions up to 0x73"), "{out}");
+        assert!(out.contains(expected) && out.contains("ok: a server recovers 115 transactions up to 0x73"), "{out}");
         assert!(out.contains("torn tail: ") && out.contains("offset 36864: after transaction 0x73"), "{out}");
         assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("intact".into(), "torn tail".into()));
         let run = run_on_dir("dump", dir.path(), &[]);
@@ -122,7 +122,7 @@ fn a_destroyed_batch_is_reported_as_lost_transactions() {
         overwrite(&file(dir.path(), segment), batch_at(number), &vec![0; BLOCK * count]);
         let (lost, next) = (number as usize * 5, (number as usize + count) * 5);
         let run = run_on_dir("verify", dir.path(), &[]);
-        let says = format!(
+        let expected = format!(
             "corruption: {} offset {}, after transaction {:#x}: no batch begins here; {} transactions lost: {:#x}..{next:#x}",
             file(dir.path(), segment).display(),
             batch_at(number),
@@ -131,10 +131,10 @@ fn a_destroyed_batch_is_reported_as_lost_transactions() {
             lost + 1,
         );
         run.expect_exit(1);
-        assert!(run.out.lines().any(|line| line == says), "{says}\n{run:?}");
+        assert!(run.out.lines().any(|line| line == expected), "{expected}\n{run:?}");
         let (new, out) = repair(dir.path(), &into, &[]);
         assert_eq!(read_back(&new, 0), records[..lost]);
-        assert!(out.contains(&says), "{out}");
+        assert!(out.contains(&expected), "{out}");
         let (new, _) = repair(dir.path(), &all, &["--salvage"]);
         assert_eq!(read_back(&new, 0), [&records[..lost], &records[next..]].concat());
     }
@@ -148,9 +148,9 @@ fn a_missing_segment_is_reported() {
     fs::remove_file(file(dir.path(), 2)).unwrap();
     let run = run_on_dir("verify", dir.path(), &[]);
     run.expect_exit(1);
-    let says = "log-0000000002 offset 0, after transaction 0xf: this segment is missing, and the batch at segment 3 offset \
+    let expected = "log-0000000002 offset 0, after transaction 0xf: this segment is missing, and the batch at segment 3 offset \
                 4096 continues from it; 15 transactions lost: 0x10..0x1e";
-    assert!(run.out.contains(says), "{run:?}");
+    assert!(run.out.contains(expected), "{run:?}");
     let (new, _) = repair(dir.path(), &into, &["--salvage"]);
     assert_eq!(read_back(&new, 0), [&batches[..15], &batches[30..]].concat().concat());
 }
@@ -177,7 +177,7 @@ fn repair_writes_only_into_an_empty_directory_outside_the_log() {
     fs::write(into.path().join("mine"), "").unwrap();
     let before = contents(dir.path());
     let inside = dir.path().join("a/new");
-    for (to, says) in [
+    for (to, expected) in [
         (into.path().to_owned(), "is not empty"),
         (into.path().join("mine"), "is a file"),
         (dir.path().to_owned(), "must not be modified"),
@@ -185,7 +185,7 @@ fn repair_writes_only_into_an_empty_directory_outside_the_log() {
         (dir.path().join("../").join(dir.path().file_name().unwrap()).join("new"), "must not be modified"),
     ] {
         let run = run_on_dir("repair", dir.path(), &["--to", to.to_str().unwrap()]);
-        assert!(run.expect_exit(2).contains(says), "{run:?}");
+        assert!(run.expect_exit(2).contains(expected), "{run:?}");
     }
     assert!(contents(dir.path()) == before && !inside.exists());
     fs::create_dir(into.path().join("empty")).unwrap();

@@ -35,9 +35,9 @@ fn every_linked_crate_is_in_the_notices() {
 
 #[test]
 fn without_sources_the_way_out_is_named() {
-    let said = run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(["notices", "/nowhere"]));
+    let output = run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(["notices", "/nowhere"]));
     assert_eq!(
-        said.expect_exit(2),
+        output.expect_exit(2),
         "corral-tool: /nowhere/LICENSE: No such file or directory (os error 2); name the directory with the sources of Corral\n"
     );
 }

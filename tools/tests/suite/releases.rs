@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the clients of a server saw.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ fn unpack(release: &str, dir: &Path) -> (PathBuf, Seen) {
                 id: SessionId(i64::from_str_radix(id, 16).unwrap()),
                 password: BASE64_STANDARD.decode(password).unwrap().try_into().unwrap(),
                 timeout_ms: timeout_ms.parse().unwrap(),
-                ..Session::new(PATIENCE)
+                ..Session::new(TIMEOUT)
             }),
             ["zxid", zxid] => seen.zxid = Zxid(i64::from_str_radix(&zxid[2..], 16).unwrap()),
             _ => seen.nodes.push(line.to_owned()),
@@ -78,7 +78,7 @@ fn nodes(dir: &Path, sessions: &[Session]) -> Vec<String> {
     let server = Embedded::start(&EmbeddedOptions { dir: dir.to_owned(), settings }).unwrap();
     let mut lines = Vec::new();
     for session in sessions {
-        let mut client = BlockingClient::connect(server.address(), *session, PATIENCE).unwrap();
+        let mut client = BlockingClient::connect(server.address(), *session, TIMEOUT).unwrap();
         assert_eq!((client.session().id, client.session().timeout_ms), (session.id, 600_000));
         client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"user:secret") }).unwrap();
         lines.clear();

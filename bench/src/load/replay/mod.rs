@@ -222,17 +222,17 @@ impl Reader {
                 let op = Op { code: OpCode::CloseSession, path, size: 0, flags: 0, watch: false };
                 session.steps.push(Step { at_ns: end_us.saturating_mul(1_000), op, parts: Box::new([]) });
             }
-            let place = match free.peek() {
-                Some(Reverse((end_us, place))) if *end_us <= session.begin_us => *place,
+            let slot = match free.peek() {
+                Some(Reverse((end_us, slot))) if *end_us <= session.begin_us => *slot,
                 _ => connections.len(),
             };
-            if place < connections.len() {
+            if slot < connections.len() {
                 free.pop();
             } else {
                 connections.push(Vec::new());
             }
-            free.push(Reverse((session.end_us.unwrap_or(u64::MAX), place)));
-            connections[place].append(&mut session.steps);
+            free.push(Reverse((session.end_us.unwrap_or(u64::MAX), slot)));
+            connections[slot].append(&mut session.steps);
         }
         let mut times: Vec<u64> = connections.iter().flatten().map(|step| step.at_ns).collect();
         times.sort_unstable();

@@ -6,7 +6,7 @@ use super::Recording;
 use crate::load::options::{LoadOptions, RunOptions};
 use crate::load::workload::values::ValueSizes;
 use crate::terminal::arguments::parse_rate;
-use crate::terminal::output::say;
+use crate::terminal::output::print_stderr;
 use clap::Args;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -47,10 +47,13 @@ impl ReplayOptions {
         let recording = Recording::read(&self.file, self.speed)?;
         let (file, facts) = (self.file.display(), &recording.facts);
         if let Some(cut) = recording.cut {
-            say(&format!("{file} is truncated at byte {}: replaying its {} complete records", cut.offset, cut.lines));
+            print_stderr(&format!(
+                "{file} is truncated at byte {}: replaying its {} complete records",
+                cut.offset, cut.lines
+            ));
         }
         if facts.missing > 0 {
-            say(&format!(
+            print_stderr(&format!(
                 "{file} is missing {} records, because the disk was too slow during the capture",
                 facts.missing
             ));

@@ -461,7 +461,7 @@ pub(crate) mod tests {
         let storage =
             FileSystem { dir: "/x".into(), kind: "tmpfs".into(), device: "tmpfs".into(), options: "rw".into() };
         let environment = Environment {
-            machine: Machine::look(),
+            machine: Machine::inspect(),
             hosts: vec!["h:2181".into()],
             embedded: true,
             disk: Some(Storage { durability: Durability::new(Some(&storage), None), ..Storage::default() }),

@@ -74,8 +74,8 @@ impl FromStr for ValueSizes {
 
 impl fmt::Display for ValueSizes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, Part { min, max, share }) in self.0.iter().enumerate() {
-            f.write_str(if place > 0 { "," } else { "" })?;
+        for (position, Part { min, max, share }) in self.0.iter().enumerate() {
+            f.write_str(if position > 0 { "," } else { "" })?;
             if min == max { write!(f, "{min}") } else { write!(f, "{min}-{max}") }?;
             if self.0.len() > 1 {
                 write!(f, ":{share}")?;

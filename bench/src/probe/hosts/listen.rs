@@ -7,9 +7,9 @@
 
 #![expect(clippy::disallowed_methods, reason = "a conversation has a time limit")]
 
-use super::wire::{MESSAGE_MAX, answer, greet, read_greeting, send_facts};
+use super::wire::{MESSAGE_MAX, answer, read_handshake, send_facts, send_handshake};
 use crate::host::MessageFacts;
-use crate::terminal::output::{print, say};
+use crate::terminal::output::{print, print_stderr};
 use std::io::{BufReader, ErrorKind};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -27,10 +27,10 @@ pub(crate) fn listen(address: &str) -> Result<(), String> {
     print(&format!(
         "{own} is listening for `corral-bench probe --to` from other hosts. Press Ctrl-C when they are done\n"
     ))?;
-    let facts = MessageFacts::look();
+    let facts = MessageFacts::inspect();
     loop {
         match listener.accept() {
-            Ok((stream, from)) => say(&match visit(&stream, &facts) {
+            Ok((stream, from)) => print_stderr(&match visit(&stream, &facts) {
                 Ok(count) => format!("{from} has measured {count} round trips"),
                 Err(why) => format!("{from} {why}"),
             }),
@@ -45,9 +45,9 @@ fn visit(stream: &TcpStream, facts: &MessageFacts) -> Result<u64, String> {
     let limits = stream.set_read_timeout(Some(SILENCE_MAX)).and_then(|()| stream.set_write_timeout(Some(SILENCE_MAX)));
     limits.and_then(|()| stream.set_nodelay(true)).map_err(|error| format!("cannot be answered: {error}"))?;
     let (mut from, mut to) = (BufReader::with_capacity(MESSAGE_MAX, stream), stream);
-    let understood = read_greeting(&mut from);
+    let understood = read_handshake(&mut from);
     // The other side learns from it which version this one has.
-    greet(&mut to)?;
+    send_handshake(&mut to)?;
     understood?;
     send_facts(&mut to, facts)?;
     let begin = Instant::now();
@@ -68,8 +68,8 @@ mod tests {
         let why = visit(&stream, &MessageFacts::default()).unwrap_err();
         assert!(why.starts_with("has version 9 "), "{why}");
         drop(stream);
-        let mut heard = Vec::new();
-        stranger.read_to_end(&mut heard).unwrap();
-        assert_eq!(heard, b"corral-probe\0\x01");
+        let mut received = Vec::new();
+        stranger.read_to_end(&mut received).unwrap();
+        assert_eq!(received, b"corral-probe\0\x01");
     }
 }

@@ -30,6 +30,6 @@ pub(super) const PORT: u16 = 2889;
 pub(super) fn measure(host: &str, round: Duration, seed: u64, json: Option<&Path>) -> Result<(), String> {
     let output = Output::open(json)?;
     let (facts, latencies) = round_trips::measure(host, round, seed)?;
-    let report = Report::new(host, &latencies, [MessageFacts::look(), facts]);
+    let report = Report::new(host, &latencies, [MessageFacts::inspect(), facts]);
     output.write(&report.table(), &report)
 }

@@ -79,7 +79,7 @@ impl Report {
             link: Link::new(&latencies[0], &latencies[2]),
             round_trips: ITEMS.into_iter().zip(latencies).map(row).collect(),
             hosts: hosts.map(Side::new),
-            environment: Machine::look(),
+            environment: Machine::inspect(),
         }
     }
 

@@ -10,7 +10,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "latency is measured here")]
 
-use super::wire::{Message, greet, read_answer, read_facts, read_greeting, said};
+use super::wire::{Message, describe_error, read_answer, read_facts, read_handshake, send_handshake};
 use crate::host::MessageFacts;
 use crate::probe::echo;
 use crate::probe::timer::Timer;
@@ -73,7 +73,7 @@ pub(super) fn measure(host: &str, round: Duration, seed: u64) -> Result<(Message
                 Some(per_s) => connection.at_rate(item.bytes, per_s, time),
             };
             let at = ITEMS.iter().position(|one| *one == item).expect("it is one of them");
-            latencies[at].add(&measured.map_err(|error| format!("{host} {}", said(&error)))?);
+            latencies[at].add(&measured.map_err(|error| format!("{host} {}", describe_error(&error)))?);
         }
     }
     Ok((facts, latencies.into()))
@@ -99,9 +99,9 @@ fn connect(host: &str) -> Result<(Connection, MessageFacts), String> {
 
 fn begin(mut stream: TcpStream) -> Result<(Connection, MessageFacts), String> {
     let limits = stream.set_read_timeout(Some(SILENCE_MAX)).and_then(|()| stream.set_write_timeout(Some(SILENCE_MAX)));
-    limits.and_then(|()| stream.set_nodelay(true)).map_err(|error| said(&error))?;
-    greet(&mut stream)?;
-    read_greeting(&mut stream)?;
+    limits.and_then(|()| stream.set_nodelay(true)).map_err(|error| describe_error(&error))?;
+    send_handshake(&mut stream)?;
+    read_handshake(&mut stream)?;
     let facts = read_facts(&mut stream)?;
     Ok((Connection { stream, number: 0 }, facts))
 }
@@ -157,16 +157,16 @@ mod tests {
 
     const ROUND: Duration = Duration::from_millis(16);
 
-    /// Measures a host that answers after `greeting`, for so many messages.
-    fn ask(greeting: &'static [u8], messages: u64) -> Result<Vec<Latencies>, String> {
+    /// Measures a host that answers after `handshake`, for so many messages.
+    fn ask(handshake: &'static [u8], messages: u64) -> Result<Vec<Latencies>, String> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let host = listener.local_addr().unwrap().to_string();
         thread::scope(|scope| {
             scope.spawn(move || {
                 let (mut stream, _) = listener.accept().unwrap();
-                read_greeting(&mut stream).unwrap();
-                stream.write_all(greeting).unwrap();
-                if greeting.starts_with(b"corral-probe\0\x01") {
+                read_handshake(&mut stream).unwrap();
+                stream.write_all(handshake).unwrap();
+                if handshake.starts_with(b"corral-probe\0\x01") {
                     send_facts(&mut stream, &MessageFacts::default()).unwrap();
                     let left = std::cell::Cell::new(messages);
                     let _ = answer(&mut stream.try_clone().unwrap(), &mut stream, || left.replace(left.get() - 1) > 1);
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_host_that_is_something_else_or_goes_away_is_one_clear_line() {
-        let refused = |greeting, messages| ask(greeting, messages).err().unwrap();
+        let refused = |handshake, messages| ask(handshake, messages).err().unwrap();
         let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         for (why, words) in [
             (refused(b"HTTP/1.1 400 Bad", 0), "does not speak the protocol of `corral-bench probe`. It should run "),

@@ -24,16 +24,16 @@ const FACTS_MAX: usize = 64 << 10;
 pub(super) const MESSAGE_MAX: usize = 64 << 10;
 const ANSWER_BYTES: usize = 20;
 
-/// Begins a conversation, or answers the other side's first words.
-pub(super) fn greet(to: &mut impl Write) -> Result<(), String> {
-    to.write_all(&[NAME.as_slice(), &VERSION.to_be_bytes()].concat()).map_err(|error| said(&error))
+/// Sends this side's handshake: the protocol name and version.
+pub(super) fn send_handshake(to: &mut impl Write) -> Result<(), String> {
+    to.write_all(&[NAME.as_slice(), &VERSION.to_be_bytes()].concat()).map_err(|error| describe_error(&error))
 }
 
-/// Reads the first words of the other side.
-pub(super) fn read_greeting(from: &mut impl Read) -> Result<(), String> {
-    let mut greeting = [0; NAME.len() + 2];
-    from.read_exact(&mut greeting).map_err(|error| said(&error))?;
-    let (name, version) = greeting.split_at(NAME.len());
+/// Reads the handshake of the other side.
+pub(super) fn read_handshake(from: &mut impl Read) -> Result<(), String> {
+    let mut handshake = [0; NAME.len() + 2];
+    from.read_exact(&mut handshake).map_err(|error| describe_error(&error))?;
+    let (name, version) = handshake.split_at(NAME.len());
     if name != NAME {
         return Err("does not speak the protocol of `corral-bench probe`".to_owned());
     }
@@ -49,18 +49,18 @@ pub(super) fn read_greeting(from: &mut impl Read) -> Result<(), String> {
 pub(super) fn send_facts(to: &mut impl Write, facts: &MessageFacts) -> Result<(), String> {
     let json = serde_json::to_vec(facts).expect("facts are JSON");
     let message = [(json.len() as u32).to_be_bytes().as_slice(), &json].concat();
-    to.write_all(&message).map_err(|error| said(&error))
+    to.write_all(&message).map_err(|error| describe_error(&error))
 }
 
 pub(super) fn read_facts(from: &mut impl Read) -> Result<MessageFacts, String> {
     let mut length = [0; 4];
-    from.read_exact(&mut length).map_err(|error| said(&error))?;
+    from.read_exact(&mut length).map_err(|error| describe_error(&error))?;
     let length = u32::from_be_bytes(length) as usize;
     if length > FACTS_MAX {
         return Err(format!("sent a host description of {length} bytes, more than the limit of {FACTS_MAX}"));
     }
     let mut json = vec![0; length];
-    from.read_exact(&mut json).map_err(|error| said(&error))?;
+    from.read_exact(&mut json).map_err(|error| describe_error(&error))?;
     serde_json::from_slice(&json).map_err(|error| format!("sent a host description that cannot be read: {error}"))
 }
 
@@ -97,7 +97,7 @@ pub(super) fn answer(from: &mut impl Read, to: &mut impl Write, go_on: impl Fn()
         let mut length = [0; 4];
         match from.read_exact(&mut length) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(count),
-            done => done.map_err(|error| said(&error))?,
+            done => done.map_err(|error| describe_error(&error))?,
         }
         let length = u32::from_be_bytes(length) as usize;
         if !(8..=MESSAGE_MAX).contains(&length) {
@@ -106,15 +106,15 @@ pub(super) fn answer(from: &mut impl Read, to: &mut impl Write, go_on: impl Fn()
         if !go_on() {
             return Err("exceeded the time limit for a measurement".to_owned());
         }
-        from.read_exact(&mut rest[..length]).map_err(|error| said(&error))?;
+        from.read_exact(&mut rest[..length]).map_err(|error| describe_error(&error))?;
         answer[..8].copy_from_slice(&rest[..8]);
-        to.write_all(&answer).map_err(|error| said(&error))?;
+        to.write_all(&answer).map_err(|error| describe_error(&error))?;
         count += 1;
     }
 }
 
-/// What an error says about the other side.
-pub(super) fn said(error: &io::Error) -> String {
+/// Describes an I/O error in terms of what the other side did.
+pub(super) fn describe_error(error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
             "has closed the connection".to_owned()
@@ -132,10 +132,10 @@ mod tests {
     #[test]
     fn both_sides_understand_each_other() {
         let mut sent = Vec::new();
-        greet(&mut sent).unwrap();
+        send_handshake(&mut sent).unwrap();
         send_facts(&mut sent, &MessageFacts::default()).unwrap();
         let mut from = sent.as_slice();
-        read_greeting(&mut from).unwrap();
+        read_handshake(&mut from).unwrap();
         assert_eq!((read_facts(&mut from), from.len()), (Ok(MessageFacts::default()), 0));
         let (mut first, mut second) = (Message::new(160), Message::new(12));
         let sent = [first.numbered(5), second.numbered(6)].concat();
@@ -149,10 +149,10 @@ mod tests {
 
     #[test]
     fn each_kind_of_stranger_has_its_own_message() {
-        let greeting = |bytes: &[u8]| read_greeting(&mut &*bytes).unwrap_err();
-        assert!(greeting(b"HTTP/1.1 400 Bad Request").contains("does not speak"));
-        assert!(greeting(b"corral-probe\x01\x02").starts_with("has version 258 "));
-        assert_eq!(greeting(b"corral"), "has closed the connection");
+        let handshake = |bytes: &[u8]| read_handshake(&mut &*bytes).unwrap_err();
+        assert!(handshake(b"HTTP/1.1 400 Bad Request").contains("does not speak"));
+        assert!(handshake(b"corral-probe\x01\x02").starts_with("has version 258 "));
+        assert_eq!(handshake(b"corral"), "has closed the connection");
         let facts = |bytes: &[u8]| read_facts(&mut &*bytes).unwrap_err();
         assert!(facts(&[0xff; 9]).contains("limit of 65536") && facts(b"\0\0\0\x02{]").contains("cannot be read"));
         assert_eq!(facts(b"\0\0\0\x09{}"), "has closed the connection");

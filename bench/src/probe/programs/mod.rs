@@ -48,7 +48,7 @@ pub(super) fn run(
         why_volatile: Durability::of(dir).volatile.map(|why| why.to_string()),
         limit,
     };
-    let report = Report::new(&needs, measured, Machine::look().with_logs_in([dir]));
+    let report = Report::new(&needs, measured, Machine::inspect().with_logs_in([dir]));
     output.write(&report.table(), &report)?;
     Ok(u8::from(!report.fits))
 }

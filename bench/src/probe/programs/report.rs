@@ -129,7 +129,7 @@ mod tests {
         latencies.record_n(slow_us * 1_000, 20).unwrap();
         let why_volatile = why_volatile.map(str::to_owned);
         let measured = Measured { dir: "/disk", latencies: &latencies, why_volatile, limit };
-        Report::new(&Program::Etcd.needs(), measured, Machine::look())
+        Report::new(&Program::Etcd.needs(), measured, Machine::inspect())
     }
 
     #[test]

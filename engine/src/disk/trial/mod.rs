@@ -43,7 +43,7 @@ const VERSION: &str = "1";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trial {
     /// The file system and the device that were tried.
-    place: String,
+    location: String,
     times: Times,
 }
 
@@ -53,7 +53,7 @@ impl Trial {
     /// # Errors
     /// The I/O error.
     pub fn run(dir: &Path) -> io::Result<Trial> {
-        Ok(Trial { place: place(dir), times: Times::measure(&mut Writes::open(dir)?)? })
+        Ok(Trial { location: location(dir), times: Times::measure(&mut Writes::open(dir)?)? })
     }
 
     /// The trial that is kept in `home`, if `dir` is still on the same device.
@@ -62,8 +62,8 @@ impl Trial {
         let text = |name: &str| note.required(name, |text| Some(text.to_owned())).ok();
         let times = |mode| text(&name(mode))?.split(',').map(|us| us.parse().ok()).collect::<Option<Vec<u32>>>();
         let [one, other, last] = MODES.map(times);
-        let trial = Trial { place: text("place")?, times: Times([one?, other?, last?]) };
-        (text("version")? == VERSION && trial.place == place(dir)).then_some(trial)
+        let trial = Trial { location: text("place")?, times: Times([one?, other?, last?]) };
+        (text("version")? == VERSION && trial.location == location(dir)).then_some(trial)
     }
 
     /// The trial that is kept in `home` for the disk of `dir`, or else a new one. `None` if that fails.
@@ -76,7 +76,7 @@ impl Trial {
     /// # Errors
     /// [`StorageError::Io`]. The disk is then tried again at the next start.
     pub fn keep(&self, files: &dyn Files, home: &Path) -> Result<(), StorageError> {
-        let mut lines = format!("version={VERSION}\nplace={}\n", self.place);
+        let mut lines = format!("version={VERSION}\nplace={}\n", self.location);
         for (mode, times) in MODES.into_iter().zip(&self.times.0) {
             let times: Vec<String> = times.iter().map(u32::to_string).collect();
             let _ = writeln!(lines, "{}={}", name(mode), times.join(","));
@@ -105,7 +105,7 @@ fn name((io, sync): Mode) -> String {
 }
 
 /// What a directory is on, in words that stay the same when the machine starts again.
-fn place(dir: &Path) -> String {
+fn location(dir: &Path) -> String {
     let system = FileSystem::of(dir);
     let devices = match (BlockDevice::of(dir), &system) {
         (Some(device), _) => device.lasting_names(),
@@ -113,8 +113,8 @@ fn place(dir: &Path) -> String {
         (None, None) => Vec::new(),
     };
     let kind = system.map_or("unknown".to_owned(), |system| system.kind);
-    let place = [vec![kind], devices].concat().join(" ");
-    place.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
+    let location = [vec![kind], devices].concat().join(" ");
+    location.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
 #[cfg(test)]
@@ -125,7 +125,7 @@ mod tests {
     use std::fs;
 
     fn trial(dir: &Path) -> Trial {
-        Trial { place: place(dir), times: Times([vec![4000; 11], vec![1600; 11], vec![1700; 11]]) }
+        Trial { location: location(dir), times: Times([vec![4000; 11], vec![1600; 11], vec![1700; 11]]) }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use corral_proto::peer::PeerState;
 /// The metrics of every server.
 pub(super) fn all(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     let (figures, counters) = (report.figures(), &replica.counters);
-    let told = |kind| Moments::numbers(&figures.told_of(kind));
+    let notified = |kind| Moments::numbers(&figures.notified_of(kind));
     vec![
         counter(
             "unrecoverable_error_count",
@@ -33,13 +33,13 @@ pub(super) fn all(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaR
         counter("stale_requests_dropped", "Queued requests dropped after a client disconnect.", figures.dropped),
         counter("stale_replies", "Replies to disconnected clients.", figures.late_replies),
         percentiles("read_final_proc_time_ms", "The same as readlatency.", Moments::times(&figures.reads)),
-        summary("node_created_watch_count", "Watches fired by a node creation.", told(EventType::NodeCreated)),
-        summary("node_deleted_watch_count", "Watches fired by a node deletion.", told(EventType::NodeDeleted)),
-        summary("node_changed_watch_count", "Watches fired by a data change.", told(EventType::NodeDataChanged)),
+        summary("node_created_watch_count", "Watches fired by a node creation.", notified(EventType::NodeCreated)),
+        summary("node_deleted_watch_count", "Watches fired by a node deletion.", notified(EventType::NodeDeleted)),
+        summary("node_changed_watch_count", "Watches fired by a data change.", notified(EventType::NodeDataChanged)),
         summary(
             "node_children_watch_count",
             "Watches fired by a change of children.",
-            told(EventType::NodeChildrenChanged),
+            notified(EventType::NodeChildrenChanged),
         ),
         summary(
             "startup_snap_load_time",

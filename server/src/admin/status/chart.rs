@@ -1,11 +1,11 @@
-//! Draws the last hour ([`super::course`]): throughput and write latency, and below them the events that may explain them.
+//! Draws the last hour ([`super::time_series`]): throughput and write latency, and below them the events that may explain them.
 //!
 //! The charts have no fixed size. They stretch to the width of the page, so they contain no text: labels and scales are next to
 //! them. One unit of the axis is a second. A server that started a moment ago has a shorter axis.
 //!
 //! **Not here**: what the marks look like (`status.css`).
 
-use super::course::{Course, KEPT_MS, STALL_MS, Sample};
+use super::time_series::{KEPT_MS, STALL_MS, Sample, TimeSeries};
 use super::{duration, short, time};
 use crate::admin::report::ServerReport;
 use jiff::Timestamp;
@@ -24,9 +24,9 @@ const MARK: u64 = 120;
 const LABELS: i32 = 5;
 
 /// The section of the page. Empty before the first sample.
-pub(super) fn last_hour(course: &Course, report: &ServerReport) -> Markup {
+pub(super) fn last_hour(time_series: &TimeSeries, report: &ServerReport) -> Markup {
     let axis = Axis::new(report);
-    let samples = || course.samples().iter();
+    let samples = || time_series.samples().iter();
     let top = samples().map(|sample| sample.rate).fold(1.0, f64::max);
     let rates = samples().map(|sample| (sample, Some(HEIGHT * (1.0 - sample.rate / top))));
     let latencies = Decades::of(samples().filter_map(|sample| sample.p99_us));
@@ -41,7 +41,7 @@ pub(super) fn last_hour(course: &Course, report: &ServerReport) -> Markup {
         minutes => format!("{minutes} minutes"),
     };
     html! {
-        @if !course.samples().is_empty() {
+        @if !time_series.samples().is_empty() {
             section aria-labelledby="hour" {
                 h2 id="hour" { "The last " (length) }
                 div.course {
@@ -82,7 +82,7 @@ impl Axis<'_> {
         Axis { report, length }
     }
 
-    fn place(&self, at_ms: u64) -> u64 {
+    fn position(&self, at_ms: u64) -> u64 {
         self.length.saturating_sub(self.report.uptime_ms.saturating_sub(at_ms) / 1000)
     }
 
@@ -102,11 +102,11 @@ impl Axis<'_> {
             let height = height.map(|height| height.round() as i64);
             if let Some(height) = height {
                 let _ = match before {
-                    None => write!(path, "M{} {height}", self.place(sample.from_ms)),
+                    None => write!(path, "M{} {height}", self.position(sample.from_ms)),
                     Some(before) if before != height => write!(path, "V{height}"),
                     Some(_) => Ok(()),
                 };
-                let _ = write!(path, "H{}", self.place(sample.until_ms));
+                let _ = write!(path, "H{}", self.position(sample.until_ms));
             }
             before = height;
         }
@@ -131,8 +131,8 @@ impl Axis<'_> {
             span { (name) }
             svg class={ "lane " (name) } viewBox={ "0 0 " (self.length) " 10" } preserveAspectRatio="none" role="img" aria-label={ (events.len()) " " (name) } {
                 @for (from_ms, until_ms, what) in &events {
-                    @let from = self.place(*from_ms).min(self.length - shortest);
-                    rect x=(from) width=((self.place(*until_ms).saturating_sub(from)).max(shortest)) height="10" {
+                    @let from = self.position(*from_ms).min(self.length - shortest);
+                    rect x=(from) width=((self.position(*until_ms).saturating_sub(from)).max(shortest)) height="10" {
                         title { (clock(*until_ms)) " UTC: " (what) }
                     }
                 }
@@ -228,7 +228,7 @@ mod tests {
             let report =
                 ServerReport { cores, uptime_ms, storage, descriptors, downloads_failed, ..ServerReport::default() };
             let axis = Axis::new(&report);
-            assert_eq!(axis.place(uptime_ms), axis.length);
+            assert_eq!(axis.position(uptime_ms), axis.length);
             axis.length
         });
         assert_eq!(lengths, [360, 360, 1800, 3600, 3600]);

@@ -28,7 +28,7 @@ impl Worker {
         self.figures.close(&conn);
         self.sent -= conn.sent;
         self.sent_bytes.release(conn.sent_bytes());
-        if let Some((session, _)) = conn.session.filter(|_| conn.heard) {
+        if let Some((session, _)) = conn.session.filter(|_| conn.is_active) {
             self.left.push(session);
         }
         self.long_lists.close(slot);

@@ -292,7 +292,7 @@ pub(super) struct Conn {
     /// Length of the frame of which only a part has arrived. 0 if there is none.
     pub(super) receiving: usize,
     /// The session was active since the last report.
-    pub(super) heard: bool,
+    pub(super) is_active: bool,
     pub(super) dirty: bool,
     pub(super) counters: ConnCounters,
 }
@@ -360,10 +360,10 @@ impl Conn {
 
     /// The client has sent a request that keeps its session alive. Returns true if that was the first one after a silence of
     /// more than half of the session's timeout.
-    pub(super) fn hear(&mut self, now: Duration) -> bool {
+    pub(super) fn record_activity(&mut self, now: Duration) -> bool {
         let silence = now.saturating_sub(std::mem::replace(&mut self.counters.active_at, now));
-        let was_heard = std::mem::replace(&mut self.heard, true);
-        !was_heard && self.session.is_some_and(|(_, timeout_ms)| silence.as_millis() * 2 > timeout_ms.max(0) as u128)
+        let was_active = std::mem::replace(&mut self.is_active, true);
+        !was_active && self.session.is_some_and(|(_, timeout_ms)| silence.as_millis() * 2 > timeout_ms.max(0) as u128)
     }
 
     /// Memory held for the client, with its upper bounds.
@@ -395,7 +395,7 @@ impl Conn {
             frames: ByteQueue::default(),
             held: Budget::new(bounds.requests),
             receiving: 0,
-            heard: false,
+            is_active: false,
             dirty: false,
             counters: ConnCounters::default(),
         }

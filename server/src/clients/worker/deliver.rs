@@ -25,14 +25,14 @@ impl Worker {
     /// read's reply.
     pub fn deliver(&mut self, now: Duration, delivery: &Delivery) {
         let mut changes = delivery.changes.iter().flat_map(|changes| changes.iter()).peekable();
-        let mut told = Zxid::ZERO;
+        let mut last_zxid = Zxid::ZERO;
         for item in &delivery.items {
             if let Item::Reply { zxid, .. } = item
                 && !mutation::is_on(Mutation::EventsFollowAnswers)
             {
                 while let Some(change) = changes.next_if(|change| change.zxid <= *zxid) {
-                    assert!(change.zxid >= told, "the change {} comes after {told}", change.zxid);
-                    told = change.zxid;
+                    assert!(change.zxid >= last_zxid, "the change {} comes after {last_zxid}", change.zxid);
+                    last_zxid = change.zxid;
                     self.notify(change);
                 }
             }
@@ -133,9 +133,9 @@ impl Worker {
 
     fn notify(&mut self, change: &Change) {
         self.long_lists.note(change);
-        let told = self.watches.fire(change);
-        self.figures.tell(change.kind, told.len());
-        for slot in told {
+        let notified = self.watches.fire(change);
+        self.figures.record_notified(change.kind, notified.len());
+        for slot in notified {
             let acl = AclList::from_encoded(&change.acl).expect("the tree has valid lists");
             let conn = &mut self.conns[slot as usize];
             // The watch is used up even if the client may not read the node (CVE-2024-23944).

@@ -77,7 +77,7 @@ pub struct WorkerFigures {
     /// Replies to clients that had left.
     pub late_replies: u64,
     /// How many clients were told of a change, for each kind of event. Changes that nobody watches do not count.
-    pub told: [Tally; 4],
+    pub notified: [Tally; 4],
 }
 
 impl WorkerFigures {
@@ -89,17 +89,17 @@ impl WorkerFigures {
         self.abandoned += other.abandoned;
         self.dropped += other.dropped;
         self.late_replies += other.late_replies;
-        self.told.iter_mut().zip(&other.told).for_each(|(mine, theirs)| *mine = mine.plus(theirs));
+        self.notified.iter_mut().zip(&other.notified).for_each(|(mine, theirs)| *mine = mine.plus(theirs));
     }
 
     /// How many clients were told of a change of this kind.
-    pub fn told_of(&self, kind: EventType) -> Tally {
-        self.told[kind as usize - 1]
+    pub fn notified_of(&self, kind: EventType) -> Tally {
+        self.notified[kind as usize - 1]
     }
 
-    pub(super) fn tell(&mut self, kind: EventType, clients: usize) {
+    pub(super) fn record_notified(&mut self, kind: EventType, clients: usize) {
         if clients > 0 {
-            self.told[kind as usize - 1].add(clients as u64);
+            self.notified[kind as usize - 1].add(clients as u64);
         }
     }
 
@@ -142,12 +142,12 @@ mod tests {
     #[test]
     fn the_figures_of_two_workers_are_added() {
         let (mut one, mut other) = (WorkerFigures::default(), WorkerFigures::default());
-        one.tell(EventType::NodeDeleted, 3);
-        one.tell(EventType::NodeDeleted, 0);
-        other.tell(EventType::NodeDeleted, 5);
+        one.record_notified(EventType::NodeDeleted, 3);
+        one.record_notified(EventType::NodeDeleted, 0);
+        other.record_notified(EventType::NodeDeleted, 5);
         other.writes.time(std::time::Duration::from_micros(7));
         one.add(&other);
-        assert_eq!(one.told_of(EventType::NodeDeleted), Tally { count: 2, sum: 8, min: 3, max: 5 });
-        assert_eq!((one.told_of(EventType::NodeCreated).count, one.writes.all().max), (0, 7));
+        assert_eq!(one.notified_of(EventType::NodeDeleted), Tally { count: 2, sum: 8, min: 3, max: 5 });
+        assert_eq!((one.notified_of(EventType::NodeCreated).count, one.writes.all().max), (0, 7));
     }
 }

@@ -246,7 +246,7 @@ impl Worker {
             }
         };
         // As with Apache, `sasl` does not keep the session alive: if a client sends nothing else, its session expires.
-        if request.op != Some(OpCode::Sasl) && conn.hear(now) {
+        if request.op != Some(OpCode::Sasl) && conn.record_activity(now) {
             self.returned.extend(conn.session.map(|(session, _)| session));
         }
         let overtakes = || mutation::is_on(Mutation::ReadsOvertakeWrites) && !kind(request).is_for_replica();
@@ -277,8 +277,8 @@ impl Worker {
         request: Incoming<'_>,
     ) {
         let (Incoming { xid, op, .. }, body) = (request, request.body());
-        let is_showing = matches!(op, Some(OpCode::Auth | OpCode::Sasl));
-        if !is_showing && !self.options.access.is_authenticated(&self.conns[slot as usize].identities) {
+        let is_auth_request = matches!(op, Some(OpCode::Auth | OpCode::Sasl));
+        if !is_auth_request && !self.options.access.is_authenticated(&self.conns[slot as usize].identities) {
             let (who, error) = (&self.conns[slot as usize].identities, ErrorCode::SessionClosedRequireSaslAuth);
             tracing::warn!(
                 "a client at {} is refused: it has not authenticated as this server requires",
@@ -286,7 +286,7 @@ impl Worker {
             );
             return self.reject_unauthenticated(now, since, slot, op.unwrap_or(OpCode::Error), xid, error);
         }
-        let never = is_showing || matches!(op, None | Some(OpCode::Ping | OpCode::CloseSession));
+        let never = is_auth_request || matches!(op, None | Some(OpCode::Ping | OpCode::CloseSession));
         let is_late = self.options.throttled_after.is_some_and(|limit| now.saturating_sub(since) > limit);
         let refusal = match !never && is_late {
             true => {
@@ -497,12 +497,12 @@ impl Worker {
         self.returned.clear();
         let mut sessions = std::mem::take(&mut self.left);
         let paused = self.paused_slots();
-        paused.into_iter().for_each(|slot| self.conns[slot].heard = true);
-        let heard = |conn: &mut Conn| {
+        paused.into_iter().for_each(|slot| self.conns[slot].is_active = true);
+        let take_active = |conn: &mut Conn| {
             let (session, _) = conn.session?;
-            std::mem::take(&mut conn.heard).then_some(session)
+            std::mem::take(&mut conn.is_active).then_some(session)
         };
-        sessions.extend(self.conns.iter_mut().filter_map(|(_, conn)| heard(conn)));
+        sessions.extend(self.conns.iter_mut().filter_map(|(_, conn)| take_active(conn)));
         sessions
     }
 

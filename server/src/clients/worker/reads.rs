@@ -98,7 +98,7 @@ pub fn answer_plain_read(view: &View<'_>, frame: &[u8], out: &mut Vec<u8>) -> (X
     let mut made = Vec::new();
     let response = Request::decode(op, request.body())
         .map_err(|_| ErrorCode::MarshallingError)
-        .and_then(|request| look(view, request, &mut made));
+        .and_then(|request| execute_read(view, request, &mut made));
     put_frame(out, |out| encode(&response, request.xid, view.tree.last_applied(), out));
     (request.xid, op)
 }
@@ -169,7 +169,7 @@ fn read<'a>(
         _ => None,
     };
     let may_wait = matches!(request, Request::Exists(_));
-    let response = look(view, request, made);
+    let response = execute_read(view, request, made);
     // Only `exists` can watch a node that does not exist.
     if let Some((kind, path)) = watch
         && (response.is_ok() || may_wait && matches!(response, Err(ErrorCode::NoNode)))
@@ -181,7 +181,7 @@ fn read<'a>(
 
 /// Answers a request without regard to watches. `made` holds the parts of the reply that the tree does not
 /// store in encoded form.
-fn look<'a>(view: &View<'a>, request: Request<'a>, made: &'a mut Vec<u8>) -> Result<Response<'a>, ErrorCode> {
+fn execute_read<'a>(view: &View<'a>, request: Request<'a>, made: &'a mut Vec<u8>) -> Result<Response<'a>, ErrorCode> {
     let tree = view.tree;
     match request {
         Request::Ping => Ok(Response::Empty),
@@ -300,7 +300,7 @@ fn set_watches(
     request: &SetWatchesRequest<'_>,
     out: &mut ByteQueue,
 ) {
-    let mut tell = |kind: EventType, path: &str| {
+    let mut notify = |kind: EventType, path: &str| {
         if mutation::is_on(Mutation::MissedEventsAreForgotten) {
             return;
         }
@@ -315,21 +315,21 @@ fn set_watches(
     let stat = |path: &str| tree.find(path).map(|id| tree.stat(id));
     for path in request.data.iter() {
         match stat(path) {
-            None => tell(EventType::NodeDeleted, path),
-            Some(stat) if stat.mzxid > request.relative_zxid => tell(EventType::NodeDataChanged, path),
+            None => notify(EventType::NodeDeleted, path),
+            Some(stat) if stat.mzxid > request.relative_zxid => notify(EventType::NodeDataChanged, path),
             Some(_) => watches.add(WatchKind::Data, path, slot),
         }
     }
     for path in request.exist.iter() {
         match stat(path) {
-            Some(_) => tell(EventType::NodeCreated, path),
+            Some(_) => notify(EventType::NodeCreated, path),
             None => watches.add(WatchKind::Data, path, slot),
         }
     }
     for path in request.child.iter() {
         match stat(path) {
-            None => tell(EventType::NodeDeleted, path),
-            Some(stat) if stat.pzxid > request.relative_zxid => tell(EventType::NodeChildrenChanged, path),
+            None => notify(EventType::NodeDeleted, path),
+            Some(stat) if stat.pzxid > request.relative_zxid => notify(EventType::NodeChildrenChanged, path),
             Some(_) => watches.add(WatchKind::Child, path, slot),
         }
     }

@@ -11,7 +11,7 @@
 mod syntax;
 mod value;
 
-pub(super) use value::{OUTPUT, Place, UNKNOWN, Value, Word};
+pub(super) use value::{Location, OUTPUT, UNKNOWN, Value, Word};
 
 use super::Environment;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,9 +32,9 @@ const DECLARATIONS: [&str; 5] = ["export", "declare", "typeset", "readonly", "lo
 #[derive(Debug)]
 pub(super) enum Doubt {
     /// A command, as it is written.
-    Command(Place, String),
+    Command(Location, String),
     /// A command that may set any variable, such as `eval`, or `source` with a path that is not known.
-    Opaque(Place),
+    Opaque(Location),
 }
 
 /// The variables of a shell that reads scripts.
@@ -52,7 +52,7 @@ pub(super) struct Shell<'a> {
 }
 
 /// Why a script cannot be read: the place, and the reason.
-pub(super) type Failure = (Place, String);
+pub(super) type Failure = (Location, String);
 
 /// Why a word cannot be read.
 enum Stop {
@@ -95,21 +95,23 @@ impl<'a> Shell<'a> {
 
     /// Reads a script, if it exists. Without `is_certain`, the shell may or may not read it.
     pub(super) fn source(&mut self, path: &Path, is_certain: bool) -> Result<(), Failure> {
-        let place: Place = path.display().to_string().into();
+        let location: Location = path.display().to_string().into();
         let text = match (self.read)(path) {
             Ok(text) => text,
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(()),
-            Err(error) => return Err((place, format!("cannot be read: {error}"))),
+            Err(error) => return Err((location, format!("cannot be read: {error}"))),
         };
         self.depth += 1;
-        self.charge(text.len(), &place)?;
+        self.charge(text.len(), &location)?;
         let (mut cursor, mut flow) = (Cursor::new(path, &text), Flow::default());
         flow.is_lost = !is_certain;
         while !cursor.rest.is_empty() {
-            let (start, place) = (cursor.rest, cursor.place.clone());
+            let (start, location) = (cursor.rest, cursor.location.clone());
             match self.command(&mut cursor, &mut flow) {
                 Ok(true) => {}
-                Ok(false) | Err(Stop::Unclosed) => self.doubts.push(Doubt::Command(place, cursor.since(start).into())),
+                Ok(false) | Err(Stop::Unclosed) => {
+                    self.doubts.push(Doubt::Command(location, cursor.since(start).into()))
+                }
                 Err(Stop::Failed(failure)) => return Err(failure),
             }
             flow.separate(&mut cursor);
@@ -119,17 +121,17 @@ impl<'a> Shell<'a> {
     }
 
     /// Counts work, and checks the bounds.
-    fn charge(&mut self, work: usize, place: &Place) -> Result<(), Failure> {
+    fn charge(&mut self, work: usize, location: &Location) -> Result<(), Failure> {
         self.work += work;
         match self.depth <= DEPTH_MAX && self.work <= WORK_MAX {
             true => Ok(()),
-            false => Err((place.clone(), "the script is too large, or nests too deeply; shorten it".into())),
+            false => Err((location.clone(), "the script is too large, or nests too deeply; shorten it".into())),
         }
     }
 
     /// Reads one command up to its separator. Returns false if it is not understood.
     fn command(&mut self, cursor: &mut Cursor<'_>, flow: &mut Flow) -> Result<bool, Stop> {
-        let (place, is_certain, mut tested) = (cursor.place.clone(), flow.conditions() == 0, flow.tested.take());
+        let (location, is_certain, mut tested) = (cursor.location.clone(), flow.conditions() == 0, flow.tested.take());
         // The words that are no assignments and no keywords, and the values that the assignments have replaced.
         let (mut words, mut replaced) = (Vec::<String>::new(), Vec::new());
         let (assigned, mut is_negated) = (self.assigned.len(), false);
@@ -142,12 +144,12 @@ impl<'a> Shell<'a> {
             let is_assignment =
                 after_name.len() < cursor.rest.len() && (after_name.starts_with('=') || after_name.starts_with("+="));
             if is_assignment && words.first().is_none_or(|program| DECLARATIONS.contains(&program.as_str())) {
-                let (place, name) = (cursor.place.clone(), cursor.name());
-                let mut value = if cursor.eat("+") { self.copy(&name, &place)? } else { Value::default() };
+                let (location, name) = (cursor.location.clone(), cursor.name());
+                let mut value = if cursor.eat("+") { self.copy(&name, &location)? } else { Value::default() };
                 cursor.eat("=");
                 value.0.extend(self.word(cursor, None)?.0);
                 words.extend(words.first().map(|_| name.clone()));
-                replaced.push((name.clone(), self.assign(&name, value, &place, flow)?));
+                replaced.push((name.clone(), self.assign(&name, value, &location, flow)?));
                 continue;
             }
             let word = self.word(cursor, None)?.text();
@@ -186,14 +188,14 @@ impl<'a> Shell<'a> {
             ["." | "source", path, ..] => {
                 let is_beside = cursor.path.parent().is_some_and(|dir| Path::new(path).starts_with(dir));
                 match path.contains([UNKNOWN, OUTPUT, '*', '?', '[']) || !path.starts_with('/') && !is_beside {
-                    true => self.doubts.push(Doubt::Opaque(place)),
+                    true => self.doubts.push(Doubt::Opaque(location)),
                     // A script that is missing changes nothing, so a test for it is no condition.
                     false => {
                         self.source(Path::new(path), flow.conditions() <= usize::from(tested.as_deref() == Some(path)))?
                     }
                 }
             }
-            _ => self.run(&words, &place, flow)?,
+            _ => self.run(&words, &location, flow)?,
         }
         let is_name =
             |word: &&str| word.trim_start_matches('-').bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
@@ -201,7 +203,7 @@ impl<'a> Shell<'a> {
     }
 
     /// Does what a command other than `source` does to the variables and to the flow.
-    fn run(&mut self, words: &[&str], place: &Place, flow: &mut Flow) -> Result<(), Failure> {
+    fn run(&mut self, words: &[&str], location: &Location, flow: &mut Flow) -> Result<(), Failure> {
         let Some((program, arguments)) = words.split_first() else { return Ok(()) };
         let names = || arguments.iter().filter(|word| !word.is_empty() && name_len(word) == word.len());
         match *program {
@@ -209,13 +211,13 @@ impl<'a> Shell<'a> {
             "for" | "select" | "read" | "mapfile" => {
                 let is_loop = matches!(*program, "for" | "select");
                 for name in names().take(if is_loop { 1 } else { usize::MAX }) {
-                    self.assign(name, Value(vec![(OUTPUT, place.clone())]), place, flow)?;
+                    self.assign(name, Value(vec![(OUTPUT, location.clone())]), location, flow)?;
                 }
                 flow.blocks.extend(is_loop.then_some(false));
             }
             "unset" => {
                 for name in names() {
-                    self.assign(name, Value::default(), place, flow)?;
+                    self.assign(name, Value::default(), location, flow)?;
                     if flow.conditions() == 0 {
                         self.variables.remove(*name);
                     }
@@ -223,10 +225,10 @@ impl<'a> Shell<'a> {
             }
             "return" => flow.is_lost |= !flow.blocks.contains(&true),
             "set" => self.exports_all |= arguments.contains(&"-a") || arguments == ["-o", "allexport"],
-            "eval" => self.doubts.push(Doubt::Opaque(place.clone())),
+            "eval" => self.doubts.push(Doubt::Opaque(location.clone())),
             _ if !DECLARATIONS.contains(program) => {}
             _ if arguments.iter().any(|word| word.contains(['=', UNKNOWN, OUTPUT])) => {
-                self.doubts.push(Doubt::Opaque(place.clone()))
+                self.doubts.push(Doubt::Opaque(location.clone()))
             }
             _ if *program == "export" || arguments.contains(&"-x") => {
                 self.exported.extend(names().map(|name| (*name).to_owned()))
@@ -237,9 +239,15 @@ impl<'a> Shell<'a> {
     }
 
     /// Returns the value that it replaces.
-    fn assign(&mut self, name: &str, mut new: Value, place: &Place, flow: &Flow) -> Result<Option<Value>, Failure> {
+    fn assign(
+        &mut self,
+        name: &str,
+        mut new: Value,
+        location: &Location,
+        flow: &Flow,
+    ) -> Result<Option<Value>, Failure> {
         if flow.conditions() > 0 {
-            new = self.copy(name, place)?.or(&new, place);
+            new = self.copy(name, location)?.or(&new, location);
         }
         if self.exports_all {
             self.exported.insert(name.to_owned());
@@ -249,63 +257,64 @@ impl<'a> Shell<'a> {
     }
 
     /// A copy of a variable's value.
-    fn copy(&mut self, name: &str, place: &Place) -> Result<Value, Failure> {
+    fn copy(&mut self, name: &str, location: &Location) -> Result<Value, Failure> {
         let value = self.get(name);
-        self.charge(value.0.len(), place).map(|()| value)
+        self.charge(value.0.len(), location).map(|()| value)
     }
 
     /// Reads and expands a word, or with `close` the text up to that character.
     fn word(&mut self, cursor: &mut Cursor<'_>, close: Option<char>) -> Result<Value, Stop> {
         let (mut value, mut quote) = (Value::default(), None);
         if cursor.rest.starts_with("~/") && cursor.eat("~") {
-            value = self.variables.get("HOME").cloned().unwrap_or_else(|| Value(vec![(UNKNOWN, cursor.place.clone())]));
-            self.charge(value.0.len(), &cursor.place)?;
+            value =
+                self.variables.get("HOME").cloned().unwrap_or_else(|| Value(vec![(UNKNOWN, cursor.location.clone())]));
+            self.charge(value.0.len(), &cursor.location)?;
         }
         loop {
             if quote.is_none() && close.is_none() && cursor.peek().is_none_or(ends_word) {
                 return Ok(value);
             }
-            let (place, start) = (cursor.place.clone(), cursor.rest);
+            let (location, start) = (cursor.location.clone(), cursor.rest);
             match (cursor.take().ok_or(Stop::Unclosed)?, quote) {
                 (c, None) if Some(c) == close => return Ok(value),
                 (c, Some(open)) if c == open => quote = None,
-                (c, Some('\'')) => value.0.push((c, place)),
+                (c, Some('\'')) => value.0.push((c, location)),
                 (c @ ('"' | '\''), None) => quote = Some(c),
                 ('\\', _) if cursor.eat("\n") => {}
                 ('\\', _) if quote.is_none() || cursor.rest.starts_with(['$', '`', '"', '\\']) => {
-                    value.0.extend(cursor.take().map(|c| (c, place)));
+                    value.0.extend(cursor.take().map(|c| (c, location)));
                 }
                 (c @ ('$' | '`'), _) => match self.expansion(cursor, c)? {
                     Some(expanded) => value.0.extend(expanded.0),
                     None => {
-                        value.0.push((OUTPUT, place.clone()));
-                        self.doubts.push(Doubt::Command(place, cursor.since(start).to_owned()));
+                        value.0.push((OUTPUT, location.clone()));
+                        self.doubts.push(Doubt::Command(location, cursor.since(start).to_owned()));
                     }
                 },
-                (c, _) => value.0.push((c, place)),
+                (c, _) => value.0.push((c, location)),
             }
         }
     }
 
     /// Expands what follows a dollar sign or a backtick. `None`: only a command, or a feature that is missing here, could tell.
     fn expansion(&mut self, cursor: &mut Cursor<'_>, sign: char) -> Result<Option<Value>, Stop> {
-        let (place, start) = (cursor.place.clone(), cursor.rest);
+        let (location, start) = (cursor.location.clone(), cursor.rest);
         if sign == '`' || cursor.eat("(") {
             let skipped = if sign == '`' { cursor.skip_to(None, '`') } else { cursor.skip_to(Some('('), ')') };
             skipped.ok_or(Stop::Unclosed)?;
             // This is how a script finds its own directory.
             let command = cursor.since(start).replace(['"', '{', '}', '(', ')', '`'], "").replace("[0]", "");
             let dir = cursor.path.parent().filter(|_| command == "dirname $BASH_SOURCE");
-            return Ok(dir.map(|dir| Value::new(&dir.to_string_lossy(), &place)));
+            return Ok(dir.map(|dir| Value::new(&dir.to_string_lossy(), &location)));
         }
         let has_braces = cursor.eat("{");
         let name = cursor.name();
         if name.is_empty() && !has_braces {
-            return Ok(Some(Value::new("$", &place)));
+            return Ok(Some(Value::new("$", &location)));
         }
-        let (value, is_set) = (self.copy(&name, &place)?, self.variables.contains_key(&name));
+        let (value, is_set) = (self.copy(&name, &location)?, self.variables.contains_key(&name));
         if !has_braces || cursor.eat("}") {
-            return Ok(Some(if is_set { value } else { Value(vec![(UNKNOWN, place)]) }));
+            return Ok(Some(if is_set { value } else { Value(vec![(UNKNOWN, location)]) }));
         }
         let has_value = if cursor.eat(":") { !value.0.is_empty() } else { is_set };
         let is_default = cursor.eat("-");
@@ -316,7 +325,7 @@ impl<'a> Shell<'a> {
         let other = self.word(cursor, Some('}'));
         self.depth -= 1;
         Ok(Some(match (other?, value.is_uncertain()) {
-            (other, true) => (if is_default { value } else { Value::default() }).or(&other, &place),
+            (other, true) => (if is_default { value } else { Value::default() }).or(&other, &location),
             (other, false) if has_value != is_default => other,
             _ => value,
         }))

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: what the commands do ([`super`]).
 
-use super::value::Place;
+use super::value::Location;
 use std::path::Path;
 
 /// The rest of a script.
@@ -10,12 +10,12 @@ pub(super) struct Cursor<'a> {
     pub(super) path: &'a Path,
     pub(super) rest: &'a str,
     line: usize,
-    pub(super) place: Place,
+    pub(super) location: Location,
 }
 
 impl<'a> Cursor<'a> {
     pub(super) fn new(path: &'a Path, text: &'a str) -> Cursor<'a> {
-        Cursor { path, rest: text, line: 1, place: format!("{}:1", path.display()).into() }
+        Cursor { path, rest: text, line: 1, location: format!("{}:1", path.display()).into() }
     }
 
     /// What was taken since the rest was `start`.
@@ -39,7 +39,7 @@ impl<'a> Cursor<'a> {
         self.rest = &self.rest[c.len_utf8()..];
         if c == '\n' {
             self.line += 1;
-            self.place = format!("{}:{}", self.path.display(), self.line).into();
+            self.location = format!("{}:{}", self.path.display(), self.line).into();
         }
         Some(c)
     }

@@ -10,20 +10,20 @@ pub(in crate::config) const UNKNOWN: char = '\u{e000}';
 pub(in crate::config) const OUTPUT: char = '\u{e001}';
 
 /// Where something is written: `FILE:LINE`, or `$NAME` for the environment.
-pub(in crate::config) type Place = Rc<str>;
+pub(in crate::config) type Location = Rc<str>;
 
 /// A text in which each character knows where it was written.
 #[derive(Clone, Debug, Default)]
-pub(in crate::config) struct Value(pub(super) Vec<(char, Place)>);
+pub(in crate::config) struct Value(pub(super) Vec<(char, Location)>);
 
 /// One argument of a program.
 #[derive(Debug)]
 pub(in crate::config) struct Word {
     pub(in crate::config) text: String,
     /// Where it begins.
-    pub(in crate::config) place: Place,
+    pub(in crate::config) location: Location,
     /// Where its first marker comes from, if it has one.
-    pub(in crate::config) doubt: Option<Place>,
+    pub(in crate::config) doubt: Option<Location>,
 }
 
 fn is_marker(c: char) -> bool {
@@ -31,8 +31,8 @@ fn is_marker(c: char) -> bool {
 }
 
 impl Value {
-    pub(super) fn new(text: &str, place: &Place) -> Value {
-        Value(text.chars().map(|c| (c, place.clone())).collect())
+    pub(super) fn new(text: &str, location: &Location) -> Value {
+        Value(text.chars().map(|c| (c, location.clone())).collect())
     }
 
     pub(super) fn text(&self) -> String {
@@ -43,7 +43,7 @@ impl Value {
     /// unset variable before a word is left out.
     pub(in crate::config) fn words(&self, honours_quotes: bool) -> Vec<Word> {
         let (mut words, mut quote, mut is_in_word) = (Vec::new(), None, false);
-        for (c, place) in &self.0 {
+        for (c, location) in &self.0 {
             match (*c, quote) {
                 (c, Some(open)) if c == open => quote = None,
                 ('"' | '\'', None) if honours_quotes => quote = Some(*c),
@@ -51,11 +51,11 @@ impl Value {
                 (UNKNOWN, _) if !is_in_word => {}
                 (c, _) => {
                     if !std::mem::replace(&mut is_in_word, true) {
-                        words.push(Word { text: String::new(), place: place.clone(), doubt: None });
+                        words.push(Word { text: String::new(), location: location.clone(), doubt: None });
                     }
                     let word = words.last_mut().expect("a word has begun");
                     word.text.push(c);
-                    word.doubt = word.doubt.take().or_else(|| is_marker(c).then(|| place.clone()));
+                    word.doubt = word.doubt.take().or_else(|| is_marker(c).then(|| location.clone()));
                 }
             }
         }
@@ -67,15 +67,15 @@ impl Value {
         self.0.iter().any(|(c, _)| is_marker(*c)) && self.words(false).iter().all(|word| word.doubt.is_some())
     }
 
-    /// The value after an assignment at `place` that may or may not happen. What `new` only adds to this value becomes doubtful. If it
+    /// The value after an assignment at `location` that may or may not happen. What `new` only adds to this value becomes doubtful. If it
     /// replaces this value, both do.
-    pub(super) fn or(&self, new: &Value, place: &Place) -> Value {
-        let doubted = |part: &[(char, Place)]| {
+    pub(super) fn or(&self, new: &Value, location: &Location) -> Value {
+        let doubted = |part: &[(char, Location)]| {
             let mut marked = Vec::new();
             for (nth, (c, own)) in part.iter().enumerate() {
                 marked.push((*c, own.clone()));
                 if !c.is_ascii_whitespace() && part.get(nth + 1).is_none_or(|(next, _)| next.is_ascii_whitespace()) {
-                    marked.push((UNKNOWN, place.clone()));
+                    marked.push((UNKNOWN, location.clone()));
                 }
             }
             marked
@@ -83,7 +83,7 @@ impl Value {
         let text = new.text();
         Value(match text.find(&self.text()).map(|at| text[..at].chars().count()) {
             Some(at) => [doubted(&new.0[..at]), self.0.clone(), doubted(&new.0[at + self.0.len()..])].concat(),
-            None => [doubted(&self.0), vec![(' ', place.clone())], doubted(&new.0)].concat(),
+            None => [doubted(&self.0), vec![(' ', location.clone())], doubted(&new.0)].concat(),
         })
     }
 }

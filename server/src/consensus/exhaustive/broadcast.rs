@@ -15,7 +15,7 @@
 use super::super::Ensemble;
 use super::super::leadership::LinkId;
 use super::cluster::{Cluster, Role};
-use super::laws::Law;
+use super::safety::SafetyProperty;
 use bytes::Bytes;
 use corral_proto::peer::PacketKind;
 use stateright::{Model, Property};
@@ -99,14 +99,14 @@ impl Zab {
             Step::ToLeader(link) => cluster.deliver_to_leader(link),
             Step::ToLearner(link) => cluster.deliver_to_learner(link),
             Step::LeaderNotices(link) => cluster.leader_notices(link),
-            Step::LearnerNotices(link) => cluster.look(cluster.links[&link].learner),
+            Step::LearnerNotices(link) => cluster.start_election(cluster.links[&link].learner),
             Step::LeaderCloses(link) => {
                 left.breaks -= 1;
                 cluster.leader_notices(link);
             }
             Step::LearnerCloses(link) => {
                 left.breaks -= 1;
-                cluster.look(cluster.links[&link].learner);
+                cluster.start_election(cluster.links[&link].learner);
             }
             Step::Sync { member, upto } => cluster.sync(member, upto),
             Step::Propose { leader } => {
@@ -114,7 +114,7 @@ impl Zab {
                 left.proposals -= 1;
                 cluster.propose(leader, Bytes::from_static(PROPOSALS[usize::from(made)]));
             }
-            Step::GiveUp { leader } => cluster.look(leader),
+            Step::GiveUp { leader } => cluster.start_election(leader),
             Step::Crash { member, kept } => {
                 left.crashes -= 1;
                 cluster.crash(member, kept);
@@ -182,27 +182,33 @@ impl Model for Zab {
         let mut state = before.clone();
         // A failed assertion of a state machine is reported like any other violation.
         if let Err(why) = catch_unwind(AssertUnwindSafe(|| self.take(&mut state, step))) {
-            let why = super::said_by(why.as_ref());
+            let why = super::panic_message(why.as_ref());
             state = before.clone();
-            state.cluster.fail(Law::Sound, || why);
+            state.cluster.fail(SafetyProperty::Sound, || why);
         }
         Some(state)
     }
 
     fn properties(&self) -> Vec<Property<Zab>> {
-        fn keeps(state: &State, law: Law) -> bool {
-            state.cluster.broken.as_ref().is_none_or(|(broken, _)| *broken != law)
+        fn keeps(state: &State, property: SafetyProperty) -> bool {
+            state.cluster.broken.as_ref().is_none_or(|(broken, _)| *broken != property)
         }
         fn sends(state: &State, kind: PacketKind) -> bool {
             state.cluster.links.values().any(|link| link.to_learner.iter().any(|message| message.kind == kind))
         }
         vec![
-            Property::always("a leader has all earlier commits", |_, state| keeps(state, Law::Complete)),
-            Property::always("an epoch has one leader", |_, state| keeps(state, Law::Unique)),
-            Property::always("only transactions on a quorum are committed", |_, state| keeps(state, Law::Quorum)),
-            Property::always("all commit the same in the same order", |_, state| keeps(state, Law::Agreement)),
-            Property::always("applied transactions are durable", |_, state| keeps(state, Law::Durable)),
-            Property::always("the assertions of the state machines hold", |_, state| keeps(state, Law::Sound)),
+            Property::always("a leader has all earlier commits", |_, state| keeps(state, SafetyProperty::Complete)),
+            Property::always("an epoch has one leader", |_, state| keeps(state, SafetyProperty::Unique)),
+            Property::always("only transactions on a quorum are committed", |_, state| {
+                keeps(state, SafetyProperty::Quorum)
+            }),
+            Property::always("all commit the same in the same order", |_, state| {
+                keeps(state, SafetyProperty::Agreement)
+            }),
+            Property::always("applied transactions are durable", |_, state| keeps(state, SafetyProperty::Durable)),
+            Property::always("the assertions of the state machines hold", |_, state| {
+                keeps(state, SafetyProperty::Sound)
+            }),
             Property::always("committed transactions stay durable on a quorum", |_, state: &State| {
                 state.cluster.keeps_what_is_committed()
             }),

@@ -14,7 +14,7 @@
 //!
 //! **Invariant**: equal clusters behave alike.
 //!
-//! **Not here**: the properties to check ([`super::laws`]); the possible steps and their limits
+//! **Not here**: the properties to check ([`super::safety`]); the possible steps and their limits
 //! ([`super::broadcast`]).
 
 use super::super::Ensemble;
@@ -22,7 +22,7 @@ use super::super::committed_log::CommittedLog;
 use super::super::leadership::{self, Leadership, LinkId};
 use super::super::learner::{self, Learner};
 use super::super::message::{MemberEpochs, Message};
-use super::laws::Law;
+use super::safety::SafetyProperty;
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::PacketKind;
@@ -63,7 +63,7 @@ pub(super) enum Role {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Member {
+pub(super) struct ModelMember {
     pub(super) disk: Disk,
     pub(super) role: Role,
     /// False while nothing has happened to this member alone. All such members are interchangeable.
@@ -100,13 +100,13 @@ impl Link {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Cluster {
-    pub(super) members: Vec<Arc<Member>>,
+    pub(super) members: Vec<Arc<ModelMember>>,
     pub(super) links: BTreeMap<LinkId, Arc<Link>>,
     /// Everything that was ever committed, in order.
     pub(super) committed: Vec<Entry>,
     pub(super) established: BTreeSet<u32>,
-    /// The first law that was violated, and how.
-    pub(super) broken: Option<(Law, String)>,
+    /// The first safety property that was violated, and how.
+    pub(super) broken: Option<(SafetyProperty, String)>,
 }
 
 fn id(index: usize) -> ServerId {
@@ -115,7 +115,7 @@ fn id(index: usize) -> ServerId {
 
 impl Cluster {
     pub(super) fn new(servers: usize) -> Cluster {
-        let member = Arc::new(Member { disk: Disk::default(), role: Role::Looking, has_begun: false });
+        let member = Arc::new(ModelMember { disk: Disk::default(), role: Role::Looking, has_begun: false });
         Cluster {
             members: vec![member; servers],
             links: BTreeMap::new(),
@@ -161,12 +161,12 @@ impl Cluster {
         self.members[index].has_begun || self.members[..index].iter().all(|member| member.has_begun)
     }
 
-    pub(super) fn member(&mut self, index: usize) -> &mut Member {
+    pub(super) fn member(&mut self, index: usize) -> &mut ModelMember {
         Arc::make_mut(&mut self.members[index])
     }
 
     /// The member leaves its role and looks for a leader. Its log becomes durable first.
-    pub(super) fn look(&mut self, index: usize) {
+    pub(super) fn start_election(&mut self, index: usize) {
         self.close_all(index);
         let member = self.member(index);
         member.disk.durable = member.disk.log.len();
@@ -176,7 +176,7 @@ impl Cluster {
     /// Any prefix of what was not synced may have reached the disk. `kept` entries survive.
     pub(super) fn crash(&mut self, index: usize, kept: usize) {
         self.member(index).disk.log.truncate(kept);
-        self.look(index);
+        self.start_election(index);
     }
 
     fn close_all(&mut self, index: usize) {
@@ -235,7 +235,7 @@ impl Cluster {
         let leader = link.leader;
         let mut out = vec![];
         let Role::Leading(leadership) = &mut self.member(leader).role else { unreachable!("its end is open") };
-        leadership.hear(id, message, &mut out);
+        leadership.on_message(id, message, &mut out);
         self.leader_does(leader, out);
     }
 
@@ -245,7 +245,7 @@ impl Cluster {
         let index = link.learner;
         let mut out = vec![];
         let Role::Following(learner, _) = &mut self.member(index).role else { unreachable!("its end is open") };
-        learner.hear(message, &mut out);
+        learner.on_message(message, &mut out);
         self.learner_does(index, out);
     }
 
@@ -309,7 +309,7 @@ impl Cluster {
                 LeaderAction::Serve(epoch) => self.serve(index, epoch),
                 LeaderAction::Commit(upto) => self.apply(index, upto),
                 LeaderAction::SendLogRange(..) => unreachable!("the log is not offered to learners"),
-                LeaderAction::GiveUp(_) => return self.look(index),
+                LeaderAction::GiveUp(_) => return self.start_election(index),
                 LeaderAction::Drop(id, _) => {
                     if let Some(link) = self.links.get_mut(&id) {
                         Arc::make_mut(link).leader_holds = false;
@@ -347,7 +347,9 @@ impl Cluster {
                     disk.log.truncate(disk.upto(to).len());
                     disk.durable = disk.log.len();
                     if disk.last() != to {
-                        self.fail(Law::Sound, || format!("{index} must truncate to {to}, which it does not have"));
+                        self.fail(SafetyProperty::Sound, || {
+                            format!("{index} must truncate to {to}, which it does not have")
+                        });
                     }
                 }
                 LearnerAction::Load(_) => {
@@ -363,13 +365,13 @@ impl Cluster {
                     let is_next = zxid > disk.last();
                     disk.log.push((zxid, bytes));
                     if !is_next {
-                        self.fail(Law::Sound, || format!("{index} appends {zxid} twice"));
+                        self.fail(SafetyProperty::Sound, || format!("{index} appends {zxid} twice"));
                     }
                 }
                 LearnerAction::Commit(upto) => self.apply(index, upto),
                 LearnerAction::Verify(..) => unreachable!("these leaders have no tree, and send no digest"),
                 LearnerAction::CatchUp(_) | LearnerAction::Serve | LearnerAction::Pass(_) => {}
-                LearnerAction::Leave(_) => return self.look(index),
+                LearnerAction::Leave(_) => return self.start_election(index),
             }
         }
     }
@@ -404,7 +406,7 @@ impl Cluster {
             let index = link.learner;
             let Role::Following(learner, _) = &self.members[index].role else { unreachable!("its end is open") };
             let (mut after, mut out) = (learner.clone(), vec![]);
-            after.hear(message.clone(), &mut out);
+            after.on_message(message.clone(), &mut out);
             if !out.is_empty() || message.kind == PacketKind::Snap {
                 return;
             }
@@ -423,7 +425,7 @@ impl Cluster {
             };
             let Role::Leading(leadership) = &self.members[link.leader].role else { unreachable!("its end is open") };
             let (mut after, mut out) = (leadership.clone(), vec![]);
-            after.hear(id, message.clone(), &mut out);
+            after.on_message(id, message.clone(), &mut out);
             if !out.is_empty() || after != *leadership {
                 return;
             }

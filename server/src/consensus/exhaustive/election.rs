@@ -22,8 +22,8 @@
 
 mod voters;
 
-use self::voters::{EPOCH, Member, State, Wire, id};
-use super::super::exhaustive::{check, is_thorough, said_by};
+use self::voters::{EPOCH, State, Voter, Wire, id};
+use super::super::exhaustive::{check, is_thorough, panic_message};
 use super::*;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
     /// A member that has a leader looks for another one.
-    looks: u8,
+    elections: u8,
     /// An elected leader establishes its epoch.
     epochs: u8,
     crashes: u8,
@@ -50,9 +50,9 @@ struct Budget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Start(usize),
-    Hear { from: usize, to: usize },
+    Deliver { from: usize, to: usize },
     TimeOut(usize),
-    LookAgain(usize),
+    RestartElection(usize),
     Establish { leader: usize },
     Adopt { follower: usize, leader: usize },
     Crash(usize),
@@ -73,11 +73,11 @@ impl Elections {
     fn take(&self, state: &mut State, step: Step) {
         match step {
             Step::Start(member) => state.start(member, &self.ensemble),
-            Step::Hear { from, to } => state.hear(from, to),
+            Step::Deliver { from, to } => state.deliver(from, to),
             Step::TimeOut(member) => state.time_out(member),
-            Step::LookAgain(member) => {
-                state.left.looks -= 1;
-                state.look(member);
+            Step::RestartElection(member) => {
+                state.left.elections -= 1;
+                state.start_election(member);
             }
             Step::Establish { leader } => {
                 state.left.epochs -= 1;
@@ -123,7 +123,7 @@ impl Model for Elections {
         let state = |disks: &Vec<(i64, i64)>| {
             let all = 0..disks.len();
             let pairs = all.clone().flat_map(|from| all.clone().map(move |to| (from, to)));
-            let member = |(epoch, zxid): &(i64, i64)| Member { election: None, zxid: Zxid(*zxid), epoch: *epoch };
+            let member = |(epoch, zxid): &(i64, i64)| Voter { election: None, zxid: Zxid(*zxid), epoch: *epoch };
             State {
                 members: disks.iter().map(member).collect(),
                 wires: pairs.filter(|(from, to)| from != to).map(|pair| (pair, Wire::default())).collect(),
@@ -144,7 +144,7 @@ impl Model for Elections {
         for ((from, to), wire) in &state.wires {
             let (from, to) = (*from, *to);
             if !wire.queue.is_empty() {
-                steps.push(Step::Hear { from, to });
+                steps.push(Step::Deliver { from, to });
                 if left.losses > 0 {
                     steps.push(Step::Lose { from, to });
                 }
@@ -162,7 +162,7 @@ impl Model for Elections {
                 (left.crashes > 0, Step::Crash(index)),
                 (left.partitions > 0 && state.cut_off.is_none(), Step::CutOff(index)),
                 (election.state == PeerState::Looking, Step::TimeOut(index)),
-                (election.state != PeerState::Looking && left.looks > 0, Step::LookAgain(index)),
+                (election.state != PeerState::Looking && left.elections > 0, Step::RestartElection(index)),
                 (left.epochs > 0 && state.has_quorum(index), Step::Establish { leader: index }),
             ];
             steps.extend(may.into_iter().filter(|(may, _)| *may).map(|(_, step)| step));
@@ -178,7 +178,7 @@ impl Model for Elections {
         let mut state = before.clone();
         if let Err(why) = catch_unwind(AssertUnwindSafe(|| self.take(&mut state, step))) {
             state = before.clone();
-            state.fail(said_by(why.as_ref()));
+            state.fail(panic_message(why.as_ref()));
         }
         Some(state)
     }
@@ -201,11 +201,11 @@ impl Model for Elections {
             Property::sometimes("two members believe that they were elected", |_, state: &State| leaders(state) > 1),
             Property::sometimes("all members know the new epoch", |_, state: &State| {
                 let knows =
-                    |member: &Member| member.election.as_ref().is_some_and(|election| election.vote.epoch == EPOCH);
+                    |member: &Voter| member.election.as_ref().is_some_and(|election| election.vote.epoch == EPOCH);
                 state.members.iter().all(knows)
             }),
             Property::sometimes("a restarted member joins an established epoch", |_, state: &State| {
-                let joined = |member: &Member| {
+                let joined = |member: &Voter| {
                     member.epoch != EPOCH
                         && member.election.as_ref().is_some_and(|election| {
                             election.state == PeerState::Following && election.vote.epoch == EPOCH
@@ -218,7 +218,8 @@ impl Model for Elections {
 }
 
 /// No faults.
-const CALM: Budget = Budget { looks: 0, epochs: 0, crashes: 0, partitions: 0, losses: 0, repeats: 0, room: u8::MAX };
+const CALM: Budget =
+    Budget { elections: 0, epochs: 0, crashes: 0, partitions: 0, losses: 0, repeats: 0, room: u8::MAX };
 /// Not reachable with two servers, because a quorum needs both.
 const TWO: &str = "two members believe that they were elected";
 const KNOWN: &str = "all members know the new epoch";
@@ -238,7 +239,7 @@ const NEW: (i64, i64) = (2, 1);
 
 #[test]
 fn two_servers_always_elect_a_leader() {
-    let budget = Budget { looks: 1, epochs: 1, crashes: 1, partitions: 1, losses: 1, repeats: 1, ..CALM };
+    let budget = Budget { elections: 1, epochs: 1, crashes: 1, partitions: 1, losses: 1, repeats: 1, ..CALM };
     elections(&[&[OLD, OLD], &[LONG, OLD], &[LONG, NEW]], budget, &[TWO]);
 }
 
@@ -253,14 +254,14 @@ fn larger_scopes_always_elect_a_leader() {
     if !is_thorough() {
         return;
     }
-    let two = Budget { looks: 2, epochs: 1, crashes: 1, partitions: 1, losses: 1, repeats: 1, ..CALM };
+    let two = Budget { elections: 2, epochs: 1, crashes: 1, partitions: 1, losses: 1, repeats: 1, ..CALM };
     let all: Vec<[(i64, i64); 2]> =
         [OLD, LONG, NEW].into_iter().flat_map(|one| [OLD, LONG, NEW].map(|other| [one, other])).collect();
     elections(&all.iter().map(<[_; 2]>::as_slice).collect::<Vec<_>>(), two, &[TWO]);
     let orders: [&[(i64, i64)]; 4] = [&[OLD, OLD, OLD], &[NEW, LONG, OLD], &[OLD, LONG, NEW], &[LONG, NEW, LONG]];
     elections(&orders, CALM, &[KNOWN, JOINED]);
     for (budget, never) in [
-        (Budget { looks: 1, room: 1, ..CALM }, &[KNOWN, JOINED][..]),
+        (Budget { elections: 1, room: 1, ..CALM }, &[KNOWN, JOINED][..]),
         (Budget { partitions: 1, room: 1, ..CALM }, &[KNOWN, JOINED]),
         (Budget { losses: 1, repeats: 1, room: 1, ..CALM }, &[KNOWN, JOINED]),
         (Budget { epochs: 1, crashes: 1, room: 1, ..CALM }, &[]),

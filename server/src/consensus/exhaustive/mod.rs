@@ -25,7 +25,7 @@
 
 mod broadcast;
 mod cluster;
-mod laws;
+mod safety;
 
 use stateright::{Checker, Expectation, Model};
 use std::any::Any;
@@ -39,7 +39,7 @@ pub(super) fn is_thorough() -> bool {
 }
 
 /// The message of a failed assertion.
-pub(super) fn said_by(panic: &(dyn Any + Send)) -> String {
+pub(super) fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
     text.unwrap_or("an assertion failed").to_owned()
 }

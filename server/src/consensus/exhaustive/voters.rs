@@ -15,7 +15,7 @@ use std::collections::{BTreeSet, VecDeque};
 const NOW: Duration = Duration::ZERO;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Member {
+pub(super) struct Voter {
     /// `None` while the member is down.
     pub(super) election: Option<Election>,
     pub(super) zxid: Zxid,
@@ -30,7 +30,7 @@ pub(super) struct Wire {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct State {
-    pub(super) members: Vec<Member>,
+    pub(super) members: Vec<Voter>,
     /// The connections, by sender and receiver.
     pub(super) wires: BTreeMap<(usize, usize), Wire>,
     pub(super) cut_off: Option<usize>,
@@ -57,19 +57,19 @@ impl State {
         self.cut_off.is_none_or(|cut_off| from != cut_off && to != cut_off)
     }
 
-    pub(super) fn say(&mut self, from: usize, out: Outbox) {
-        for (to, said) in out {
+    pub(super) fn send(&mut self, from: usize, out: Outbox) {
+        for (to, notification) in out {
             let to = index(to);
             let is_open = self.is_open(from, to) && self.members[to].election.is_some();
             let wire = self.wires.get_mut(&(from, to)).expect("each pair has a connection");
-            wire.last = Some(said);
+            wire.last = Some(notification);
             // Sending the same message twice in a row equals sending it late.
-            if is_open && wire.queue.back() != Some(&said) {
+            if is_open && wire.queue.back() != Some(&notification) {
                 // If the queue is full, the oldest message is dropped.
                 if wire.queue.len() == usize::from(self.left.room) {
                     wire.queue.pop_front();
                 }
-                wire.queue.push_back(said);
+                wire.queue.push_back(notification);
             }
         }
     }
@@ -93,7 +93,7 @@ impl State {
         if is_looking && after.2 < own {
             self.fail(format!("{member} votes for an older history than its own"));
         }
-        self.say(member, out);
+        self.send(member, out);
         done
     }
 
@@ -101,21 +101,21 @@ impl State {
         self.broken.get_or_insert(how);
     }
 
-    pub(super) fn look(&mut self, member: usize) {
-        let Member { zxid, epoch, .. } = self.members[member];
-        self.act(member, |election, out| election.look(NOW, zxid, epoch, out));
+    pub(super) fn start_election(&mut self, member: usize) {
+        let Voter { zxid, epoch, .. } = self.members[member];
+        self.act(member, |election, out| election.start(NOW, zxid, epoch, out));
     }
 
     pub(super) fn start(&mut self, member: usize, ensemble: &Arc<Ensemble>) {
-        let patience = ElectionTimeouts { finish: NOW, repeat_min: NOW, repeat_max: NOW };
-        self.members[member].election = Some(Election::new(id(member), ensemble.clone(), patience));
-        self.look(member);
+        let timeouts = ElectionTimeouts { finish: NOW, repeat_min: NOW, repeat_max: NOW };
+        self.members[member].election = Some(Election::new(id(member), ensemble.clone(), timeouts));
+        self.start_election(member);
     }
 
-    pub(super) fn hear(&mut self, from: usize, to: usize) {
-        let said =
+    pub(super) fn deliver(&mut self, from: usize, to: usize) {
+        let notification =
             self.wires.get_mut(&(from, to)).and_then(|wire| wire.queue.pop_front()).expect("a message is in flight");
-        let elected = self.act(to, |election, out| election.hear(NOW, id(from), &said, out));
+        let elected = self.act(to, |election, out| election.on_notification(NOW, id(from), &notification, out));
         self.ended(to, elected, false);
     }
 
@@ -141,7 +141,7 @@ impl State {
                         "{member} believes that it was elected in round {round}, but no quorum voted for it"
                     ));
                 }
-                let has = |member: &Member| (member.epoch, member.zxid);
+                let has = |member: &Voter| (member.epoch, member.zxid);
                 let newest = has(&self.members[member]);
                 let behind = self.members.iter().filter(|other| has(other) <= newest).count();
                 if self.members.iter().all(|other| other.epoch < EPOCH) && behind <= count / 2 {
@@ -212,7 +212,7 @@ impl State {
                 match leader {
                     None => state.start(member, ensemble),
                     Some((PeerState::Looking, _)) => state.time_out(member),
-                    Some((_, leader)) if !state.has_quorum(leader) => state.look(member),
+                    Some((_, leader)) if !state.has_quorum(leader) => state.start_election(member),
                     Some((_, leader)) if state.may_adopt(member, leader) => {
                         state.establish(member, state.members[leader].zxid);
                     }
@@ -222,7 +222,7 @@ impl State {
             while let Some((from, to)) =
                 state.wires.iter().find(|(_, wire)| !wire.queue.is_empty()).map(|(pair, _)| *pair)
             {
-                state.hear(from, to);
+                state.deliver(from, to);
             }
             let is_led = |leader: usize| all.clone().all(|other| other == leader || state.follows(other, leader));
             if all.clone().any(|leader| state.leads(leader) && is_led(leader)) {

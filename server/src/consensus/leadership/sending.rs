@@ -19,7 +19,7 @@
 //! **Not here**: how far back the log reaches, and whether reading it is worthwhile. The caller says so
 //! ([`Leadership::set_log_reach`]). It also keeps the log from [`Leadership::needed_from`] on.
 
-use super::{LeaderAction, Leadership, Learner, LinkId, Phase, Stage};
+use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage};
 use crate::consensus::log_range::LogRange;
 use crate::consensus::message::Message;
 use crate::consensus::sync::{Sync, decide};
@@ -93,7 +93,7 @@ impl Leadership {
     /// Returns true if another learner may be synchronized in this way now.
     fn has_room(&self, with_snapshot: bool) -> bool {
         let SyncLimits { snapshots, transactions } = self.sync_limits;
-        let is_same = |learner: &&Learner| {
+        let is_same = |learner: &&LearnerHandler| {
             (Stage::Pausing..=Stage::Sent).contains(&learner.stage) && learner.gets_snapshot == with_snapshot
         };
         self.learners.values().filter(is_same).count() < if with_snapshot { snapshots } else { transactions }
@@ -102,7 +102,7 @@ impl Leadership {
     /// Sends a learner everything that it lacks, or a snapshot or a range of the log to begin with. An observer may have to
     /// wait instead.
     pub(super) fn send_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
-        let Learner { have, have_crc, sid, is_observer, .. } = self.learners[&link];
+        let LearnerHandler { have, have_crc, sid, is_observer, .. } = self.learners[&link];
         // The learner may have acknowledged proposals on an earlier link. It now truncates them and is sent
         // them again.
         if !mutation::is_on(Mutation::AcknowledgementsOutliveTheirLink) {
@@ -197,7 +197,7 @@ impl Leadership {
 
     /// Sends a learner that has begun the next range of the log, or the rest of what it lacks if little is left.
     fn send_next(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
-        let Learner { sid, have, .. } = self.learners[&link];
+        let LearnerHandler { sid, have, .. } = self.learners[&link];
         if self.has_in_memory_after(have) {
             return self.send_rest(link, have, out);
         }
@@ -262,7 +262,7 @@ impl Leadership {
 
     /// The learners that will be sent the log on disk, each with the transaction after which it needs it.
     pub fn log_readers(&self) -> impl Iterator<Item = (LinkId, Zxid)> + '_ {
-        let reads = |learner: &Learner| learner.stage == Stage::Pausing || learner.streams_to.is_some();
+        let reads = |learner: &LearnerHandler| learner.stage == Stage::Pausing || learner.streams_to.is_some();
         self.learners.iter().filter(move |(_, learner)| reads(learner)).map(|(link, learner)| (*link, learner.have))
     }
 

@@ -118,13 +118,13 @@ impl Job<'_> {
     /// Waits until `is_done`.
     fn wait(&self, is_done: impl Fn() -> bool) -> Result<(), Failed> {
         while !is_done() {
-            self.go_on()?;
+            self.check_cancelled()?;
             std::thread::sleep(WAIT);
         }
         Ok(())
     }
 
-    fn go_on(&self) -> Result<(), Failed> {
+    fn check_cancelled(&self) -> Result<(), Failed> {
         match self.shared.stopping() || self.wanted.strong_count() == 0 {
             true => Err(Failed::Cancelled),
             false => Ok(()),
@@ -152,7 +152,7 @@ impl Job<'_> {
             (start, SnapshotEncoder::new(&tree, start, &mut bytes))
         };
         let (end, digest) = loop {
-            self.go_on()?;
+            self.check_cancelled()?;
             let tree = shared.exchange.tree.read();
             let has_more = walk.step(&tree, STEP.0, STEP.1, &mut bytes);
             let end = (tree.last_applied(), tree.digest());
@@ -313,14 +313,14 @@ mod tests {
         assert!(matches!(sent(Zxid(9)), Ok(6)));
         let (_, path) = segment::list(dir.path()).unwrap().remove(0);
         // The header takes a block, and each batch another one.
-        let place = 7 * BlockSize::MAX.bytes() as u64;
-        File::options().write(true).open(&path).unwrap().write_all_at(b"damaged", place + 70).unwrap();
+        let offset = 7 * BlockSize::MAX.bytes() as u64;
+        File::options().write(true).open(&path).unwrap().write_all_at(b"damaged", offset + 70).unwrap();
         assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the damage is behind this");
-        let place = format!("{} is corrupt at offset {}", path.display(), place + 64);
+        let location = format!("{} is corrupt at offset {}", path.display(), offset + 64);
         let why = changes(dir.path(), Zxid(3), Zxid(9)).unwrap_err();
-        assert!(why.contains(&place), "{why}");
+        assert!(why.contains(&location), "{why}");
         match sent(Zxid(9)) {
-            Err(TransferError::Lacking(why)) => assert!(why.contains(&place), "{why}"),
+            Err(TransferError::Lacking(why)) => assert!(why.contains(&location), "{why}"),
             _ => panic!("a part was sent as if it were all"),
         }
     }

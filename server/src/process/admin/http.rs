@@ -183,7 +183,7 @@ impl Http {
             let now = shared.uptime();
             self.sample(now, shared);
             self.accept(now);
-            self.tell_apart(shared);
+            self.detect_protocol(shared);
             let (config, readings, downloads) = (&self.config, &mut self.readings, &mut self.downloads);
             self.conns.retain_mut(|conn| conn.proceed(now, shared, config, readings, downloads));
             self.limit_memory();
@@ -238,7 +238,7 @@ impl Http {
     }
 
     /// Finds out which of the new connections use TLS.
-    fn tell_apart(&mut self, shared: &Shared) {
+    fn detect_protocol(&mut self, shared: &Shared) {
         if self.conns.iter().any(|conn| matches!(conn.state, State::Arriving)) {
             let conns = std::mem::take(&mut self.conns).into_iter();
             self.conns = conns.filter_map(|conn| conn.arrived(shared, self.config.https)).collect();

@@ -24,9 +24,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-/// How often the files are looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// After this many looks, files that could not be used are tried again although they are the same.
+/// How often the files are polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// After this many polls, files that could not be used are tried again although they are the same.
 const TRY_AGAIN: u32 = 30;
 /// The seconds of a day.
 const DAY: i64 = 86_400;
@@ -153,8 +153,8 @@ impl<S: Stores> Certificates<S> {
         let certificates = self.clone();
         let body = move || {
             let mut watch = Watch::new(&certificates);
-            while stop.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout) {
-                watch.look(&certificates, now());
+            while stop.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                watch.poll(&certificates, now());
             }
         };
         spawn("certificates", body).map(|_| owner)
@@ -165,7 +165,7 @@ impl<S: Stores> Certificates<S> {
 struct Watch {
     /// The files that are in use.
     taken: Stamp,
-    /// Files that could not be used, and how many looks ago.
+    /// Files that could not be used, and how many polls ago.
     failed: Option<(Stamp, u32)>,
     /// The day of the last warning.
     warned: i64,
@@ -176,13 +176,13 @@ impl Watch {
         Watch { taken: certificates.first.clone(), failed: None, warned: 0 }
     }
 
-    fn look<S: Stores<Config: Clone>>(&mut self, certificates: &Certificates<S>, now: i64) {
+    fn poll<S: Stores<Config: Clone>>(&mut self, certificates: &Certificates<S>, now: i64) {
         let options = &certificates.options;
         let found = stamp(options);
         let is_old = match &mut self.failed {
-            Some((failed, looks)) if *failed == found => {
-                *looks += 1;
-                *looks % TRY_AGAIN != 0
+            Some((failed, polls)) if *failed == found => {
+                *polls += 1;
+                *polls % TRY_AGAIN != 0
             }
             _ => found == self.taken,
         };
@@ -283,25 +283,25 @@ mod tests {
         copy("ca.pem", &trust);
         let certificates = load(dir.path());
         let (mut watch, first) = (Watch::new(&certificates), certificates.config());
-        watch.look(&certificates, NOW);
+        watch.poll(&certificates, NOW);
         assert!(Arc::ptr_eq(&first, &certificates.config()), "nothing has changed");
         // Half of a file, and then a file that does not fit.
         for name in ["lab-ca.pem", "java-names.txt"] {
             copy(name, &own);
-            watch.look(&certificates, NOW);
-            watch.look(&certificates, NOW);
+            watch.poll(&certificates, NOW);
+            watch.poll(&certificates, NOW);
             assert!(Arc::ptr_eq(&first, &certificates.config()));
         }
         // Regression: a certificate of a CA that nobody trusts was taken.
         copy("ann.pem", &own);
-        watch.look(&certificates, NOW);
+        watch.poll(&certificates, NOW);
         assert!(certificates.report().is_reload_rejected && Arc::ptr_eq(&first, &certificates.config()));
         copy("lab-ca.pem", &trust);
-        watch.look(&certificates, NOW);
+        watch.poll(&certificates, NOW);
         assert!(!certificates.report().is_reload_rejected && certificates.own().0 == "CN=ann,O=Lab");
         copy("ca.pem", &trust);
         let second = certificates.config();
-        watch.look(&certificates, NOW);
+        watch.poll(&certificates, NOW);
         assert!(!Arc::ptr_eq(&second, &certificates.config()), "the trust store counts, too");
     }
 
@@ -323,7 +323,7 @@ mod tests {
         let mut watch = Watch::new(&certificates);
         symlink("..2", at("..new")).unwrap();
         std::fs::rename(at("..new"), at("..data")).unwrap();
-        watch.look(&certificates, NOW);
+        watch.poll(&certificates, NOW);
         assert_eq!(certificates.own().0, "CN=ann,O=Lab");
     }
 }

@@ -95,19 +95,19 @@ mod tests {
         let path = dir.path().join("jaas.conf");
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
         std::fs::write(&path, format!("Other {{ {module} user_a=b; }};\nEmpty {{ {module}; }};")).unwrap();
-        let said = |more: &str| {
+        let load_summary = |more: &str| {
             let settings: Vec<String> =
                 format!("sasl.jaasFile={}\n{more}", path.display()).lines().map(str::to_owned).collect();
             let loaded = config::load(None, &settings, &config::Defaults { cores: 1 });
             describe(&loaded.map_err(|error| error.to_string())?.0)
         };
-        assert_eq!(said(""), Ok(None));
-        assert_eq!(said("sasl.serverconfig=Other"), Ok(Some("DIGEST-MD5, 1 user".to_owned())));
+        assert_eq!(load_summary(""), Ok(None));
+        assert_eq!(load_summary("sasl.serverconfig=Other"), Ok(Some("DIGEST-MD5, 1 user".to_owned())));
         let file = path.display();
         let missing = format!("{file}: there is no section Server; it has Empty, Other");
-        assert_eq!(said("sessionRequireClientSASLAuth=true"), Err(missing));
-        assert!(said("sasl.serverconfig=Empty").unwrap_err().contains(":2: section Empty: it has no users"));
+        assert_eq!(load_summary("sessionRequireClientSASLAuth=true"), Err(missing));
+        assert!(load_summary("sasl.serverconfig=Empty").unwrap_err().contains(":2: section Empty: it has no users"));
         std::fs::remove_file(&path).unwrap();
-        assert!(said("").unwrap_err().starts_with(&format!("sasl.jaasFile: {file}: cannot be read: ")));
+        assert!(load_summary("").unwrap_err().starts_with(&format!("sasl.jaasFile: {file}: cannot be read: ")));
     }
 }

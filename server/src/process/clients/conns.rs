@@ -71,8 +71,8 @@ pub(crate) struct Conns {
     dropped: u64,
     /// Bytes sent to clients.
     sent_bytes: u64,
-    /// When [`Conns::close_late`] looked at the connections last.
-    looked_at: Duration,
+    /// When [`Conns::close_late`] last checked the connections.
+    last_check: Duration,
 }
 
 /// The ring in which the core sleeps, if it does.
@@ -113,7 +113,7 @@ impl Conns {
             refused: 0,
             dropped: 0,
             sent_bytes: 0,
-            looked_at: Duration::ZERO,
+            last_check: Duration::ZERO,
         }
     }
 
@@ -379,7 +379,7 @@ impl Conns {
 
     fn word(&mut self, worker: &mut Worker, slot: u32, word: &'static str) {
         if !self.shared.config.words.allows(word) {
-            return say(worker, slot, &words::not_allowed(word));
+            return send_text(worker, slot, &words::not_allowed(word));
         }
         self.replies.push((slot, WordReply::begin(&self.shared, self.core, word)));
     }
@@ -390,7 +390,7 @@ impl Conns {
             return;
         }
         self.replies
-            .retain(|(slot, reply)| reply.take(&self.shared).inspect(|text| say(worker, *slot, text)).is_none());
+            .retain(|(slot, reply)| reply.take(&self.shared).inspect(|text| send_text(worker, *slot, text)).is_none());
         self.flush_all(worker, now);
     }
 
@@ -423,7 +423,7 @@ impl Conns {
     /// drained long enough.
     pub(crate) fn close_late(&mut self, worker: &mut Worker, now: Now) {
         // After a pause of the whole server, what clients sent meanwhile is still to be read.
-        let before = std::mem::replace(&mut self.looked_at, now.uptime);
+        let before = std::mem::replace(&mut self.last_check, now.uptime);
         let handshake_timeout = Duration::from_millis(self.shared.config.sessionless_cnxn_timeout_ms.into());
         for slot in 0..self.sockets.len() as u32 {
             let Some(socket) = self.sockets[slot as usize].as_ref() else { continue };
@@ -486,7 +486,7 @@ impl Conns {
     }
 }
 
-fn say(worker: &mut Worker, slot: u32, text: &str) {
+fn send_text(worker: &mut Worker, slot: u32, text: &str) {
     // A shutdown may have closed the connection while its reply was being made.
     if let Some((out, false)) = worker.output(slot) {
         out.extend(text.as_bytes());

@@ -38,7 +38,7 @@ pub(crate) struct Socket {
     pub(crate) since: Duration,
     pub(crate) since_ms: i64,
     /// The first four bytes are collected here, because they may be a four-letter word.
-    greeting: Greeting,
+    prefix: Prefix,
     /// There may be something to read.
     pub(crate) readable: bool,
     /// The other side will send no more. Bytes that it sent before may still be unread.
@@ -65,7 +65,7 @@ pub(crate) enum State {
     Draining(Duration),
 }
 
-enum Greeting {
+enum Prefix {
     Wanted { bytes: [u8; 4], have: usize },
     Done,
 }
@@ -97,7 +97,7 @@ impl Socket {
             frames: Frames::new(frame_max),
             since,
             since_ms,
-            greeting: Greeting::Wanted { bytes: [0; 4], have: 0 },
+            prefix: Prefix::Wanted { bytes: [0; 4], have: 0 },
             readable: true,
             half_closed: false,
             ended: false,
@@ -109,7 +109,7 @@ impl Socket {
         }
     }
 
-    /// Reads once. The first four bytes of `scratch` are left free, so that the start of a split greeting can
+    /// Reads once. The first four bytes of `scratch` are left free, so that the start of a split prefix can
     /// be put back there.
     pub(crate) fn read(&mut self, scratch: &mut [u8]) -> Got {
         loop {
@@ -119,7 +119,7 @@ impl Socket {
                     // A short read has emptied the socket, and the poll announces new bytes. The end of the
                     // stream may already have been announced, so read on in that case.
                     self.readable = self.half_closed || n == scratch.len() - 4 || self.stream.has_more();
-                    self.greet(scratch, n)
+                    self.read_prefix(scratch, n)
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     self.readable = self.stream.has_more();
@@ -131,8 +131,8 @@ impl Socket {
         }
     }
 
-    fn greet(&mut self, scratch: &mut [u8], n: usize) -> Got {
-        let Greeting::Wanted { bytes, have } = &mut self.greeting else { return Got::Bytes(4, n) };
+    fn read_prefix(&mut self, scratch: &mut [u8], n: usize) -> Got {
+        let Prefix::Wanted { bytes, have } = &mut self.prefix else { return Got::Bytes(4, n) };
         let missing = (4 - *have).min(n);
         bytes[*have..*have + missing].copy_from_slice(&scratch[4..4 + missing]);
         let had = std::mem::replace(have, *have + missing);
@@ -140,7 +140,7 @@ impl Socket {
             return Got::Nothing;
         }
         let bytes = *bytes;
-        self.greeting = Greeting::Done;
+        self.prefix = Prefix::Done;
         match words::parse(bytes) {
             Some(word) => Got::Word(word),
             None => {

@@ -30,14 +30,14 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The listening sockets have this token, guests have lower ones.
+/// The listening sockets have this token, and pending connections have lower ones.
 const LISTENER: Token = Token(usize::MAX - 1);
-/// How often late guests are looked for.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often pending connections are checked for timeouts.
+const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// When a core has no room for a new connection, it is asked again after this time.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
-/// If all places are taken, a guest keeps its place for at least this long.
-const MAKES_ROOM: Duration = Duration::from_secs(1);
+/// If all slots are taken, a pending connection keeps its slot for at least this long.
+const EVICTION_GRACE: Duration = Duration::from_secs(1);
 /// Upper bound for the reads with which the rest of a refused client's bytes is discarded at once.
 const DISCARDED_READS: usize = 16;
 
@@ -49,19 +49,19 @@ pub(crate) struct TlsAcceptor {
     listeners: Vec<(Listener, bool)>,
     /// There may be clients at a listener.
     has_waiting: bool,
-    /// A client for which there is no place yet.
+    /// A client for which there is no slot yet.
     next: Option<(TcpStream, SocketAddr, State)>,
-    guests: Slab<Guest>,
-    /// Upper bound for the guests.
-    places: usize,
+    pending: Slab<PendingConn>,
+    /// The maximum number of pending connections.
+    max_pending: usize,
     /// Clients whose core has no room for them yet.
     leaving: Vec<Arrival>,
-    /// When late guests were looked for.
-    looked_at: Duration,
+    /// When pending connections were last checked for timeouts.
+    last_timeout_check: Duration,
 }
 
 /// A client whose handshake is not over.
-struct Guest {
+struct PendingConn {
     /// `None` only while it changes.
     stream: Option<Stream<TcpStream>>,
     remote: SocketAddr,
@@ -74,12 +74,12 @@ enum State {
     /// It has said nothing yet. On a port for both kinds of clients, its first bytes will tell what it is.
     Silent { may_be_plain: bool },
     /// The handshake is in progress. The flag says that its first bytes were those of TLS.
-    Greeting(bool),
+    Handshaking(bool),
     /// It is refused. It may read why until this time.
     Refused(Duration),
 }
 
-impl Guest {
+impl PendingConn {
     /// Carries the handshake on. After success the client can be served.
     ///
     /// # Errors
@@ -95,7 +95,7 @@ impl Guest {
                 None => return Err(ErrorKind::WouldBlock.into()),
                 Some(false) => return Ok(()),
                 Some(true) => {
-                    self.state = State::Greeting(begins_tls(&start[..len]) != Some(false));
+                    self.state = State::Handshaking(begins_tls(&start[..len]) != Some(false));
                     if let Some(Stream::Plain(socket)) = self.stream.take() {
                         self.stream = Some(Stream::server(socket, certificates.config())?);
                     }
@@ -119,7 +119,7 @@ impl TlsAcceptor {
     ///
     /// # Errors
     /// One line for the operator.
-    pub(crate) fn new(mut listeners: Vec<(Listener, bool)>, places: usize) -> Result<TlsAcceptor, String> {
+    pub(crate) fn new(mut listeners: Vec<(Listener, bool)>, max_pending: usize) -> Result<TlsAcceptor, String> {
         let failed = |error: io::Error| format!("cannot poll the client listener for TLS: {error}");
         let poll = Poll::new().map_err(failed)?;
         for (listener, _) in &mut listeners {
@@ -132,10 +132,10 @@ impl TlsAcceptor {
             listeners,
             has_waiting: false,
             next: None,
-            guests: Slab::new(),
-            places,
+            pending: Slab::new(),
+            max_pending,
             leaving: Vec::new(),
-            looked_at: Duration::ZERO,
+            last_timeout_check: Duration::ZERO,
         })
     }
 
@@ -162,7 +162,7 @@ impl TlsAcceptor {
             } else if !self.leaving.is_empty() {
                 Some(ASK_AGAIN)
             } else {
-                (self.has_waiting || !self.guests.is_empty()).then_some(LOOK_EVERY)
+                (self.has_waiting || !self.pending.is_empty()).then_some(TIMEOUT_CHECK_INTERVAL)
             };
             let polled = self.poll.poll(&mut events, timeout);
             self.wake_up.awake();
@@ -175,8 +175,8 @@ impl TlsAcceptor {
                     Token(slot) => self.proceed(slot, shared, tls, now),
                 }
             }
-            if now >= self.looked_at + LOOK_EVERY {
-                self.looked_at = now;
+            if now >= self.last_timeout_check + TIMEOUT_CHECK_INTERVAL {
+                self.last_timeout_check = now;
                 self.close_late(shared, tls, now);
             }
             self.accept(shared, tls, now);
@@ -187,12 +187,12 @@ impl TlsAcceptor {
 
     fn accept(&mut self, shared: &Shared, tls: &TlsState, now: Duration) {
         while let Some(next) = self.next.take().or_else(|| self.next_client(shared, tls)) {
-            if self.guests.len() + self.leaving.len() >= self.places && !self.make_room(shared, tls, now) {
+            if self.pending.len() + self.leaving.len() >= self.max_pending && !self.evict_oldest(shared, tls, now) {
                 self.next = Some(next);
                 return;
             }
             let remote = next.1;
-            if let Err(error) = self.welcome(next, tls, now) {
+            if let Err(error) = self.register(next, tls, now) {
                 tracing::warn!("cannot begin a TLS handshake with {remote}: {error}");
                 shared.dismiss(remote.ip());
             }
@@ -225,25 +225,25 @@ impl TlsAcceptor {
         None
     }
 
-    fn welcome(
+    fn register(
         &mut self,
         (mut stream, remote, state): (TcpStream, SocketAddr, State),
         tls: &TlsState,
         now: Duration,
     ) -> io::Result<()> {
         let _ = stream.set_nodelay(true);
-        let entry = self.guests.vacant_entry();
+        let entry = self.pending.vacant_entry();
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll.registry().register(&mut stream, Token(entry.key()), both)?;
-        entry.insert(Guest { stream: Some(Stream::Plain(stream)), remote, since: now, state });
+        entry.insert(PendingConn { stream: Some(Stream::Plain(stream)), remote, since: now, state });
         tls.figures.in_progress.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Breaks the oldest handshake off, unless it is new. Returns whether there is a place now.
-    fn make_room(&mut self, shared: &Shared, tls: &TlsState, now: Duration) -> bool {
-        let oldest = self.guests.iter().min_by_key(|(_, guest)| guest.since);
-        let Some((slot, _)) = oldest.filter(|(_, guest)| now >= guest.since + MAKES_ROOM) else { return false };
+    /// Aborts the oldest handshake, unless it is new. Returns whether a slot is free now.
+    fn evict_oldest(&mut self, shared: &Shared, tls: &TlsState, now: Duration) -> bool {
+        let oldest = self.pending.iter().min_by_key(|(_, conn)| conn.since);
+        let Some((slot, _)) = oldest.filter(|(_, conn)| now >= conn.since + EVICTION_GRACE) else { return false };
         tls.figures.broken_off.fetch_add(1, Ordering::Relaxed);
         self.turn_out(slot, shared, tls, "too many handshakes are pending");
         true
@@ -251,51 +251,53 @@ impl TlsAcceptor {
 
     /// Carries a handshake on. If it is over, the client leaves for a core.
     fn proceed(&mut self, slot: usize, shared: &Shared, tls: &TlsState, now: Duration) {
-        let Some(guest) = self.guests.get_mut(slot) else { return };
-        if let State::Refused(_) = guest.state {
-            if has_left(guest) {
+        let Some(conn) = self.pending.get_mut(slot) else { return };
+        if let State::Refused(_) = conn.state {
+            if has_left(conn) {
                 self.remove(slot, shared, tls);
             }
             return;
         }
-        let welcomed = guest.proceed(&tls.certificates).map(|()| guest.identities(shared));
-        let why = match welcomed {
+        let outcome = conn.proceed(&tls.certificates).map(|()| conn.identities(shared));
+        let why = match outcome {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return,
             // Somebody has only looked whether the port is open.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return self.remove(slot, shared, tls),
             Ok(Ok(who)) => {
-                let Guest { stream, remote, .. } = self.take(slot, tls);
+                let PendingConn { stream, remote, .. } = self.take(slot, tls);
                 let stream = stream.expect("the handshake is over");
                 return self.leaving.push(Arrival { stream, remote, who, is_counted: true });
             }
             Ok(Err(why)) => why.to_owned(),
             Err(error) => error.to_string(),
         };
-        let remote = guest.remote;
-        match guest.state {
+        let remote = conn.remote;
+        match conn.state {
             // Port scanners and health checks would use up the log's rate limit.
-            State::Greeting(true) => tracing::warn!("the TLS handshake with {remote} has failed: {why}"),
+            State::Handshaking(true) => tracing::warn!("the TLS handshake with {remote} has failed: {why}"),
             _ => tracing::debug!("the TLS handshake with {remote} has failed: {why}"),
         }
         tls.figures.failed.fetch_add(1, Ordering::Relaxed);
-        let Some(stream) = &mut guest.stream else { return self.remove(slot, shared, tls) };
+        let Some(stream) = &mut conn.stream else { return self.remove(slot, shared, tls) };
         // With unread bytes, the kernel would send a reset, and the client could not read why it is refused.
         stream.say_goodbye();
         let _ = stream.socket().shutdown(Shutdown::Write);
-        guest.state = State::Refused(now + DRAIN);
-        if has_left(guest) {
+        conn.state = State::Refused(now + DRAIN);
+        if has_left(conn) {
             self.remove(slot, shared, tls);
         }
     }
 
     /// Closes the connections of clients that have taken too long.
     fn close_late(&mut self, shared: &Shared, tls: &TlsState, now: Duration) {
-        let patience = Duration::from_millis(shared.config.sessionless_cnxn_timeout_ms.into());
-        for slot in 0..self.guests.capacity() {
-            match self.guests.get(slot) {
-                Some(Guest { state: State::Refused(until), .. }) if now >= *until => self.remove(slot, shared, tls),
-                Some(Guest { since, state: State::Silent { .. } | State::Greeting(_), .. })
-                    if now >= *since + patience =>
+        let timeout = Duration::from_millis(shared.config.sessionless_cnxn_timeout_ms.into());
+        for slot in 0..self.pending.capacity() {
+            match self.pending.get(slot) {
+                Some(PendingConn { state: State::Refused(until), .. }) if now >= *until => {
+                    self.remove(slot, shared, tls)
+                }
+                Some(PendingConn { since, state: State::Silent { .. } | State::Handshaking(_), .. })
+                    if now >= *since + timeout =>
                 {
                     tls.figures.failed.fetch_add(1, Ordering::Relaxed);
                     self.turn_out(slot, shared, tls, "it timed out");
@@ -306,22 +308,22 @@ impl TlsAcceptor {
     }
 
     fn turn_out(&mut self, slot: usize, shared: &Shared, tls: &TlsState, why: &str) {
-        tracing::debug!("the TLS handshake with {} was aborted: {why}", self.guests[slot].remote);
+        tracing::debug!("the TLS handshake with {} was aborted: {why}", self.pending[slot].remote);
         self.remove(slot, shared, tls);
     }
 
     fn remove(&mut self, slot: usize, shared: &Shared, tls: &TlsState) {
-        let guest = self.take(slot, tls);
-        shared.dismiss(guest.remote.ip());
+        let conn = self.take(slot, tls);
+        shared.dismiss(conn.remote.ip());
     }
 
-    fn take(&mut self, slot: usize, tls: &TlsState) -> Guest {
-        let mut guest = self.guests.remove(slot);
-        if let Some(stream) = &mut guest.stream {
+    fn take(&mut self, slot: usize, tls: &TlsState) -> PendingConn {
+        let mut conn = self.pending.remove(slot);
+        if let Some(stream) = &mut conn.stream {
             let _ = self.poll.registry().deregister(stream.socket_mut());
         }
         tls.figures.in_progress.fetch_sub(1, Ordering::Relaxed);
-        guest
+        conn
     }
 
     /// Passes clients on to the cores.
@@ -338,8 +340,8 @@ impl TlsAcceptor {
 }
 
 /// Discards what a refused client sends, up to a bound. Returns true if it has closed the connection.
-fn has_left(guest: &Guest) -> bool {
-    let Some(stream) = &guest.stream else { return true };
+fn has_left(conn: &PendingConn) -> bool {
+    let Some(stream) = &conn.stream else { return true };
     let mut socket = stream.socket();
     for _ in 0..DISCARDED_READS {
         match socket.read(&mut [0; 4096]) {

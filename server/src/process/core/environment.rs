@@ -17,7 +17,7 @@ use crate::machine::{
 };
 use crate::process::clients::conns::Conns;
 use crate::process::host::spawn;
-use crate::process::peers::election::Election;
+use crate::process::peers::election::ElectionHandle;
 use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::Ports;
 use crate::process::peers::socket::PeerSocket;
@@ -74,7 +74,7 @@ pub(crate) struct Membership {
     /// The newest transactions of its log, with their records.
     pub(crate) newest: Vec<(Zxid, Vec<u8>)>,
     pub(crate) ports: Ports,
-    pub(crate) greetings: PeerHandshake,
+    pub(crate) handshake: PeerHandshake,
 }
 
 /// The outside of one core's machine.
@@ -87,7 +87,7 @@ pub(crate) struct ThreadEnvironment {
 /// The part of the outside that only `core-0` has.
 pub(crate) struct Own {
     jobs: HistoryThreads,
-    places: DirectoryMonitor,
+    directory_monitor: DirectoryMonitor,
     /// `None` if the configuration says how long writes wait for each other, or if they are not synced and cost the host little.
     stolen_time: Option<StolenTime>,
     peer_sockets: Option<PeerSockets>,
@@ -98,7 +98,7 @@ pub(crate) struct Own {
 /// The sockets to and from other members.
 struct PeerSockets {
     registry: Registry,
-    election: Election,
+    election: ElectionHandle,
     quorum: Vec<SocketAddr>,
     listener: Option<Listener>,
 }
@@ -116,25 +116,25 @@ impl Own {
         let options = member_options(config, &store, &shared.side_activity, seed);
         let Store { history, locks, .. } = store;
         let jobs = HistoryThreads::start(shared, options.snapshots.clone())?;
-        let places = DirectoryMonitor::start(shared, &history)?;
+        let directory_monitor = DirectoryMonitor::start(shared, &history)?;
         let heeds_stolen_time = config.log.heeds_stolen_time && options.log.mode.sync != LogSync::None;
         let stolen_time = heeds_stolen_time.then(|| StolenTime::start(shared)).transpose()?;
         let log = open_log(shared, &options.log, &recovered)?;
         let now = shared.now();
         let mut newest_txns = CommittedLog::keeping(config.commit_log_count, Bounds::PRODUCTION.recent_txns);
         let mut member_epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
-        let (mut is_lost, mut operator_says) = (false, Newcomer::default());
+        let (mut is_lost, mut operator_override) = (false, Newcomer::default());
         if let Some(Membership { epochs, newest, .. }) = &membership {
             newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
             (member_epochs.accepted, member_epochs.current) = (epochs.accepted(), epochs.current());
-            (is_lost, operator_says) = (epochs.is_lost(), newcomer(config, epochs));
+            (is_lost, operator_override) = (epochs.is_lost(), newcomer(config, epochs));
         }
         let replica = replica_options(config, is_lost, now, seed, shared.cores.len());
-        let replica = ReplicaOptions { newcomer: operator_says, ..replica };
+        let replica = ReplicaOptions { newcomer: operator_override, ..replica };
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
         let (epochs, peer_sockets) = match membership {
-            Some(Membership { members, epochs, ports: Ports { election, quorum }, greetings, .. }) => {
-                let election = Election::start(shared, &members, election, greetings)?;
+            Some(Membership { members, epochs, ports: Ports { election, quorum }, handshake, .. }) => {
+                let election = ElectionHandle::start(shared, &members, election, handshake)?;
                 let sockets = PeerSockets { registry, election, quorum, listener: None };
                 (Some(epochs), Some(sockets))
             }
@@ -142,46 +142,46 @@ impl Own {
         };
         let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
         member.found_damage(damage);
-        Ok((member, Own { jobs, places, stolen_time, peer_sockets, _locks: locks }))
+        Ok((member, Own { jobs, directory_monitor, stolen_time, peer_sockets, _locks: locks }))
     }
 
-    /// Begins to look at the directories, on a thread of its own.
-    pub(crate) fn look_at_places(&mut self, member: &Member<Device, PeerSocket>, now: Now) {
-        self.places.look(member.history(), member.log().segment_numbers(), now.uptime);
+    /// Starts a check of the directories, on a thread of its own.
+    pub(crate) fn start_directory_check(&mut self, member: &Member<Device, PeerSocket>, now: Now) {
+        self.directory_monitor.start_check(member.history(), member.log().segment_numbers(), now.uptime);
     }
 
-    /// Returns true if a look at the directories has ended.
-    pub(crate) fn has_seen_places(&self) -> bool {
-        self.places.has_news()
+    /// Returns true if a check of the directories has ended.
+    pub(crate) fn has_directory_status(&self) -> bool {
+        self.directory_monitor.has_result()
     }
 
-    /// Takes what a look at the directories has found, and begins to replace deleted files.
+    /// Takes what a check of the directories has found, and begins to replace deleted files.
     ///
     /// # Errors
     /// The directory of the log was replaced, and the next start would not find what is written from now on.
-    pub(crate) fn seen_places(
+    pub(crate) fn apply_directory_status(
         &mut self,
         member: &mut Member<Device, PeerSocket>,
         now: Now,
     ) -> Result<(), StorageError> {
-        let Some(seen) = self.places.seen() else { return Ok(()) };
-        member.found_snapshots(seen.snapshots);
-        let has_snapshots = seen.has_snapshots?;
+        let Some(status) = self.directory_monitor.take_result() else { return Ok(()) };
+        member.found_snapshots(status.snapshots);
+        let has_snapshots = status.has_snapshots?;
         // This reads the directories, too. They have answered just now, and without a change it is not necessary.
-        if seen.has_changed {
+        if status.has_changed {
             member.replace_deleted_files(now, has_snapshots);
         }
         Ok(())
     }
 
     /// Tells the log how much processor time the host takes away, if it should know.
-    pub(crate) fn look_for_stolen_time(&mut self, member: &mut Member<Device, PeerSocket>, now: Now) {
+    pub(crate) fn sample_stolen_time(&mut self, member: &mut Member<Device, PeerSocket>, now: Now) {
         self.stolen_time.iter_mut().for_each(|stolen_time| stolen_time.step(member, now.uptime));
     }
 
     /// Notes the end of the log when the server stops, and that it was stopped unless it `has_failed`.
     pub(crate) fn note_last(&mut self, member: &Member<Device, PeerSocket>, has_failed: bool) {
-        if let Some(dir) = self.places.hanging() {
+        if let Some(dir) = self.directory_monitor.hanging() {
             tracing::warn!(
                 "{} is not responding, so the server stops without recording the end of the log",
                 dir.display()
@@ -195,7 +195,7 @@ impl Own {
         }
     }
 
-    /// Returns true if a learner has connected and was greeted.
+    /// Returns true if a learner has connected and has completed the handshake.
     pub(crate) fn has_learners(&self) -> bool {
         self.peer_sockets.as_ref().is_some_and(|sockets| sockets.election.has_learners())
     }
@@ -206,13 +206,13 @@ impl Own {
 }
 
 fn member_options(config: &Config, store: &Store, activity: &Arc<SideActivity>, seed: u64) -> MemberOptions {
-    let (places, log) = (store.history.layout(), config.log);
+    let (layout, log) = (store.history.layout(), config.log);
     let snapshots = config.snapshots;
     MemberOptions {
         tick: Duration::from_millis(config.tick_ms.into()),
         log: LogOptions {
             files: activity.files(SideWork::Segment),
-            dir: places.log_dir(),
+            dir: layout.log_dir(),
             mode: store.mode.clone(),
             segment_bytes: store.segment_bytes,
             pipeline_depth: log.pipeline_depth as usize,
@@ -220,7 +220,7 @@ fn member_options(config: &Config, store: &Store, activity: &Arc<SideActivity>, 
         },
         snapshots: SnapshotOptions {
             files: activity.files(SideWork::Snapshot),
-            dir: places.snapshot_dir(),
+            dir: layout.snapshot_dir(),
             compression: snapshots.compression,
             rate_limit: snapshots.rate_limit,
         },
@@ -245,7 +245,7 @@ pub fn replica_options(config: &Config, is_lost: bool, now: Now, seed: u64, core
         init_limit: config.init_limit,
         connect_limit: config.connect_limit,
         sync_limit: config.sync_limit,
-        patience: config.election,
+        election_timeouts: config.election,
         epoch_wait: config.epoch_wait,
         sync_limits: config.sync_limits,
         leader_serves: config.leader_serves,
@@ -305,11 +305,11 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
 
     fn has_peer_events(&self) -> bool {
         let sockets = self.own.as_ref().and_then(|own| own.peer_sockets.as_ref());
-        sockets.is_some_and(|sockets| sockets.election.has_heard())
+        sockets.is_some_and(|sockets| sockets.election.has_events())
     }
 
-    fn notify(&mut self, to: ServerId, said: Notification<'static>) {
-        self.own().peer_sockets().election.notify(to, said);
+    fn notify(&mut self, to: ServerId, notification: Notification<'static>) {
+        self.own().peer_sockets().election.notify(to, notification);
     }
 
     fn dial(&mut self, leader: ServerId) -> bool {
@@ -391,8 +391,8 @@ impl Jobs for ThreadEnvironment {
     fn cancel_jobs(&mut self, history: &mut History) {
         let own = self.own();
         own.jobs.interrupt();
-        if let Some(seen) = own.places.finish() {
-            history.found_snapshots(seen.snapshots);
+        if let Some(status) = own.directory_monitor.finish() {
+            history.found_snapshots(status.snapshots);
         }
     }
 

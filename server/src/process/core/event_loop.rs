@@ -171,12 +171,12 @@ impl Core {
             self.go_on_with_logins(now);
             self.machine.turn(now, &mut self.environment)?;
             let reported = self.report();
-            self.lists.go_on(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
+            self.lists.advance(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
             self.environment.conns.answer_words(&mut self.machine.clients.worker, now);
             self.environment.conns.shed_next(&mut self.machine.clients.worker, now);
             if let Some((member, own)) = self.machine.member.as_mut().zip(self.environment.own.as_mut()) {
-                own.seen_places(member, now).map_err(|error| error.to_string())?;
-                own.look_for_stolen_time(member, now);
+                own.apply_directory_status(member, now).map_err(|error| error.to_string())?;
+                own.sample_stolen_time(member, now);
             }
             if now.uptime >= self.next_housekeeping {
                 self.housekeeping_step(now);
@@ -289,7 +289,7 @@ impl Core {
     fn has_work(&self) -> bool {
         self.machine.has_work(&self.environment)
             || self.environment.conns.has_work()
-            || self.environment.own.as_ref().is_some_and(|own| own.has_seen_places() || own.has_learners())
+            || self.environment.own.as_ref().is_some_and(|own| own.has_directory_status() || own.has_learners())
             || !self.shared.cores[self.index].handed_over.is_empty()
             || self.machine.clients.worker.has_login_steps()
             || !self.shared.cores[self.index].logins.is_empty()
@@ -374,7 +374,7 @@ impl Core {
     fn housekeeping_step(&mut self, now: Now) {
         self.next_housekeeping = now.uptime + self.housekeeping;
         if let Some((member, own)) = self.machine.member.as_ref().zip(self.environment.own.as_mut()) {
-            own.look_at_places(member, now);
+            own.start_directory_check(member, now);
         }
         self.environment.conns.close_late(&mut self.machine.clients.worker, now);
         self.machine.clients.worker.free_spare_buffers();

@@ -42,7 +42,7 @@ pub(crate) struct ListMaker {
 }
 
 impl ListMaker {
-    /// Returns true if [`ListMaker::go_on`] has work. `reported` is the number of the last request that has a report.
+    /// Returns true if [`ListMaker::advance`] has work. `reported` is the number of the last request that has a report.
     pub(crate) fn has_work(&self, reported: u64) -> bool {
         self.is_begun() || reported > self.requests.1
     }
@@ -53,7 +53,14 @@ impl ListMaker {
     }
 
     /// Takes one step, and publishes the lists after the last one.
-    pub(crate) fn go_on(&mut self, shared: &Shared, core: usize, reported: u64, machine: &CoreMachine, conns: &Conns) {
+    pub(crate) fn advance(
+        &mut self,
+        shared: &Shared,
+        core: usize,
+        reported: u64,
+        machine: &CoreMachine,
+        conns: &Conns,
+    ) {
         if !self.is_begun() && reported > self.requests.1 {
             self.requests = (self.requests.1, reported);
             let parts = [
@@ -105,7 +112,7 @@ impl ListMaker {
                 let some = watches.of_data(from..from + STEP);
                 let some = some.filter_map(|watch| Some((worker.describe(watch.slot).0?.0, watch.path.into())));
                 Arc::make_mut(&mut self.lists.watched).extend(some);
-                next(from, watches.places()).map(|from| Part::Watches { from })
+                next(from, watches.slots()).map(|from| Part::Watches { from })
             }
             Part::WatchSummary { from, mut slots } => {
                 let summary = Arc::make_mut(&mut self.lists.watch_summary);
@@ -113,7 +120,7 @@ impl ListMaker {
                     summary.conns += usize::from(slots.insert(watch.slot));
                     summary.paths.push(FixedState::with_seed(0).hash_one(watch.path));
                 }
-                next(from, watches.places()).map(|from| Part::WatchSummary { from, slots })
+                next(from, watches.slots()).map(|from| Part::WatchSummary { from, slots })
             }
         }
     }

@@ -84,11 +84,11 @@ impl LogWriter {
     }
 
     /// Waits until all lines are written, but no longer than this.
-    pub(crate) fn flush(&self, patience: Duration) {
+    pub(crate) fn flush(&self, timeout: Duration) {
         let Some(queue) = &self.queue else { return };
         let mut state = queue.state.lock();
         let is_busy = |state: &mut State| state.is_writing || !state.lines.is_empty();
-        queue.is_empty.wait_while_for(&mut state, is_busy, patience);
+        queue.is_empty.wait_while_for(&mut state, is_busy, timeout);
     }
 }
 

@@ -81,7 +81,7 @@ impl Logger {
             writer.flush(LAST_WORDS);
             print(panic);
         }));
-        let limited = LimitedLogger { logger: logger.clone(), places: Mutex::default() };
+        let limited = LimitedLogger { logger: logger.clone(), callsites: Mutex::default() };
         let mut levels = options.levels;
         if levels.iter().all(|(target, _)| target != audit::TARGET) {
             levels = levels.with_target(audit::TARGET, Level::INFO);
@@ -173,7 +173,7 @@ fn leads_to_journal() -> bool {
 struct LimitedLogger {
     logger: Logger,
     /// The places in the code that have logged something.
-    places: Mutex<Vec<(Identifier, Credit)>>,
+    callsites: Mutex<Vec<(Identifier, Credit)>>,
 }
 
 /// How many messages a place in the code may log now.
@@ -209,13 +209,13 @@ impl LimitedLogger {
         if [audit::TARGET, SETTINGS].contains(&metadata.target()) {
             return Some(0);
         }
-        let (mut places, now) = (self.places.lock(), Instant::now());
+        let (mut callsites, now) = (self.callsites.lock(), Instant::now());
         let (id, most) = (metadata.callsite(), credit_max(*metadata.level()));
-        let at = places.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
-            places.push((id, Credit { left: most, since: now, left_out: 0 }));
-            places.len() - 1
+        let at = callsites.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
+            callsites.push((id, Credit { left: most, since: now, left_out: 0 }));
+            callsites.len() - 1
         });
-        let credit = &mut places[at].1;
+        let credit = &mut callsites[at].1;
         credit.admits(most, now).then(|| std::mem::take(&mut credit.left_out))
     }
 }

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 /// Upper bound for messages that wait in each direction between `core-0` and this thread.
 const QUEUE: usize = 1024;
-/// [`VoteOptions::retry`]. Also the first pause between two attempts to open a connection that must be greeted.
+/// [`VoteOptions::retry`]. Also the first pause between two attempts to open a connection that needs a handshake.
 const RETRY: Duration = Duration::from_millis(500);
 
 const WAKE_UP: Token = Token(usize::MAX);
@@ -37,49 +37,50 @@ const LISTENER: Token = Token(usize::MAX - 1);
 enum ElectionCommand {
     Notify(ServerId, Notification<'static>),
     Dial(ServerId),
-    /// Greet this learner.
-    Greet(TcpStream, SocketAddr),
+    /// Runs the handshake with this learner.
+    Handshake(TcpStream, SocketAddr),
 }
 
 /// A member that has connected.
 type Caller = (PeerSocket, SocketAddr);
 
-/// The way to the election thread.
-pub(crate) struct Election {
+/// A handle to the election thread.
+pub(crate) struct ElectionHandle {
     commands: Option<Sender<ElectionCommand>>,
     wake_up: Arc<WakeUp>,
-    heard: Receiver<PeerEvent<PeerSocket>>,
-    /// Learners that were greeted.
+    events: Receiver<PeerEvent<PeerSocket>>,
+    /// Learners that have completed the handshake.
     learners: Receiver<Caller>,
-    /// Learners must be greeted.
-    is_greeted: bool,
+    /// Whether learners must complete a handshake.
+    needs_inbound_handshake: bool,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Election {
+impl ElectionHandle {
     /// Starts the thread. It accepts other members on `listener`.
     pub(crate) fn start(
         shared: &Arc<Shared>,
         members: &Members,
         listener: Listener,
-        greetings: PeerHandshake,
-    ) -> Result<Election, String> {
+        handshake: PeerHandshake,
+    ) -> Result<ElectionHandle, String> {
         let failed = |error: std::io::Error| format!("cannot start the election thread: {error}");
         let poll = Poll::new().map_err(failed)?;
         let wake_up = Arc::new(WakeUp::new(poll.registry(), WAKE_UP).map_err(failed)?);
         let (commands, inbox) = bounded(QUEUE);
-        let (outbox, heard) = bounded(QUEUE);
-        let (welcomed, learners) = bounded(QUEUE);
+        let (outbox, events) = bounded(QUEUE);
+        let (learner_sender, learners) = bounded(QUEUE);
         let (called, callers) = bounded(QUEUE);
         let waker = wake_up.clone();
-        let patience = shared.config.peer_connect_timeout;
-        let greetings = Arc::new(greetings);
-        let (is_greeted, greets) = (greetings.is_greeted(), greetings.greets());
-        let reception = is_greeted.then(|| PendingHandshakes::new(greetings.clone(), members));
+        let connect_timeout = shared.config.peer_connect_timeout;
+        let handshake = Arc::new(handshake);
+        let (needs_inbound_handshake, needs_outbound_handshake) =
+            (handshake.is_required_inbound(), handshake.is_required_outbound());
+        let pending_handshakes = needs_inbound_handshake.then(|| PendingHandshakes::new(handshake.clone(), members));
         let lookup = move |(_, port), host: &str, number: u16| {
             let all = (host, number).to_socket_addrs()?.collect::<Vec<_>>();
-            let greet = |socket, address| greetings.dialed(socket, address, host, port);
-            Ok(reach(&all, patience, greets.then_some(&greet)))
+            let run_handshake = |socket, address| handshake.dialed(socket, address, host, port);
+            Ok(reach(&all, connect_timeout, needs_outbound_handshake.then_some(&run_handshake)))
         };
         let resolver = Resolver::new(Arc::new(lookup), Arc::new(move || waker.wake()));
         let own = &members.all[&members.me];
@@ -88,7 +89,7 @@ impl Election {
             address: own.election_address(),
             config_text: members.config_text.clone(),
             retry: RETRY,
-            patience,
+            connect_timeout,
         };
         let registry = poll.registry().try_clone().map_err(failed)?;
         let sockets = Sockets {
@@ -96,7 +97,7 @@ impl Election {
             members: members.clone(),
             registry,
             resolver,
-            greets,
+            needs_outbound_handshake,
             unresolved: BTreeSet::new(),
         };
         let desk = ElectionThread {
@@ -106,20 +107,27 @@ impl Election {
             listener,
             inbox,
             outbox,
-            reception,
-            welcomed,
+            pending_handshakes,
+            learner_sender,
             called,
             callers,
             conns: VoteConns::new(options),
             sockets,
         };
         let thread = spawn("election", move || desk.run())?;
-        Ok(Election { commands: Some(commands), wake_up, heard, learners, is_greeted, thread: Some(thread) })
+        Ok(ElectionHandle {
+            commands: Some(commands),
+            wake_up,
+            events,
+            learners,
+            needs_inbound_handshake,
+            thread: Some(thread),
+        })
     }
 
     /// Sends a vote to a member. The vote is lost if the queue is full.
-    pub(crate) fn notify(&self, to: ServerId, said: Notification<'static>) {
-        self.send(ElectionCommand::Notify(to, said));
+    pub(crate) fn notify(&self, to: ServerId, notification: Notification<'static>) {
+        self.send(ElectionCommand::Notify(to, notification));
     }
 
     /// Starts to connect to a member's quorum port. False if the queue is full.
@@ -135,40 +143,40 @@ impl Election {
 
     /// The next vote or dialled connection.
     pub(crate) fn next(&self) -> Option<PeerEvent<PeerSocket>> {
-        self.heard.try_recv().ok()
+        self.events.try_recv().ok()
     }
 
-    /// Takes a learner that has connected to the quorum port. Returns it if it need not be greeted. Otherwise
-    /// [`Election::next_learner`] follows, or the connection is closed.
+    /// Takes a learner that has connected to the quorum port. Returns it if it needs no handshake. Otherwise
+    /// [`ElectionHandle::next_learner`] follows, or the connection is closed.
     pub(crate) fn receive(&self, socket: TcpStream, remote: SocketAddr) -> Option<Caller> {
-        if self.is_greeted {
-            self.send(ElectionCommand::Greet(socket, remote));
+        if self.needs_inbound_handshake {
+            self.send(ElectionCommand::Handshake(socket, remote));
             return None;
         }
         Some((PeerSocket::plain(socket), remote))
     }
 
-    /// The next learner that was greeted.
+    /// The next learner that has completed the handshake.
     pub(crate) fn next_learner(&self) -> Option<Caller> {
         self.learners.try_recv().ok()
     }
 
-    /// Returns true if a learner was greeted.
+    /// Returns true if a learner has completed the handshake.
     pub(crate) fn has_learners(&self) -> bool {
         !self.learners.is_empty()
     }
 
     /// Returns true if a vote or a dialled connection is waiting.
-    pub(crate) fn has_heard(&self) -> bool {
-        !self.heard.is_empty()
+    pub(crate) fn has_events(&self) -> bool {
+        !self.events.is_empty()
     }
 }
 
-impl Drop for Election {
+impl Drop for ElectionHandle {
     fn drop(&mut self) {
         self.commands = None;
         self.wake_up.wake();
-        while self.heard.recv().is_ok() {}
+        while self.events.recv().is_ok() {}
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -182,11 +190,11 @@ struct ElectionThread {
     listener: Listener,
     inbox: Receiver<ElectionCommand>,
     outbox: Sender<PeerEvent<PeerSocket>>,
-    /// Greets those who connect. `None` if nothing must be said before a connection is used.
-    reception: Option<PendingHandshakes>,
-    /// For learners that were greeted.
-    welcomed: Sender<Caller>,
-    /// For members that were greeted on the election port.
+    /// The handshakes of inbound connections. `None` if no handshake is required.
+    pending_handshakes: Option<PendingHandshakes>,
+    /// For learners that have completed the handshake.
+    learner_sender: Sender<Caller>,
+    /// For members that have completed the handshake on the election port.
     called: Sender<Caller>,
     callers: Receiver<Caller>,
     conns: VoteConns<PeerSocket>,
@@ -199,8 +207,8 @@ struct Sockets {
     members: Members,
     registry: Registry,
     resolver: Resolver<(ServerId, PeerPort), Way>,
-    /// Connections must be greeted before they are used. The threads of the resolver do that.
-    greets: bool,
+    /// Whether outbound connections need a handshake. The resolver's threads run it.
+    needs_outbound_handshake: bool,
     /// The members whose names were last looked up without a result.
     unresolved: BTreeSet<ServerId>,
 }
@@ -233,9 +241,13 @@ impl ElectionThread {
             }
             loop {
                 match self.inbox.try_recv() {
-                    Ok(ElectionCommand::Notify(to, said)) => self.conns.say(now, to, &said, &mut self.sockets),
+                    Ok(ElectionCommand::Notify(to, notification)) => {
+                        self.conns.send(now, to, &notification, &mut self.sockets)
+                    }
                     Ok(ElectionCommand::Dial(to)) => self.conns.dial(now, to, PeerPort::Quorum, &mut self.sockets),
-                    Ok(ElectionCommand::Greet(socket, remote)) => self.greet(now, socket, remote, PeerPort::Quorum),
+                    Ok(ElectionCommand::Handshake(socket, remote)) => {
+                        self.start_handshake(now, socket, remote, PeerPort::Quorum)
+                    }
                     Err(TryRecvError::Empty) => break,
                     Err(TryRecvError::Disconnected) => return,
                 }
@@ -249,14 +261,14 @@ impl ElectionThread {
             if self.conns.tick(now, &mut self.sockets) {
                 self.accept(now);
             }
-            self.conns.take_heard().into_iter().for_each(|heard| self.tell(heard));
+            self.conns.take_events().into_iter().for_each(|event| self.send_event(event));
         }
     }
 
-    fn tell(&self, heard: PeerEvent<PeerSocket>) {
+    fn send_event(&self, event: PeerEvent<PeerSocket>) {
         // A vote may be lost, because it is sent again. The result of dialling must not be lost.
-        let _ = match heard {
-            PeerEvent::Vote(..) | PeerEvent::Gone(_) => self.outbox.try_send(heard).map_err(drop),
+        let _ = match event {
+            PeerEvent::Vote(..) | PeerEvent::Gone(_) => self.outbox.try_send(event).map_err(drop),
             PeerEvent::Dialed(leader, link) => {
                 let link = link.map(|(stream, remote)| (hand_over(self.poll.registry(), stream), remote));
                 self.outbox.send(PeerEvent::Dialed(leader, link)).map_err(drop)
@@ -268,8 +280,8 @@ impl ElectionThread {
     fn accept(&mut self, now: Duration) {
         loop {
             match self.listener.accept() {
-                Ok((socket, remote)) if self.reception.is_some() => {
-                    self.greet(now, socket, remote, PeerPort::Election);
+                Ok((socket, remote)) if self.pending_handshakes.is_some() => {
+                    self.start_handshake(now, socket, remote, PeerPort::Election);
                 }
                 Ok((socket, remote)) => {
                     self.conns.accepted(now, PeerSocket::plain(socket), remote, &mut self.sockets);
@@ -284,14 +296,14 @@ impl ElectionThread {
         }
     }
 
-    /// Greets a member that has connected to one of the ports of this one.
-    fn greet(&mut self, now: Duration, socket: TcpStream, remote: SocketAddr, port: PeerPort) {
-        let Some(reception) = &mut self.reception else { return };
+    /// Starts the handshake with a member that has connected to one of the ports of this one.
+    fn start_handshake(&mut self, now: Duration, socket: TcpStream, remote: SocketAddr, port: PeerPort) {
+        let Some(pending_handshakes) = &mut self.pending_handshakes else { return };
         let (waiting, wake_up) = match port {
             PeerPort::Election => (self.called.clone(), self.wake_up.clone()),
-            PeerPort::Quorum => (self.welcomed.clone(), self.shared.cores[0].wake_up.clone()),
+            PeerPort::Quorum => (self.learner_sender.clone(), self.shared.cores[0].wake_up.clone()),
         };
-        reception.greet(now, socket, remote, port, move |member| {
+        pending_handshakes.start(now, socket, remote, port, move |member| {
             // If nobody takes it for so long, it has to connect again.
             let _ = waiting.try_send((member, remote));
             wake_up.wake();
@@ -332,24 +344,24 @@ enum Way {
 }
 
 /// Chooses one of the addresses that a name has. If there are several, they are tried one after the other: the member may
-/// listen on one of them only, as Apache's do. If there is something to `greet` with, that happens here, too.
+/// listen on one of them only, as Apache's do. If `run_handshake` is given, the handshake also runs here.
 fn reach(
     all: &[SocketAddr],
-    patience: Duration,
-    greet: Option<&dyn Fn(TcpStream, SocketAddr) -> io::Result<PeerSocket>>,
+    connect_timeout: Duration,
+    run_handshake: Option<&dyn Fn(TcpStream, SocketAddr) -> io::Result<PeerSocket>>,
 ) -> Option<Way> {
-    if let ([] | [_], None) = (all, greet) {
+    if let ([] | [_], None) = (all, run_handshake) {
         return all.first().copied().map(Way::Address);
     }
     let mut failed = None;
     for address in all {
-        match open(address, patience) {
+        match open(address, connect_timeout) {
             Ok(socket) => {
-                let greeted = match greet {
-                    Some(greet) => greet(socket, *address),
+                let result = match run_handshake {
+                    Some(run_handshake) => run_handshake(socket, *address),
                     None => Ok(PeerSocket::plain(socket)),
                 };
-                return Some(greeted.map_or_else(Way::Closed, |stream| Way::Open(stream, *address)));
+                return Some(result.map_or_else(Way::Closed, |stream| Way::Open(stream, *address)));
             }
             Err(error) => failed = Some(error),
         }
@@ -358,8 +370,8 @@ fn reach(
 }
 
 /// Opens a connection. TCP itself tries less and less often, so that a network which is back would be noticed late.
-fn open(address: &SocketAddr, patience: Duration) -> io::Result<TcpStream> {
-    let (mut left, mut pause) = (patience, RETRY);
+fn open(address: &SocketAddr, connect_timeout: Duration) -> io::Result<TcpStream> {
+    let (mut left, mut pause) = (connect_timeout, RETRY);
     loop {
         match std::net::TcpStream::connect_timeout(address, pause.min(left)) {
             Err(error) if error.kind() == ErrorKind::TimedOut && pause < left => {
@@ -411,7 +423,7 @@ impl VoteEnvironment<PeerSocket> for Sockets {
             PeerPort::Quorum => member.quorum_port,
         };
         match member.host.parse::<IpAddr>() {
-            Ok(ip) if !self.greets => connect(SocketAddr::new(ip, number)),
+            Ok(ip) if !self.needs_outbound_handshake => connect(SocketAddr::new(ip, number)),
             _ => {
                 // Look up the name each time, because the address may have changed.
                 self.resolver.ask((to, port), &member.host, number);
@@ -438,10 +450,10 @@ mod tests {
         stream.set_nonblocking(true).unwrap();
         let mut stream = PeerSocket::plain(TcpStream::from_std(stream));
         let (config, _) = load(None, &["cnxTimeout=7000".to_owned()], &Defaults { cores: 1 }).unwrap();
-        let patience = |stream: &PeerSocket| socket2::SockRef::from(stream.socket()).tcp_user_timeout().unwrap();
+        let user_timeout = |stream: &PeerSocket| socket2::SockRef::from(stream.socket()).tcp_user_timeout().unwrap();
         let poll = Poll::new().unwrap();
         watch(poll.registry(), &mut stream, 1, &config).unwrap();
-        assert_eq!(patience(&stream), Some(Duration::from_secs(7)));
-        assert_eq!(patience(&hand_over(poll.registry(), stream)), None);
+        assert_eq!(user_timeout(&stream), Some(Duration::from_secs(7)));
+        assert_eq!(user_timeout(&hand_over(poll.registry(), stream)), None);
     }
 }

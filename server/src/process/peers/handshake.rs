@@ -28,15 +28,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How this member greets others, and is greeted.
+/// This member's settings for inbound and outbound handshakes.
 pub(crate) struct PeerHandshake {
     tls: Option<(MemberTls, Arc<Certificates<PeerOptions>>)>,
     sasl: Option<PeerSasl>,
-    /// What this member says first when it connects for votes.
+    /// The first message that this member sends on an election connection.
     hello: Vec<u8>,
-    /// How long each part of a greeting may take.
-    patience: Duration,
-    troubles: Arc<PeerWarnings>,
+    /// The timeout for each phase of a handshake.
+    timeout: Duration,
+    warnings: Arc<PeerWarnings>,
 }
 
 impl PeerHandshake {
@@ -53,8 +53,8 @@ impl PeerHandshake {
             Hello { sid: members.me, addresses: vec![&address] }.to_vec()
         });
         let tls = config.peer_tls.as_ref().and_then(|tls| tls.members).zip(certificates);
-        let (sasl, patience) = (PeerSasl::load(config)?, config.peer_connect_timeout);
-        Ok(PeerHandshake { tls, sasl, hello, patience, troubles: Arc::default() })
+        let (sasl, timeout) = (PeerSasl::load(config)?, config.peer_connect_timeout);
+        Ok(PeerHandshake { tls, sasl, hello, timeout, warnings: Arc::default() })
     }
 
     /// Returns true if other members log in with Kerberos.
@@ -62,20 +62,20 @@ impl PeerHandshake {
         self.sasl.as_ref().is_some_and(PeerSasl::uses_kerberos)
     }
 
-    /// Returns true if a connection that this member has opened must be greeted.
-    pub(crate) fn greets(&self) -> bool {
+    /// Returns true if a connection that this member has opened needs a handshake.
+    pub(crate) fn is_required_outbound(&self) -> bool {
         self.tls.as_ref().is_some_and(|(mode, _)| mode.dials) || self.sasl.as_ref().is_some_and(PeerSasl::dials)
     }
 
-    /// Returns true if a connection that another member has opened must be greeted.
-    pub(crate) fn is_greeted(&self) -> bool {
+    /// Returns true if a connection that another member has opened needs a handshake.
+    pub(crate) fn is_required_inbound(&self) -> bool {
         self.tls.is_some() || self.sasl.is_some()
     }
 
-    /// Greets a member. The connection was opened to a `port` of it at `remote`, an address of `host`.
+    /// Runs the outbound handshake with a member. The connection was opened to a `port` of it at `remote`, an address of `host`.
     ///
     /// # Errors
-    /// Why the connection cannot be used. The operator was told if there is something to do about it.
+    /// Why the connection cannot be used. A warning has been logged if the operator can fix the cause.
     pub(crate) fn dialed(
         &self,
         socket: TcpStream,
@@ -84,29 +84,29 @@ impl PeerHandshake {
         port: PeerPort,
     ) -> io::Result<PeerSocket> {
         let _ = socket.set_nodelay(true);
-        let mut talk = HandshakeStream::new(socket, self.patience, &|| true);
-        let greeted = self.greet(&mut talk, host, port);
-        self.finish(talk, remote, greeted.map(|is_introduced| (Vec::new(), is_introduced)))
+        let mut stream = HandshakeStream::new(socket, self.timeout, &|| true);
+        let result = self.initiate(&mut stream, host, port);
+        self.finish(stream, remote, result.map(|is_introduced| (Vec::new(), is_introduced)))
     }
 
-    /// Returns true if the member has heard who this one is.
-    fn greet(&self, talk: &mut HandshakeStream<'_>, host: &str, port: PeerPort) -> io::Result<bool> {
+    /// Returns true if this member's [`Hello`] has been sent.
+    fn initiate(&self, stream: &mut HandshakeStream<'_>, host: &str, port: PeerPort) -> io::Result<bool> {
         if let Some((_, certificates)) = self.tls.as_ref().filter(|(mode, _)| mode.dials) {
             let name = ServerName::try_from(host.to_owned());
             let name = name.map_err(|_| invalid(format!("{host:?} is not a valid TLS server name")))?;
-            talk.secure(|socket| Stream::client(socket, certificates.config().dials, name, false))?;
+            stream.secure(|socket| Stream::client(socket, certificates.config().dials, name, false))?;
         }
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.dials()) else { return Ok(false) };
-        talk.go_on(self.patience);
+        stream.reset_deadline(self.timeout);
         let is_introduced = port == PeerPort::Election;
         if is_introduced {
-            talk.say(&self.hello)?;
+            stream.send(&self.hello)?;
         }
-        sasl.prove(talk, host)?;
+        sasl.prove(stream, host)?;
         Ok(is_introduced)
     }
 
-    /// Greets a member that has connected to this `port`. `is_wanted` says whether anybody still waits for it.
+    /// Runs the handshake with a member that has connected to this `port`. It is cancelled when `is_wanted` returns false.
     ///
     /// # Errors
     /// As for [`PeerHandshake::dialed`].
@@ -118,60 +118,60 @@ impl PeerHandshake {
         is_wanted: &dyn Fn() -> bool,
     ) -> io::Result<PeerSocket> {
         let _ = socket.set_nodelay(true);
-        let mut talk = HandshakeStream::new(socket, self.patience, is_wanted);
-        let greeted = self.answer(&mut talk, port);
-        self.finish(talk, remote, greeted.map(|hello| (hello, false)))
+        let mut stream = HandshakeStream::new(socket, self.timeout, is_wanted);
+        let result = self.answer(&mut stream, port);
+        self.finish(stream, remote, result.map(|hello| (hello, false)))
     }
 
-    /// Returns what the member has said about itself before its proof.
-    fn answer(&self, talk: &mut HandshakeStream<'_>, port: PeerPort) -> io::Result<Vec<u8>> {
+    /// Returns the [`Hello`] that the member sent before it authenticated, if any.
+    fn answer(&self, stream: &mut HandshakeStream<'_>, port: PeerPort) -> io::Result<Vec<u8>> {
         if let Some((mode, certificates)) = &self.tls {
-            talk.go_on(mode.detection);
-            let is_tls = talk.begins_tls()?;
-            talk.go_on(self.patience);
+            stream.reset_deadline(mode.detection);
+            let is_tls = stream.begins_tls()?;
+            stream.reset_deadline(self.timeout);
             if is_tls {
-                talk.secure(|socket| Stream::server(socket, certificates.config().accepts))?;
+                stream.secure(|socket| Stream::server(socket, certificates.config().accepts))?;
             } else if !mode.takes_plain {
                 let todo = "set sslQuorum=true there, or portUnification=true here until all members use TLS";
                 return Err(invalid(format!("it does not use TLS; {todo}")));
             }
         }
         let Some(sasl) = &self.sasl else { return Ok(Vec::new()) };
-        let hello = if port == PeerPort::Election { hello(talk)? } else { Vec::new() };
-        sasl.check(talk)?;
+        let hello = if port == PeerPort::Election { hello(stream)? } else { Vec::new() };
+        sasl.check(stream)?;
         Ok(hello)
     }
 
     fn finish(
         &self,
-        talk: HandshakeStream<'_>,
+        stream: HandshakeStream<'_>,
         remote: SocketAddr,
-        greeted: io::Result<(Vec<u8>, bool)>,
+        result: io::Result<(Vec<u8>, bool)>,
     ) -> io::Result<PeerSocket> {
-        match greeted {
+        match result {
             Ok((mut early, is_introduced)) => {
-                let (stream, received) = talk.end();
+                let (transport, received) = stream.end();
                 early.extend(received);
-                Ok(PeerSocket::prepared(stream, early, is_introduced, (self.troubles.clone(), remote)))
+                Ok(PeerSocket::prepared(transport, early, is_introduced, (self.warnings.clone(), remote)))
             }
             Err(error) => {
                 match error.kind() {
-                    ErrorKind::InvalidData => self.troubles.tell(remote, &error.to_string()),
+                    ErrorKind::InvalidData => self.warnings.warn(remote, &error.to_string()),
                     _ => tracing::debug!("the handshake with {remote} was aborted: {error}"),
                 }
-                talk.part();
+                stream.close_gracefully();
                 Err(error)
             }
         }
     }
 }
 
-/// Waits until a member has said who it is.
-fn hello(talk: &mut HandshakeStream<'_>) -> io::Result<Vec<u8>> {
+/// Waits for the peer's [`Hello`] and returns its bytes.
+fn hello(stream: &mut HandshakeStream<'_>) -> io::Result<Vec<u8>> {
     loop {
-        match Hello::parse(talk.received()) {
-            Ok(Parsed::Complete(_, size)) => return Ok(talk.take(size)),
-            Ok(Parsed::Incomplete) => talk.hear()?,
+        match Hello::parse(stream.received()) {
+            Ok(Parsed::Complete(_, size)) => return Ok(stream.take(size)),
+            Ok(Parsed::Incomplete) => stream.receive()?,
             Err(error) => return Err(io::Error::other(error)),
         }
     }

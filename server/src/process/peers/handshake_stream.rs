@@ -15,17 +15,17 @@ use std::time::{Duration, Instant};
 
 /// How often a waiting connection checks whether it is still wanted.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
-/// The pause before another look, if the first bytes are too few to tell TLS from the rest.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// The pause before the next peek, if too few bytes have arrived to detect TLS.
+const PEEK_INTERVAL: Duration = Duration::from_millis(5);
 
 const STREAM: &str = "it is missing only after an error";
 
-/// An error that the operator should hear of.
+/// An error that is logged as a warning for the operator.
 pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why.into())
 }
 
-/// A connection that is prepared.
+/// A connection whose handshake is in progress.
 pub(crate) struct HandshakeStream<'a> {
     /// `None` if it could not be encrypted.
     stream: Option<Stream<TcpStream>>,
@@ -36,15 +36,15 @@ pub(crate) struct HandshakeStream<'a> {
 }
 
 impl<'a> HandshakeStream<'a> {
-    /// `patience` limits everything until [`HandshakeStream::go_on`]. `is_wanted` says whether anybody still waits for the result.
-    pub(crate) fn new(socket: TcpStream, patience: Duration, is_wanted: &'a dyn Fn() -> bool) -> HandshakeStream<'a> {
+    /// `timeout` applies to all operations until [`HandshakeStream::reset_deadline`]. `is_wanted` returns false to cancel the handshake.
+    pub(crate) fn new(socket: TcpStream, timeout: Duration, is_wanted: &'a dyn Fn() -> bool) -> HandshakeStream<'a> {
         let (stream, received) = (Some(Stream::Plain(socket)), Vec::new());
-        HandshakeStream { stream, received, until: Instant::now() + patience, is_wanted }
+        HandshakeStream { stream, received, until: Instant::now() + timeout, is_wanted }
     }
 
-    /// Sets another limit.
-    pub(crate) fn go_on(&mut self, patience: Duration) {
-        self.until = Instant::now() + patience;
+    /// Sets the deadline to `timeout` from now.
+    pub(crate) fn reset_deadline(&mut self, timeout: Duration) {
+        self.until = Instant::now() + timeout;
     }
 
     /// The stream, and the bytes that came too early.
@@ -97,7 +97,7 @@ impl<'a> HandshakeStream<'a> {
         }
     }
 
-    /// Returns true if the other side begins with TLS. A member that says nothing until the limit does not.
+    /// Returns true if the other side begins with TLS. A member that sends nothing before the deadline does not.
     pub(crate) fn begins_tls(&mut self) -> io::Result<bool> {
         loop {
             let mut start = [0; 5];
@@ -119,11 +119,11 @@ impl<'a> HandshakeStream<'a> {
             }
             // The bytes that are there stay unread, so the socket is always ready, and nothing above waits.
             self.check_wanted()?;
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(PEEK_INTERVAL);
         }
     }
 
-    /// Goes on with TLS.
+    /// Upgrades the connection to TLS.
     pub(crate) fn secure(&mut self, begin: impl FnOnce(TcpStream) -> io::Result<Stream<TcpStream>>) -> io::Result<()> {
         let Some(Stream::Plain(socket)) = self.stream.take() else { unreachable!("TLS comes first") };
         self.stream = Some(begin(socket)?);
@@ -134,7 +134,7 @@ impl<'a> HandshakeStream<'a> {
     }
 
     /// Sends bytes. In one piece, if they are few.
-    pub(crate) fn say(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             let size = self.carry_out(PollFlags::OUT, |stream| stream.write(bytes))?;
             bytes = &bytes[size..];
@@ -146,7 +146,7 @@ impl<'a> HandshakeStream<'a> {
     ///
     /// # Errors
     /// [`ErrorKind::UnexpectedEof`] if none will come.
-    pub(crate) fn hear(&mut self) -> io::Result<()> {
+    pub(crate) fn receive(&mut self) -> io::Result<()> {
         let mut chunk = [0; 4096];
         let size = self.carry_out(PollFlags::IN, |stream| stream.read(&mut chunk))?;
         if size == 0 {
@@ -167,11 +167,11 @@ impl<'a> HandshakeStream<'a> {
     }
 
     /// Lets the other side read why it is refused. With unread bytes, the kernel would send a reset instead.
-    pub(crate) fn part(mut self) {
+    pub(crate) fn close_gracefully(mut self) {
         let Some(stream) = &mut self.stream else { return };
         stream.say_goodbye();
         let _ = stream.socket().shutdown(Shutdown::Write);
-        self.go_on(DRAIN);
+        self.reset_deadline(DRAIN);
         // What comes now has no meaning, so it is not decrypted.
         let discard = |stream: &mut Stream<TcpStream>| stream.socket_mut().read(&mut [0; 4096]);
         while self.carry_out(PollFlags::IN, discard).is_ok_and(|size| size > 0) && Instant::now() < self.until {}
@@ -186,14 +186,14 @@ mod tests {
     const LONG: Duration = Duration::from_secs(20);
 
     /// Lets the other side act, and returns what this side thinks of it.
-    fn begins_tls(patience: Duration, act: impl FnOnce(std::net::TcpStream) + Send) -> io::Result<bool> {
+    fn begins_tls(timeout: Duration, act: impl FnOnce(std::net::TcpStream) + Send) -> io::Result<bool> {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let theirs = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let ours = listener.accept().unwrap().0;
         ours.set_nonblocking(true).unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| act(theirs));
-            HandshakeStream::new(TcpStream::from_std(ours), patience, &|| true).begins_tls()
+            HandshakeStream::new(TcpStream::from_std(ours), timeout, &|| true).begins_tls()
         })
     }
 
@@ -212,9 +212,9 @@ mod tests {
 
     #[test]
     fn whoever_says_too_little_does_not_use_tls() {
-        for said in [&b""[..], b"\x16\x03"] {
+        for sent in [&b""[..], b"\x16\x03"] {
             let waits = |mut stream: std::net::TcpStream| {
-                stream.write_all(said).unwrap();
+                stream.write_all(sent).unwrap();
                 std::thread::sleep(2 * SOON);
             };
             assert!(!begins_tls(SOON, waits).unwrap());
@@ -227,11 +227,11 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let mut theirs = listener.accept().unwrap().0;
-        let mut talk = HandshakeStream::new(socket, LONG, &|| false);
-        assert_eq!(talk.hear().unwrap_err().to_string(), "too many handshakes are pending");
-        // Regression: whoever began like TLS and then said nothing kept its place.
+        let mut stream = HandshakeStream::new(socket, LONG, &|| false);
+        assert_eq!(stream.receive().unwrap_err().to_string(), "too many handshakes are pending");
+        // Regression: whoever began like TLS and then sent nothing kept its slot.
         theirs.write_all(b"\x16").unwrap();
-        while talk.stream.as_ref().unwrap().socket().peek(&mut [0]).is_err() {}
-        assert_eq!(talk.begins_tls().unwrap_err().to_string(), "too many handshakes are pending");
+        while stream.stream.as_ref().unwrap().socket().peek(&mut [0]).is_err() {}
+        assert_eq!(stream.begins_tls().unwrap_err().to_string(), "too many handshakes are pending");
     }
 }

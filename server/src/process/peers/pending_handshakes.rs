@@ -23,15 +23,15 @@ use std::time::Duration;
 /// Upper bound for the pending handshakes from one address. An ensemble needs a handful.
 const PER_ADDRESS: usize = 16;
 /// The same for all addresses that belong to no member. A member behind a NAT has such an address.
-const OF_STRANGERS: usize = 64;
+const MAX_NON_MEMBER_HANDSHAKES: usize = 64;
 /// A handshake is not cancelled before it is this old.
 const GRACE: Duration = Duration::from_millis(250);
-/// The members' names are looked up again at most this often, when a stranger connects.
-const LOOK_UP_EVERY: Duration = Duration::from_secs(1);
+/// The members' names are looked up again at most this often, when an unknown host connects.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The greetings in progress.
+/// The inbound handshakes in progress.
 pub(crate) struct PendingHandshakes {
-    greetings: Arc<PeerHandshake>,
+    handshake: Arc<PeerHandshake>,
     pending: Pending,
     hosts: BTreeMap<ServerId, String>,
     /// The addresses of the members, as far as they are known.
@@ -56,20 +56,20 @@ impl Pending {
     /// Admits a handshake, and returns the flag that cancels it. `None` if it is refused.
     fn admit(&mut self, now: Duration, address: IpAddr, is_of_member: bool) -> Option<Arc<AtomicBool>> {
         self.0.retain(|it| it.is_cancelled.strong_count() > 0);
-        let has_room = self.make_room(now, PER_ADDRESS, |it| it.address == address)
-            && (is_of_member || self.make_room(now, OF_STRANGERS, |it| !it.is_of_member));
+        let has_room = self.try_free_slot(now, PER_ADDRESS, |it| it.address == address)
+            && (is_of_member || self.try_free_slot(now, MAX_NON_MEMBER_HANDSHAKES, |it| !it.is_of_member));
         let flag = has_room.then(Arc::<AtomicBool>::default)?;
         self.0.push(Handshake { since: now, address, is_of_member, is_cancelled: Arc::downgrade(&flag) });
         Some(flag)
     }
 
-    /// Returns true if fewer than `max` of the `rivals` go on, after the oldest one was cancelled if necessary.
-    fn make_room(&self, now: Duration, max: usize, is_rival: impl Fn(&Handshake) -> bool) -> bool {
-        let rivals = || self.0.iter().filter(|it| is_rival(it));
-        let flags = rivals().filter_map(|it| Some((it.since, it.is_cancelled.upgrade()?)));
+    /// Returns true if fewer than `max` matching handshakes are running, after the oldest one was cancelled if necessary.
+    fn try_free_slot(&self, now: Duration, max: usize, is_match: impl Fn(&Handshake) -> bool) -> bool {
+        let matching = || self.0.iter().filter(|it| is_match(it));
+        let flags = matching().filter_map(|it| Some((it.since, it.is_cancelled.upgrade()?)));
         let running: Vec<_> = flags.filter(|(_, flag)| !flag.load(Ordering::Relaxed)).collect();
         // The threads of cancelled handshakes need a moment to end.
-        if rivals().count() >= 2 * max || running.len() >= max && now < running[0].0 + GRACE {
+        if matching().count() >= 2 * max || running.len() >= max && now < running[0].0 + GRACE {
             return false;
         }
         if running.len() >= max {
@@ -80,24 +80,24 @@ impl Pending {
 }
 
 impl PendingHandshakes {
-    pub(crate) fn new(greetings: Arc<PeerHandshake>, members: &Members) -> PendingHandshakes {
+    pub(crate) fn new(handshake: Arc<PeerHandshake>, members: &Members) -> PendingHandshakes {
         let lookup =
             |_, host: &str, port| Ok(Some((host, port).to_socket_addrs()?.map(|it| it.ip().to_canonical()).collect()));
-        let mut reception = PendingHandshakes {
-            greetings,
+        let mut pending_handshakes = PendingHandshakes {
+            handshake,
             pending: Pending::default(),
             hosts: members.all.iter().map(|(id, member)| (*id, member.host.clone())).collect(),
             addresses: BTreeMap::new(),
             resolver: Resolver::new(Arc::new(lookup), Arc::new(|| ())),
             next_lookup: Duration::ZERO,
         };
-        reception.look_up(Duration::ZERO);
-        reception
+        pending_handshakes.look_up(Duration::ZERO);
+        pending_handshakes
     }
 
     fn look_up(&mut self, now: Duration) {
         if now >= self.next_lookup {
-            self.next_lookup = now + LOOK_UP_EVERY;
+            self.next_lookup = now + LOOKUP_INTERVAL;
             self.hosts.iter().for_each(|(id, host)| self.resolver.ask(*id, host, 0));
         }
     }
@@ -114,15 +114,15 @@ impl PendingHandshakes {
         is_known
     }
 
-    /// Begins to greet a member that has connected to this `port`. `welcome` is called in another thread, if the connection can
+    /// Starts the handshake with a member that has connected to this `port`. `on_success` is called in another thread, if the connection can
     /// be used.
-    pub(crate) fn greet(
+    pub(crate) fn start(
         &mut self,
         now: Duration,
         socket: TcpStream,
         remote: SocketAddr,
         port: PeerPort,
-        welcome: impl FnOnce(PeerSocket) + Send + 'static,
+        on_success: impl FnOnce(PeerSocket) + Send + 'static,
     ) {
         let address = remote.ip().to_canonical();
         let is_of_member = self.is_of_member(now, address);
@@ -131,11 +131,11 @@ impl PendingHandshakes {
                 "{remote} is refused on the election or quorum port: too many handshakes are pending"
             );
         };
-        let greetings = self.greetings.clone();
+        let handshake = self.handshake.clone();
         let body = move || {
             let is_wanted = || !shall_end.load(Ordering::Relaxed);
-            if let Ok(member) = greetings.accepted(socket, remote, port, &is_wanted) {
-                welcome(member);
+            if let Ok(member) = handshake.accepted(socket, remote, port, &is_wanted) {
+                on_success(member);
             }
         };
         if let Err(error) = spawn("handshake", body) {
@@ -172,7 +172,7 @@ mod tests {
         let early = pending.admit(Duration::ZERO, host(1), true).unwrap();
         let mut flood = |now| Vec::from_iter((10..250).filter_map(|number| pending.admit(now, host(number), false)));
         let strangers = [flood(Duration::ZERO), flood(GRACE), flood(2 * GRACE)];
-        assert_eq!(strangers.each_ref().map(Vec::len), [OF_STRANGERS, OF_STRANGERS, 0]);
+        assert_eq!(strangers.each_ref().map(Vec::len), [MAX_NON_MEMBER_HANDSHAKES, MAX_NON_MEMBER_HANDSHAKES, 0]);
         assert!(pending.admit(2 * GRACE, host(2), true).is_some() && !early.load(Ordering::Relaxed));
     }
 }

@@ -88,7 +88,7 @@ impl PeerSasl {
     ///
     /// # Errors
     /// It does not accept this member, or has not proved who it is itself.
-    pub(crate) fn prove(&self, talk: &mut HandshakeStream<'_>, host: &str) -> io::Result<()> {
+    pub(crate) fn prove(&self, stream: &mut HandshakeStream<'_>, host: &str) -> io::Result<()> {
         let Some(initiators) = &self.initiators else { return Ok(()) };
         let refused = |why: Refused| invalid(format!("this member cannot log in: {why}"));
         let host =
@@ -97,8 +97,8 @@ impl PeerSasl {
         let mut initiator = initiators.begin(&server, fresh_nonce());
         let mut token = initiator.first().map_err(refused)?;
         for _ in 0..ROUNDS_MAX {
-            say(talk, AuthStatus::InProgress, Some(&token))?;
-            let (status, reply) = hear(talk)?;
+            send_packet(stream, AuthStatus::InProgress, Some(&token))?;
+            let (status, reply) = receive_packet(stream)?;
             match status {
                 AuthStatus::InProgress => {
                     let next = initiator.step(&reply.unwrap_or_default()).map_err(refused)?;
@@ -125,16 +125,16 @@ impl PeerSasl {
     ///
     /// # Errors
     /// It has not proved who it is, although it wanted to, or has to.
-    pub(crate) fn check(&self, talk: &mut HandshakeStream<'_>) -> io::Result<()> {
-        while talk.received().len() < AuthPacket::MAGIC.len() && AuthPacket::MAGIC.starts_with(talk.received()) {
-            match talk.hear() {
+    pub(crate) fn check(&self, stream: &mut HandshakeStream<'_>) -> io::Result<()> {
+        while stream.received().len() < AuthPacket::MAGIC.len() && AuthPacket::MAGIC.starts_with(stream.received()) {
+            match stream.receive() {
                 // It says nothing more, or has hung up. Others notice that, too.
                 Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::TimedOut) => break,
-                heard => heard?,
+                result => result?,
             }
         }
-        if talk.received().starts_with(&AuthPacket::MAGIC) {
-            return self.take(talk);
+        if stream.received().starts_with(&AuthPacket::MAGIC) {
+            return self.take(stream);
         }
         match self.is_required {
             true => Err(invalid("it does not log in; set quorum.auth.learnerRequireSasl=true there")),
@@ -142,19 +142,19 @@ impl PeerSasl {
         }
     }
 
-    fn take(&self, talk: &mut HandshakeStream<'_>) -> io::Result<()> {
+    fn take(&self, stream: &mut HandshakeStream<'_>) -> io::Result<()> {
         let mut acceptor = self.acceptors.begin(fresh_nonce());
         let mut refused = "its login takes too many steps".to_owned();
         for _ in 0..ROUNDS_MAX {
-            let (_, token) = hear(talk)?;
+            let (_, token) = receive_packet(stream)?;
             match acceptor.step(&token.unwrap_or_default()) {
                 Ok(Step::Continue(reply)) => {
-                    say(talk, AuthStatus::InProgress, Some(&reply))?;
+                    send_packet(stream, AuthStatus::InProgress, Some(&reply))?;
                     continue;
                 }
                 Ok(Step::Done { reply, name }) if self.is_member(&name) => {
                     tracing::debug!("a member has logged in as {name}");
-                    return say(talk, AuthStatus::Success, reply.as_deref());
+                    return send_packet(stream, AuthStatus::Success, reply.as_deref());
                 }
                 Ok(Step::Done { name, .. }) => {
                     refused = format!("its login is refused: {name} does not name a host of a server line");
@@ -163,7 +163,7 @@ impl PeerSasl {
             }
             break;
         }
-        say(talk, AuthStatus::Failed, Some(b""))?;
+        send_packet(stream, AuthStatus::Failed, Some(b""))?;
         Err(invalid(refused))
     }
 
@@ -184,20 +184,20 @@ fn names_member(principal: &str, hosts: &Hosts) -> bool {
     host().is_some_and(|host| hosts.contains(host))
 }
 
-fn say(talk: &mut HandshakeStream<'_>, status: AuthStatus, token: Option<&[u8]>) -> io::Result<()> {
-    talk.say(&AuthPacket { status, token }.to_vec())
+fn send_packet(stream: &mut HandshakeStream<'_>, status: AuthStatus, token: Option<&[u8]>) -> io::Result<()> {
+    stream.send(&AuthPacket { status, token }.to_vec())
 }
 
 /// The next packet of the other side.
-fn hear(talk: &mut HandshakeStream<'_>) -> io::Result<(AuthStatus, Option<Vec<u8>>)> {
+fn receive_packet(stream: &mut HandshakeStream<'_>) -> io::Result<(AuthStatus, Option<Vec<u8>>)> {
     loop {
-        match AuthPacket::parse(talk.received()) {
+        match AuthPacket::parse(stream.received()) {
             Ok(Parsed::Complete(AuthPacket { status, token }, used)) => {
                 let packet = (status, token.map(<[u8]>::to_vec));
-                talk.take(used);
+                stream.take(used);
                 return Ok(packet);
             }
-            Ok(Parsed::Incomplete) => talk.hear()?,
+            Ok(Parsed::Incomplete) => stream.receive()?,
             Err(error) => return Err(invalid(format!("it sent an invalid SASL packet: {error}"))),
         }
     }
@@ -239,21 +239,21 @@ mod tests {
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let far = listener.accept().unwrap().0;
         far.set_nonblocking(true).unwrap();
-        let end = |talk: HandshakeStream<'_>, result: io::Result<()>| {
-            result.map(|()| talk.received().to_vec()).map_err(|error| error.to_string())
+        let end = |stream: HandshakeStream<'_>, result: io::Result<()>| {
+            result.map(|()| stream.received().to_vec()).map_err(|error| error.to_string())
         };
         std::thread::scope(|scope| {
             let dialing = scope.spawn(|| {
-                let mut talk = HandshakeStream::new(near, Duration::from_secs(20), &|| true);
-                let proved = dialing.prove(&mut talk, "b").and_then(|()| talk.say(b"then the rest"));
-                end(talk, proved)
+                let mut stream = HandshakeStream::new(near, Duration::from_secs(20), &|| true);
+                let proved = dialing.prove(&mut stream, "b").and_then(|()| stream.send(b"then the rest"));
+                end(stream, proved)
             });
-            let mut talk = HandshakeStream::new(TcpStream::from_std(far), Duration::from_secs(20), &|| true);
-            let checked = accepting.check(&mut talk);
-            while checked.is_ok() && talk.received().len() < 13 {
-                talk.hear().unwrap();
+            let mut stream = HandshakeStream::new(TcpStream::from_std(far), Duration::from_secs(20), &|| true);
+            let checked = accepting.check(&mut stream);
+            while checked.is_ok() && stream.received().len() < 13 {
+                stream.receive().unwrap();
             }
-            let accepted = end(talk, checked);
+            let accepted = end(stream, checked);
             [dialing.join().unwrap(), accepted]
         })
     }

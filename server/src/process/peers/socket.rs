@@ -21,13 +21,13 @@ pub(crate) struct PeerSocket {
     /// The other side has heard who this member is.
     is_introduced: bool,
     /// Where an error of an encrypted stream is reported, and whose it is.
-    troubles: Option<(Arc<PeerWarnings>, SocketAddr)>,
+    warnings: Option<(Arc<PeerWarnings>, SocketAddr)>,
 }
 
 impl PeerSocket {
     /// A connection on which nothing was said yet.
     pub(crate) fn plain(socket: TcpStream) -> PeerSocket {
-        PeerSocket { stream: Stream::Plain(socket), unread: Vec::new(), is_introduced: false, troubles: None }
+        PeerSocket { stream: Stream::Plain(socket), unread: Vec::new(), is_introduced: false, warnings: None }
     }
 
     /// A connection that was prepared: `unread` are the bytes that came too early, and `is_introduced` says that the other side
@@ -36,9 +36,9 @@ impl PeerSocket {
         stream: Stream<TcpStream>,
         unread: Vec<u8>,
         is_introduced: bool,
-        troubles: (Arc<PeerWarnings>, SocketAddr),
+        warnings: (Arc<PeerWarnings>, SocketAddr),
     ) -> PeerSocket {
-        PeerSocket { stream, unread, is_introduced, troubles: Some(troubles) }
+        PeerSocket { stream, unread, is_introduced, warnings: Some(warnings) }
     }
 
     /// The socket, to set its options.
@@ -64,10 +64,10 @@ impl PeerSocket {
     /// Tells the operator of an error of TLS. With TLS 1.3, a member that connects learns only at a read that its certificate is
     /// refused.
     fn reported(&self, result: io::Result<usize>) -> io::Result<usize> {
-        if let (Err(error), Some((troubles, remote))) = (&result, &self.troubles)
+        if let (Err(error), Some((warnings, remote))) = (&result, &self.warnings)
             && error.kind() == ErrorKind::InvalidData
         {
-            troubles.tell(*remote, &error.to_string());
+            warnings.warn(*remote, &error.to_string());
         }
         result
     }

@@ -64,8 +64,8 @@ pub(crate) fn send_log(shared: &Shared, dir: &Path, log_range: LogRange, pieces:
     let read = read_log_range(dir, log_range, |packet| out.packet(packet));
     let last = match read.and_then(|walk| out.flush().map(|()| walk).map_err(TransferError::Unsent)) {
         Ok(walk) => {
-            let (told, sent) = (walk.told(), walk.sent());
-            let how = match told {
+            let (sync_mode, sent) = (walk.sync_mode(), walk.sent());
+            let how = match sync_mode {
                 Some(Sync::Trunc { to }) => format!("TRUNC to {to}"),
                 _ => "DIFF".to_owned(),
             };

@@ -9,18 +9,18 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-/// The same warning about the same host is said again after this time. Until then it is a message for debugging.
+/// The same warning about the same host is logged again after this time. Until then it is logged at debug level.
 const AGAIN: Duration = Duration::from_secs(60);
 /// Hosts that are remembered. With more, the oldest are forgotten.
 const HOSTS_MAX: usize = 256;
 
-/// The last warning about each host, and when it was said.
+/// The last warning about each host, and when it was logged.
 #[derive(Debug, Default)]
 pub(crate) struct PeerWarnings(Mutex<BTreeMap<IpAddr, (String, Instant)>>);
 
 impl PeerWarnings {
     /// Warns that the connection to or from a member has failed.
-    pub(crate) fn tell(&self, remote: SocketAddr, why: &str) {
+    pub(crate) fn warn(&self, remote: SocketAddr, why: &str) {
         let why = with_quorum_keys(why);
         if self.is_new(remote.ip(), &why, Instant::now()) {
             tracing::warn!("the connection with member {remote} has failed: {why}");
@@ -30,16 +30,16 @@ impl PeerWarnings {
     }
 
     fn is_new(&self, host: IpAddr, why: &str, now: Instant) -> bool {
-        let mut said = self.0.lock();
-        if said.get(&host).is_some_and(|(last, at)| last == why && now < *at + AGAIN) {
+        let mut logged = self.0.lock();
+        if logged.get(&host).is_some_and(|(last, at)| last == why && now < *at + AGAIN) {
             return false;
         }
-        if said.len() >= HOSTS_MAX
-            && let Some(oldest) = said.iter().min_by_key(|(_, (_, at))| *at).map(|(host, _)| *host)
+        if logged.len() >= HOSTS_MAX
+            && let Some(oldest) = logged.iter().min_by_key(|(_, (_, at))| *at).map(|(host, _)| *host)
         {
-            said.remove(&oldest);
+            logged.remove(&oldest);
         }
-        said.insert(host, (why.to_owned(), now));
+        logged.insert(host, (why.to_owned(), now));
         true
     }
 }
@@ -50,12 +50,12 @@ mod tests {
 
     #[test]
     fn equal_warnings_are_rare() {
-        let (troubles, now) = (PeerWarnings::default(), Instant::now());
+        let (warnings, now) = (PeerWarnings::default(), Instant::now());
         let host = |nth: u32| IpAddr::from(nth.to_be_bytes());
-        assert!(troubles.is_new(host(1), "a", now) && troubles.is_new(host(2), "a", now));
-        assert!(!troubles.is_new(host(1), "a", now + AGAIN / 2));
-        assert!(troubles.is_new(host(1), "b", now) && troubles.is_new(host(2), "a", now + AGAIN));
-        (0..1000).for_each(|nth| assert!(troubles.is_new(host(nth + 10), "a", now + 2 * AGAIN)));
-        assert_eq!(troubles.0.lock().len(), HOSTS_MAX);
+        assert!(warnings.is_new(host(1), "a", now) && warnings.is_new(host(2), "a", now));
+        assert!(!warnings.is_new(host(1), "a", now + AGAIN / 2));
+        assert!(warnings.is_new(host(1), "b", now) && warnings.is_new(host(2), "a", now + AGAIN));
+        (0..1000).for_each(|nth| assert!(warnings.is_new(host(nth + 10), "a", now + 2 * AGAIN)));
+        assert_eq!(warnings.0.lock().len(), HOSTS_MAX);
     }
 }

@@ -36,8 +36,8 @@ impl Shared {
     /// Returns true if the server must refuse a new connection, because it has too many.
     pub(crate) fn is_full(&self, remote: SocketAddr) -> bool {
         let taken = |core: &CoreHandle| core.conns.load(Ordering::Relaxed) + core.handed_over.len();
-        let greeted = self.tls.as_ref().map_or(0, |tls| tls.figures.in_progress.load(Ordering::Relaxed));
-        let is_full = (self.cores.iter().map(taken).sum::<usize>() + greeted) as u64 >= self.conns_max.0;
+        let handshaking = self.tls.as_ref().map_or(0, |tls| tls.figures.in_progress.load(Ordering::Relaxed));
+        let is_full = (self.cores.iter().map(taken).sum::<usize>() + handshaking) as u64 >= self.conns_max.0;
         if is_full {
             let (max, by) = self.conns_max;
             tracing::warn!("Too many connections - max is {max} ({by}); {remote} is refused");

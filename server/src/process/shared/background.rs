@@ -33,13 +33,13 @@ pub(crate) struct Background<Job, Outcome> {
 pub(crate) struct Run<'a, Outcome> {
     /// Set when the job must end early.
     pub(crate) cancel: &'a Arc<AtomicBool>,
-    tell: &'a dyn Fn(Outcome, bool),
+    report: &'a dyn Fn(Outcome, bool),
 }
 
 impl<Outcome> Run<'_, Outcome> {
     /// Reports a result before the last one.
-    pub(crate) fn tell(&self, outcome: Outcome) {
-        (self.tell)(outcome, false);
+    pub(crate) fn report(&self, outcome: Outcome) {
+        (self.report)(outcome, false);
     }
 }
 
@@ -55,13 +55,13 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
         let cancel = Arc::new(AtomicBool::new(false));
         let (shared, cancelled) = (shared.clone(), cancel.clone());
         let thread = spawn(name, move || {
-            let tell = |outcome, is_last| {
+            let report = |outcome, is_last| {
                 // The other end takes all results, even while it is dropped.
                 let _ = outbox.send((outcome, is_last));
                 shared.cores[0].wake_up.wake();
             };
             for job in inbox {
-                tell(work(job, &Run { cancel: &cancelled, tell: &tell }), true);
+                report(work(job, &Run { cancel: &cancelled, report: &report }), true);
             }
         })?;
         Ok(Background { asked: Some(asked), results, thread: Some(thread), cancel, is_busy: false })

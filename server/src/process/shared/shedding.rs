@@ -27,7 +27,7 @@ const PER_SECOND: u32 = 500;
 /// A client that got a reply within this time may be about to send the next request.
 const PAUSE: Duration = Duration::from_millis(5);
 /// After this time, a client that never pauses is sent away between two requests all the same.
-const PATIENCE: Duration = Duration::from_secs(1);
+const IDLE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this time without a connection to close, a core ends its part. The others have requests that take long.
 const NO_END: Duration = Duration::from_secs(5);
 /// Connections that a core examines in one step.
@@ -172,16 +172,16 @@ impl Part {
     }
 
     /// Finds the next connection to close, if it is time for one.
-    pub(crate) fn next(&mut self, now: Duration, look: impl Fn(u32) -> Candidate) -> Option<u32> {
+    pub(crate) fn next(&mut self, now: Duration, inspect: impl Fn(u32) -> Candidate) -> Option<u32> {
         if self.left == 0 || now < self.next {
             return None;
         }
         self.next = now + Duration::from_secs(1) * self.order.parts.len() as u32 / PER_SECOND;
         for _ in 0..self.slots.len().min(EXAMINED) {
             let slot = self.slots.pop_front()?;
-            match look(slot) {
+            match inspect(slot) {
                 Candidate::Gone => {}
-                Candidate::Idle(since) if now >= since + PAUSE || now >= self.began + PATIENCE => {
+                Candidate::Idle(since) if now >= since + PAUSE || now >= self.began + IDLE_WAIT_TIMEOUT => {
                     (self.left, self.moved) = (self.left - 1, now);
                     self.order.closed.fetch_add(1, Ordering::Relaxed);
                     return Some(slot);
@@ -218,10 +218,10 @@ mod tests {
     }
 
     /// The connections that are closed until the part is done, and how long that takes.
-    fn run(mut part: Part, look: impl Fn(u32, Duration) -> Candidate) -> (Vec<u32>, Duration) {
+    fn run(mut part: Part, inspect: impl Fn(u32, Duration) -> Candidate) -> (Vec<u32>, Duration) {
         let (mut closed, mut now) = (Vec::new(), Duration::ZERO);
         while !part.is_done(now) {
-            closed.extend(part.next(now, |slot| look(slot, now)));
+            closed.extend(part.next(now, |slot| inspect(slot, now)));
             now += MS;
         }
         closed.sort_unstable();
@@ -239,12 +239,12 @@ mod tests {
     #[test]
     fn clients_that_pause_go_first_and_busy_ones_stay() {
         // The even ones always wait for a reply, and the others have just got one.
-        let look = |slot: u32, now| if slot.is_multiple_of(2) { Candidate::Busy } else { Candidate::Idle(now) };
-        let (closed, took) = run(part(8, 10), look);
+        let inspect = |slot: u32, now| if slot.is_multiple_of(2) { Candidate::Busy } else { Candidate::Idle(now) };
+        let (closed, took) = run(part(8, 10), inspect);
         assert_eq!(closed, [1, 3, 5, 7, 9]);
-        assert!(took > PATIENCE + NO_END, "{took:?}");
+        assert!(took > IDLE_WAIT_TIMEOUT + NO_END, "{took:?}");
         let (closed, took) = run(part(1, 2), |slot, now| Candidate::Idle(if slot == 0 { Duration::ZERO } else { now }));
-        assert!(closed == [0] && took < PATIENCE, "{closed:?} {took:?}");
+        assert!(closed == [0] && took < IDLE_WAIT_TIMEOUT, "{closed:?} {took:?}");
     }
 
     #[test]

@@ -30,29 +30,29 @@ const AGAIN: Duration = Duration::from_secs(60);
 /// The sizes of the directories are read again after so many times as long as that has taken.
 const SIZES_PAUSE: u32 = 100;
 
-/// What the thread looks at.
-struct Look {
+/// The directories and segments to check.
+struct CheckRequest {
     log: OpenedDir,
     snapshots: SnapshotDir,
     /// The segments that a restart needs. A log may have very many.
     segments: Vec<u32>,
 }
 
-/// What the thread has found.
-pub(crate) struct Seen {
+/// The result of a check.
+pub(crate) struct DirectoryStatus {
     /// Whether snapshots can be taken. An error: the directory of the log was replaced, and the next start would not find
     /// what is written from now on.
     pub(crate) has_snapshots: Result<bool, StorageError>,
     /// The directory of the snapshots, which may have been made again.
     pub(crate) snapshots: SnapshotDir,
-    /// Files may have been deleted since the last look.
+    /// Files may have been deleted since the last check.
     pub(crate) has_changed: bool,
 }
 
 /// The way to the thread.
 pub(crate) struct DirectoryMonitor {
     shared: Arc<Shared>,
-    thread: Background<Look, Seen>,
+    thread: Background<CheckRequest, DirectoryStatus>,
     /// The directory that was reported as late, and when that was last repeated.
     reported: Option<(PathBuf, Duration)>,
 }
@@ -60,7 +60,7 @@ pub(crate) struct DirectoryMonitor {
 impl DirectoryMonitor {
     /// Starts the thread.
     pub(crate) fn start(shared: &Arc<Shared>, history: &History) -> Result<DirectoryMonitor, String> {
-        let mut keeper = Keeper {
+        let mut checker = DirectoryChecker {
             shared: shared.clone(),
             history: history.clone(),
             locks: Vec::new(),
@@ -69,14 +69,14 @@ impl DirectoryMonitor {
             lacks_segments: false,
             next_sizes: Duration::ZERO,
         };
-        let thread = Background::start(shared, "dir-monitor", move |look, _| keeper.look(look))?;
+        let thread = Background::start(shared, "dir-monitor", move |request, _| checker.check(request))?;
         Ok(DirectoryMonitor { shared: shared.clone(), thread, reported: None })
     }
 
-    /// Begins to look at the directories of `history`, or reports the one for which the last look still waits.
-    pub(crate) fn look(&mut self, history: &History, segments: Vec<u32>, now: Duration) {
+    /// Starts a check of the directories of `history`, or reports the one for which the last check still waits.
+    pub(crate) fn start_check(&mut self, history: &History, segments: Vec<u32>, now: Duration) {
         let (log, snapshots) = (history.log_dir().clone(), history.snapshots().clone());
-        if !self.thread.begin(Look { log, snapshots, segments }) {
+        if !self.thread.begin(CheckRequest { log, snapshots, segments }) {
             self.report(now);
         }
     }
@@ -97,21 +97,21 @@ impl DirectoryMonitor {
     }
 
     /// What the thread has found since the last call.
-    pub(crate) fn seen(&mut self) -> Option<Seen> {
-        let seen = self.thread.result()?;
+    pub(crate) fn take_result(&mut self) -> Option<DirectoryStatus> {
+        let status = self.thread.result()?;
         if let Some((dir, _)) = self.reported.take() {
             tracing::warn!("{} is responding again", dir.display());
         }
-        Some(seen)
+        Some(status)
     }
 
-    /// Returns true if [`DirectoryMonitor::seen`] has something.
-    pub(crate) fn has_news(&self) -> bool {
+    /// Returns true if [`DirectoryMonitor::take_result`] has something.
+    pub(crate) fn has_result(&self) -> bool {
         self.thread.has_results()
     }
 
     /// Waits until the thread no longer uses any files. Returns what it has found.
-    pub(crate) fn finish(&mut self) -> Option<Seen> {
+    pub(crate) fn finish(&mut self) -> Option<DirectoryStatus> {
         self.thread.finish()
     }
 
@@ -123,16 +123,16 @@ impl DirectoryMonitor {
 }
 
 /// The part that runs on the thread.
-struct Keeper {
+struct DirectoryChecker {
     shared: Arc<Shared>,
     history: History,
     /// Lock files that were made again. They are held as long as the server runs.
     locks: Vec<File>,
     /// When the directories of segments and snapshots were last changed.
     changed: [Option<SystemTime>; 2],
-    /// Whether one of them had changed at the last look.
+    /// Whether one of them had changed at the last check.
     has_changed: bool,
-    /// Whether segments were missing at the last look.
+    /// Whether segments were missing at the last check.
     lacks_segments: bool,
     /// When the sizes of the directories are read again.
     next_sizes: Duration,
@@ -145,9 +145,9 @@ fn lacks_any(dir: &Path, segments: &[u32]) -> bool {
     segments.iter().any(|number| !there.contains(number))
 }
 
-impl Keeper {
-    fn look(&mut self, look: Look) -> Seen {
-        let Look { log, mut snapshots, segments } = look;
+impl DirectoryChecker {
+    fn check(&mut self, request: CheckRequest) -> DirectoryStatus {
+        let CheckRequest { log, mut snapshots, segments } = request;
         let shared = self.shared.clone();
         let facts = &shared.facts;
         self.reads(&facts.log_dir);
@@ -185,10 +185,14 @@ impl Keeper {
         (storage.data, storage.newest_snapshot, storage.reading) = (figures, newest, None);
         drop(storage);
 
-        // A change within the same tick of the file system's clock as the last look does not show. So the look after a change
+        // A change within the same tick of the file system's clock as the last check does not show. So the check after a change
         // counts as one, too.
         let had_changed = std::mem::replace(&mut self.has_changed, has_changed);
-        Seen { has_snapshots: log.map(|()| has_snapshots), snapshots, has_changed: has_changed || had_changed || lacks }
+        DirectoryStatus {
+            has_snapshots: log.map(|()| has_snapshots),
+            snapshots,
+            has_changed: has_changed || had_changed || lacks,
+        }
     }
 
     /// Notes which directory is read from now on.
@@ -207,7 +211,7 @@ impl Keeper {
         self.history.keep_identity();
         let [data_dir, log_home] = self.history.layout().homes();
         for dir in [data_dir, log_home] {
-            // An error here, such as a full disk, is tried again with the next look.
+            // An error here, such as a full disk, is tried again with the next check.
             if matches!(dir.join(log_location::FILE).try_exists(), Ok(false))
                 && let Ok(lock) = lock(dir, log_home)
             {

@@ -104,9 +104,9 @@ fn check_all(order: ScrubOrder, snapshots: &Path, mut series: Series, run: &Run<
             return;
         }
         match found {
-            Ok(damage) => damage.into_iter().for_each(|damage| run.tell(ScrubEvent::Damaged(damage))),
+            Ok(damage) => damage.into_iter().for_each(|damage| run.report(ScrubEvent::Damaged(damage))),
             Err(error) => tracing::warn!("a file could not be checked: {error}"),
         }
-        run.tell(ScrubEvent::Read(series.bytes() - before));
+        run.report(ScrubEvent::Read(series.bytes() - before));
     }
 }

@@ -44,7 +44,7 @@ type Life = (Vec<Vec<Vec<u8>>>, Vec<String>);
 fn live(steps: &[Step], seed: u64) -> Life {
     let dir = dir();
     let mut rig = Rig::with(&dir, With { depth: 2, seed });
-    let (mut told, mut ms) = (Vec::new(), 0);
+    let (mut delivered, mut ms) = (Vec::new(), 0);
     let session = |n: &i64| SessionId(FIRST.0 + n);
     let path = |node: &usize| ["/a", "/a/b", "/n-"][*node];
     for (xid, step) in (1..).zip(steps) {
@@ -61,7 +61,7 @@ fn live(steps: &[Step], seed: u64) -> Life {
             Step::Touch(of) => rig.replica.touch(&[session(of)], rig.now.uptime),
             Step::Pass(time) => {
                 ms += time;
-                told.extend(rig.tick(ms).iter().map(|session| format!("{session} expires")));
+                delivered.extend(rig.tick(ms).iter().map(|session| format!("{session} expires")));
             }
             Step::Submit => drop(rig.submit()),
             Step::Finish(index) => {
@@ -70,11 +70,11 @@ fn live(steps: &[Step], seed: u64) -> Life {
                     rig.finish_at(index % in_flight);
                 }
             }
-            Step::Apply(limit) => told.extend(rig.apply_some(*limit)),
+            Step::Apply(limit) => delivered.extend(rig.apply_some(*limit)),
         }
     }
-    told.extend(rig.settle());
-    (rig.written, told)
+    delivered.extend(rig.settle());
+    (rig.written, delivered)
 }
 
 proptest! {
@@ -86,9 +86,9 @@ proptest! {
     /// replies, whatever the seed. The seed only keeps clients from predicting positions in hash tables.
     #[test]
     fn the_same_inputs_give_the_same_log_and_the_same_replies(steps in prop::collection::vec(step(), 20..200)) {
-        let (written, told) = live(&steps, 1);
-        let (written_again, told_again) = live(&steps, 0xdead_beef);
-        prop_assert_eq!(told, told_again);
+        let (written, delivered) = live(&steps, 1);
+        let (written_again, delivered_again) = live(&steps, 0xdead_beef);
+        prop_assert_eq!(delivered, delivered_again);
         prop_assert!(written == written_again, "the log differs");
     }
 }

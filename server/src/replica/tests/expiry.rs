@@ -29,7 +29,7 @@ fn a_hundred_thousand_sessions_expire_a_few_hundred_at_a_time() {
         rig.ask(1, alive, 1, Request::Sync(None));
         rig.submit();
         rig.finish();
-        assert!(rig.apply().iter().any(|told| told.starts_with("1: 1 ok")), "other clients are served in between");
+        assert!(rig.apply().iter().any(|line| line.starts_with("1: 1 ok")), "other clients are served in between");
     }
     assert_eq!(rig.replica.sessions(), 1);
 }
@@ -53,9 +53,9 @@ fn too_many_clients_at_once_are_disconnected() {
     rig.open(3, TIMEOUT_MS);
     rig.open(4, TIMEOUT_MS);
     rig.renew(5, session, &session::password(session), TIMEOUT_MS);
-    let told = rig.settle();
-    let closed = |conn: u32| told.contains(&format!("{conn}: close"));
-    assert_eq!([1, 2, 3, 4, 5].map(closed), [true, false, false, true, true], "{told:?}");
+    let delivered = rig.settle();
+    let closed = |conn: u32| delivered.contains(&format!("{conn}: close"));
+    assert_eq!([1, 2, 3, 4, 5].map(closed), [true, false, false, true, true], "{delivered:?}");
     assert_eq!(rig.replica.throttle().refused, 2);
     rig.at(rig.now.uptime.as_millis() as u64 + 100);
     rig.opened(4);

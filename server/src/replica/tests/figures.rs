@@ -1,6 +1,6 @@
 //! What a member counts for operators: how long it did not serve, and how old transactions are at each step.
 
-use super::one_of_three::{Member, START, record};
+use super::one_of_three::{START, TestMember, record};
 use super::*;
 use crate::stages::distribution::Distribution;
 use corral_proto::peer::PacketKind;
@@ -16,12 +16,12 @@ fn seen(distribution: &Distribution) -> (u64, u64) {
 
 #[test]
 fn a_follower_counts_its_pauses_and_the_steps_of_transactions() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
     let begun = member.now;
     member.now += Duration::from_millis(300);
-    member.hear(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
-    member.hear(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
+    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
     let counters = member.replica.counters();
     let micros = |time: Duration| time.as_micros() as u64;
     assert_eq!((counters.unavailable.count, counters.unavailable.sum), (1, micros(member.now)));
@@ -31,10 +31,10 @@ fn a_follower_counts_its_pauses_and_the_steps_of_transactions() {
     // Their leader has created them at the time 0 of its clock.
     let zxids = [Zxid::new(2, 1), Zxid::new(2, 2)];
     for zxid in zxids {
-        member.hear(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
+        member.on_message(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
     }
     member.replica.note_steps(at(member.now, 7));
-    member.hear(link, Message::about(PacketKind::Commit, zxids[0]));
+    member.on_message(link, Message::about(PacketKind::Commit, zxids[0]));
     member.replica.note_steps(at(member.now, 9));
     member.apply();
     member.replica.note_applied(zxids[0], at(member.now + Duration::from_micros(40), 12));
@@ -58,8 +58,8 @@ fn a_leader_counts_how_long_each_voter_takes() {
     member.replica.open_session(&member.tree, &mut member.log, now, id(1), TIMEOUT_MS);
     let zxid = member.replica.epochs().last;
     assert!(zxid > first);
-    member.hear(link, Message::about(PacketKind::Ping, Zxid(0)));
-    member.hear(link, Message::about(PacketKind::Ack, zxid));
+    member.on_message(link, Message::about(PacketKind::Ping, Zxid(0)));
+    member.on_message(link, Message::about(PacketKind::Ack, zxid));
     member.replica.note_steps(at(member.now, 5));
     let times = &member.replica.counters().times;
     assert_eq!(times.acknowledged.values().map(seen).collect::<Vec<_>>(), [(1, 20_000)], "its clock says 0");

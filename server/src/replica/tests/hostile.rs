@@ -4,7 +4,7 @@
 //! **Not here**: bytes that are not packets (the links in [`crate::process`]), the correct course of the
 //! protocols.
 
-use super::one_of_three::Member;
+use super::one_of_three::TestMember;
 use super::*;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ForwardedRequest, LearnerInfo, PROTOCOL};
@@ -56,19 +56,19 @@ fn leader() -> Vec<Message> {
 }
 
 /// A member that was elected, with a link on which the first `words` packets of a follower have arrived.
-pub(super) fn leads(words: usize) -> (Member, LinkId) {
-    let mut member = Member::new();
+pub(super) fn leads(words: usize) -> (TestMember, LinkId) {
+    let mut member = TestMember::new();
     member.elect(ServerId(1), (1, one_of_three::START));
     let link = member.connected();
-    follower().into_iter().take(words).for_each(|word| member.hear(link, word));
+    follower().into_iter().take(words).for_each(|word| member.on_message(link, word));
     (member, link)
 }
 
 /// A member that follows, with its link, on which the first `words` packets of the leader have arrived.
-pub(super) fn follows(words: usize) -> (Member, LinkId) {
-    let mut member = Member::new();
+pub(super) fn follows(words: usize) -> (TestMember, LinkId) {
+    let mut member = TestMember::new();
     let link = member.dialed();
-    leader().into_iter().take(words).for_each(|word| member.hear(link, word));
+    leader().into_iter().take(words).for_each(|word| member.on_message(link, word));
     (member, link)
 }
 
@@ -79,18 +79,18 @@ fn strangers_cannot_write_or_cause_a_panic() {
     for words in 0..=follower().len() {
         let (mut member, _) = leads(words);
         let before = member.replica.epochs().last;
-        for greeting in [None, Some(info(2)), Some(info(9))] {
+        for handshake in [None, Some(info(2)), Some(info(9))] {
             let stranger = member.connected();
-            greeting.into_iter().for_each(|greeting| member.hear(stranger, greeting));
-            member.hear(stranger, create_session());
-            member.hear(stranger, forwarded(SessionId(77), OpCode::Create, b"whatever"));
+            handshake.into_iter().for_each(|handshake| member.on_message(stranger, handshake));
+            member.on_message(stranger, create_session());
+            member.on_message(stranger, forwarded(SessionId(77), OpCode::Create, b"whatever"));
             assert!(!member.is_connected(stranger), "after {words} packets of a follower");
             assert_eq!(member.replica.epochs().last, before);
         }
     }
     let (mut member, link) = leads(follower().len());
     let before = member.replica.epochs().last;
-    member.hear(link, create_session());
+    member.on_message(link, create_session());
     assert!(member.is_connected(link) && member.replica.epochs().last > before, "a follower may forward requests");
 }
 
@@ -98,12 +98,12 @@ fn strangers_cannot_write_or_cause_a_panic() {
 /// leader does not record it.
 #[test]
 fn strangers_do_not_influence_the_epoch() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     member.elect(ServerId(1), (1, one_of_three::START));
     let stranger = member.connected();
-    member.hear(stranger, Message { zxid: Zxid::new(900, 0), ..info(99) });
+    member.on_message(stranger, Message { zxid: Zxid::new(900, 0), ..info(99) });
     let link = member.connected();
-    member.hear(link, info(2));
+    member.on_message(link, info(2));
     assert_eq!(member.replica.epochs().accepted, 2);
 }
 
@@ -141,8 +141,8 @@ fn no_packet_causes_a_panic_at_any_stage() {
         let (mut member, link) = if round % 2 == 0 { leads(stage) } else { follows(stage) };
         let other = if round % 2 == 0 { member.connected() } else { link };
         for _ in 0..random.random_range(1..8) {
-            let said = nonsense(&mut random, &words);
-            member.hear(if random.random() { link } else { other }, said);
+            let message = nonsense(&mut random, &words);
+            member.on_message(if random.random() { link } else { other }, message);
             member.pass(Duration::from_millis(random.random_range(0..1500)));
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: access control lists ([`crate::requests::acl`]).
 
-use super::one_of_three::{Member, START};
+use super::one_of_three::{START, TestMember};
 use super::*;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::peer::PacketKind;
@@ -33,7 +33,7 @@ fn set(path: &str) -> Request<'_> {
 #[test]
 fn a_forwarded_request_is_checked_with_the_identities_of_its_client() {
     let (mut member, link) = hostile::leads(4);
-    member.hear(link, hostile::create_session());
+    member.on_message(link, hostile::create_session());
     let (owner, other) = (who(&[("digest", "a:1")]), who(&[("digest", "b:1")]));
     let acl = of_the_client();
     let refused = Txn::Error(ErrorCode::NoAuth.code());
@@ -45,8 +45,8 @@ fn a_forwarded_request_is_checked_with_the_identities_of_its_client() {
         (set("/a"), Some(&owner), true),
     ] {
         let auth = auth.map(|who| who.encoded().clone());
-        let said = hostile::forwarded(SessionId(77), request.op(), &request.to_vec());
-        member.hear(link, Message { auth, ..said });
+        let message = hostile::forwarded(SessionId(77), request.op(), &request.to_vec());
+        member.on_message(link, Message { auth, ..message });
         let record = &member.replica.proposals.back().expect("it was ordered").record;
         let txn = TxnEntry::decode(record).expect("encoded here").txn;
         assert_eq!(txn != refused, taken, "{request:?}: {txn:?}");
@@ -62,24 +62,24 @@ fn a_forwarded_request_is_checked_with_the_identities_of_its_client() {
 #[test]
 fn a_learner_forwards_the_identities_of_its_client() {
     let (mut member, link) = hostile::follows(4);
-    let forwarded = |member: &mut Member| {
+    let forwarded = |member: &mut TestMember| {
         let sent = member.replica.take_commands().into_iter().filter_map(|command| match command {
-            Command::Send(to, said) if to == link && said.kind == PacketKind::Request => Some(said),
+            Command::Send(to, message) if to == link && message.kind == PacketKind::Request => Some(message),
             _ => None,
         });
         sent.last().expect("it was forwarded")
     };
     let (tree, now) = (Tree::new(1), Now { uptime: Duration::ZERO, wall_ms: 0 });
     member.replica.open_session(&tree, &mut member.log, now, id(1), TIMEOUT_MS);
-    let said = forwarded(&mut member);
-    assert_eq!(said.auth, None);
-    let session = ForwardedRequest::decode(said.bytes()).unwrap().session;
+    let message = forwarded(&mut member);
+    assert_eq!(message.auth, None);
+    let session = ForwardedRequest::decode(message.bytes()).unwrap().session;
     // The leader has committed the session.
     let zxid = Zxid::new(2, 1);
     let header = TxnHeader { session, cxid: Xid(0), zxid, time_ms: 0 };
     let opened = TxnEntry { header, txn: Txn::CreateSession { timeout_ms: TIMEOUT_MS }, digest: None }.to_vec();
-    member.hear(link, Message::with(PacketKind::Proposal, zxid, opened));
-    member.hear(link, Message::about(PacketKind::Commit, zxid));
+    member.on_message(link, Message::with(PacketKind::Proposal, zxid, opened));
+    member.on_message(link, Message::about(PacketKind::Commit, zxid));
     member.apply();
     let who = who(&[("digest", "a:1")]);
     for request in [set("/a"), Request::Sync(Some("/")), Request::CloseSession] {
@@ -125,8 +125,8 @@ fn reads_answered_with_a_write_use_the_identities_of_their_client() {
             WriteRequest { conn: id(1), session, identities: who, xid, op, body: &body, received_at: since, reads };
         rig.replica.request(&rig.tree, &mut rig.log.group, rig.now, &request);
     }
-    let told = rig.settle();
-    assert_eq!(told, ["1: 1 ok @2", "1: 2 ok @2", "1: 3 ok @3", "1: 4 NoAuth @3", "1: 5 NoAuth @4"]);
+    let delivered = rig.settle();
+    assert_eq!(delivered, ["1: 1 ok @2", "1: 2 ok @2", "1: 3 ok @3", "1: 4 NoAuth @3", "1: 5 NoAuth @4"]);
 }
 
 /// Before the fix, a request on the earlier connection could follow the renewal on the link to the leader. It
@@ -134,16 +134,17 @@ fn reads_answered_with_a_write_use_the_identities_of_their_client() {
 #[test]
 fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
     let (mut member, link) = hostile::follows(4);
-    let sent = |member: &mut Member, kind: PacketKind| {
-        let is_it = |command: &Command| matches!(command, Command::Send(to, said) if *to == link && said.kind == kind);
+    let sent = |member: &mut TestMember, kind: PacketKind| {
+        let is_it =
+            |command: &Command| matches!(command, Command::Send(to, message) if *to == link && message.kind == kind);
         member.replica.take_commands().iter().filter(|command| is_it(command)).count()
     };
     let (tree, now) = (Tree::new(1), Now { uptime: Duration::ZERO, wall_ms: 0 });
     let (session, who, body) = (SessionId(77), who(&[]), set("/a").to_vec());
-    let renew = |member: &mut Member, conn| {
+    let renew = |member: &mut TestMember, conn| {
         member.replica.renew_session(now, conn, session, &session::password(session), TIMEOUT_MS);
     };
-    let ask = |member: &mut Member| {
+    let ask = |member: &mut TestMember| {
         let (op, since) = (OpCode::SetData, Duration::ZERO);
         let request = WriteRequest {
             conn: id(1),
@@ -160,7 +161,7 @@ fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
     };
     renew(&mut member, id(1));
     let valid = corral_proto::peer::learner::Revalidated { session, valid: true }.to_vec();
-    member.hear(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
+    member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
     assert_eq!(ask(&mut member), 1);
     renew(&mut member, id(2));
     assert_eq!(ask(&mut member), 0, "the client has left this connection");

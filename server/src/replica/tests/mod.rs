@@ -107,9 +107,9 @@ impl Rig {
     /// Opens a session on a connection. Sessions get their ids in order, starting with [`FIRST`].
     fn opened(&mut self, conn: u32) -> SessionId {
         self.open(conn, TIMEOUT_MS);
-        let told = self.settle();
+        let delivered = self.settle();
         let session = *self.tree.sessions().last_key_value().expect("just opened").0;
-        assert_eq!(told, [format!("{conn}: session {session} {TIMEOUT_MS}ms")]);
+        assert_eq!(delivered, [format!("{conn}: session {session} {TIMEOUT_MS}ms")]);
         session
     }
 
@@ -207,13 +207,13 @@ impl Rig {
 
     /// Completes everything that is in flight. Returns what the workers were told.
     fn settle(&mut self) -> Vec<String> {
-        let mut told = self.apply();
+        let mut delivered = self.apply();
         while self.submit() > 0 {
             self.finish();
-            told.extend(self.apply());
+            delivered.extend(self.apply());
         }
         assert_eq!((self.replica.outstanding(), self.log.is_idle()), (0, true));
-        told
+        delivered
     }
 
     /// The number of transactions in the log, submitted or not.
@@ -491,8 +491,8 @@ fn only_the_newest_connection_can_use_a_session() {
     rig.ask(2, SessionId::NONE, 2, create("/e", 0));
     rig.ask(2, SessionId(0x777), 2, create("/e", 0));
     assert_eq!(rig.replica.outstanding(), 3);
-    let told = rig.settle();
-    assert_eq!(told, ["1: close", "2: session 0x100 9000ms", "1: 1 ok @3", "1: 2 ok @4", "2: 1 ok @5"]);
+    let delivered = rig.settle();
+    assert_eq!(delivered, ["1: close", "2: session 0x100 9000ms", "1: 1 ok @3", "1: 2 ok @4", "2: 1 ok @5"]);
     assert_eq!((rig.tree.find("/c"), rig.tree.find("/e")), (None, None));
     // The same slot in the table, but a different connection.
     let conn = ConnId { generation: 77, ..id(2) };

@@ -1,7 +1,7 @@
 //! A session that moves from one member to another while its requests are on their way. Its client begins its request numbers
 //! anew on each connection, as kazoo does.
 
-use super::one_of_three::{Member, START};
+use super::one_of_three::{START, TestMember};
 use super::*;
 use crate::clients::delivery::Item;
 use corral_proto::peer::PacketKind;
@@ -12,10 +12,10 @@ use corral_proto::{TxnEntry, TxnHeader};
 const SESSION: SessionId = SessionId(77);
 
 /// The packets that a member has sent since the last call.
-fn sent(member: &mut Member, kind: PacketKind) -> Vec<Message> {
+fn sent(member: &mut TestMember, kind: PacketKind) -> Vec<Message> {
     let commands = member.replica.take_commands().into_iter();
     let sent = commands.filter_map(|command| match command {
-        Command::Send(_, said) if said.kind == kind => Some(said),
+        Command::Send(_, message) if message.kind == kind => Some(message),
         _ => None,
     });
     sent.collect()
@@ -40,7 +40,7 @@ fn a_learner_does_not_take_an_earlier_request_for_its_own() {
     let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
     member.replica.renew_session(now, id(1), SESSION, &session::password(SESSION), TIMEOUT_MS);
     let valid = Revalidated { session: SESSION, valid: true }.to_vec();
-    member.hear(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
+    member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
     let (body, tree) = (request("/second"), Tree::new(1));
     let write = WriteRequest {
         conn: id(1),
@@ -53,17 +53,17 @@ fn a_learner_does_not_take_an_earlier_request_for_its_own() {
         reads: &[],
     };
     member.replica.request(&tree, &mut member.log, now, &write);
-    let said = sent(&mut member, PacketKind::Request).remove(0);
-    let number = ForwardedRequest::decode(said.bytes()).unwrap().xid;
+    let message = sent(&mut member, PacketKind::Request).remove(0);
+    let number = ForwardedRequest::decode(message.bytes()).unwrap().xid;
     member.replica.take_delivery(usize::from(id(1).core), None, Duration::ZERO);
     for (counter, cxid, path, replies) in [(1, Xid(1), "/first", 0), (2, number, "/second", 1)] {
         let zxid = Zxid::new(2, counter);
-        member.hear(link, creation(zxid, cxid, path));
-        member.hear(link, Message::about(PacketKind::Commit, zxid));
+        member.on_message(link, creation(zxid, cxid, path));
+        member.on_message(link, Message::about(PacketKind::Commit, zxid));
         member.apply();
-        let told = member.replica.take_delivery(usize::from(id(1).core), None, Duration::ZERO).items;
-        assert_eq!(told.len(), replies, "{path}: {told:?}");
-        assert!(told.iter().all(|item| matches!(item, Item::Reply { xid: Xid(1), .. })), "{told:?}");
+        let items = member.replica.take_delivery(usize::from(id(1).core), None, Duration::ZERO).items;
+        assert_eq!(items.len(), replies, "{path}: {items:?}");
+        assert!(items.iter().all(|item| matches!(item, Item::Reply { xid: Xid(1), .. })), "{items:?}");
     }
 }
 
@@ -72,15 +72,16 @@ fn a_learner_does_not_take_an_earlier_request_for_its_own() {
 #[test]
 fn a_leader_confirms_a_session_after_its_earlier_requests_are_proposed() {
     let (mut member, link) = hostile::leads(4);
-    member.hear(link, hostile::create_session());
+    member.on_message(link, hostile::create_session());
     let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
     member.replica.take_commands();
-    let hear = |member: &mut Member, said| member.replica.hear(&member.tree, &mut member.log, now, link, said);
-    hear(&mut member, hostile::forwarded(SESSION, OpCode::Create, &request("/first")));
+    let deliver =
+        |member: &mut TestMember, message| member.replica.on_message(&member.tree, &mut member.log, now, link, message);
+    deliver(&mut member, hostile::forwarded(SESSION, OpCode::Create, &request("/first")));
     let asked = ActiveSession { session: SESSION, timeout_ms: TIMEOUT_MS }.to_vec();
-    hear(&mut member, Message::with(PacketKind::Revalidate, Zxid(-1), asked));
+    deliver(&mut member, Message::with(PacketKind::Revalidate, Zxid(-1), asked));
     assert!(member.replica.take_commands().is_empty(), "the log has not taken the first request yet");
-    member.hear(link, Message::about(PacketKind::Ping, START));
-    let told: Vec<PacketKind> = member.told.iter().rev().take(2).map(|said| said.kind).collect();
-    assert_eq!(told, [PacketKind::Revalidate, PacketKind::Proposal]);
+    member.on_message(link, Message::about(PacketKind::Ping, START));
+    let kinds: Vec<PacketKind> = member.sent.iter().rev().take(2).map(|message| message.kind).collect();
+    assert_eq!(kinds, [PacketKind::Revalidate, PacketKind::Proposal]);
 }

@@ -26,7 +26,7 @@ pub(super) fn of_the_first_of(members: i64) -> ReplicaOptions {
         init_limit: 10,
         connect_limit: 10,
         sync_limit: 5,
-        patience: ElectionTimeouts::default(),
+        election_timeouts: ElectionTimeouts::default(),
         epoch_wait: None,
         sync_limits: SyncLimits::default(),
         leader_serves: true,
@@ -45,7 +45,7 @@ pub(super) fn of_the_first_of(members: i64) -> ReplicaOptions {
     }
 }
 
-pub(super) struct Member {
+pub(super) struct TestMember {
     pub(super) tree: Tree,
     pub(super) replica: Replica,
     pub(super) log: GroupCommit,
@@ -54,15 +54,15 @@ pub(super) struct Member {
     /// The links that the member has not closed.
     open: BTreeSet<LinkId>,
     /// The packets that the member has sent.
-    pub(super) told: Vec<Message>,
+    pub(super) sent: Vec<Message>,
 }
 
-impl Member {
-    pub(super) fn new() -> Member {
-        Member::with(of_the_first_of(3))
+impl TestMember {
+    pub(super) fn new() -> TestMember {
+        TestMember::with(of_the_first_of(3))
     }
 
-    pub(super) fn with(options: ReplicaOptions) -> Member {
+    pub(super) fn with(options: ReplicaOptions) -> TestMember {
         let mut tree = Tree::new(1);
         tree.apply(&TxnEntry::decode(&record(START)).expect("it was just encoded"), None);
         let mut history = CommittedLog::new();
@@ -70,7 +70,7 @@ impl Member {
         let epochs = MemberEpochs { accepted: 1, current: 1, last: START };
         let replica = Replica::new(options, epochs, history, &mut tree, Duration::ZERO);
         let log = GroupCommit::new(START, BlockSize::MAX, Duration::ZERO);
-        Member { tree, replica, log, now: Duration::ZERO, links: 0, open: BTreeSet::new(), told: Vec::new() }
+        TestMember { tree, replica, log, now: Duration::ZERO, links: 0, open: BTreeSet::new(), sent: Vec::new() }
     }
 
     /// The other members cast this vote, which ends the election. Returns the member's commands.
@@ -78,8 +78,8 @@ impl Member {
         let round = self.replica.election.round();
         let vote = Vote { leader, zxid: vote.1, epoch: vote.0.into() };
         for other in [2, 3] {
-            let said = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
-            self.replica.notified(self.now, ServerId(other), &said);
+            let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
+            self.replica.notified(self.now, ServerId(other), &notification);
         }
         self.now += Duration::from_millis(200);
         self.replica.tick(self.now);
@@ -97,8 +97,8 @@ impl Member {
     fn follow_elected(&mut self, elected_in: u32, epoch: u32, begin: Message) -> LinkId {
         let link = self.dialed_in(elected_in);
         let protocol = 0x10000i32.to_be_bytes().to_vec();
-        self.hear(link, Message::with(PacketKind::LeaderInfo, Zxid::new(epoch, 0), protocol));
-        self.hear(link, begin);
+        self.on_message(link, Message::with(PacketKind::LeaderInfo, Zxid::new(epoch, 0), protocol));
+        self.on_message(link, begin);
         link
     }
 
@@ -143,7 +143,7 @@ impl Member {
     fn pass_with_followers(&mut self, time: Duration) {
         let until = self.now + time;
         while self.now < until {
-            self.hear(LinkId(1), Message::about(PacketKind::Ping, Zxid(0)));
+            self.on_message(LinkId(1), Message::about(PacketKind::Ping, Zxid(0)));
             self.pass(Duration::from_millis(TICK_MS).min(until - self.now));
         }
     }
@@ -156,12 +156,12 @@ impl Member {
         leading.leadership.into_history().iter().map(|(zxid, _)| *zxid).collect()
     }
 
-    pub(super) fn hear(&mut self, link: LinkId, said: Message) {
+    pub(super) fn on_message(&mut self, link: LinkId, message: Message) {
         if !self.is_connected(link) {
             return;
         }
         let now = Now { uptime: self.now, wall_ms: 0 };
-        self.replica.hear(&self.tree, &mut self.log, now, link, said);
+        self.replica.on_message(&self.tree, &mut self.log, now, link, message);
         let at = Position { segment: 1, offset: 4096 };
         while let Some(batch) = self.log.take(self.now) {
             self.replica.cut(batch.place(1, at, Position::START, 0, Position::START).uncut());
@@ -184,7 +184,7 @@ impl Member {
                     self.log = GroupCommit::new(upto, BlockSize::MAX, Duration::ZERO);
                     self.replica.truncated(upto);
                 }
-                Command::Send(_, said) => self.told.push(said),
+                Command::Send(_, message) => self.sent.push(message),
                 Command::Drop(link, _) => _ = self.open.remove(&link),
                 Command::Listen(false) => self.open.clear(),
                 _ => {}
@@ -200,13 +200,13 @@ pub(super) fn record(zxid: Zxid) -> Vec<u8> {
 
 /// A member that follows the leader of epoch 2. Its log has two proposals, and it does not know yet whether
 /// they are committed.
-fn with_proposals() -> (Member, LinkId) {
-    let mut member = Member::new();
+fn with_proposals() -> (TestMember, LinkId) {
+    let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
-    member.hear(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
-    member.hear(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
+    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
     for zxid in PROPOSED {
-        member.hear(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
+        member.on_message(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
     }
     assert_eq!((member.replica.epochs().last, member.tree.last_applied()), (PROPOSED[1], Zxid::new(2, 0)));
     (member, link)
@@ -222,7 +222,7 @@ fn zookeeper_2845_what_was_logged_counts_in_the_vote_and_is_cut_off_if_it_must_b
         .take_commands()
         .iter()
         .filter_map(|command| match command {
-            Command::Notify(_, said) => Some(said.vote.zxid),
+            Command::Notify(_, notification) => Some(notification.vote.zxid),
             _ => None,
         })
         .collect();
@@ -234,13 +234,13 @@ fn zookeeper_2845_what_was_logged_counts_in_the_vote_and_is_cut_off_if_it_must_b
 /// The leader may need this member for its quorum, so the member must come back, and must not get the same `TRUNC` again.
 #[test]
 fn a_member_that_cannot_truncate_asks_that_leader_for_a_snapshot() {
-    let mut member = Member::new();
-    let reported = |member: &mut Member, leader: ServerId, epoch: u32| {
+    let mut member = TestMember::new();
+    let reported = |member: &mut TestMember, leader: ServerId, epoch: u32| {
         member.elect(leader, (1, Zxid::new(1, 9)));
         let link = member.link();
         member.replica.dialed(member.now, leader, Some(link));
-        member.hear(link, Message::with(PacketKind::LeaderInfo, Zxid::new(epoch, 0), vec![0; 4]));
-        (link, member.told.iter().rfind(|said| said.kind == PacketKind::AckEpoch).expect("it has promised").zxid)
+        member.on_message(link, Message::with(PacketKind::LeaderInfo, Zxid::new(epoch, 0), vec![0; 4]));
+        (link, member.sent.iter().rfind(|message| message.kind == PacketKind::AckEpoch).expect("it has promised").zxid)
     };
     assert_eq!(reported(&mut member, LEADER, 2).1, START);
     member.replica.truncation_refused(member.now, START, "no snapshot is old enough");
@@ -256,12 +256,12 @@ fn many_active_sessions_are_reported_in_several_packets() {
     let (mut member, link) = with_proposals();
     let Role::Following(following) = &mut member.replica.role else { panic!("it follows") };
     following.touched_sessions.extend((1..=200_000).map(|id| (SessionId(id), TIMEOUT_MS)));
-    let lens = |member: &mut Member| {
-        member.told.clear();
-        member.hear(link, Message::about(PacketKind::Ping, PROPOSED[1]));
-        member.told.iter().map(|said| said.bytes().len()).collect::<Vec<_>>()
+    let lens = |member: &mut TestMember| {
+        member.sent.clear();
+        member.on_message(link, Message::about(PacketKind::Ping, PROPOSED[1]));
+        member.sent.iter().map(|message| message.bytes().len()).collect::<Vec<_>>()
     };
-    let max = following::HEARD_BYTES_MAX;
+    let max = following::ACTIVE_SESSIONS_BYTES_MAX;
     assert_eq!(lens(&mut member), [max, max, max, 12 * 200_000 - 3 * max]);
     assert_eq!(lens(&mut member), [0], "the leader must hear something");
 }
@@ -270,11 +270,11 @@ fn many_active_sessions_are_reported_in_several_packets() {
 /// must not take this zxid as the end of its own log.
 #[test]
 fn zookeeper_2355_after_a_diff_that_breaks_off_the_log_ends_with_what_has_arrived() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Diff, Zxid::new(1, 9)));
     let next = Zxid::new(1, 2);
-    member.hear(link, Message::with(PacketKind::Proposal, next, record(next)));
-    member.hear(link, Message::about(PacketKind::Commit, next));
+    member.on_message(link, Message::with(PacketKind::Proposal, next, record(next)));
+    member.on_message(link, Message::about(PacketKind::Commit, next));
     member.replica.lost(member.now, link, "the link broke");
     assert_eq!((member.replica.epochs().last, member.log.last()), (next, next));
     assert_eq!(member.replica.epochs().current, 1, "it has not adopted the new epoch");
@@ -282,7 +282,7 @@ fn zookeeper_2355_after_a_diff_that_breaks_off_the_log_ends_with_what_has_arrive
 
 #[test]
 fn zookeeper_3642_a_snapshot_that_breaks_off_leaves_the_member_where_it_was() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Snap, Zxid::new(1, 9)));
     member.replica.progress(member.now, link);
     member.replica.lost(member.now, link, "the link broke");
@@ -290,10 +290,10 @@ fn zookeeper_3642_a_snapshot_that_breaks_off_leaves_the_member_where_it_was() {
     // The `DIFF` of the next leader continues from there.
     let link = member.follow(3, Message::about(PacketKind::Diff, Zxid::new(1, 2)));
     let next = Zxid::new(1, 2);
-    member.hear(link, Message::with(PacketKind::Proposal, next, record(next)));
-    member.hear(link, Message::about(PacketKind::Commit, next));
-    member.hear(link, Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
-    member.hear(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.on_message(link, Message::with(PacketKind::Proposal, next, record(next)));
+    member.on_message(link, Message::about(PacketKind::Commit, next));
+    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
+    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
     assert_eq!(member.tree.last_applied(), Zxid::new(3, 0));
     assert_eq!(member.tree.sessions().len(), 1, "both transactions are in the tree");
 }
@@ -302,14 +302,14 @@ fn zookeeper_3642_a_snapshot_that_breaks_off_leaves_the_member_where_it_was() {
 /// lack them.
 #[test]
 fn zookeeper_4925_what_came_as_a_diff_is_at_hand_for_others() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     let came = [2, 3, 4].map(|counter| Zxid::new(1, counter));
     let link = member.follow(2, Message::about(PacketKind::Diff, came[2]));
     for zxid in came {
-        member.hear(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
-        member.hear(link, Message::about(PacketKind::Commit, zxid));
+        member.on_message(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
+        member.on_message(link, Message::about(PacketKind::Commit, zxid));
     }
-    member.hear(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
+    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
     member.replica.lost(member.now, link, "the link broke");
     assert_eq!(member.at_hand_of_the_elected((2, came[2])), [START, came[0], came[1], came[2]]);
 }
@@ -336,12 +336,12 @@ fn record_with(zxid: Zxid, digest: TreeDigest) -> Vec<u8> {
 
 /// The packets of a leader to a learner that is up to date, and a transaction after which the leader's tree
 /// has a different digest.
-fn serve_a_difference(member: &mut Member, link: LinkId, zxid: Zxid) {
-    member.hear(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
-    member.hear(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+fn serve_a_difference(member: &mut TestMember, link: LinkId, zxid: Zxid) {
+    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
+    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
     let other = TreeDigest(member.tree.digest().0 + 1);
-    member.hear(link, Message::with(PacketKind::Proposal, zxid, record_with(zxid, other)));
-    member.hear(link, Message::about(PacketKind::Commit, zxid));
+    member.on_message(link, Message::with(PacketKind::Proposal, zxid, record_with(zxid, other)));
+    member.on_message(link, Message::about(PacketKind::Commit, zxid));
     member.apply();
 }
 
@@ -349,7 +349,7 @@ fn serve_a_difference(member: &mut Member, link: LinkId, zxid: Zxid) {
 /// per epoch is enough.
 #[test]
 fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
     serve_a_difference(&mut member, link, Zxid::new(2, 1));
     assert!(
@@ -361,7 +361,7 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     let had = member.replica.epochs().last;
     let link = member.follow_elected(2, 2, Message::about(PacketKind::Snap, had));
     let claims =
-        member.told.iter().rev().find(|said| said.kind == PacketKind::AckEpoch).expect("it has sent an ACKEPOCH");
+        member.sent.iter().rev().find(|message| message.kind == PacketKind::AckEpoch).expect("it has sent an ACKEPOCH");
     assert_eq!((claims.zxid, claims.bytes().len()), (Zxid::ZERO, 8), "it reports an empty history and a checksum");
     assert_eq!(member.replica.epochs().last, had, "its vote still has the end of its log");
     member.tree = Builder::new(1).finish(had, had, None);
@@ -384,10 +384,10 @@ fn a_leader_with_a_stuck_disk_gives_up_and_does_not_vote_while_it_is_full() {
         let (mut member, _) = hostile::leads(4);
         let full = LogState { waits_since: Some(member.now), is_full, ..LogState::default() };
         member.replica.log_is(member.now, full);
-        let patience = Duration::from_millis(5 * TICK_MS);
-        member.replica.tick(member.now + patience - Duration::from_millis(1));
+        let timeout = Duration::from_millis(5 * TICK_MS);
+        member.replica.tick(member.now + timeout - Duration::from_millis(1));
         assert!(member.replica.take_commands().iter().all(|command| matches!(command, Command::Send(..))));
-        member.now += patience + Duration::from_millis(TICK_MS);
+        member.now += timeout + Duration::from_millis(TICK_MS);
         member.replica.tick(member.now);
         let commands = member.replica.take_commands();
         assert!(commands.contains(&Command::Listen(false)), "{commands:?}");
@@ -421,13 +421,13 @@ fn a_leader_whose_disk_stays_slower_than_the_others_gives_up() {
 /// again.
 #[test]
 fn a_member_whose_log_is_full_does_not_vote() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     let full = LogState { is_full: true, ..LogState::default() };
     assert!(votes(&member.replica.take_commands()));
     member.replica.log_is(member.now, full);
     let vote = Vote { leader: ServerId(1), zxid: START, epoch: 1 };
-    let said = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
-    member.replica.notified(member.now, ServerId(2), &said);
+    let notification = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
+    member.replica.notified(member.now, ServerId(2), &notification);
     member.replica.tick(member.now + Duration::from_secs(60));
     assert_eq!(member.replica.take_commands(), []);
     member.replica.log_is(member.now, LogState::default());
@@ -461,14 +461,14 @@ fn a_learner_whose_pings_are_late_stops_serving_until_it_has_caught_up() {
         for ticks in 1..=12 {
             member.pass(tick);
             let sent = began + (tick - lag_per_tick) * ticks;
-            member.hear(
+            member.on_message(
                 link,
                 Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, sent.as_micros() as u64),
             );
         }
         assert_eq!(member.replica.takes_clients(), lag_per_tick.is_zero());
         let sent = member.now.as_micros() as u64;
-        member.hear(link, Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, sent));
+        member.on_message(link, Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, sent));
         member.pass(tick);
         assert!(member.replica.takes_clients(), "it has kept its link, and has caught up");
     }
@@ -479,10 +479,10 @@ fn a_learner_whose_pings_are_late_stops_serving_until_it_has_caught_up() {
 fn a_learner_sends_stamps_while_no_ping_arrives() {
     let (mut member, link) = hostile::follows(9);
     let returned = member.now.as_micros() as u64;
-    member.hear(link, Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, returned));
+    member.on_message(link, Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, returned));
     for _ in 0..4 {
         member.pass(Duration::from_millis(TICK_MS / 2));
-        let newest = member.told.last().and_then(|said| said.extension(Extension::Stamp));
+        let newest = member.sent.last().and_then(|message| message.extension(Extension::Stamp));
         assert_eq!(newest, Some(member.now.as_micros() as u64));
     }
 }
@@ -490,7 +490,7 @@ fn a_learner_sends_stamps_while_no_ping_arrives() {
 /// Regression: after an interrupted transfer, a member whose newest snapshot was taken at the beginning of an epoch exited.
 #[test]
 fn a_reloaded_history_may_end_at_the_beginning_of_the_next_epoch() {
-    let (mut member, next_epoch) = (Member::new(), Zxid::new(2, 0));
+    let (mut member, next_epoch) = (TestMember::new(), Zxid::new(2, 0));
     for (end, is_same) in [(Zxid(START.0 - 1), false), (Zxid(START.0 + 1), false), (START, true), (next_epoch, true)] {
         assert_eq!(member.replica.reloaded(member.now, end), is_same, "{end}");
     }
@@ -512,10 +512,10 @@ fn a_leader_that_is_a_quorum_by_itself_needs_no_lease() {
 fn a_large_write_that_is_shed_fails_in_its_place() {
     let (mut leader, link) = hostile::leads(4);
     for request in [hostile::create_session(), hostile::forwarded(SessionId(77), OpCode::Error, &[])] {
-        leader.hear(link, request);
+        leader.on_message(link, request);
     }
     // The log takes its batch with the next packet.
-    leader.hear(link, Message::about(PacketKind::Ping, START));
+    leader.on_message(link, Message::about(PacketKind::Ping, START));
     let txns: Vec<_> =
         leader.replica.proposals.iter().map(|logged| TxnEntry::decode(&logged.record).unwrap().txn).collect();
     assert_eq!(
@@ -530,10 +530,10 @@ fn a_large_write_that_is_shed_fails_in_its_place() {
 fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_attempt() {
     let (mut leader, _) = hostile::leads(4);
     let limit = Duration::from_millis(15 * TICK_MS);
-    let joins = |leader: &mut Member, silent: Duration| {
+    let joins = |leader: &mut TestMember, silent: Duration| {
         let link = leader.connected();
-        for said in [hostile::info(3), hostile::promise(Zxid::new(1, 0))] {
-            leader.hear(link, said);
+        for message in [hostile::info(3), hostile::promise(Zxid::new(1, 0))] {
+            leader.on_message(link, message);
         }
         for _ in 0..10 {
             leader.pass_with_followers(limit - Duration::from_millis(TICK_MS));
@@ -558,27 +558,27 @@ fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_atte
 /// election that this member has won.
 #[test]
 fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     member.replica.options.epoch_wait = Some(Duration::from_secs(1));
     member.elect(ME, (1, START));
     let round = member.replica.election.round();
     let mut leads_after = |ms, from, round| {
         member.now += Duration::from_millis(ms);
         let vote = Vote { leader: ServerId(from), zxid: START, epoch: 1 };
-        let said = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
-        member.replica.notified(member.now, ServerId(from), &said);
+        let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
+        member.replica.notified(member.now, ServerId(from), &notification);
         matches!(member.replica.role, Role::Leading(_))
     };
     assert!(leads_after(900, 2, round + 1) && leads_after(100, 2, round) && leads_after(0, 9, round + 1));
     assert!(!leads_after(0, 2, round + 1));
 
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     member.elect(ME, (1, START));
     let vote = Vote { leader: ServerId(2), zxid: START, epoch: 1 };
     let round = member.replica.election.round() + 1;
-    let said = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
+    let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
     for leads in [true, false] {
-        member.replica.notified(member.now, ServerId(2), &said);
+        member.replica.notified(member.now, ServerId(2), &notification);
         assert_eq!(matches!(member.replica.role, Role::Leading(_)), leads, "by default it waits for half a tick");
         member.now += Duration::from_millis(TICK_MS / 2);
     }
@@ -589,8 +589,11 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
 #[test]
 fn a_leader_adopts_its_epoch_only_when_a_quorum_has_its_history() {
     let (mut member, link) = hostile::leads(2);
-    assert!(member.told.iter().any(|said| said.kind == PacketKind::NewLeader), "the follower is sent the history");
+    assert!(
+        member.sent.iter().any(|message| message.kind == PacketKind::NewLeader),
+        "the follower is sent the history"
+    );
     assert_eq!(member.replica.epochs().current, 1);
-    member.hear(link, Message::about(PacketKind::Ack, Zxid::new(2, 0)));
+    member.on_message(link, Message::about(PacketKind::Ack, Zxid::new(2, 0)));
     assert_eq!(member.replica.epochs().current, 2);
 }

@@ -1,36 +1,36 @@
 //! A member without a quorum that serves read-only clients.
 
-use super::one_of_three::{Member, READ_ONLY_AFTER, START, of_the_first_of};
+use super::one_of_three::{READ_ONLY_AFTER, START, TestMember, of_the_first_of};
 use super::*;
 use corral_proto::peer::PacketKind;
 
 const MS: Duration = Duration::from_millis(1);
 
 /// A member that has just begun to serve read-only clients.
-fn read_only() -> Member {
-    let mut member = Member::new();
+fn read_only() -> TestMember {
+    let mut member = TestMember::new();
     member.pass(READ_ONLY_AFTER);
-    let told = told(&mut member);
-    assert_eq!(told, ["all: close, read-only from now on"; CORES], "every core is told");
+    let delivered = delivered(&mut member);
+    assert_eq!(delivered, ["all: close, read-only from now on"; CORES], "every core is told");
     member
 }
 
 /// What all workers are told.
-fn told(member: &mut Member) -> Vec<String> {
+fn delivered(member: &mut TestMember) -> Vec<String> {
     (0..CORES).flat_map(|core| lines(&member.replica.take_delivery(core, None, Duration::ZERO))).collect()
 }
 
-fn now(member: &Member) -> Now {
+fn now(member: &TestMember) -> Now {
     Now { uptime: member.now, wall_ms: 0 }
 }
 
-fn open(member: &mut Member, conn: u32) -> Vec<String> {
+fn open(member: &mut TestMember, conn: u32) -> Vec<String> {
     let now = now(member);
     member.replica.open_session(&member.tree, &mut member.log, now, id(conn), TIMEOUT_MS);
-    told(member)
+    delivered(member)
 }
 
-fn ask(member: &mut Member, conn: u32, session: SessionId, xid: i32, request: Request<'_>) -> Vec<String> {
+fn ask(member: &mut TestMember, conn: u32, session: SessionId, xid: i32, request: Request<'_>) -> Vec<String> {
     let (now, body) = (now(member), request.to_vec());
     let request = WriteRequest {
         conn: id(conn),
@@ -43,21 +43,21 @@ fn ask(member: &mut Member, conn: u32, session: SessionId, xid: i32, request: Re
         reads: &[],
     };
     member.replica.request(&member.tree, &mut member.log, now, &request);
-    told(member)
+    delivered(member)
 }
 
 #[test]
 fn the_service_lasts_from_some_time_without_a_quorum_until_a_leader_is_elected() {
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     member.pass(READ_ONLY_AFTER - MS);
     assert_eq!(open(&mut member, 1), ["1: close"], "a quorum may be found at any moment");
     assert!(member.replica.deadline() <= Some(READ_ONLY_AFTER) && !member.replica.is_read_only());
     member.pass(MS);
     assert!(member.replica.is_read_only() && member.replica.state().is_none());
-    told(&mut member);
+    delivered(&mut member);
     assert_eq!(open(&mut member, 11), ["11: session 0x100 9000ms"]);
     member.elect(ServerId(3), (1, START));
-    assert_eq!(told(&mut member), ["all: close"; CORES]);
+    assert_eq!(delivered(&mut member), ["all: close"; CORES]);
     assert_eq!(open(&mut member, 1), ["1: close"]);
     assert_eq!(member.log.last(), START, "nothing was logged");
 }
@@ -71,11 +71,11 @@ fn writes_are_refused_and_a_session_belongs_to_its_last_connection() {
     assert_eq!(ask(&mut member, 1, session, 1, create("/a", 0)), refused(1));
     assert_eq!(ask(&mut member, 1, session, 2, Request::Sync(Some("/"))), refused(2));
     member.replica.renew_session(now(&member), id(11), session, &session::password(session), TIMEOUT_MS);
-    assert_eq!(told(&mut member), ["1: close", "11: session 0x100 9000ms"]);
+    assert_eq!(delivered(&mut member), ["1: close", "11: session 0x100 9000ms"]);
     assert_eq!(ask(&mut member, 1, session, 3, create("/a", 0)), NOTHING);
     assert_eq!(ask(&mut member, 11, session, 1, Request::CloseSession), [format!("11: 1 ok @{applied} last")]);
     member.replica.renew_session(now(&member), id(1), session, &session::password(session), TIMEOUT_MS);
-    assert_eq!(told(&mut member), ["1: no session"]);
+    assert_eq!(delivered(&mut member), ["1: no session"]);
     assert_eq!((member.log.last(), member.tree.sessions().len()), (START, 1), "only {START} is in the log");
 }
 
@@ -90,13 +90,13 @@ fn a_silent_session_ends() {
     assert!(later > at);
     let mut expire = |uptime| member.replica.expire(&member.tree, &mut member.log, Now { uptime, wall_ms: 0 });
     assert_eq!((expire(at), expire(later)), (vec![], vec![FIRST]));
-    assert_eq!(told(&mut member), ["1: close"]);
+    assert_eq!(delivered(&mut member), ["1: close"]);
 }
 
 #[test]
 fn a_tree_that_clients_must_not_see_is_not_served() {
     let long = READ_ONLY_AFTER * 10;
-    let mut lost = Member::with(ReplicaOptions { is_lost: true, ..of_the_first_of(3) });
+    let mut lost = TestMember::with(ReplicaOptions { is_lost: true, ..of_the_first_of(3) });
     lost.pass(long);
     assert!(!lost.replica.is_read_only(), "it has lost its history");
     let epochs = MemberEpochs { accepted: 0, current: 0, last: Zxid::ZERO };
@@ -105,21 +105,21 @@ fn a_tree_that_clients_must_not_see_is_not_served() {
     assert!(!new.is_read_only(), "it has never had a history");
 
     // The link breaks behind a snapshot, so the rest of the transactions in it is missing.
-    let mut member = Member::new();
+    let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Snap, Zxid::new(1, 9)));
     member.replica.loaded();
     member.replica.lost(member.now, link, "the link broke");
     member.pass(long);
     assert!(!member.replica.is_read_only(), "it has only a part of a leader's history");
     // After a restart too, which the disk remembers.
-    let mut restarted = Member::new();
+    let mut restarted = TestMember::new();
     restarted.replica.withhold_tree();
     restarted.pass(long);
     assert!(!restarted.replica.is_read_only());
     // A leader completes the tree.
     let link = member.follow(3, Message::about(PacketKind::Diff, Zxid::new(1, 9)));
-    member.hear(link, Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
-    member.hear(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
+    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
     assert!(member.replica.state().is_some());
     member.replica.lost(member.now, link, "the link broke");
     member.pass(READ_ONLY_AFTER - MS);

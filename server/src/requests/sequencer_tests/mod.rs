@@ -56,10 +56,10 @@ impl Rig {
         self.decided += 1;
         let zxid = Zxid(self.decided);
         let header = TxnHeader { session, cxid: Xid(1), zxid, time_ms: 1000 + self.decided };
-        let place = TxnContext { zxid, time_ms: header.time_ms, session, identities: &self.who };
+        let context = TxnContext { zxid, time_ms: header.time_ms, session, identities: &self.who };
         let entry = self
             .sequencer
-            .prepare(&self.tree, place, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
+            .prepare(&self.tree, context, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
         self.on_its_way.push_back(entry.clone());
         entry
     }

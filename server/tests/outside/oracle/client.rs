@@ -51,7 +51,7 @@ impl Connection {
     }
 
     /// Sends the first frame. Returns the reply, or an error if the server closes the connection.
-    pub(crate) fn greet(&mut self, request: &ConnectRequest<'_>) -> io::Result<Vec<u8>> {
+    pub(crate) fn handshake(&mut self, request: &ConnectRequest<'_>) -> io::Result<Vec<u8>> {
         let mut frame = Vec::new();
         put_frame(&mut frame, |out| request.encode(out));
         self.stream.get_mut().write_all(&frame)?;
@@ -144,7 +144,7 @@ impl Client {
         let (session, password, last_zxid) = (SessionId::NONE, vec![0; 16], Zxid::ZERO);
         let connection = Connection::open(address);
         let mut client = Client { session, last_zxid, connection, password, credentials: Vec::new() };
-        client.greet();
+        client.handshake();
         credentials.map(|credentials| client.ask(std::slice::from_ref(credentials)));
         client
     }
@@ -152,7 +152,7 @@ impl Client {
     /// Continues the session on a new connection. Returns the old one, which the client has not closed.
     pub(crate) fn reconnect(&mut self, address: SocketAddr) -> Connection {
         let old = std::mem::replace(&mut self.connection, Connection::open(address));
-        self.greet();
+        self.handshake();
         old
     }
 
@@ -163,7 +163,7 @@ impl Client {
         self.credentials = credentials;
     }
 
-    fn greet(&mut self) {
+    fn handshake(&mut self) {
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,
@@ -172,7 +172,7 @@ impl Client {
             password: Some(&self.password),
             read_only: Some(false),
         };
-        let answer = self.connection.greet(&request).expect("the server answers the handshake");
+        let answer = self.connection.handshake(&request).expect("the server answers the handshake");
         let answer = ConnectResponse::decode(&answer).expect("a valid reply to the handshake");
         assert!(answer.timeout_ms > 0, "the session must not have expired");
         (self.session, self.password) = (answer.session_id, answer.password.to_vec());

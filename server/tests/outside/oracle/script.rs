@@ -34,11 +34,11 @@ pub(crate) enum Step {
     /// The client closes its session and starts a new one.
     Renew,
     /// Another client connects. If it gets a session, it closes it.
-    Visit(Greeting),
+    Visit(Handshake),
 }
 
 /// The first request of a connection.
-pub(crate) struct Greeting {
+pub(crate) struct Handshake {
     pub(crate) protocol_version: i32,
     /// How much larger the zxid in the request is than the last one that the client of the step has seen.
     pub(crate) ahead: i64,
@@ -118,7 +118,7 @@ impl Script {
             900..930 => Step::Ask(vec![self.draw(Script::last_request)]),
             930..932 => Step::Ask(vec![self.large()]),
             932..937 => Step::AskUnauthenticated(self.draw(Script::request)),
-            937..940 => Step::Visit(Greeting {
+            937..940 => Step::Visit(Handshake {
                 protocol_version: self.values.one_of(&[0, 0, 1, -1]),
                 ahead: self.values.one_of(&[0, 0, -1, 1, 1 << 40]),
                 timeout_ms: self.values.one_of(&[-1, 0, 1, 999, 1000, 30_000, i32::MAX]),

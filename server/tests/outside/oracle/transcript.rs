@@ -6,7 +6,7 @@
 
 use super::client::{Client, Connection, Event, RawRequest, Reply};
 use super::release::Release;
-use super::script::{Greeting, PastWatches, SESSIONS, Script, Step};
+use super::script::{Handshake, PastWatches, SESSIONS, Script, Step};
 use crate::common::WAIT_MAX;
 use corral_net::client::four_letter_word;
 use corral_proto::jute::put_string;
@@ -79,7 +79,7 @@ impl Run {
                 *client = Client::new(self.members[*member], self.credentials.as_ref());
                 self.known.push(client.session);
             }
-            Step::Visit(greeting) => self.visit(number, &greeting, &mut line),
+            Step::Visit(handshake) => self.visit(number, &handshake, &mut line),
         }
         self.settle(&mut line);
         // The addresses of the members differ only in their network.
@@ -87,18 +87,18 @@ impl Run {
         line.replace(&address[..=address.rfind('.').expect("an IPv4 address")], "net.")
     }
 
-    fn visit(&mut self, number: usize, greeting: &Greeting, line: &mut String) {
+    fn visit(&mut self, number: usize, handshake: &Handshake, line: &mut String) {
         let (member, client) = &self.clients[number];
         let request = ConnectRequest {
-            protocol_version: greeting.protocol_version,
-            last_zxid_seen: Zxid(client.last_zxid.0 + greeting.ahead),
-            timeout_ms: greeting.timeout_ms,
-            session_id: greeting.session,
-            password: greeting.password.as_deref(),
-            read_only: greeting.read_only,
+            protocol_version: handshake.protocol_version,
+            last_zxid_seen: Zxid(client.last_zxid.0 + handshake.ahead),
+            timeout_ms: handshake.timeout_ms,
+            session_id: handshake.session,
+            password: handshake.password.as_deref(),
+            read_only: handshake.read_only,
         };
         let mut visitor = Connection::open(self.members[*member]);
-        let answer = visitor.greet(&request);
+        let answer = visitor.handshake(&request);
         write!(line, " is visited: {request:?}:").expect("a string");
         let Ok(answer) = answer else { return *line += " closed" };
         let ConnectResponse { timeout_ms, session_id, password, read_only } =
@@ -202,10 +202,10 @@ impl Run {
             all.iter_mut().for_each(|client| client.send(&ping));
             let mut zxids = BTreeSet::new();
             for (number, client) in all.iter_mut().enumerate() {
-                let Reply { events: told, content } = client.receive();
+                let Reply { events: received, content } = client.receive();
                 let (header, _) = content.unwrap_or_else(|| panic!("{line}: a ping must be answered"));
                 zxids.insert(header.zxid);
-                events.extend(told.into_iter().map(|event| (number, event)));
+                events.extend(received.into_iter().map(|event| (number, event)));
             }
             if zxids.len() == 1 {
                 break;

@@ -60,8 +60,8 @@ impl Client {
         let persistent = self.persistent.get_mut(path);
         let is_wanted = self.wants_all || self.wants.contains(path);
         assert!(once || is_wanted, "R3: an event for {path}, which the client does not watch");
-        if let Some(told) = persistent {
-            *told = zxid.max(*told);
+        if let Some(notified) = persistent {
+            *notified = zxid.max(*notified);
         }
     }
 
@@ -202,10 +202,10 @@ impl Client {
             assert!(stat.mzxid >= *seen, "R2: {path} is seen as of {} after it was seen as of {seen}", stat.mzxid);
             *seen = stat.mzxid;
         }
-        if let Some(told) = self.persistent.get(path) {
+        if let Some(notified) = self.persistent.get(path) {
             assert!(
-                changed <= *told,
-                "R3: {path} is seen as of {changed}, but its persistent watch last reported {told}"
+                changed <= *notified,
+                "R3: {path} is seen as of {changed}, but its persistent watch last reported {notified}"
             );
         }
         if let Some(before) = self.watches.get(path) {

@@ -4,7 +4,7 @@
 
 use super::super::plan::Loss;
 use super::super::start::FINE;
-use super::Member;
+use super::SimulatedMember;
 use corral_engine::Tree;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::known_end::KnownEnd;
@@ -17,10 +17,10 @@ use corral_server::consensus::election::Newcomer;
 use rand::Rng;
 use std::fs;
 
-impl Member {
+impl SimulatedMember {
     /// Loses its history while no process runs. Returns false if the log is too short for that.
     pub(in super::super) fn lose_history(&mut self, loss: Loss) -> bool {
-        let segments = segment::list(&self.places(false).log_dir()).expect(FINE);
+        let segments = segment::list(&self.layout(false).log_dir()).expect(FINE);
         // The newest segment may be empty, and the two before it may have the last batches.
         let Some(oldest) = segments.len().checked_sub(4) else { return false };
         let (number, path) = &segments[self.random.random_range(0..=oldest)];
@@ -77,27 +77,27 @@ impl Member {
         if figures.damaged > figures.repaired {
             return None;
         }
-        let mut places = Vec::new();
+        let mut ranges = Vec::new();
         for part in voter.log().durable_parts() {
             let open = OpenSegment::open(part.number, part.path.clone()).ok()?;
             let mut at = FIRST_BATCH;
             while at < part.end {
                 let batch = open.batch(at).expect("the disk can be read").ok()?;
-                places.push((part.path.clone(), u64::from(at)..u64::from(at + batch.header.len)));
+                ranges.push((part.path.clone(), u64::from(at)..u64::from(at + batch.header.len)));
                 at = open.end_of(at, batch.header.len).offset;
             }
         }
         // There are at most three writes in flight, so these batches may look like a torn tail.
-        places.truncate(places.len().saturating_sub(4));
+        ranges.truncate(ranges.len().saturating_sub(4));
         // There are far more batches than snapshots.
         if self.random.random_ratio(1, 3) {
-            places.clear();
+            ranges.clear();
         }
-        for (_, path) in snapshot::list(&self.places(false).snapshot_dir()).expect("the disk can be read") {
+        for (_, path) in snapshot::list(&self.layout(false).snapshot_dir()).expect("the disk can be read") {
             let len = fs::metadata(&path).expect("the disk can be read").len();
-            places.push((path, 0..len));
+            ranges.push((path, 0..len));
         }
-        let (path, range) = places.get(self.random.random_range(0..places.len().max(1)))?;
+        let (path, range) = ranges.get(self.random.random_range(0..ranges.len().max(1)))?;
         let (at, bit) = (self.random.random_range(range.clone()), self.random.random_range(0..8));
         if !self.sim_disk.rot(path, at, bit) {
             return None;

@@ -2,7 +2,7 @@
 //! about the member.
 //!
 //! A [`Life`] lasts from the start of a process to its death. The next life restores what is on the disk. The
-//! simulator compares that with what must be there ([`Member::begin`]).
+//! simulator compares that with what must be there ([`SimulatedMember::begin`]).
 //!
 //! **Not here**: how the simulator drives the state machines ([`super::world`]); how a member's disk is corrupted (`damage`);
 //! what a restart must find (`model`).
@@ -19,7 +19,7 @@ use super::history::{Entry, fingerprint};
 use super::network::LifeId;
 use super::plan::StartFault;
 use super::settings::Settings;
-use super::start::Trouble;
+use super::start::ActiveStartFault;
 use super::votes::VoteThread;
 use corral_engine::StorageError;
 use corral_engine::Tree;
@@ -71,7 +71,7 @@ const REAPING: ReaperOptions =
     ReaperOptions { every: Duration::from_millis(30), min_pause: Duration::from_millis(1), unused_ms: Some(50) };
 
 /// A member of the ensemble.
-pub(super) struct Member {
+pub(super) struct SimulatedMember {
     pub(super) id: ServerId,
     /// Its disks, or the only one.
     data_dir: PathBuf,
@@ -146,8 +146,8 @@ impl Started {
     }
 }
 
-impl Member {
-    pub(super) fn new(index: usize, dir: &Path, settings: Settings, seed: u64) -> Member {
+impl SimulatedMember {
+    pub(super) fn new(index: usize, dir: &Path, settings: Settings, seed: u64) -> SimulatedMember {
         let dir = dir.join((index + 1).to_string());
         let mut random = SmallRng::seed_from_u64(seed);
         let data_dir = dir.join("data");
@@ -158,7 +158,7 @@ impl Member {
         let sim_disk = SimulatedDisk::new(&dir, random.random());
         let physical = [BlockSize::MIN, BlockSize::MAX][random.random_range(0..2)];
         sim_disk.set_physical(physical);
-        Member {
+        SimulatedMember {
             id: ServerId(index as i64 + 1),
             data_dir,
             log_home,
@@ -219,7 +219,7 @@ impl Member {
     }
 
     /// Where it has its history.
-    pub(super) fn places(&self, is_alone: bool) -> DataLayout {
+    pub(super) fn layout(&self, is_alone: bool) -> DataLayout {
         DataLayout {
             data_dir: self.data_dir.clone(),
             log_home: self.log_home.clone(),
@@ -238,14 +238,14 @@ impl Member {
         self.lives += 1;
         self.repaired_before = None;
         let is_alone = ensemble.is_alone(self.id);
-        let mut places = self.places(is_alone);
+        let mut layout = self.layout(is_alone);
         let fault = self.start_fault.take();
-        let trouble = fault.and_then(|fault| Trouble::begin(fault, &self.sim_disk, &mut places, other));
+        let active_fault = fault.and_then(|fault| ActiveStartFault::begin(fault, &self.sim_disk, &mut layout, other));
         let account = Account::open();
-        let started = account.run(|| self.start(places.clone()));
-        if let Some(trouble) = trouble {
-            let refused = trouble.end(&self.sim_disk, &mut places, started.as_ref().map(|_| ()));
-            self.log_home = places.log_home;
+        let started = account.run(|| self.start(layout.clone()));
+        if let Some(active_fault) = active_fault {
+            let refused = active_fault.end(&self.sim_disk, &mut layout, started.as_ref().map(|_| ()));
+            self.log_home = layout.log_home;
             refused.map_or(Ok(()), Err)?;
         }
         let started = match started {
@@ -261,12 +261,12 @@ impl Member {
     }
 
     /// Restores the history, and prepares the log to be continued.
-    fn start(&mut self, places: DataLayout) -> Result<Started, StorageError> {
+    fn start(&mut self, layout: DataLayout) -> Result<Started, StorageError> {
         let files: Arc<dyn Files> = Arc::new(self.sim_disk.clone());
-        let is_alone = places.member.is_none();
-        let log_dir = places.log_dir();
+        let is_alone = layout.member.is_none();
+        let log_dir = layout.log_dir();
         let new = Identity((self.id.0 as u64) << 32 | self.lives);
-        let mut history = History::open(files.clone(), places, new)?;
+        let mut history = History::open(files.clone(), layout, new)?;
         assert!(history.take_unfinished().is_empty(), "no file is that large");
         let mut restored = history.restore(self.random.random(), |_| ())?;
         let epochs = (!is_alone).then(|| history.epochs(restored.recovered.last)).transpose()?;
@@ -373,7 +373,7 @@ impl Member {
                 is_listening: false,
                 votes: (!is_alone).then(|| VoteThread::new(self.id)),
                 connected_learners: VecDeque::new(),
-                heard: VecDeque::new(),
+                peer_events: VecDeque::new(),
                 transfers: BTreeMap::new(),
                 next_transfer: 0,
                 conns: vec![BTreeMap::new(); cores],
@@ -391,7 +391,7 @@ impl Member {
     /// The settings of the replica. The session ids differ from those of earlier lives, as if the wall clock had never gone
     /// back: nothing else makes them unique.
     fn replica_options(&self, ensemble: Arc<Ensemble>, is_lost: bool, cores: usize) -> ReplicaOptions {
-        let patience = ElectionTimeouts {
+        let election_timeouts = ElectionTimeouts {
             finish: Duration::from_millis(20),
             repeat_min: Duration::from_millis(20),
             repeat_max: self.repeat_max,
@@ -404,7 +404,7 @@ impl Member {
             init_limit: 8,
             connect_limit: 8,
             sync_limit: self.settings.sync_limit,
-            patience,
+            election_timeouts,
             // Every second life of a member synchronizes one learner at a time, and gives up early without a quorum.
             epoch_wait: is_strict.then_some(2 * TICK),
             sync_limits: if is_strict { SyncLimits { snapshots: 1, transactions: 1 } } else { SyncLimits::default() },

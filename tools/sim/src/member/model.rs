@@ -8,7 +8,7 @@
 
 use super::super::coverage::Probe;
 use super::super::history::{Entry, fingerprint};
-use super::{Member, Started};
+use super::{SimulatedMember, Started};
 use corral_proto::Zxid;
 
 /// A change of the whole history that a leader has ordered, and that has begun.
@@ -19,7 +19,7 @@ pub(in super::super) enum Replacement {
     Snapshot(Zxid, Vec<Entry>),
 }
 
-impl Member {
+impl SimulatedMember {
     /// True if a transaction is durable on its disk.
     fn has_durable(&self, zxid: Zxid) -> bool {
         self.entries[..self.durable].binary_search_by_key(&zxid, |(zxid, _)| *zxid).is_ok()

@@ -1,6 +1,6 @@
 //! A running process of a member: its cores, its clock, and the state of the threads around the cores.
 //!
-//! **Not here**: how it is started, and what outlives it ([`super::Member`]); when its threads run (`world`).
+//! **Not here**: how it is started, and what outlives it ([`super::SimulatedMember`]); when its threads run (`world`).
 
 use super::super::network::{LifeId, Pipe};
 use super::super::votes::VoteThread;
@@ -64,7 +64,7 @@ pub(in super::super) struct ProcessState {
     pub(in super::super) votes: Option<VoteThread>,
     /// Learners that have connected, and messages from the thread for votes.
     pub(in super::super) connected_learners: VecDeque<Pipe>,
-    pub(in super::super) heard: VecDeque<PeerEvent<Pipe>>,
+    pub(in super::super) peer_events: VecDeque<PeerEvent<Pipe>>,
     /// The histories that are being sent to learners.
     pub(in super::super) transfers: BTreeMap<u64, Transfer>,
     pub(in super::super) next_transfer: u64,

@@ -26,7 +26,7 @@ impl World {
     /// A client connects, gives up its connection, or sends requests.
     pub(super) fn client_acts(&mut self, index: usize) {
         let now = self.now;
-        let (client, conn, heard) = &mut self.clients[index];
+        let (client, conn, last_received) = &mut self.clients[index];
         match (client.phase, *conn) {
             (Phase::Away, None) => {
                 let Some(member) = self.members.iter().filter(|member| member.life.is_some()).choose(&mut self.random)
@@ -37,7 +37,7 @@ impl World {
                 let core = self.random.random_range(0..life.cores.len());
                 self.next_conn += 1;
                 let (id, frame) = (self.next_conn, client.connect());
-                (*conn, *heard) = (Some(id), self.now);
+                (*conn, *last_received) = (Some(id), self.now);
                 let conn = Conn {
                     client: index,
                     server: life.process.id,
@@ -56,8 +56,8 @@ impl World {
                 self.send_to_server(id);
             }
             (_, Some(id)) => {
-                let (patience, moves) = self.patience;
-                let tired = client.waits() && self.now.saturating_sub(*heard) > patience;
+                let (timeout, moves) = self.client_failover;
+                let tired = client.waits() && self.now.saturating_sub(*last_received) > timeout;
                 if tired || self.random.random_ratio(1, moves) {
                     client.disconnected();
                     *conn = None;
@@ -79,7 +79,7 @@ impl World {
                     self.live_sessions.closes(session);
                 }
                 if !waited {
-                    *heard = self.now;
+                    *last_received = self.now;
                 }
                 if let Some(conn) = self.conns.get_mut(&id) {
                     conn.to_server.extend(frames.into_iter().map(Some));
@@ -137,11 +137,11 @@ impl World {
                 continue;
             }
             if !conn.unread.is_empty() && machine.clients.worker.wants_more(slot) {
-                let (mut heard_at, scope) = (None, process.account.enter());
+                let (mut read_at_zxid, scope) = (None, process.account.enter());
                 machine.with_tree(now, |worker, tree, port| {
                     while let Some(Some(frame)) = conn.unread.pop_front_if(|next| next.is_some()) {
                         // A core whose lease has ended has just closed the connection.
-                        heard_at = heard_at.or(worker.wants_more(slot).then(|| tree.last_applied()));
+                        read_at_zxid = read_at_zxid.or(worker.wants_more(slot).then(|| tree.last_applied()));
                         port.next_frame();
                         if worker.frame(tree, port, now.uptime, slot, &frame).is_break() {
                             break;
@@ -150,8 +150,9 @@ impl World {
                 });
                 drop(scope);
                 let (client, own, _) = &self.clients[conn.client];
-                if let (Some(since), Some(session)) = (heard_at, client.live_session().filter(|_| *own == Some(id))) {
-                    self.live_sessions.hears(session, self.now, process.id, since);
+                if let (Some(since), Some(session)) = (read_at_zxid, client.live_session().filter(|_| *own == Some(id)))
+                {
+                    self.live_sessions.touch(session, self.now, process.id, since);
                 }
             }
             if !conn.unread.is_empty() {
@@ -193,20 +194,20 @@ impl World {
             self.send_to_server(id);
         }
         for frame in frames {
-            let (client, own, heard) = &mut self.clients[index];
+            let (client, own, last_received) = &mut self.clients[index];
             if *own != Some(id) {
                 return;
             }
-            *heard = self.now;
+            *last_received = self.now;
             match frame {
                 Some(frame) => {
-                    let said = client.on_frame(&frame);
+                    let outcome = client.on_frame(&frame);
                     let gone = client.phase == Phase::Away;
                     if gone {
                         *own = None;
                     }
-                    if let Some(said) = said {
-                        self.tell(None, || format!("client {} {said}", index + 1));
+                    if let Some(outcome) = outcome {
+                        self.trace(None, || format!("client {} {outcome}", index + 1));
                     }
                 }
                 None => self.lose_conn(id),

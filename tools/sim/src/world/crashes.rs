@@ -193,7 +193,7 @@ impl World {
             Restart::Last(member) => vec![member],
         };
         self.counts.aimed_crashes += 1;
-        self.tell(Some(subject), || {
+        self.trace(Some(subject), || {
             let ids = |members: &[usize]| members.iter().map(|member| member + 1).collect::<Vec<_>>();
             let how = if power { "lose power" } else { "are killed" };
             format!("triggers {trigger:?}: servers {:?} {how}, and {:?} restart last", ids(&victims), ids(&last))

@@ -33,7 +33,7 @@ impl World {
         if leads {
             self.history.broadcasts(entry);
         }
-        self.tell(Some(index), || format!("{} {}", if leads { "proposes" } else { "logs" }, entry.0));
+        self.trace(Some(index), || format!("{} {}", if leads { "proposes" } else { "logs" }, entry.0));
         self.members[index].entries.push(entry);
     }
 
@@ -50,12 +50,12 @@ impl World {
         let upto = tree.last_applied();
         let (before, committed) = (self.members[index].applied, self.history.committed.len());
         loop {
-            let place = self.members[index].applied;
-            let entry = self.members[index].entries.get(place).copied();
+            let position = self.members[index].applied;
+            let entry = self.members[index].entries.get(position).copied();
             let Some((zxid, _)) = entry.filter(|(zxid, _)| *zxid <= upto) else { break };
             let (ensemble, members) = (&self.ensemble, &self.members);
             let has = |voter: ServerId| members[voter.0 as usize - 1].counts_for(zxid);
-            self.history.delivers(place, entry.expect("checked above"), || ensemble.is_quorum(has));
+            self.history.delivers(position, entry.expect("checked above"), || ensemble.is_quorum(has));
             self.members[index].applied += 1;
         }
         if self.history.committed.len() > committed {
@@ -111,7 +111,7 @@ impl World {
 
     /// A member adopts an epoch.
     fn took_over(&mut self, index: usize, epoch: u32) {
-        self.tell(Some(index), || format!("adopts epoch {epoch}"));
+        self.trace(Some(index), || format!("adopts epoch {epoch}"));
         let member = &mut self.members[index];
         member.is_lost &= member.repaired_before.is_some();
         member.newcomer = None;
@@ -186,26 +186,29 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     }
 
     fn next_peer_event(&mut self) -> Option<PeerEvent<Pipe>> {
-        self.process.heard.pop_front()
+        self.process.peer_events.pop_front()
     }
 
     fn has_peer_events(&self) -> bool {
-        !self.process.heard.is_empty()
+        !self.process.peer_events.is_empty()
     }
 
-    fn notify(&mut self, to: ServerId, said: Notification<'static>) {
+    fn notify(&mut self, to: ServerId, notification: Notification<'static>) {
         let _simulator = Scope::unmetered();
         let (world, from) = (&mut *self.world, self.process.id.member);
-        world.tell(Some(from), || {
-            let Vote { leader, zxid, epoch } = said.vote;
-            format!("tells server {to}: {:?} in round {}, for {leader} ({epoch}, {zxid})", said.state, said.round)
+        world.trace(Some(from), || {
+            let Vote { leader, zxid, epoch } = notification.vote;
+            format!(
+                "tells server {to}: {:?} in round {}, for {leader} ({epoch}, {zxid})",
+                notification.state, notification.round
+            )
         });
-        self.command_votes(VoteCommand::Say(to, said));
+        self.command_votes(VoteCommand::Send(to, notification));
     }
 
     fn dial(&mut self, leader: ServerId) -> bool {
         let _simulator = Scope::unmetered();
-        self.world.tell(Some(self.index()), || format!("connects to server {leader}"));
+        self.world.trace(Some(self.index()), || format!("connects to server {leader}"));
         self.command_votes(VoteCommand::Dial(leader));
         true
     }
@@ -236,7 +239,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                     wire.end(Side::Dialer).member
                 });
                 self.world.counts.snapshots += 1;
-                self.world.tell(Some(self.index()), || format!("sends a snapshot of {zxid}"));
+                self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
                 (learner.unwrap_or(self.index()), TransferSource::Tree(zxid, None))
             }
             Sent::Log(log_range) => (log_range.sid.0 as usize - 1, TransferSource::Log(log_range)),
@@ -293,7 +296,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
             }
             TurnEvent::Truncated(end) => {
                 world.counts.truncations += 1;
-                world.tell(Some(index), || format!("has truncated its history to {end}"));
+                world.trace(Some(index), || format!("has truncated its history to {end}"));
                 world.members[index].complete_replacement(end);
                 world.crashes.steps.push(Step::Replaced);
             }
@@ -301,11 +304,11 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 panic!("R5: server {} is about to lose committed transactions after {upto}", index + 1)
             }
             TurnEvent::GivesUpHistory => {
-                world.tell(Some(index), || "discards its history".to_owned());
+                world.trace(Some(index), || "discards its history".to_owned());
                 world.members[index].gives_up_history = true;
             }
             TurnEvent::Loaded(_, zxid) => {
-                world.tell(Some(index), || format!("has loaded the snapshot of {zxid}"));
+                world.trace(Some(index), || format!("has loaded the snapshot of {zxid}"));
                 world.members[index].complete_replacement(zxid);
                 world.crashes.steps.push(Step::Replaced);
             }

@@ -7,7 +7,7 @@ use super::super::plan::{Fault, Kind, Loss};
 use super::*;
 
 /// How long a client waits for a reply after the faults have ended.
-const CLIENT_PATIENCE: Duration = Duration::from_millis(400);
+const CLIENT_TIMEOUT: Duration = Duration::from_millis(400);
 
 impl World {
     pub(super) fn apply_fault(&mut self, index: usize) {
@@ -16,7 +16,7 @@ impl World {
         }
         let Fault { number, kind, lasts, .. } = self.plan.faults[index].clone();
         self.counts.faults += 1;
-        self.tell(None, || format!("fault {number}: {kind}, for {} ms", lasts.as_millis()));
+        self.trace(None, || format!("fault {number}: {kind}, for {} ms", lasts.as_millis()));
         let until = self.now + lasts;
         match kind {
             // Under overload, a ping may wait for a long time behind the client's own writes.
@@ -114,7 +114,7 @@ impl World {
             && let Some(what) = self.members[member].rot()
         {
             self.counts.rotten_files += 1;
-            self.tell(Some(member), || format!("a bit flips in {what}"));
+            self.trace(Some(member), || format!("a bit flips in {what}"));
         }
     }
 
@@ -162,12 +162,12 @@ impl World {
     }
 
     pub(super) fn end_faults(&mut self) {
-        self.tell(None, || "all faults end".to_owned());
+        self.trace(None, || "all faults end".to_owned());
         self.grow();
         self.is_peace = true;
         self.crashes.disarm();
         self.quiet_until = Duration::ZERO;
-        self.patience = (CLIENT_PATIENCE, 4000);
+        self.client_failover = (CLIENT_TIMEOUT, 4000);
         self.network.heal();
         self.live_sessions.calm_from(self.now);
         for member in &mut self.members {
@@ -191,14 +191,15 @@ impl World {
     /// True if every member serves everything that was committed.
     pub(super) fn is_complete(&self) -> bool {
         let committed = self.history.committed.len();
-        let serves =
-            |member: &Member| member.serves() && member.applied == committed && member.entries.len() == committed;
+        let serves = |member: &SimulatedMember| {
+            member.serves() && member.applied == committed && member.entries.len() == committed
+        };
         self.members.iter().all(serves)
     }
 
     /// True if also no client waits, and no node is left that the leader must delete by itself.
     pub(super) fn is_settled(&self) -> bool {
-        let is_tidy = |member: &Member| {
+        let is_tidy = |member: &SimulatedMember| {
             member.life.as_ref().is_some_and(|life| {
                 let tree = life.process.exchange.tree.read();
                 // One with a child lives on: the child is an ephemeral node.

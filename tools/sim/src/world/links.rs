@@ -4,7 +4,7 @@
 
 use super::super::aim::Step;
 use super::super::network::{Purpose, Side, WireId, Wires};
-use super::super::votes::PATIENCE;
+use super::super::votes::CONNECT_TIMEOUT;
 use super::steps::Cause;
 use super::*;
 use corral_server::machine::PeerPort;
@@ -38,7 +38,7 @@ impl World {
                     }
                     PeerPort::Quorum => {
                         process.connected_learners.push_back(pipe);
-                        self.at(self.now, Event::Knock(id));
+                        self.at(self.now, Event::LearnerConnected(id));
                     }
                 }
                 Ok(())
@@ -71,7 +71,7 @@ impl World {
             let stuck = wires.borrow_mut().wait(id, side, self.now);
             let is_for_votes =
                 matches!(wires.borrow().get(id).and_then(|it| it.purpose(side.other())), Some(Purpose::Votes(_)));
-            if is_for_votes && stuck > PATIENCE {
+            if is_for_votes && stuck > CONNECT_TIMEOUT {
                 wires.borrow_mut().time_out(id, side.other());
                 self.happens(id, side.other(), false, true);
             }

@@ -36,7 +36,7 @@ pub use script::{Setup, SyncKind};
 use super::client::{Client, TIMEOUT};
 use super::history::History;
 use super::journal;
-use super::member::{Life, Member, TICK};
+use super::member::{Life, SimulatedMember, TICK};
 use super::network::{LifeId, Network, Purpose, Side, WireId};
 use super::plan::Plan;
 use corral_engine::Tree;
@@ -104,7 +104,7 @@ enum Event {
     /// Another thread has something for `core-0`.
     Prompt(LifeId),
     /// A learner has connected to the quorum port.
-    Knock(LifeId),
+    LearnerConnected(LifeId),
     /// The thread for votes has something to do.
     Votes(LifeId),
     /// It learns the address of a member.
@@ -199,7 +199,7 @@ pub(super) struct World {
     events: BTreeMap<(Duration, u64), Event>,
     number: u64,
     ensemble: Arc<Ensemble>,
-    members: Vec<Member>,
+    members: Vec<SimulatedMember>,
     network: Network,
     clients: Vec<(Client, Option<u64>, Duration)>,
     conns: BTreeMap<u64, Conn>,
@@ -225,7 +225,7 @@ pub(super) struct World {
     stalled: Vec<(usize, Event)>,
     /// How long a client waits for a reply before it tries another server, and the odds, one in so many, that
     /// it moves without a reason.
-    patience: (Duration, u32),
+    client_failover: (Duration, u32),
 }
 
 impl World {
@@ -245,7 +245,8 @@ impl World {
         if plan.grows && all > 1 {
             grows_into = Some(std::mem::replace(&mut ensemble, Arc::new(Ensemble::of_equals([ServerId(1)]))));
         }
-        let members = (0..all as usize).map(|index| Member::new(index, dir, settings, random.random())).collect();
+        let members =
+            (0..all as usize).map(|index| SimulatedMember::new(index, dir, settings, random.random())).collect();
         let clients = (0..size.clients).map(|number| {
             (Client::new(number, settings, SmallRng::seed_from_u64(random.random())), None, Duration::ZERO)
         });
@@ -276,7 +277,7 @@ impl World {
             quiet_until: Duration::ZERO,
             live_sessions: LiveSessions::default(),
             stalled: Vec::new(),
-            patience: (settings.client_timeout, settings.client_moves),
+            client_failover: (settings.client_timeout, settings.client_moves),
         };
         let first = if world.grows_into.is_some() { 1 } else { all as usize };
         for index in 0..first {
@@ -349,7 +350,7 @@ impl World {
             }
             world.now - began
         };
-        let leader = until(self, LEADER, "nobody leads", &|world| world.members.iter().any(Member::leads));
+        let leader = until(self, LEADER, "nobody leads", &|world| world.members.iter().any(SimulatedMember::leads));
         let members = until(self, MEMBERS, "a member does not serve", &World::is_complete);
         until(
             self,
@@ -368,9 +369,9 @@ impl World {
         NODE_SENT * (self.plan.settings.weight * nodes.unwrap_or_default()) as u32
     }
 
-    fn tell(&self, who: Option<usize>, what: impl FnOnce() -> String) {
+    fn trace(&self, who: Option<usize>, what: impl FnOnce() -> String) {
         // The directory differs from run to run.
-        journal::tell(self.counts.steps, self.now, who, || what().replace(&self.dir, ""));
+        journal::record(self.counts.steps, self.now, who, || what().replace(&self.dir, ""));
     }
 
     fn at(&mut self, moment: Duration, event: Event) {
@@ -407,7 +408,7 @@ impl World {
     /// long work to do, and the event waits.
     fn for_now(&mut self, event: Event) -> Option<Event> {
         let Some((member, core)) = self.thread_of(&event) else { return Some(event) };
-        let Member { paused_until, hung_until, life, .. } = &self.members[member];
+        let SimulatedMember { paused_until, hung_until, life, .. } = &self.members[member];
         let is_blocked = core == Some(0) && life.as_ref().is_some_and(|life| life.process.waits_for_disk);
         let needs_disk = is_blocked || matches!(event, Event::DiskDone(_));
         if *paused_until > self.now || needs_disk && *hung_until > self.now {
@@ -428,7 +429,7 @@ impl World {
     fn thread_of(&self, event: &Event) -> Option<(usize, Option<usize>)> {
         match event {
             Event::Turn(life, core) | Event::Wake(life, core) => Some((life.member, Some(*core))),
-            Event::Prompt(life) | Event::Knock(life) => Some((life.member, Some(0))),
+            Event::Prompt(life) | Event::LearnerConnected(life) => Some((life.member, Some(0))),
             Event::DiskDone(life)
             | Event::Supply(life)
             | Event::Snapshot(life)
@@ -483,7 +484,7 @@ impl World {
             Event::Snapshot(id) if self.is_alive(id) => self.take_snapshot(id),
             Event::Transfer(id, number) if self.is_alive(id) => self.transfer(id, number),
             Event::Prompt(id) if self.is_alive(id) => self.prompt(id),
-            Event::Knock(id) if self.is_alive(id) => {
+            Event::LearnerConnected(id) if self.is_alive(id) => {
                 self.on_core(id.member, 0, Cause::Event, |_, machine, _| machine.learner_waiting());
             }
             Event::Votes(id) if self.is_alive(id) => self.votes_turn(id),
@@ -512,7 +513,7 @@ impl World {
     /// Restarts the server that ran alone as a member of the ensemble, and starts the others.
     fn grow(&mut self) {
         let Some(ensemble) = self.grows_into.take() else { return };
-        self.tell(None, || "the server becomes a member of an ensemble".to_owned());
+        self.trace(None, || "the server becomes a member of an ensemble".to_owned());
         self.ensemble = ensemble;
         let back = self.within(200_000);
         self.die(0, false, back);
@@ -524,16 +525,16 @@ impl World {
     }
 
     fn start(&mut self, index: usize) {
-        let Member { life, held_until, in_repair_until, .. } = &self.members[index];
+        let SimulatedMember { life, held_until, in_repair_until, .. } = &self.members[index];
         if life.is_some() || self.now < *held_until.max(in_repair_until) {
             return;
         }
         let ensemble = self.ensemble.clone();
         let is_alone = ensemble.is_alone(self.members[index].id);
         self.members[index].is_dark = false;
-        let other = self.members[(index + 1) % self.members.len()].places(false);
+        let other = self.members[(index + 1) % self.members.len()].layout(false);
         if let Err(why) = self.members[index].begin(self.now, ensemble, &other) {
-            self.tell(Some(index), || format!("does not start: {why}"));
+            self.trace(Some(index), || format!("does not start: {why}"));
             let at = self.within(100_000);
             return self.at(at, Event::Start(index));
         }
@@ -543,13 +544,13 @@ impl World {
             member.applied = member.entries.len();
         }
         let (count, durable) = (self.members[index].entries.len(), self.members[index].durable);
-        self.tell(Some(index), || format!("starts with {count} transactions ({durable} durable)"));
+        self.trace(Some(index), || format!("starts with {count} transactions ({durable} durable)"));
         for core in 0..self.members[index].life.as_ref().expect("it has begun").cores.len() {
             self.on_core(index, core, Cause::Event, |_, _, _| ());
         }
     }
 
-    fn tell_role(&mut self, life: &mut Life) {
+    fn trace_role(&mut self, life: &mut Life) {
         let is = match life.replica().state() {
             None if life.replica().is_read_only() => "serves read-only clients",
             None => "does not serve",
@@ -561,7 +562,7 @@ impl World {
             life.process.last_role = is;
             self.live_sessions.disturbed(self.now);
             let epochs = life.replica().epochs();
-            self.tell(Some(life.process.id.member), || format!("{is}: epoch {}, {}", epochs.current, epochs.last));
+            self.trace(Some(life.process.id.member), || format!("{is}: epoch {}, {}", epochs.current, epochs.last));
         }
     }
 }

@@ -100,7 +100,7 @@ impl World {
         self.network.heal();
         (0..3).for_each(|member| self.release(member, self.now));
         let committed = self.history.committed.len() + 2;
-        let has_caught_up = |member: &Member| member.serves() && member.applied >= committed;
+        let has_caught_up = |member: &SimulatedMember| member.serves() && member.applied >= committed;
         // Clients that only send pings commit nothing.
         let _ = self.run_until(|world| world.members.iter().all(has_caught_up));
         (0..3).for_each(|member| self.die(member, true, self.now));
@@ -113,7 +113,7 @@ impl World {
         }
         self.is_undisturbed = false;
         self.run_until(|world| world.is_complete() && world.history.committed.len() >= 12)?;
-        let learner = self.members.iter().position(Member::leads)?;
+        let learner = self.members.iter().position(SimulatedMember::leads)?;
         let truncates = setup.kind == SyncKind::Trunc;
         if truncates {
             self.isolate(learner, FOREVER);
@@ -124,8 +124,8 @@ impl World {
         self.stop(learner);
         self.network.heal();
         self.run_until(|world| world.members.iter().filter(|member| member.serves()).count() == 2)?;
-        self.run_until(|world| world.members.iter().any(Member::leads))?;
-        let leader = self.members.iter().position(Member::leads)?;
+        self.run_until(|world| world.members.iter().any(SimulatedMember::leads))?;
+        let leader = self.members.iter().position(SimulatedMember::leads)?;
         if !truncates {
             self.quiet_until = Duration::ZERO;
             let committed = self.history.committed.len();

@@ -18,17 +18,17 @@ const LATE: Duration = TICK.saturating_mul(3);
 /// The clocks of the members run at different speeds.
 const LEAST: Duration = TIMEOUT.saturating_mul(9).checked_div(10).expect("10 is not 0");
 
-/// When the client of a session was heard, and by whom.
-struct Heard {
+/// When a server received something from the client of a session, and which server it was.
+struct Activity {
     times: VecDeque<(Duration, LifeId)>,
     /// A tree up to here has the session.
     since: Zxid,
 }
 
-/// The sessions whose clients were heard.
+/// The sessions from whose clients a server has received something.
 #[derive(Default)]
 pub(super) struct LiveSessions {
-    heard: BTreeMap<SessionId, Heard>,
+    activity: BTreeMap<SessionId, Activity>,
     /// Everything works since then.
     calm_since: Duration,
 }
@@ -45,29 +45,29 @@ impl LiveSessions {
     }
 
     /// A server has read something from the client of a session.
-    pub(super) fn hears(&mut self, session: SessionId, now: Duration, server: LifeId, since: Zxid) {
-        let heard = self.heard.entry(session).or_insert_with(|| Heard { times: VecDeque::new(), since });
-        heard.times.push_back((now, server));
-        while heard.times.front().is_some_and(|(at, _)| *at + TIMEOUT < now) {
-            heard.times.pop_front();
+    pub(super) fn touch(&mut self, session: SessionId, now: Duration, server: LifeId, since: Zxid) {
+        let activity = self.activity.entry(session).or_insert_with(|| Activity { times: VecDeque::new(), since });
+        activity.times.push_back((now, server));
+        while activity.times.front().is_some_and(|(at, _)| *at + TIMEOUT < now) {
+            activity.times.pop_front();
         }
     }
 
     /// The client has closed its session.
     pub(super) fn closes(&mut self, session: SessionId) {
-        self.heard.remove(&session);
+        self.activity.remove(&session);
     }
 
     /// Checks the sessions that are gone from the tree of a leader. `follows` says whether a server knows this leader.
     pub(super) fn check(&mut self, now: Duration, leader: LifeId, tree: &Tree, follows: impl Fn(&LifeId) -> bool) {
         let calm_since = self.calm_since;
-        self.heard.retain(|session, heard| {
-            let lives = tree.last_applied() < heard.since || tree.sessions().contains_key(session);
+        self.activity.retain(|session, activity| {
+            let lives = tree.last_applied() < activity.since || tree.sessions().contains_key(session);
             let was_in_time = |(at, server): &(Duration, LifeId)| {
                 let ago = now.saturating_sub(*at);
                 (LATE..LEAST).contains(&ago) && (*server == leader || calm_since < *at && follows(server))
             };
-            let in_time = heard.times.iter().find(|heard| !lives && was_in_time(heard));
+            let in_time = activity.times.iter().find(|contact| !lives && was_in_time(contact));
             assert!(
                 in_time.is_none(),
                 "sessions: {session} has expired at {} ms, but server {} heard its client at {} ms",

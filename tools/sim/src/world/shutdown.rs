@@ -63,7 +63,7 @@ impl World {
             "shutdown: server {} leaves a gap in its log: of the segments {before:?} it keeps {after:?}",
             index + 1
         );
-        self.tell(Some(index), || "has shut down".to_owned());
+        self.trace(Some(index), || "has shut down".to_owned());
         self.die(index, false, back);
     }
 }

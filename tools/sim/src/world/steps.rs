@@ -126,7 +126,7 @@ impl World {
             if member.repaired_before.take_if(|before| *before < repaired).is_some() {
                 member.is_lost = false;
                 self.counts.repairs += 1;
-                self.tell(Some(index), || "has repaired its disk".to_owned());
+                self.trace(Some(index), || "has repaired its disk".to_owned());
             }
         }
         if has_work {
@@ -139,7 +139,7 @@ impl World {
             self.at(at, Event::Wake(life.process.id, core));
         }
         self.plan_turns(&mut life.process);
-        self.tell_role(&mut life);
+        self.trace_role(&mut life);
         self.members[index].life = Some(life);
         self.now = began;
         if core == 0 {
@@ -155,7 +155,7 @@ impl World {
     fn stops(&mut self, index: usize, why: &str) {
         let member = &self.members[index];
         assert!(member.sim_disk.is_full() || member.is_lost, "R5: server {} cannot go on: {why}", index + 1);
-        self.tell(Some(index), || format!("cannot go on: {why}"));
+        self.trace(Some(index), || format!("cannot go on: {why}"));
         self.crashes.steps.clear();
         let back = self.within(200_000);
         self.die(index, false, back);
@@ -210,12 +210,12 @@ impl World {
         if self.end_operation(id.member) {
             return self.crash_if_due(id.member);
         }
-        let Member { life, sim_disk, .. } = &mut self.members[id.member];
+        let SimulatedMember { life, sim_disk, .. } = &mut self.members[id.member];
         assert!(matches!(ended, SnapshotOutcome::Taken { .. }) || sim_disk.is_full(), "the disk has no fault");
         let applied = tree.read().last_applied();
         life.as_mut().expect("it lives").process.job_events.push_back(JobEvent::Snapshot(ended));
         self.check_log_space(id.member);
-        self.tell(Some(id.member), || format!("takes a snapshot of {applied}"));
+        self.trace(Some(id.member), || format!("takes a snapshot of {applied}"));
         self.prompt(id);
         self.shut_down_after_snapshot(id.member);
     }

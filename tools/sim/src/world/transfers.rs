@@ -104,13 +104,13 @@ impl World {
                     Ok(_) => {
                         ready.push_back(StreamPiece::End);
                         self.counts.log_ranges += 1;
-                        self.tell(Some(id.member), || {
+                        self.trace(Some(id.member), || {
                             let how = if log_range.continues { "goes on with" } else { "sends" };
                             format!("{how} its log from {} to {}", log_range.have, log_range.upto)
                         });
                     }
                     Err(TransferError::Lacking(why)) => {
-                        self.tell(Some(id.member), || format!("cannot send its log: {why}"));
+                        self.trace(Some(id.member), || format!("cannot send its log: {why}"));
                         ready.push_back(StreamPiece::Broken(why));
                     }
                     Err(TransferError::Unsent(never)) => match never {},

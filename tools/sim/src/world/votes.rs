@@ -69,7 +69,7 @@ impl World {
         }
         for command in std::mem::take(&mut votes.commands) {
             match command {
-                VoteCommand::Say(to, said) => votes.conns.say(now, to, &said, &mut calls),
+                VoteCommand::Send(to, notification) => votes.conns.send(now, to, &notification, &mut calls),
                 VoteCommand::Dial(leader) => votes.conns.dial(now, leader, PeerPort::Quorum, &mut calls),
             }
         }
@@ -81,18 +81,18 @@ impl World {
             votes.conns.accepted(now, pipe, REMOTE, &mut calls);
         }
         votes.conns.tick(now, &mut calls);
-        let (heard, deadline) = (votes.conns.take_heard(), votes.conns.deadline());
+        let (peer_events, deadline) = (votes.conns.take_events(), votes.conns.deadline());
         let at = life.true_time(deadline).max(self.now);
         let wakes_at = &mut life.process.votes.as_mut().expect("as above").wakes_at;
         if at < *wakes_at || *wakes_at <= self.now {
             *wakes_at = at;
             self.at(at, Event::Votes(id));
         }
-        let is_heard = !heard.is_empty();
-        life.process.heard.extend(heard);
+        let has_events = !peer_events.is_empty();
+        life.process.peer_events.extend(peer_events);
         self.members[id.member].life = Some(life);
         self.plan_wires();
-        if is_heard {
+        if has_events {
             self.prompt(id);
         }
     }

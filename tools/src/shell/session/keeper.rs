@@ -127,11 +127,11 @@ impl Keeper {
         self.shared.state.lock().connection = Some(connection);
         let mut ready = Events::with_capacity(8);
         let mut scratch = vec![0; READ_SIZE];
-        let (mut heard, mut pinged) = (Instant::now(), Instant::now());
+        let (mut last_received, mut pinged) = (Instant::now(), Instant::now());
         let mut limits = Limits::of_handshake(&self.target);
         loop {
             let now = Instant::now();
-            let deadline = (heard + limits.silence).min(pinged + limits.ping_every);
+            let deadline = (last_received + limits.silence).min(pinged + limits.ping_every);
             match self.poll.poll(&mut ready, Some(deadline.saturating_duration_since(now))) {
                 Err(source) if source.kind() != ErrorKind::Interrupted => {
                     return ClientError::Broken { address, source };
@@ -154,13 +154,13 @@ impl Keeper {
                         Err(error) => return error,
                     }
                 }
-                heard = now;
+                last_received = now;
                 if !was_ready && state.status == Status::Connected {
                     limits = Limits::of_session(state.connection.as_ref().map_or(self.session, Connection::session));
                 }
             }
             let Some(connection) = &mut state.connection else { return ClientError::Closed { address } };
-            if now >= heard + limits.silence {
+            if now >= last_received + limits.silence {
                 return ClientError::TimedOut { address };
             }
             if now >= pinged + limits.ping_every {

@@ -37,7 +37,7 @@ use std::time::{Duration, Instant};
 use watches::Watches;
 
 /// How long [`LiveSession::close`] waits for the server's reply.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the session has a connection. The names are those in ZooKeeper's prompt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,7 +216,7 @@ impl LiveSession {
         state.status = Status::Closed;
         if was_connected {
             self.send(&mut state, &Request::CloseSession);
-            let deadline = Instant::now() + CLOSE_PATIENCE;
+            let deadline = Instant::now() + CLOSE_TIMEOUT;
             while state.pending.is_some() && !self.shared.changed.wait_until(&mut state, deadline).timed_out() {}
             state.pending = None;
         }

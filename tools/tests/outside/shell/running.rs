@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 /// The longest time that a command may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Printed after each command, to see that it is done.
 const MARK: &str = "printwatches is on";
 
@@ -46,7 +46,7 @@ impl Running {
         writeln!(self.input, "{command}\nprintwatches").unwrap();
         let (mut lines, mut events, mut is_done) = (Vec::new(), Vec::new(), false);
         while !is_done || events.len() < events_expected {
-            let line = match self.lines.recv_timeout(PATIENCE) {
+            let line = match self.lines.recv_timeout(TIMEOUT) {
                 Ok(line) => line,
                 Err(error) => panic!("{command}: {error}; so far: {lines:#?} {events:#?}"),
             };

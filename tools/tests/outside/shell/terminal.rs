@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn emulator() -> Result<(), &'static str> {
     let is_there = Command::new("script").arg("--version").output().is_ok_and(|output| output.status.success());
@@ -33,7 +33,7 @@ impl Screen {
                 self.rest = after;
                 return before;
             }
-            match self.parts.recv_timeout(PATIENCE) {
+            match self.parts.recv_timeout(TIMEOUT) {
                 Ok(part) => self.rest.push_str(&String::from_utf8_lossy(&part)),
                 Err(error) => panic!("no {text:?}: {error}; on the screen: {:?}", self.rest),
             }
@@ -44,7 +44,7 @@ impl Screen {
 pub(crate) fn events_do_not_disturb_the_edited_line() {
     let dir = tempdir();
     let server = Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings: Vec::new() }).unwrap();
-    let mut other = BlockingClient::connect(server.address(), Session::new(PATIENCE), PATIENCE).unwrap();
+    let mut other = BlockingClient::connect(server.address(), Session::new(TIMEOUT), TIMEOUT).unwrap();
     let node = CreateRequest { path: "/long-name", data: Some(b"found"), acl: AclList::OPEN, flags: 0 };
     other.request(&Request::Create(node)).unwrap();
 

@@ -25,7 +25,7 @@ fn secret<'a>(path: &'a str, acl: &'a [u8]) -> Request<'a> {
 fn known_and_not(rig: &mut Rig) -> (u32, u32) {
     let (known, other) = (rig.connect(), rig.connect());
     rig.ask(known, -4, auth("u:p"));
-    assert_eq!(rig.told(known), ["-4: ok @0"]);
+    assert_eq!(rig.received(known), ["-4: ok @0"]);
     (known, other)
 }
 
@@ -40,17 +40,20 @@ fn auth_applies_to_the_requests_after_it() {
     rig.ask(a, 3, Request::WhoAmI);
     rig.ask(a, 5, Request::Auth { scheme: Some("ip"), auth: None });
     rig.ask(a, 6, Request::WhoAmI);
-    assert_eq!((rig.sent(), rig.told(a)), (vec![1], vec![]));
+    assert_eq!((rig.sent(), rig.received(a)), (vec![1], vec![]));
     let who = |rig: &Rig| rig.port.writes[0].who.clone();
     let begins = Identities::from_address(REMOTE);
     assert_eq!(who(&rig), begins);
     rig.apply();
     rig.hand_over();
-    assert_eq!((rig.sent(), rig.told(a)), (vec![2], vec!["1: ok /a @1".into(), "-4: ok @0".to_owned()]));
+    assert_eq!((rig.sent(), rig.received(a)), (vec![2], vec!["1: ok /a @1".into(), "-4: ok @0".to_owned()]));
     assert_eq!(who(&rig), begins.with(&[("digest", U)]).unwrap());
     rig.settle();
     let both = "ok ip:10.1.2.3 digest:u @2";
-    assert_eq!(rig.told(a), ["2: ok /b @2".to_owned(), format!("3: {both}"), "5: ok @0".into(), format!("6: {both}")]);
+    assert_eq!(
+        rig.received(a),
+        ["2: ok /b @2".to_owned(), format!("3: {both}"), "5: ok @0".into(), format!("6: {both}")]
+    );
 }
 
 /// The session lives on.
@@ -68,7 +71,7 @@ fn a_failed_auth_gets_an_error_and_closes_the_connection() {
         let mut rig = Rig::new();
         let a = rig.connect();
         assert!(!rig.ask(a, -4, Request::Auth { scheme, auth: sent.map(str::as_bytes) }));
-        assert_eq!(rig.told(a), ["-4: AuthFailed @0"], "{scheme:?}");
+        assert_eq!(rig.received(a), ["-4: AuthFailed @0"], "{scheme:?}");
         assert!(rig.is_closing(a) && rig.worker.counters().auth_failures == 1);
     }
 }
@@ -80,7 +83,7 @@ fn sasl_is_answered_as_by_an_apache_server_without_sasl() {
     let a = rig.connect();
     rig.ask(a, 1, Request::Sasl(Some(b"")));
     rig.ask(a, 2, Request::WhoAmI);
-    assert_eq!(rig.told(a), ["1: ok @0", "2: ok ip:10.1.2.3 @0"]);
+    assert_eq!(rig.received(a), ["1: ok @0", "2: ok ip:10.1.2.3 @0"]);
 }
 
 /// This includes pings, closeSession and unknown operations. None of them is carried out.
@@ -100,7 +103,7 @@ fn enforced_auth_refuses_every_request_before_it() {
     let (known, _) = known_and_not(&mut rig);
     rig.ask(known, 1, create("/a"));
     rig.settle();
-    assert_eq!(rig.told(known), ["1: ok /a @1"]);
+    assert_eq!(rig.received(known), ["1: ok /a @1"]);
 }
 
 #[test]
@@ -110,7 +113,7 @@ fn reads_depend_on_the_clients_identities() {
     let acl = list_of_u(0);
     rig.ask(known, 1, secret("/secret", &acl));
     rig.settle();
-    assert_eq!(rig.told(known), ["1: ok /secret @1"]);
+    assert_eq!(rig.received(known), ["1: ok /secret @1"]);
     let no_watch = PathWatch { path: "/secret", watch: false };
     for (request, answer) in [
         (get("/secret"), "ok secret v0"),
@@ -120,8 +123,8 @@ fn reads_depend_on_the_clients_identities() {
     ] {
         rig.ask(known, 2, request);
         rig.ask(other, 2, request);
-        assert_eq!(rig.told(known), [format!("2: {answer} @1")], "{request:?}");
-        assert_eq!(rig.told(other), ["2: NoAuth @1"], "{request:?}");
+        assert_eq!(rig.received(known), [format!("2: {answer} @1")], "{request:?}");
+        assert_eq!(rig.received(other), ["2: NoAuth @1"], "{request:?}");
     }
     let mut reads = Vec::new();
     ReadOp::GetData("/secret").encode_into(&mut reads);
@@ -129,14 +132,14 @@ fn reads_depend_on_the_clients_identities() {
     rig.ask(known, 3, Request::MultiRead(reads));
     rig.ask(other, 3, Request::MultiRead(reads));
     assert_eq!(
-        (rig.told(known), rig.told(other)),
+        (rig.received(known), rig.received(other)),
         (vec!["3: ok secret v0 @1".into()], vec!["3: ok NoAuth @1".to_owned()])
     );
     // A new connection must authenticate again.
     rig.close(known);
     let again = rig.connect();
     rig.ask(again, 1, get("/secret"));
-    assert_eq!(rig.told(again), ["1: NoAuth @1"]);
+    assert_eq!(rig.received(again), ["1: NoAuth @1"]);
 }
 
 #[test]
@@ -146,8 +149,8 @@ fn get_acl_shows_hashes_only_to_clients_with_admin_permission() {
     rig.elsewhere(secret("/a", &list_of_u(perms::READ)));
     rig.ask(known, 1, Request::GetAcl("/a"));
     rig.ask(other, 1, Request::GetAcl("/a"));
-    assert_eq!(rig.told(known), [format!("1: ok digest:{U}:31 world:anyone:1 @1")]);
-    assert_eq!(rig.told(other), ["1: ok digest:u:x:31 world:anyone:1 @1"]);
+    assert_eq!(rig.received(known), [format!("1: ok digest:{U}:31 world:anyone:1 @1")]);
+    assert_eq!(rig.received(other), ["1: ok digest:u:x:31 world:anyone:1 @1"]);
 }
 
 /// CVE-2024-23944, also for events made by setWatches. The watch is used up even if no event is sent.
@@ -157,11 +160,11 @@ fn events_are_sent_only_to_clients_that_may_read_the_node() {
     let (known, other) = known_and_not(&mut rig);
     for client in [known, other] {
         rig.ask(client, 1, exists("/secret"));
-        rig.told(client);
+        rig.received(client);
     }
     rig.elsewhere(secret("/secret", &list_of_u(0)));
     rig.hand_over();
-    assert_eq!((rig.told(known), rig.told(other)), (vec!["NodeCreated /secret @1".to_owned()], vec![]));
+    assert_eq!((rig.received(known), rig.received(other)), (vec!["NodeCreated /secret @1".to_owned()], vec![]));
     assert!(rig.worker.watches().is_empty());
     let mut exist = Vec::new();
     put_string(&mut exist, "/secret");
@@ -169,9 +172,9 @@ fn events_are_sent_only_to_clients_that_may_read_the_node() {
     let exist = StrList::from_encoded(1, &exist);
     let relative_zxid = Zxid::ZERO;
     let again = SetWatchesRequest { relative_zxid, data: none, exist, child: none, persistent: none, recursive: none };
-    for (client, told) in [(known, &["NodeCreated /secret @-1", "2: ok @1"][..]), (other, &["2: ok @1"])] {
+    for (client, expected) in [(known, &["NodeCreated /secret @-1", "2: ok @1"][..]), (other, &["2: ok @1"])] {
         rig.ask(client, 2, Request::SetWatches(again));
-        assert_eq!(rig.told(client), told);
+        assert_eq!(rig.received(client), expected);
     }
 }
 
@@ -200,7 +203,7 @@ fn writes_without_access_do_not_reach_the_replica_if_configured() {
         (set_acl("/missing", invalid), "InvalidAcl"),
     ] {
         rig.ask(other, 1, request);
-        assert_eq!((rig.told(other), rig.sent()), (vec![format!("1: {error} @0")], vec![]), "{request:?}");
+        assert_eq!((rig.received(other), rig.sent()), (vec![format!("1: {error} @0")], vec![]), "{request:?}");
     }
     for request in [
         set("/missing"),
@@ -211,7 +214,7 @@ fn writes_without_access_do_not_reach_the_replica_if_configured() {
         rig.ask(other, 1, request);
         assert_eq!(rig.sent(), [1], "{request:?}");
         rig.settle();
-        assert!(!rig.told(other)[0].ends_with("@0"), "{request:?}");
+        assert!(!rig.received(other)[0].ends_with("@0"), "{request:?}");
     }
 }
 
@@ -221,10 +224,10 @@ fn an_early_check_limits_what_stands_for_auth() {
     let mut rig = with_early_checks();
     let a = rig.connect();
     rig.ask(a, -4, auth(&"u".repeat(4000)));
-    assert_eq!(rig.told(a), ["-4: ok @0"]);
+    assert_eq!(rig.received(a), ["-4: ok @0"]);
     let entry = |perms| Acl { perms, scheme: Some("auth"), id: Some("") };
     rig.ask(a, 1, secret("/a", &encode_acls((0..300).map(entry))));
-    assert_eq!((rig.told(a), rig.sent()), (vec!["1: InvalidAcl @0".to_owned()], vec![]));
+    assert_eq!((rig.received(a), rig.sent()), (vec!["1: InvalidAcl @0".to_owned()], vec![]));
 }
 
 /// The write is refused for the state that it finds when its turn comes, not for the one when it arrives.
@@ -247,10 +250,10 @@ fn an_early_check_sees_the_earlier_writes_of_its_connection() {
     rig.hand_over();
     assert_eq!(rig.sent(), [2]);
     rig.settle();
-    assert_eq!(rig.told(known), ["1: ok v0 @2", "2: ok v1 @3", "3: ok v2 @4"]);
+    assert_eq!(rig.received(known), ["1: ok v0 @2", "2: ok v1 @3", "3: ok v2 @4"]);
     rig.ask(known, 4, set_acl(&closed));
     rig.ask(known, 5, set("/a"));
     assert_eq!(rig.sent(), [4, 5], "now it passes here, and the leader refuses it");
     rig.settle();
-    assert_eq!(rig.told(known)[1], "5: NoAuth @6");
+    assert_eq!(rig.received(known)[1], "5: NoAuth @6");
 }

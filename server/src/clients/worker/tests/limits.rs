@@ -24,12 +24,12 @@ fn requests_wait_in_order_while_the_replica_is_full() {
     rig.retry();
     assert_eq!(rig.sent(), [1]);
     assert!(rig.dirty().contains(&a), "fewer requests are held, so its socket may be read again");
-    assert_eq!((rig.told(a), rig.told(b)), (vec![], vec![]));
+    assert_eq!((rig.received(a), rig.received(b)), (vec![], vec![]));
     assert!(rig.worker.is_stalled(), "B still waits");
     rig.settle();
     assert!(!rig.worker.is_stalled());
-    assert_eq!(rig.told(a), ["1: ok v1 @2", "2: ok set v1 @2", "3: ok v2 @3"]);
-    assert_eq!(rig.told(b), ["1: ok v3 @4", "2: ok v4 @5"]);
+    assert_eq!(rig.received(a), ["1: ok v1 @2", "2: ok set v1 @2", "3: ok v2 @3"]);
+    assert_eq!(rig.received(b), ["1: ok v3 @4", "2: ok v4 @5"]);
     assert_eq!(rig.worker.outstanding(), 0);
 }
 
@@ -53,7 +53,7 @@ fn a_write_without_room_is_sent_after_the_reply_to_an_earlier_one() {
     assert_eq!(rig.sent(), [3]);
     rig.settle();
     let answers: Vec<String> = (1..=5).map(|n| format!("{n}: ok v{n} @{}", n + 1)).collect();
-    assert_eq!(rig.told(a), answers);
+    assert_eq!(rig.received(a), answers);
 }
 
 /// Regression: the connection was closed without a reply. After a change of leader, many clients were sent away so.
@@ -80,7 +80,7 @@ fn a_handshake_waits_while_the_replica_is_full() {
     rig.welcome(new, Some((SessionId(0x77), TIMEOUT_MS)));
     assert_eq!(rig.bytes(new).len(), 4 + 36);
     rig.ask(new, 1, Request::Ping);
-    assert_eq!(rig.told(new), ["-2: ok @0"]);
+    assert_eq!(rig.received(new), ["-2: ok @0"]);
 }
 
 /// This member has lost its leader meanwhile, so the client must try another one.
@@ -110,7 +110,7 @@ fn a_connection_with_too_many_requests_is_not_read_until_they_are_answered() {
     rig.settle();
     assert!(rig.worker.wants_more(a));
     assert_eq!(rig.dirty(), [a], "its socket must be checked again");
-    assert_eq!(rig.told(a).len(), HELD_MAX);
+    assert_eq!(rig.received(a).len(), HELD_MAX);
 }
 
 /// If a client does not read its replies, its further reads and writes wait until it does.
@@ -139,8 +139,8 @@ fn requests_wait_while_the_client_does_not_read_its_replies() {
     assert!(rig.worker.has_ready() && rig.worker.wants_more(a));
     rig.read(a, &[first, rest].concat());
     rig.settle();
-    let told = rig.told(a);
-    assert_eq!((told.len(), told[2].as_str()), (3, "8: ok v2 @4"));
+    let received = rig.received(a);
+    assert_eq!((received.len(), received[2].as_str()), (3, "8: ok v2 @4"));
     assert_eq!(rig.worker.outstanding(), 0);
 }
 
@@ -165,7 +165,7 @@ fn a_connection_with_too_many_held_bytes_is_not_read_until_they_are_gone() {
     assert_eq!(rig.sent(), [4, 5]);
     assert!(rig.worker.wants_more(a), "sent requests are not held here");
     rig.settle();
-    assert_eq!(rig.told(a).len(), 5);
+    assert_eq!(rig.received(a).len(), 5);
 }
 
 /// `globalOutstandingLimit`, section 8.5 of the protocol reference. At the limit, a connection with
@@ -180,7 +180,7 @@ fn at_the_global_limit_only_connections_without_requests_are_read() {
     assert!(!rig.ask(b, 2, create("/b2")));
     assert!(!rig.worker.wants_more(a) && !rig.worker.wants_more(b) && rig.worker.wants_more(c));
     assert!(rig.ask(c, 1, Request::Ping));
-    assert_eq!(rig.told(c), ["-2: ok @0"]);
+    assert_eq!(rig.received(c), ["-2: ok @0"]);
     assert!(!rig.ask(c, 2, create("/c")), "now it has an unanswered request too");
     rig.dirty();
     rig.apply();
@@ -206,11 +206,11 @@ fn requests_that_waited_too_long_are_refused_if_configured() {
     rig.now += Duration::from_millis(4);
     rig.apply();
     rig.hand_over();
-    assert_eq!(rig.told(a), ["1: ok /a @1", "2: ThrottledOp @1", "3: ok new v0 @1", "-2: ok @1"]);
+    assert_eq!(rig.received(a), ["1: ok /a @1", "2: ThrottledOp @1", "3: ok new v0 @1", "-2: ok @1"]);
     rig.ask(a, 5, Request::CloseSession);
     rig.now += Duration::from_millis(40);
     rig.settle();
-    assert_eq!(rig.told(a), ["5: ok @2"]);
+    assert_eq!(rig.received(a), ["5: ok @2"]);
 }
 
 /// A new connection can get the slot of a closed one. It must not get messages for the old connection.
@@ -231,7 +231,7 @@ fn messages_for_a_closed_connection_do_not_reach_the_next_one_in_its_slot() {
     rig.open.items.push(Item::Close { conn: id });
     rig.open.items.push(Item::Session { conn: id, opened: None });
     rig.settle();
-    assert_eq!(rig.told(new), ["1: ok /c @2"]);
+    assert_eq!(rig.received(new), ["1: ok /c @2"]);
     assert!(!rig.is_closing(new) && rig.worker.outstanding() == 0);
 }
 
@@ -266,7 +266,7 @@ fn a_connection_may_close_at_any_moment() {
     let new = rig.connect();
     rig.ask(new, 1, get("/a"));
     rig.settle();
-    assert_eq!(rig.told(new), ["1: ok new v0 @1"]);
+    assert_eq!(rig.received(new), ["1: ok new v0 @1"]);
     assert_eq!((rig.sent(), rig.worker.outstanding()), (vec![], 0));
 }
 
@@ -279,7 +279,7 @@ fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
     let (slow, reads) = (rig.connect(), rig.connect());
     for client in [slow, reads] {
         rig.ask(client, 1, Request::AddWatch(&path, AddWatchMode::Persistent));
-        rig.told(client);
+        rig.received(client);
         rig.worker.sent(client);
     }
     for _ in 0..=Bounds::PRODUCTION.events / path.len() {
@@ -304,7 +304,7 @@ fn a_client_that_reads_its_events_late_stays_connected() {
     rig.elsewhere(create(&path));
     let late = rig.connect();
     rig.ask(late, 1, Request::AddWatch(&path, AddWatchMode::Persistent));
-    rig.told(late);
+    rig.received(late);
     for _ in 0..=Bounds::PRODUCTION.events / path.len() {
         rig.elsewhere(set(&path));
         rig.hand_over();
@@ -335,7 +335,7 @@ fn a_large_request_without_room_closes_its_connection() {
     rig.worker.receives(c, 500);
     assert!(rig.is_closing(c) && rig.worker.counters().large_requests_rejected == 2);
     rig.settle();
-    assert!(rig.told(a).iter().any(|told| told.starts_with("4: ok")) && large.has_room(1000));
+    assert!(rig.received(a).iter().any(|line| line.starts_with("4: ok")) && large.has_room(1000));
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn many_watches_of_a_closed_connection_go_in_steps_and_reach_nobody_else() {
     let b = rig.connect();
     rig.elsewhere(create("/n0"));
     rig.settle();
-    assert!(b != a && rig.told(b).is_empty() && rig.worker.watches().is_empty());
+    assert!(b != a && rig.received(b).is_empty() && rig.worker.watches().is_empty());
     assert_eq!(rig.connect(), a, "the slot is free again");
 }
 

@@ -64,7 +64,7 @@ fn log_in(rig: &mut Rig, slot: u32, who: &str) -> (i32, Option<Vec<u8>>) {
 
 fn who_am_i(rig: &mut Rig, slot: u32) -> String {
     rig.ask(slot, 8, Request::WhoAmI);
-    rig.told(slot).concat()
+    rig.received(slot).concat()
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn requests_wait_for_a_step_on_another_thread() {
     rig.ask(a, 4, Request::WhoAmI);
     assert!(rig.sent() == [1] && !rig.worker.has_login_steps(), "the login waits for the write before it");
     rig.settle();
-    assert_eq!(rig.told(a), ["1: ok /a @1"]);
+    assert_eq!(rig.received(a), ["1: ok /a @1"]);
     let [step] = <[LoginStep; 1]>::try_from(rig.worker.take_login_steps()).unwrap();
     assert!(!rig.worker.is_idle(a) && rig.worker.outstanding() == 3);
     // Events do not wait.

@@ -21,10 +21,10 @@ fn a_long_list_shows_one_state_and_later_events_and_replies_follow_it() {
     rig.list_some();
     [delete("/p/e"), delete("/p/a"), create("/p/new")].into_iter().for_each(|write| rig.elsewhere(write));
     rig.ask(b, 1, get("/p/new"));
-    assert_eq!(rig.told(b), ["1: ok new v0 @9"]);
-    assert_eq!(rig.told(a), NOTHING);
+    assert_eq!(rig.received(b), ["1: ok new v0 @9"]);
+    assert_eq!(rig.received(a), NOTHING);
     rig.settle();
-    assert_eq!(rig.told(a), ["1: ok [a b c d e] @6", "NodeChildrenChanged /p @7", "2: ok new v0 @9"]);
+    assert_eq!(rig.received(a), ["1: ok [a b c d e] @6", "NodeChildrenChanged /p @7", "2: ok new v0 @9"]);
     assert!(!rig.worker.wants_changes());
 }
 
@@ -52,13 +52,13 @@ fn connections_take_turns_and_each_list_begins_when_it_is_its_turn() {
     let (a, b) = (rig.connect(), rig.connect());
     [(a, 1), (a, 2), (b, 1)].into_iter().for_each(|(slot, xid)| _ = rig.ask(slot, xid, children("/p")));
     (0..3).for_each(|_| rig.list_some());
-    assert_eq!(rig.told(a), ["1: ok [a b c d e] @6"]);
+    assert_eq!(rig.received(a), ["1: ok [a b c d e] @6"]);
     rig.elsewhere(delete("/p/a"));
     rig.list_some();
     ["/p/b", "/p/c", "/p/d", "/p/e", "/p"].into_iter().for_each(|path| rig.elsewhere(delete(path)));
     rig.settle();
-    assert_eq!(rig.told(b), ["1: ok [b c d e] @7", "NodeChildrenChanged /p @8"]);
-    assert_eq!(rig.told(a), ["NodeChildrenChanged /p @7", "2: NoNode @12"]);
+    assert_eq!(rig.received(b), ["1: ok [b c d e] @7", "NodeChildrenChanged /p @8"]);
+    assert_eq!(rig.received(a), ["NodeChildrenChanged /p @7", "2: NoNode @12"]);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_connection_that_ends_gets_no_list_and_neither_does_the_next_in_its_slot() {
     rig.list_some();
     slots[2..].iter().for_each(|slot| rig.worker.hang_up(*slot));
     rig.settle();
-    next.iter().chain(&slots[2..]).for_each(|slot| assert_eq!(rig.told(*slot), NOTHING));
+    next.iter().chain(&slots[2..]).for_each(|slot| assert_eq!(rig.received(*slot), NOTHING));
     assert_eq!(rig.worker.outstanding(), 0);
 }
 
@@ -103,7 +103,7 @@ fn a_list_above_the_limit_is_refused_and_changes_no_watch() {
     [a, b].into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
     rig.settle();
     for (slot, has_watch) in [(a, false), (b, true)] {
-        assert_eq!(rig.told(slot), ["1: MarshallingError @71"]);
+        assert_eq!(rig.received(slot), ["1: MarshallingError @71"]);
         assert_eq!(rig.worker.watches.has(slot, "/p", corral_proto::request::WatcherType::Children), has_watch);
     }
 }

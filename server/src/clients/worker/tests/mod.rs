@@ -321,10 +321,10 @@ impl Rig {
         self.zxid += 1;
         let zxid = Zxid(self.zxid);
         let header = TxnHeader { session, cxid: xid, zxid, time_ms: 0 };
-        let place = TxnContext { zxid, time_ms: header.time_ms, session, identities: who };
+        let context = TxnContext { zxid, time_ms: header.time_ms, session, identities: who };
         let bytes = self
             .sequencer
-            .prepare(&self.tree, place, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
+            .prepare(&self.tree, context, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
         let entry = TxnEntry::decode(&bytes).expect("encoded here");
         let applied = self.tree.apply(&entry, Some(&mut self.changes));
         self.sequencer.applied(zxid);
@@ -424,7 +424,7 @@ impl Rig {
     }
 
     /// What a client received since the last call, as lines.
-    fn told(&mut self, slot: u32) -> Vec<String> {
+    fn received(&mut self, slot: u32) -> Vec<String> {
         let bytes = self.bytes(slot);
         self.read(slot, &bytes)
     }

@@ -13,14 +13,14 @@ fn replies_leave_in_request_order() {
     rig.ask(a, 4, set("/a"));
     rig.ask(a, 5, set("/missing"));
     rig.ask(a, 6, get("/a"));
-    assert_eq!(rig.told(a), [""; 0], "the reads wait for the write before them");
+    assert_eq!(rig.received(a), [""; 0], "the reads wait for the write before them");
     assert_eq!(rig.sent(), [1], "a write behind a held read is not sent, because the read must not see it");
     rig.apply();
     rig.hand_over();
-    assert_eq!(rig.told(a), ["1: ok v1 @2", "2: ok set v1 @2", "-2: ok @2"]);
+    assert_eq!(rig.received(a), ["1: ok v1 @2", "2: ok set v1 @2", "-2: ok @2"]);
     assert_eq!(rig.sent(), [4, 5]);
     rig.settle();
-    assert_eq!(rig.told(a), ["4: ok v2 @3", "5: NoNode @4", "6: ok set v2 @4"]);
+    assert_eq!(rig.received(a), ["4: ok v2 @3", "5: NoNode @4", "6: ok set v2 @4"]);
     assert_eq!(rig.worker.outstanding(), 0);
 }
 
@@ -36,7 +36,7 @@ fn writes_do_not_wait_for_writes() {
     assert_eq!(rig.worker.outstanding(), 5);
     rig.settle();
     let answers: Vec<String> = (1..=5).map(|n| format!("{n}: ok /{n} @{n}")).collect();
-    assert_eq!(rig.told(a), answers);
+    assert_eq!(rig.received(a), answers);
 }
 
 #[test]
@@ -46,11 +46,11 @@ fn a_connection_does_not_wait_for_the_writes_of_others() {
     rig.ask(a, 1, create("/a"));
     rig.ask(b, 1, get("/a"));
     rig.ask(b, 2, Request::Ping);
-    assert_eq!(rig.told(b), ["1: NoNode @0", "-2: ok @0"]);
+    assert_eq!(rig.received(b), ["1: NoNode @0", "-2: ok @0"]);
     rig.apply();
     rig.ask(b, 3, get("/a"));
-    assert_eq!(rig.told(b), ["3: ok new v0 @1"]);
-    assert_eq!(rig.told(a), ["1: ok /a @1"]);
+    assert_eq!(rig.received(b), ["3: ok new v0 @1"]);
+    assert_eq!(rig.received(a), ["1: ok /a @1"]);
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn an_event_comes_before_the_reply_to_the_write_that_caused_it() {
     rig.ask(a, 5, create("/a/b"));
     while rig.apply() {}
     rig.hand_over();
-    let told = [
+    let expected = [
         "1: ok new v0 @1",
         "2: ok [] @1",
         "3: NoNode @1",
@@ -75,7 +75,7 @@ fn an_event_comes_before_the_reply_to_the_write_that_caused_it() {
         "NodeChildrenChanged /a @3",
         "5: ok /a/b @3",
     ];
-    assert_eq!(rig.told(a), told);
+    assert_eq!(rig.received(a), expected);
 }
 
 /// Other clients' changes surround the connection's own write. Events and replies come in zxid order, in one
@@ -91,7 +91,7 @@ fn events_and_replies_come_in_zxid_order() {
         for (xid, path) in [(1, "/a"), (2, "/b"), (3, "/c")] {
             rig.ask(a, xid, watch(path));
         }
-        rig.told(a);
+        rig.received(a);
         rig.ask(a, 4, set("/b"));
         rig.ask(a, 5, delete("/b"));
         for step in 0..4 {
@@ -105,7 +105,7 @@ fn events_and_replies_come_in_zxid_order() {
             }
         }
         rig.ask(a, 6, get("/c"));
-        let told = [
+        let expected = [
             "NodeDataChanged /a @4",
             "NodeDataChanged /b @5",
             "4: ok v1 @5",
@@ -113,7 +113,7 @@ fn events_and_replies_come_in_zxid_order() {
             "NodeDataChanged /c @7",
             "6: ok set v1 @7",
         ];
-        assert_eq!(rig.told(a), told);
+        assert_eq!(rig.received(a), expected);
     }
 }
 
@@ -126,15 +126,15 @@ fn the_events_of_a_multi_come_together() {
     rig.ask(a, 1, exists("/new"));
     rig.ask(a, 2, watch("/old"));
     rig.ask(a, 3, children("/"));
-    rig.told(a);
+    rig.received(a);
     let mut ops = Vec::new();
     let request = CreateRequest { path: "/new", data: None, acl: AclList::OPEN, flags: 0 };
     MultiOp::Create(request).encode_into(&mut ops);
     MultiOp::Delete(PathVersion { path: "/old", version: 0 }).encode_into(&mut ops);
     rig.ask(a, 4, Request::Multi(MultiRequest::from_encoded(2, &ops)));
     rig.settle();
-    let told = ["NodeCreated /new @2", "NodeChildrenChanged / @2", "NodeDeleted /old @2", "4: ok @2"];
-    assert_eq!(rig.told(a), told);
+    let expected = ["NodeCreated /new @2", "NodeChildrenChanged / @2", "NodeDeleted /old @2", "4: ok @2"];
+    assert_eq!(rig.received(a), expected);
 }
 
 #[test]
@@ -144,17 +144,17 @@ fn a_watch_is_not_fired_by_a_change_that_the_read_has_seen() {
     let (a, b) = (rig.connect(), rig.connect());
     // B already has a watch, so this worker gets the changes.
     rig.ask(b, 1, watch("/a"));
-    rig.told(b);
+    rig.received(b);
     rig.elsewhere(set("/a"));
     rig.cut();
     rig.elsewhere(set("/a"));
     rig.ask(a, 1, watch("/a"));
     rig.settle();
-    assert_eq!(rig.told(a), ["1: ok set v2 @3"]);
-    assert_eq!(rig.told(b), ["NodeDataChanged /a @2"]);
+    assert_eq!(rig.received(a), ["1: ok set v2 @3"]);
+    assert_eq!(rig.received(b), ["NodeDataChanged /a @2"]);
     rig.elsewhere(set("/a"));
     rig.hand_over();
-    assert_eq!(rig.told(a), ["NodeDataChanged /a @4"]);
+    assert_eq!(rig.received(a), ["NodeDataChanged /a @4"]);
 }
 
 /// The hardest case of R3. The reply to a write releases a held read, and the tree that the read sees is
@@ -170,15 +170,15 @@ fn a_held_read_is_answered_after_every_event_that_it_may_reflect() {
         rig.ask(a, 1, watch("/b"));
         rig.ask(a, 2, set("/a"));
         rig.ask(a, 3, get("/b"));
-        assert_eq!(rig.told(a), ["1: ok new v0 @2"]);
+        assert_eq!(rig.received(a), ["1: ok new v0 @2"]);
         rig.apply();
         if cut {
             rig.cut();
         }
         rig.elsewhere(set("/b"));
         rig.hand_over();
-        let told = ["2: ok v1 @3", "NodeDataChanged /b @4", "3: ok set v1 @4"];
-        assert_eq!(rig.told(a), told, "in one delivery, or (cut = {cut}) in two");
+        let expected = ["2: ok v1 @3", "NodeDataChanged /b @4", "3: ok set v1 @4"];
+        assert_eq!(rig.received(a), expected, "in one delivery, or (cut = {cut}) in two");
     }
 }
 
@@ -199,10 +199,10 @@ fn a_watch_that_a_held_read_sets_is_not_fired_by_what_the_read_has_seen() {
         }
         rig.elsewhere(set("/b"));
         rig.hand_over();
-        assert_eq!(rig.told(a), ["1: ok v1 @3", "2: ok set v1 @4"], "in one delivery, or (cut = {cut}) in two");
+        assert_eq!(rig.received(a), ["1: ok v1 @3", "2: ok set v1 @4"], "in one delivery, or (cut = {cut}) in two");
         rig.elsewhere(set("/b"));
         rig.hand_over();
-        assert_eq!(rig.told(a), ["NodeDataChanged /b @5"]);
+        assert_eq!(rig.received(a), ["NodeDataChanged /b @5"]);
     }
 }
 
@@ -219,10 +219,10 @@ fn a_pipeline_of_writes_and_reads_is_sent_at_once() {
     }
     assert_eq!(rig.sent(), [1, 3, 5]);
     rig.settle();
-    let told = rig.told(a);
+    let received = rig.received(a);
     let versions: Vec<&str> =
-        told.iter().filter_map(|line| line.split(' ').find(|word| word.starts_with('v'))).collect();
-    assert_eq!(versions, ["v1", "v1", "v2", "v2", "v3", "v3"], "{told:?}");
+        received.iter().filter_map(|line| line.split(' ').find(|word| word.starts_with('v'))).collect();
+    assert_eq!(versions, ["v1", "v1", "v2", "v2", "v3", "v3"], "{received:?}");
 }
 
 /// The worker answers a read that sets a watch, because the worker has the watches.
@@ -236,5 +236,5 @@ fn a_read_with_a_watch_does_not_go_along_with_a_write() {
     rig.ask(a, 3, set("/a"));
     assert_eq!(rig.sent(), [1]);
     rig.settle();
-    assert_eq!(rig.told(a).len(), 4, "three replies and an event");
+    assert_eq!(rig.received(a).len(), 4, "three replies and an event");
 }

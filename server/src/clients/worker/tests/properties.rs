@@ -78,7 +78,7 @@ impl Life {
 
     /// Reads the connection's output and checks the versions of its own node.
     fn read(&self, rig: &mut Rig) {
-        rig.told(self.slot);
+        rig.received(self.slot);
         let seen = &rig.clients[&self.slot].own_versions;
         assert_eq!(seen[..], self.expected[..seen.len()], "a read sees its own earlier writes and no later ones");
     }

@@ -11,14 +11,14 @@ fn a_ping_is_always_answered_with_the_xid_of_pings() {
     let a = rig.connect();
     for xid in [-2, 55, 0, i32::MIN] {
         rig.ask(a, xid, Request::Ping);
-        assert_eq!(rig.told(a), ["-2: ok @1"]);
+        assert_eq!(rig.received(a), ["-2: ok @1"]);
     }
     // A ping is answered in request order, like any other request.
     rig.ask(a, 1, set("/a"));
     rig.ask(a, -2, Request::Ping);
-    assert_eq!(rig.told(a), [""; 0]);
+    assert_eq!(rig.received(a), [""; 0]);
     rig.settle();
-    assert_eq!(rig.told(a), ["1: ok v1 @2", "-2: ok @2"]);
+    assert_eq!(rig.received(a), ["1: ok v1 @2", "-2: ok @2"]);
 }
 
 #[test]
@@ -122,9 +122,9 @@ fn the_reply_to_close_session_is_the_last() {
     rig.apply();
     rig.hand_over();
     assert!(!rig.is_closing(a));
-    assert_eq!(rig.told(a), ["1: ok /a @1"]);
+    assert_eq!(rig.received(a), ["1: ok /a @1"]);
     rig.settle();
-    assert_eq!(rig.told(a), ["2: ok new v0 @1", "3: ok @2"]);
+    assert_eq!(rig.received(a), ["2: ok new v0 @1", "3: ok @2"]);
     assert!(rig.is_closing(a));
     assert!(rig.tree.find("/b").is_none(), "requests after closeSession are not carried out");
 }
@@ -260,14 +260,14 @@ fn an_unreadable_body_gets_an_error_and_the_connection_stays() {
     ] {
         rig.clients.get_mut(&a).unwrap().asked.push_back(Asked { xid: Xid(1), op, watch: None });
         assert!(rig.raw(a, &frame(1, op.code(), body)));
-        assert_eq!(rig.told(a), [format!("1: {error:?} @0")], "{op:?} {body:02x?}");
+        assert_eq!(rig.received(a), [format!("1: {error:?} @0")], "{op:?} {body:02x?}");
     }
     assert!(rig.worker.watches().is_empty() && rig.port.writes.is_empty());
     let data = [&[0; 4][..], &not_utf8[..6], &[0, 0, 0, 2], b"/a"].concat();
     let lists = [&[0; 8][..], &[0, 0, 0, 2], &data[4..], &[0; 8]].concat();
     rig.clients.get_mut(&a).unwrap().asked.push_back(Asked { xid: Xid(2), op: OpCode::SetWatches, watch: None });
     assert!(rig.raw(a, &frame(2, OpCode::SetWatches.code(), &lists)));
-    assert_eq!(rig.told(a), ["NodeDeleted /\u{fffd} @-1", "NodeDeleted /a @-1", "2: ok @0"]);
+    assert_eq!(rig.received(a), ["NodeDeleted /\u{fffd} @-1", "NodeDeleted /a @-1", "2: ok @0"]);
 }
 
 /// Sections 3.4 to 3.10 and 6.2 of the protocol reference.
@@ -303,7 +303,7 @@ fn replies_and_watches_of_reads_follow_the_protocol_reference() {
     ];
     for (request, expected, watches) in rows {
         rig.ask(a, 1, request);
-        assert_eq!(rig.told(a), [format!("1: {expected} @4")], "{request:?}");
+        assert_eq!(rig.received(a), [format!("1: {expected} @4")], "{request:?}");
         assert_eq!(rig.worker.watches().len(), watches, "{request:?}");
     }
     // The root can be read by its other name, but a watch on that name never fires.
@@ -311,7 +311,7 @@ fn replies_and_watches_of_reads_follow_the_protocol_reference() {
     rig.ask(a, 2, children(""));
     rig.elsewhere(create("/c"));
     rig.hand_over();
-    assert_eq!(rig.told(a).len(), 1);
+    assert_eq!(rig.received(a).len(), 1);
 }
 
 /// Section 3.15 of the protocol reference. No write comes between two reads of one multiRead (R4).
@@ -327,14 +327,14 @@ fn a_multi_read_answers_each_read_by_itself() {
         [ReadOp::GetChildren("/a"), ReadOp::GetData("/none"), ReadOp::GetData("/a/b"), ReadOp::GetChildren("/a/b")];
     ops.iter().for_each(|op| op.encode_into(&mut raw));
     rig.ask(a, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
-    assert_eq!(rig.told(a), ["1: ok [c b] NoNode new v0 [] @3"]);
+    assert_eq!(rig.received(a), ["1: ok [c b] NoNode new v0 [] @3"]);
     // A write operation is not valid in a multiRead.
     let mut write = Vec::new();
     MultiOp::Check(PathVersion { path: "/a", version: -1 }).encode_into(&mut write);
     let body = MultiRequest::from_encoded(1, &write).to_vec();
     rig.clients.get_mut(&a).unwrap().asked.push_back(Asked { xid: Xid(2), op: OpCode::MultiRead, watch: None });
     rig.raw(a, &frame(2, OpCode::MultiRead.code(), &body));
-    assert_eq!(rig.told(a), ["2: MarshallingError @3"]);
+    assert_eq!(rig.received(a), ["2: MarshallingError @3"]);
 }
 
 /// Sections 3.16 and 6 of the protocol reference.
@@ -346,7 +346,7 @@ fn persistent_watches_fire_until_they_are_removed() {
     rig.clients.get_mut(&a).unwrap().unaccounted = true;
     rig.ask(a, 1, Request::AddWatch("/a", AddWatchMode::Recursive));
     rig.ask(a, 2, Request::AddWatch("/b", AddWatchMode::Persistent));
-    assert_eq!(rig.told(a), ["1: ok @0", "2: ok @0"]);
+    assert_eq!(rig.received(a), ["1: ok @0", "2: ok @0"]);
     for request in [create("/a"), create("/a/b"), set("/a/b"), set("/a/b"), create("/b"), create("/b/c"), set("/b")] {
         rig.elsewhere(request);
     }
@@ -360,7 +360,7 @@ fn persistent_watches_fire_until_they_are_removed() {
         "NodeChildrenChanged /b @6",
         "NodeDataChanged /b @7",
     ];
-    assert_eq!(rig.told(a), expected);
+    assert_eq!(rig.received(a), expected);
     for (xid, request, expected) in [
         (3, Request::CheckWatches("/a", WatcherType::Recursive), "ok"),
         (4, Request::CheckWatches("/a", WatcherType::Data), "NoWatcher"),
@@ -370,11 +370,11 @@ fn persistent_watches_fire_until_they_are_removed() {
         (8, Request::CheckWatches("/b", WatcherType::Any), "NoWatcher"),
     ] {
         rig.ask(a, xid, request);
-        assert_eq!(rig.told(a), [format!("{xid}: {expected} @7")]);
+        assert_eq!(rig.received(a), [format!("{xid}: {expected} @7")]);
     }
     rig.elsewhere(set("/a"));
     rig.hand_over();
-    assert_eq!(rig.told(a), [""; 0]);
+    assert_eq!(rig.received(a), [""; 0]);
     // After a reconnect the watches are set again. They do not report changes that the client has missed.
     let mut names = Vec::new();
     corral_proto::jute::put_string(&mut names, "/a");
@@ -388,10 +388,10 @@ fn persistent_watches_fire_until_they_are_removed() {
         recursive: one,
     };
     rig.ask(a, 9, Request::SetWatches2(again));
-    assert_eq!(rig.told(a), ["9: ok @8"]);
+    assert_eq!(rig.received(a), ["9: ok @8"]);
     rig.elsewhere(set("/a/b"));
     rig.hand_over();
-    assert_eq!(rig.told(a), ["NodeDataChanged /a/b @9"]);
+    assert_eq!(rig.received(a), ["NodeDataChanged /a/b @9"]);
 }
 
 /// CVE-2024-23944: a client that may not read a node gets no events for it. The watch is used up anyway.
@@ -404,12 +404,12 @@ fn no_event_is_sent_for_a_node_that_the_client_may_not_read() {
     let a = rig.connect();
     rig.ask(a, 1, watch("/a"));
     rig.ask(a, 2, exists("/secret"));
-    rig.told(a);
+    rig.received(a);
     rig.elsewhere(Request::SetAcl(SetAclRequest { path: "/a", acl, version: -1 }));
     rig.elsewhere(set("/a"));
     rig.elsewhere(Request::Create(CreateRequest { path: "/secret", data: None, acl, flags: 0 }));
     rig.hand_over();
-    assert_eq!(rig.told(a), [""; 0]);
+    assert_eq!(rig.received(a), [""; 0]);
     assert!(rig.worker.watches().is_empty());
 }
 
@@ -442,7 +442,7 @@ fn set_watches_reports_missed_changes() {
             recursive: StrList::EMPTY,
         }),
     );
-    let told = [
+    let expected = [
         "NodeDataChanged /set @-1",
         "NodeDeleted /gone @-1",
         "NodeCreated /old @-1",
@@ -450,19 +450,19 @@ fn set_watches_reports_missed_changes() {
         "NodeDeleted /gone @-1",
         "-8: ok @5",
     ];
-    assert_eq!(rig.told(a), told);
+    assert_eq!(rig.received(a), expected);
     assert_eq!(rig.worker.watches().len(), 4);
     for request in [set("/set"), create("/gone"), set("/old"), create("/coming"), set("/grown"), create("/old/kid")] {
         rig.elsewhere(request);
     }
     rig.hand_over();
-    let told = [
+    let expected = [
         "NodeDataChanged /old @8",
         "NodeCreated /coming @9",
         "NodeDataChanged /grown @10",
         "NodeChildrenChanged /old @11",
     ];
-    assert_eq!(rig.told(a), told);
+    assert_eq!(rig.received(a), expected);
 }
 
 #[test]
@@ -509,7 +509,7 @@ fn the_latency_of_a_held_request_counts_from_its_arrival() {
     rig.ask(a, 2, get("/a"));
     rig.now += Duration::from_micros(200);
     rig.settle();
-    assert_eq!(rig.told(a).len(), 2);
+    assert_eq!(rig.received(a).len(), 2);
     let counters = rig.worker.counters();
     let latency = counters.latency();
     assert_eq!((latency.max_us, latency.min_us, latency.sum_us), (500, 200, 700));
@@ -531,7 +531,7 @@ fn get_ephemerals_lists_own_nodes_and_get_all_children_number_counts_all() {
     }
     rig.elsewhere(Request::Create(CreateRequest { path: "/theirs", data: None, acl: AclList::OPEN, flags: 1 }));
     rig.hand_over();
-    rig.told(a);
+    rig.received(a);
     for (prefix, expected) in [
         (None, "[/a/mine /ab]"),
         (Some(""), "[/a/mine /ab]"),
@@ -541,12 +541,12 @@ fn get_ephemerals_lists_own_nodes_and_get_all_children_number_counts_all() {
         (Some("/none"), "[]"),
     ] {
         rig.ask(a, 2, Request::GetEphemerals(prefix));
-        assert_eq!(rig.told(a), [format!("2: ok {expected} @6")], "{prefix:?}");
+        assert_eq!(rig.received(a), [format!("2: ok {expected} @6")], "{prefix:?}");
     }
     for (path, expected) in [("/", "9"), ("/a", "1"), ("/b", "1"), ("/b/c", "0")] {
         rig.ask(a, 3, Request::GetAllChildrenNumber(path));
-        assert_eq!(rig.told(a), [format!("3: ok {expected} @6")], "{path:?}");
+        assert_eq!(rig.received(a), [format!("3: ok {expected} @6")], "{path:?}");
     }
     rig.ask(a, 4, Request::GetAllChildrenNumber("/none"));
-    assert_eq!(rig.told(a), ["4: NoNode @6"]);
+    assert_eq!(rig.received(a), ["4: NoNode @6"]);
 }

@@ -75,6 +75,6 @@ fn a_shutdown_closes_each_connection_when_it_is_owed_nothing_and_keeps_its_sessi
     rig.settle();
     rig.worker.hang_up_answered();
     assert!(rig.is_closing(writer) && !rig.worker.is_drained(), "the reply is not sent yet");
-    assert_eq!(rig.told(writer), ["1: ok /a @1"]);
+    assert_eq!(rig.received(writer), ["1: ok /a @1"]);
     assert!(rig.worker.is_drained());
 }

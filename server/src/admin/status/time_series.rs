@@ -50,12 +50,12 @@ struct Totals {
 
 /// The samples of the last hour.
 #[derive(Debug, Default)]
-pub(super) struct Course {
+pub(super) struct TimeSeries {
     samples: VecDeque<Sample>,
     before: Totals,
 }
 
-impl Course {
+impl TimeSeries {
     /// The samples, oldest first.
     pub(super) fn samples(&self) -> &VecDeque<Sample> {
         &self.samples
@@ -125,11 +125,11 @@ mod tests {
 
     #[test]
     fn a_sample_has_what_happened_since_the_last_one() {
-        let (mut course, mut core) = (Course::default(), CoreReport::default());
+        let (mut time_series, mut core) = (TimeSeries::default(), CoreReport::default());
         core.replica = Some(ReplicaReport { state: Some((PeerState::Leading, (0, 0))), ..ReplicaReport::default() });
         let replica = |core: &mut CoreReport, change: fn(&mut ReplicaReport)| change(core.replica.as_mut().unwrap());
         core.workers.reads.count = 100;
-        course.add(&report(10_000, core.clone()));
+        time_series.add(&report(10_000, core.clone()));
         let quiet = Sample {
             from_ms: 0,
             until_ms: 10_000,
@@ -139,7 +139,7 @@ mod tests {
             snapshot_ms: 0,
             stall_ms: 0,
         };
-        assert_eq!(course.samples().back(), Some(&quiet));
+        assert_eq!(time_series.samples().back(), Some(&quiet));
 
         core.workers.writes.count = 50;
         core.figures.writes.record_n(200, 50);
@@ -149,8 +149,8 @@ mod tests {
             replica.syncs.time(Duration::from_millis(2));
             replica.syncs.time(Duration::from_millis(512));
         });
-        course.add(&report(15_000, core.clone()));
-        let busy = course.samples().back().unwrap();
+        time_series.add(&report(15_000, core.clone()));
+        let busy = time_series.samples().back().unwrap();
         assert_eq!((busy.from_ms, busy.rate, busy.has_election), (10_000, 10.0, true));
         assert!((2475..=2525).contains(&busy.snapshot_ms) && (500..=512).contains(&busy.stall_ms), "{busy:?}");
         assert!((188..=200).contains(&busy.p99_us.unwrap()), "{busy:?}");
@@ -159,22 +159,22 @@ mod tests {
         core.workers = Default::default();
         core.figures = Default::default();
         replica(&mut core, |replica| replica.oldest_batch_wait_ms = 700);
-        course.add(&report(20_000, core.clone()));
+        time_series.add(&report(20_000, core.clone()));
         let after = Sample { from_ms: 15_000, until_ms: 20_000, rate: 0.0, stall_ms: 700, ..quiet };
-        assert_eq!(course.samples().back(), Some(&after));
-        assert_eq!([14_000, 18_000, 21_000].map(|from| course.quiet_since(from)), [14_000, 15_000, 21_000]);
-        course.add(&report(20_000, core));
-        assert_eq!(course.samples().len(), 3, "no time has passed");
+        assert_eq!(time_series.samples().back(), Some(&after));
+        assert_eq!([14_000, 18_000, 21_000].map(|from| time_series.quiet_since(from)), [14_000, 15_000, 21_000]);
+        time_series.add(&report(20_000, core));
+        assert_eq!(time_series.samples().len(), 3, "no time has passed");
     }
 
     #[test]
     fn an_hour_is_kept() {
-        let mut course = Course::default();
-        (1..=800).for_each(|n| course.add(&report(n * 5000, CoreReport::default())));
-        let samples = course.samples();
+        let mut time_series = TimeSeries::default();
+        (1..=800).for_each(|n| time_series.add(&report(n * 5000, CoreReport::default())));
+        let samples = time_series.samples();
         assert_eq!((samples.len(), samples[0].until_ms), (721, 4_000_000 - KEPT_MS));
         assert!(samples[0].has_election, "this server never had a leader");
-        (1..=100).for_each(|n| course.add(&report(4_000_000 + n, CoreReport::default())));
-        assert_eq!(course.samples().len(), SAMPLES_MAX);
+        (1..=100).for_each(|n| time_series.add(&report(4_000_000 + n, CoreReport::default())));
+        assert_eq!(time_series.samples().len(), SAMPLES_MAX);
     }
 }

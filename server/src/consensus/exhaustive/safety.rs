@@ -10,7 +10,7 @@ use corral_proto::Zxid;
 
 /// A property that must always hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Law {
+pub(super) enum SafetyProperty {
     /// A leader that is established has everything that was committed before.
     Complete,
     /// An epoch has one leader.
@@ -27,9 +27,9 @@ pub(super) enum Law {
 
 impl Cluster {
     /// Records a violation, unless there is already one.
-    pub(super) fn fail(&mut self, law: Law, how: impl FnOnce() -> String) {
+    pub(super) fn fail(&mut self, property: SafetyProperty, how: impl FnOnce() -> String) {
         if self.broken.is_none() {
-            self.broken = Some((law, how()));
+            self.broken = Some((property, how()));
         }
     }
 
@@ -38,7 +38,7 @@ impl Cluster {
         let disk = &mut self.member(index).disk;
         let before = std::mem::replace(&mut disk.accepted, epoch);
         if epoch <= before {
-            self.fail(Law::Sound, || format!("{index} promises epoch {epoch} after {before}"));
+            self.fail(SafetyProperty::Sound, || format!("{index} promises epoch {epoch} after {before}"));
         }
     }
 
@@ -47,7 +47,9 @@ impl Cluster {
         let disk = &mut self.member(index).disk;
         let before = std::mem::replace(&mut disk.current, epoch);
         if epoch != disk.accepted || epoch < before {
-            self.fail(Law::Sound, || format!("{index} adopts epoch {epoch} after {before}, but did not promise it"));
+            self.fail(SafetyProperty::Sound, || {
+                format!("{index} adopts epoch {epoch} after {before}, but did not promise it")
+            });
         }
     }
 
@@ -55,10 +57,12 @@ impl Cluster {
     pub(super) fn serve(&mut self, index: usize, epoch: u32) {
         let is_newest = self.established.last().is_none_or(|last| epoch > *last);
         if !self.established.insert(epoch) {
-            self.fail(Law::Unique, || format!("{index} is the second leader of epoch {epoch}"));
+            self.fail(SafetyProperty::Unique, || format!("{index} is the second leader of epoch {epoch}"));
         }
         if is_newest && !self.members[index].disk.log.starts_with(&self.committed) {
-            self.fail(Law::Complete, || format!("{index} leads epoch {epoch} but lacks committed transactions"));
+            self.fail(SafetyProperty::Complete, || {
+                format!("{index} leads epoch {epoch} but lacks committed transactions")
+            });
         }
     }
 
@@ -71,12 +75,12 @@ impl Cluster {
         let known = self.members[index].disk.upto(leadership.committed());
         let common = known.len().min(self.committed.len());
         if known[..common] != self.committed[..common] {
-            return self.fail(Law::Agreement, || format!("{index} commits different transactions"));
+            return self.fail(SafetyProperty::Agreement, || format!("{index} commits different transactions"));
         }
         if known.len() > common {
             let known = known.to_vec();
             if !self.is_on_a_quorum(&known) {
-                self.fail(Law::Quorum, || format!("{index} commits {known:?} without a quorum"));
+                self.fail(SafetyProperty::Quorum, || format!("{index} commits {known:?} without a quorum"));
             }
             self.committed = known;
         }
@@ -92,11 +96,13 @@ impl Cluster {
         let is_last = known.last().map(|(zxid, _)| *zxid) == Some(upto);
         let is_committed = self.committed.starts_with(known);
         if !is_durable {
-            self.fail(Law::Durable, || format!("{index} applies {upto} before it is durable"));
+            self.fail(SafetyProperty::Durable, || format!("{index} applies {upto} before it is durable"));
         }
         // A leader applies a transaction in the same step in which it learns of the commit.
         if !is_last || (!is_committed && !leads) {
-            self.fail(Law::Agreement, || format!("{index} applies transactions up to {upto} that were not committed"));
+            self.fail(SafetyProperty::Agreement, || {
+                format!("{index} applies transactions up to {upto} that were not committed")
+            });
         }
     }
 

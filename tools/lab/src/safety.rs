@@ -8,7 +8,7 @@ use std::fmt;
 
 /// A promise about decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Law {
+pub enum SafetyProperty {
     /// No two members decide differently, and no member changes its mind, not even by a restart.
     Agreement,
     /// Only what a client asked for is committed.
@@ -17,22 +17,23 @@ pub enum Law {
     Integrity,
 }
 
-impl Law {
-    /// All laws.
-    pub const ALL: [Law; 3] = [Law::Agreement, Law::Validity, Law::Integrity];
+impl SafetyProperty {
+    /// All safety properties.
+    pub const ALL: [SafetyProperty; 3] =
+        [SafetyProperty::Agreement, SafetyProperty::Validity, SafetyProperty::Integrity];
 }
 
-impl fmt::Display for Law {
+impl fmt::Display for SafetyProperty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Law::Agreement => "agreement",
-            Law::Validity => "validity",
-            Law::Integrity => "integrity",
+            SafetyProperty::Agreement => "agreement",
+            SafetyProperty::Validity => "validity",
+            SafetyProperty::Integrity => "integrity",
         })
     }
 }
 
-/// Everything that was asked, decided and answered, and the laws that this broke.
+/// Everything that was asked, decided and answered, and the safety properties that this broke.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
     asked: BTreeSet<Write>,
@@ -41,7 +42,7 @@ pub struct History {
     /// The slot of each committed write, and the members that know it.
     slots: BTreeMap<Write, (u64, BTreeSet<Id>)>,
     answers: BTreeMap<Write, Answer>,
-    broken: BTreeMap<Law, String>,
+    broken: BTreeMap<SafetyProperty, String>,
 }
 
 impl History {
@@ -54,19 +55,21 @@ impl History {
     pub fn decide(&mut self, by: Id, slot: u64, decision: Decision) {
         let (first, who) = *self.decided.entry(slot).or_insert((decision, by));
         if first != decision {
-            self.fail(Law::Agreement, || format!("{who} {first}, {by} {decision}"));
+            self.fail(SafetyProperty::Agreement, || format!("{who} {first}, {by} {decision}"));
         }
         let Decision::Commit(write) = decision else { return };
         if !self.asked.contains(&write) {
-            self.fail(Law::Validity, || format!("{by} commits {write}, which no client requested"));
+            self.fail(SafetyProperty::Validity, || format!("{by} commits {write}, which no client requested"));
         }
         let (known, members) = self.slots.entry(write).or_insert((slot, BTreeSet::new()));
         members.insert(by);
         if *known != slot {
-            self.fail(Law::Integrity, || format!("{write} is committed twice"));
+            self.fail(SafetyProperty::Integrity, || format!("{write} is committed twice"));
         }
         if self.answers.get(&write) == Some(&Answer::Aborted) {
-            self.fail(Law::Integrity, || format!("{by} commits {write}, but its client was told that it is aborted"));
+            self.fail(SafetyProperty::Integrity, || {
+                format!("{by} commits {write}, but its client was told that it is aborted")
+            });
         }
     }
 
@@ -74,7 +77,7 @@ impl History {
     pub fn answer(&mut self, write: Write, answer: Answer) {
         self.answers.insert(write, answer);
         if (answer == Answer::Committed) != self.slots.contains_key(&write) {
-            self.fail(Law::Integrity, || format!("the client's answer for {write} is wrong: {answer:?}"));
+            self.fail(SafetyProperty::Integrity, || format!("the client's answer for {write} is wrong: {answer:?}"));
         }
     }
 
@@ -93,17 +96,17 @@ impl History {
         self.slots.len()
     }
 
-    /// How a law was broken for the first time. `None` if it was kept.
-    pub fn broken(&self, law: Law) -> Option<&str> {
-        self.broken.get(&law).map(String::as_str)
+    /// How a safety property was broken for the first time. `None` if it was kept.
+    pub fn broken(&self, property: SafetyProperty) -> Option<&str> {
+        self.broken.get(&property).map(String::as_str)
     }
 
-    /// Returns true if all laws were kept.
+    /// Returns true if all safety properties were kept.
     pub fn is_sound(&self) -> bool {
         self.broken.is_empty()
     }
 
-    fn fail(&mut self, law: Law, how: impl FnOnce() -> String) {
-        self.broken.entry(law).or_insert_with(how);
+    fn fail(&mut self, property: SafetyProperty, how: impl FnOnce() -> String) {
+        self.broken.entry(property).or_insert_with(how);
     }
 }

@@ -14,11 +14,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-/// How long the main thread waits at most before it looks for an interrupt.
-const LOOK_NS: u64 = 50_000_000;
+/// How long the main thread waits at most before it checks for an interrupt.
+const POLL_INTERVAL_NS: u64 = 50_000_000;
 
 /// Follows the load threads while they work.
-pub(crate) struct Course<'a> {
+pub(crate) struct TimeSeriesCollector<'a> {
     pub clock: Clock,
     pub window: Window,
     pub stop: &'a AtomicBool,
@@ -35,7 +35,7 @@ pub(crate) struct Course<'a> {
     pub progress: &'a Progress,
 }
 
-impl Course<'_> {
+impl TimeSeriesCollector<'_> {
     /// Takes the intervals that the threads report until `until`, or until an interrupt.
     pub(crate) fn follow(&mut self, until: u64) {
         loop {
@@ -44,7 +44,7 @@ impl Course<'_> {
                 return;
             }
             self.progress.at(now.saturating_sub(self.window.begin));
-            match self.intervals.recv_timeout(Duration::from_nanos((until - now).min(LOOK_NS))) {
+            match self.intervals.recv_timeout(Duration::from_nanos((until - now).min(POLL_INTERVAL_NS))) {
                 Ok(interval) => self.take(interval),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -63,7 +63,7 @@ impl Course<'_> {
         let moment = Moment::of(interval, &Window { end, ..self.window });
         self.progress.show(&moment);
         let end_s = (interval.end as f64 - self.window.from as f64) / 1e9;
-        self.events.iter_mut().for_each(|events| events.look(end_s));
+        self.events.iter_mut().for_each(|events| events.poll(end_s));
         // After the window, only intervals in which its last replies came are of interest.
         if interval.from >= self.window.from && (interval.from < end || !interval.latencies.is_empty()) {
             self.moments.push(moment);

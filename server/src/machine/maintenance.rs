@@ -24,7 +24,7 @@ use std::time::Duration;
 const NOTE_EVERY: u32 = 30;
 
 /// What the member knows about its snapshots, and what it did last.
-pub(super) struct Upkeep {
+pub(super) struct Maintenance {
     schedule: Schedule,
     /// The newest snapshot, by the transaction in its name, and its size in bytes.
     pub(super) newest: Option<Zxid>,
@@ -38,9 +38,9 @@ pub(super) struct Upkeep {
     pub(super) failures: u64,
 }
 
-impl Upkeep {
-    pub(super) fn new(schedule: Schedule) -> Upkeep {
-        Upkeep {
+impl Maintenance {
+    pub(super) fn new(schedule: Schedule) -> Maintenance {
+        Maintenance {
             schedule,
             newest: None,
             newest_bytes: None,
@@ -88,7 +88,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     ///
     /// # Errors
     /// One line for the operator: the directory cannot be read.
-    pub(super) fn begin_upkeep(&mut self) -> Result<(), String> {
+    pub(super) fn begin_maintenance(&mut self) -> Result<(), String> {
         let snapshots = snapshot::list(&self.options.snapshots.dir).map_err(|error| error.to_string())?;
         let newest = snapshots.first().cloned();
         self.retention = Retention::new(snapshots);
@@ -96,27 +96,27 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         // Bytes logged before the restart count too. Otherwise the log of a server that restarts often would
         // grow without bound.
         let bytes = self.log().bytes_after(start.unwrap_or(Zxid::ZERO));
-        let upkeep = &mut self.upkeep;
-        upkeep.newest = start;
-        upkeep.newest_bytes = newest.and_then(|(_, path)| Some(path.metadata().ok()?.len()));
-        upkeep.schedule.restart();
-        upkeep.schedule.logged(0, bytes);
-        upkeep.counted = LogCounters::default();
+        let maintenance = &mut self.maintenance;
+        maintenance.newest = start;
+        maintenance.newest_bytes = newest.and_then(|(_, path)| Some(path.metadata().ok()?.len()));
+        maintenance.schedule.restart();
+        maintenance.schedule.logged(0, bytes);
+        maintenance.counted = LogCounters::default();
         Ok(())
     }
 
     /// Takes a snapshot in the next turn, or after the one that is running.
     pub fn want_snapshot(&mut self) {
-        self.upkeep.schedule.request(self.exchange.host.uptime());
+        self.maintenance.schedule.request(self.exchange.host.uptime());
     }
 
     /// Takes the results of jobs, and begins those that are due.
     pub(super) fn maintain(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
         let counters = self.log().counters();
-        let upkeep = &mut self.upkeep;
-        let bytes = counters.written_bytes - upkeep.counted.written_bytes;
-        upkeep.schedule.logged(counters.records - upkeep.counted.records, bytes);
-        upkeep.counted = counters;
+        let maintenance = &mut self.maintenance;
+        let bytes = counters.written_bytes - maintenance.counted.written_bytes;
+        maintenance.schedule.logged(counters.records - maintenance.counted.records, bytes);
+        maintenance.counted = counters;
         while let Some(event) = environment.next_job_event() {
             match event {
                 JobEvent::Scrub(event) => self.scrub_event(event, now.uptime),
@@ -130,14 +130,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.scrubbing.begins(now.uptime);
         }
         if self.repair() {
-            self.upkeep.schedule.hasten(now.uptime);
+            self.maintenance.schedule.hasten(now.uptime);
         }
         let serves = self.replica.state().is_some();
-        if serves && self.upkeep.schedule.is_due(now.uptime) {
+        if serves && self.maintenance.schedule.is_due(now.uptime) {
             let (applied, damaged) = (self.exchange.tree.read().last_applied(), self.scrubbing.damaged_snapshots());
             let dir = self.history.snapshots().clone();
             if environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, damaged }) {
-                self.upkeep.schedule.restart();
+                self.maintenance.schedule.restart();
                 self.scrubbing.snapshot_begins(applied);
             }
         }
@@ -145,19 +145,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     fn snapshot_ended(&mut self, outcome: SnapshotOutcome, now: Duration) {
-        let upkeep = &mut self.upkeep;
+        let maintenance = &mut self.maintenance;
         match outcome {
             SnapshotOutcome::Taken { start, took, bytes, release_log_upto } => {
-                upkeep.schedule.taken();
-                (upkeep.newest, upkeep.newest_bytes) = (Some(start), Some(bytes));
-                upkeep.snapshots.time(took);
+                maintenance.schedule.taken();
+                (maintenance.newest, maintenance.newest_bytes) = (Some(start), Some(bytes));
+                maintenance.snapshots.time(took);
                 self.scrubbing.snapshot_taken();
                 self.retention.snapshot_taken(release_log_upto);
             }
             SnapshotOutcome::Failed(error) => {
                 Probe::SnapshotFailed.hit();
-                upkeep.failures += 1;
-                let pause = upkeep.schedule.failed(now).as_secs();
+                maintenance.failures += 1;
+                let pause = maintenance.schedule.failed(now).as_secs();
                 if matches!(error, StorageError::Full { .. }) {
                     self.retention.snapshot_lacked_space();
                 }
@@ -173,14 +173,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Notes now and then how far the log has reached. Without syncs it may end earlier after a power loss, which was accepted
     /// with that setting.
     fn note_end(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
-        let (noted, next) = self.upkeep.noted;
+        let (noted, next) = self.maintenance.noted;
         let durable = self.replica.durable_upto();
         if now < next || durable <= noted || self.options.log.mode.sync == LogSync::None {
             return;
         }
         let note = Job::NoteEnd(self.history.snapshots().clone(), self.history.known_end(durable));
         if environment.begin(note) {
-            self.upkeep.noted = (durable, now + NOTE_EVERY * self.options.tick);
+            self.maintenance.noted = (durable, now + NOTE_EVERY * self.options.tick);
         }
     }
 
@@ -202,7 +202,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if self.scrubbing.is_repairing() {
             return None;
         }
-        let limit = reach_max(self.options.snapshot_size_factor?, self.upkeep.newest_bytes);
+        let limit = reach_max(self.options.snapshot_size_factor?, self.maintenance.newest_bytes);
         self.log().oldest_start_within(limit)
     }
 }

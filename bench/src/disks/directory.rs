@@ -33,7 +33,7 @@ const FLOOR_BYTES: usize = 4096;
 
 /// A directory of the comparison, in the report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct DirReport {
     /// Path as given in the options.
     pub dir: PathBuf,
     /// Its file system.
@@ -65,7 +65,7 @@ pub(crate) struct Place {
 pub(crate) struct Site {
     pub dir: PathBuf,
     /// What the report says about it.
-    pub place: Place,
+    pub dir_report: DirReport,
     /// What a power loss does there.
     pub durability: Durability,
     /// The kernel's number of its file system.
@@ -76,12 +76,12 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Looks at `dir`. Measures nothing yet.
+    /// Inspects `dir`. Measures nothing yet.
     pub(crate) fn new(dir: &Path) -> Site {
-        let storage = Storage::look(dir);
+        let storage = Storage::inspect(dir);
         let (dir, durability) = (dir.to_owned(), storage.durability.clone());
         Site {
-            place: Place::new(&dir, storage),
+            dir_report: DirReport::new(&dir, storage),
             mounted: mounted(&dir),
             dir,
             durability,
@@ -103,7 +103,7 @@ impl Site {
 
     /// Checks that this number of bytes is free.
     pub(crate) fn needs(&mut self, room: u64) {
-        self.place.why_unusable = check(&self.dir, room).err();
+        self.dir_report.why_unusable = check(&self.dir, room).err();
     }
 
     /// Says if another file system is there now. Without a disk, its directory still exists and belongs to the disk above it, which
@@ -115,10 +115,10 @@ impl Site {
 
     /// Measures one round of the floor.
     pub(crate) fn measure_floor(&mut self, seed: u64, stop: &AtomicBool) {
-        if self.place.why_unusable.is_none() && self.place.why_no_floor.is_none() {
+        if self.dir_report.why_unusable.is_none() && self.dir_report.why_no_floor.is_none() {
             let why_replaced = self.why_replaced();
-            self.place.why_no_floor = why_replaced.or_else(|| self.rounds.add(&self.dir, seed, stop).err());
-            (self.place.floor, self.place.echo_p50_us) = self.rounds.floor().unzip();
+            self.dir_report.why_no_floor = why_replaced.or_else(|| self.rounds.add(&self.dir, seed, stop).err());
+            (self.dir_report.floor, self.dir_report.echo_p50_us) = self.rounds.floor().unzip();
         }
     }
 }
@@ -128,11 +128,11 @@ fn mounted(dir: &Path) -> Option<u64> {
     dir.join(".").metadata().ok().map(|metadata| metadata.dev())
 }
 
-impl Place {
+impl DirReport {
     /// A directory on this `storage`. Its floor is not known yet.
-    pub(crate) fn new(dir: &Path, storage: Storage) -> Place {
+    pub(crate) fn new(dir: &Path, storage: Storage) -> DirReport {
         let Storage { file_system, block_device, journal, space, devices, durability, .. } = storage;
-        Place {
+        DirReport {
             dir: as_text(dir),
             why_volatile: durability.volatile.as_ref().map(ToString::to_string),
             file_system,
@@ -209,9 +209,9 @@ mod tests {
         assert_eq!(site.why_replaced(), None);
         fs::remove_dir(&dir).unwrap();
         symlink("/proc", &dir).unwrap();
-        site.place.why_unusable = None;
+        site.dir_report.why_unusable = None;
         site.measure_floor(1, &AtomicBool::new(false));
-        let why = site.place.why_no_floor.unwrap();
-        assert!(why.contains("/disk was mounted or unmounted") && site.place.floor.is_none(), "{why}");
+        let why = site.dir_report.why_no_floor.unwrap();
+        assert!(why.contains("/disk was mounted or unmounted") && site.dir_report.floor.is_none(), "{why}");
     }
 }

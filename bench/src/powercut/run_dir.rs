@@ -54,7 +54,7 @@ impl Run {
     }
 
     /// The file and the offset of a write.
-    pub(super) fn place(&self, write: u64) -> (usize, u64) {
+    pub(super) fn location(&self, write: u64) -> (usize, u64) {
         let block = write % self.blocks;
         ((block % FILES) as usize, block / FILES * BLOCK as u64)
     }
@@ -66,12 +66,12 @@ fn boot() -> Option<String> {
 
 /// The directory of a run.
 #[derive(Clone, Debug)]
-pub(super) struct Place(PathBuf);
+pub(super) struct RunDir(PathBuf);
 
-impl Place {
+impl RunDir {
     /// The directory for a run in `parent`. It need not exist.
-    pub(super) fn of(parent: &Path) -> Place {
-        Place(parent.join(DIR))
+    pub(super) fn of(parent: &Path) -> RunDir {
+        RunDir(parent.join(DIR))
     }
 
     /// Its path.
@@ -158,7 +158,7 @@ impl Place {
     ///
     /// # Errors
     /// One line: a file cannot be read.
-    pub(super) fn look(&self, run: &Run, mut see: impl FnMut(u64, Found)) -> Result<(), String> {
+    pub(super) fn read_blocks(&self, run: &Run, mut see: impl FnMut(u64, Found)) -> Result<(), String> {
         for at in 0..FILES {
             let path = self.file(at);
             let failed = |error: io::Error| format!("cannot read {}: {error}", path.display());
@@ -198,21 +198,21 @@ mod tests {
     #[test]
     fn each_write_has_its_place_and_is_found_there() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (place, run) = (Place::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20));
-        assert!(place.run().unwrap_err().contains("specify the directory of the run"));
-        place.clear(&RealFiles).unwrap();
-        let files = place.make(&RealFiles, &run, &mode()).unwrap();
-        assert_eq!((place.run().unwrap(), run.blocks, run.is_of_this_boot()), (run.clone(), 256, true));
+        let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20));
+        assert!(run_dir.run().unwrap_err().contains("specify the directory of the run"));
+        run_dir.clear(&RealFiles).unwrap();
+        let files = run_dir.make(&RealFiles, &run, &mode()).unwrap();
+        assert_eq!((run_dir.run().unwrap(), run.blocks, run.is_of_this_boot()), (run.clone(), 256, true));
         let mut block = AlignedBuf::zeroed(BLOCK);
         for write in [0, 1, 255, 256 + 3] {
             blocks::fill(block.as_mut_slice(), run.run, write);
-            let (file, offset) = run.place(write);
+            let (file, offset) = run.location(write);
             RealFiles.write(&files[file], block.as_slice(), offset).unwrap();
         }
         files[2].set_len(4096).unwrap();
         let mut seen = Vec::new();
         let mut see = |block, found| seen.extend((found != Found::Nothing).then_some((block, found)));
-        place.look(&run, &mut see).unwrap();
+        run_dir.read_blocks(&run, &mut see).unwrap();
         seen.sort_unstable_by_key(|(block, _)| *block);
         assert_eq!(seen, [(0, 0), (1, 1), (3, 259), (255, 255)].map(|(block, write)| (block, Found::Write(write))));
     }
@@ -220,17 +220,17 @@ mod tests {
     #[test]
     fn the_traces_of_a_power_cut_are_kept_until_somebody_has_looked() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (place, run) = (Place::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20));
-        place.clear(&RealFiles).unwrap();
-        place.clear(&RealFiles).unwrap();
-        place.make(&RealFiles, &run, &mode()).unwrap();
-        assert!(place.clear(&RealFiles).unwrap_err().contains("--verify"));
-        place.mark_checked().unwrap();
-        place.clear(&RealFiles).unwrap();
-        assert!(place.run().is_err());
-        fs::write(place.path().join(DESCRIPTION), "{}").unwrap();
-        assert!(place.run().unwrap_err().contains("is corrupt"));
-        place.remove();
+        let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20));
+        run_dir.clear(&RealFiles).unwrap();
+        run_dir.clear(&RealFiles).unwrap();
+        run_dir.make(&RealFiles, &run, &mode()).unwrap();
+        assert!(run_dir.clear(&RealFiles).unwrap_err().contains("--verify"));
+        run_dir.mark_checked().unwrap();
+        run_dir.clear(&RealFiles).unwrap();
+        assert!(run_dir.run().is_err());
+        fs::write(run_dir.path().join(DESCRIPTION), "{}").unwrap();
+        assert!(run_dir.run().unwrap_err().contains("is corrupt"));
+        run_dir.remove();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

@@ -58,12 +58,12 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events
     // The lines have a gap where nothing was answered.
     let parts: Vec<&[Moment]> = intervals.split(|it| it.max_us.is_none()).filter(|part| !part.is_empty()).collect();
     // A line must not hide that some intervals had too few requests for its percentile.
-    let lines = latencies.into_iter().filter_map(|(name, look, pick)| {
+    let lines = latencies.into_iter().filter_map(|(name, css_class, pick)| {
         let points =
             |part: &&[Moment]| part.iter().map(|it| Some((it.at_s / unit_s, pick(it)?))).collect::<Option<Vec<_>>>();
         let points = parts.iter().map(points).collect::<Option<Vec<_>>>()?;
         let last = points.len().saturating_sub(1);
-        let line = move |(nth, points)| Line { name: if nth == last { name } else { "" }, look, points };
+        let line = move |(nth, points)| Line { name: if nth == last { name } else { "" }, css_class, points };
         Some(points.into_iter().enumerate().map(line))
     });
     let lines: Vec<Line<'_>> = lines.flatten().collect();
@@ -90,7 +90,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events
         x: (x, &ticks, moment),
         y: (Axis::linear(rates.iter().map(|it| it.1)), per_second),
         values: rates.iter().map(|(at, rate)| (*at, format!("{}: {} per second", moment(*at), short(*rate)))).collect(),
-        lines: vec![Line { name: "", look: "own", points: rates }],
+        lines: vec![Line { name: "", css_class: "own", points: rates }],
         bound: None,
         events: vec![],
     };
