@@ -305,6 +305,11 @@ impl Replica {
         }
     }
 
+    /// Returns true if this member leads, and has proposed to close the session.
+    pub fn is_closing(&self, session: SessionId) -> bool {
+        matches!(&self.role, Role::Leading(leading) if leading.sessions.is_closing(session))
+    }
+
     /// These sessions were active.
     pub fn touch(&mut self, sessions: &[SessionId], now: Duration) {
         if let Role::Following(following) = &mut self.role {

@@ -136,6 +136,11 @@ impl Sessions {
         self.closing
     }
 
+    /// Returns true if this session is closing.
+    pub fn is_closing(&self, id: SessionId) -> bool {
+        self.sessions.get(&id).is_some_and(|session| session.closing)
+    }
+
     /// Returns true if there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()

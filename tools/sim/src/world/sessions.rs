@@ -23,6 +23,8 @@ struct Activity {
     times: VecDeque<(Duration, LifeId)>,
     /// A tree up to here has the session.
     since: Zxid,
+    /// A leader has proposed to close the session. With a slow disk, the commit may take any time.
+    is_closing: bool,
 }
 
 /// The sessions from whose clients a server has received something.
@@ -46,11 +48,23 @@ impl LiveSessions {
 
     /// A server has read something from the client of a session.
     pub(super) fn touch(&mut self, session: SessionId, now: Duration, server: LifeId, since: Zxid) {
-        let activity = self.activity.entry(session).or_insert_with(|| Activity { times: VecDeque::new(), since });
+        let activity = self.activity.entry(session).or_insert_with(|| Activity {
+            times: VecDeque::new(),
+            since,
+            is_closing: false,
+        });
+        if activity.is_closing {
+            return;
+        }
         activity.times.push_back((now, server));
         while activity.times.front().is_some_and(|(at, _)| *at + TIMEOUT < now) {
             activity.times.pop_front();
         }
+    }
+
+    /// Notes which sessions a leader is closing. What their clients send from now on comes too late to keep them.
+    pub(super) fn note_closing(&mut self, is_closing: impl Fn(SessionId) -> bool) {
+        self.activity.iter_mut().for_each(|(session, activity)| activity.is_closing = is_closing(*session));
     }
 
     /// The client has closed its session.

@@ -10,6 +10,7 @@ use super::environment::SimulatedEnvironment;
 use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
+use corral_proto::peer::PeerState;
 use corral_server::machine::{Job, JobEvent, Machine, Member as Voter};
 use std::sync::atomic::AtomicBool;
 
@@ -110,6 +111,9 @@ impl World {
         }
         if let Some(voter) = &machine.member {
             process.waits_for_disk = calls > 0 && self.members[index].hung_until > began;
+            if matches!(voter.replica.state(), Some((PeerState::Leading, _))) {
+                self.live_sessions.note_closing(|session| voter.replica.is_closing(session));
+            }
             let repaired = voter.scrub_figures().repaired;
             if voter.replica.leader().is_some() && voter.replica.leader() != leader_before {
                 self.crashes.steps.push(Step::Elected);
