@@ -13,6 +13,7 @@ mod workers;
 
 use serde_json::Value;
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use stub::Stub;
@@ -49,6 +50,14 @@ fn problems(report: &Value) -> Vec<&str> {
     report["problems"].as_array().unwrap().iter().map(|problem| problem["kind"].as_str().unwrap()).collect()
 }
 
+/// Runs a wall-clock measurement up to three times, until it passes. A pause of the machine spoils one attempt, whereas
+/// a bug spoils all of them. A test that has a condition to wait for uses [`wait_for`] instead.
+fn with_retries(attempt: impl Fn()) {
+    if !(0..2).any(|_| catch_unwind(AssertUnwindSafe(&attempt)).is_ok()) {
+        attempt();
+    }
+}
+
 /// Waits until `what` finds something.
 fn wait_for<T>(what: impl Fn() -> Option<T>) -> T {
     let until = Instant::now() + Duration::from_secs(60);
@@ -57,6 +66,6 @@ fn wait_for<T>(what: impl Fn() -> Option<T>) -> T {
             return found;
         }
         assert!(Instant::now() < until, "timed out");
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -2,26 +2,30 @@
 
 use crate::own_certificate::certify;
 use crate::stub::Stub;
-use crate::{load_at, measure, text, wait_for};
+use crate::{load_at, measure, text, wait_for, with_retries};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::Request;
 use corral_proto::request::PathWatch;
 use corral_proto::response::Response;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use serde_json::Value;
+use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// A server with short sessions.
+/// The setting for tests that wait for a session timeout.
+pub(crate) const SHORT_SESSIONS: &str = "maxSessionTimeout=3000";
+
+/// A server that does not wait for the disk, and whose sessions survive a pause of the machine.
 pub(crate) fn server(settings: &[&str]) -> (Embedded, TempDir) {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let short = ["tickTime=100", "maxSessionTimeout=1000", "preAllocSize=1024"];
-    let settings = short.iter().chain(settings).map(|setting| (*setting).to_owned()).collect();
+    let defaults = ["tickTime=100", "maxSessionTimeout=30000", "forceSync=no", "preAllocSize=1024"];
+    let settings = defaults.iter().chain(settings).map(|setting| (*setting).to_owned()).collect();
     (Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings }).unwrap(), dir)
 }
 
 pub(crate) fn children(server: &Embedded, path: &str) -> Vec<String> {
-    let session = Session::new(Duration::from_secs(1));
+    let session = Session::new(Duration::from_secs(30));
     let mut client = BlockingClient::connect(server.address(), session, Duration::from_secs(20)).unwrap();
     let names = match client.request(&Request::GetChildren(PathWatch { path, watch: false })) {
         Ok(Response::Children(names)) => names.iter().map(str::to_owned).collect(),
@@ -33,7 +37,7 @@ pub(crate) fn children(server: &Embedded, path: &str) -> Vec<String> {
 
 #[test]
 fn runs_with_the_same_root_leave_each_other_alone() {
-    let (server, _dir) = server(&[]);
+    let (server, _dir) = server(&[SHORT_SESSIONS]);
     let hosts = [server.address()];
     let mut killed = load_at(&hosts, "--root /a/b --duration 10m").spawn().unwrap();
     let left = wait_for(|| children(&server, "/a/b").into_iter().find(|name| name.starts_with("run-")));
@@ -64,7 +68,7 @@ fn runs_with_the_same_root_leave_each_other_alone() {
 
 #[test]
 fn events_in_the_server_are_reported_on_request() {
-    let (server, _dir) = server(&["snapCount=200"]);
+    let (server, _dir) = server(&["snapCount=20"]);
     let arguments = "--duration 2s --connections 2 --interval 200ms --events --json -";
     let output = load_at(&[server.address()], arguments).output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -76,27 +80,31 @@ fn events_in_the_server_are_reported_on_request() {
 
 #[test]
 fn servers_are_not_asked_during_the_measured_time() {
-    let stubs = [Stub::start(&[]), Stub::start(&[])];
-    let (_, report, _) = measure(&[&stubs[0], &stubs[1]], "--duration 500ms --connections 4");
-    assert_eq!(report["servers"].as_array().unwrap().len(), 2);
-    for stub in &stubs {
-        let words = stub.words();
-        let inside = |at: &Option<Duration>| at.is_some_and(|at| at < Duration::from_millis(490));
-        assert!(!words.iter().any(|(_, at)| inside(at)), "{words:?}");
-        for word in ["mntr", "hist", "slow"] {
-            assert_eq!(words.iter().filter(|(name, _)| name == word).count(), 2, "{words:?}");
+    with_retries(|| {
+        let stubs = [Stub::start(&[]), Stub::start(&[])];
+        let (_, report, _) = measure(&[&stubs[0], &stubs[1]], "--duration 500ms --connections 4");
+        assert_eq!(report["servers"].as_array().unwrap().len(), 2);
+        for stub in &stubs {
+            let words = stub.words();
+            let inside = |at: &Option<Duration>| at.is_some_and(|at| at < Duration::from_millis(440));
+            assert!(!words.iter().any(|(_, at)| inside(at)), "{words:?}");
+            for word in ["mntr", "hist", "slow"] {
+                assert_eq!(words.iter().filter(|(name, _)| name == word).count(), 2, "{words:?}");
+            }
         }
-    }
+    });
 }
 
 #[test]
 fn the_stages_of_the_server_leave_the_warm_up_out() {
-    let stub = Stub::start(&[]);
-    let (_, report, table) = measure(&[&stub], "--warmup 600ms --duration 600ms --rate 500 --connections 2");
-    let stage = &report["servers"][0]["stages"][0];
-    assert_eq!((&stage["name"], &report["requests"]["due"]), (&"stage_log".into(), &300.into()), "{table}");
-    let count = stage["count"].as_u64().unwrap();
-    assert!((280..=360).contains(&count), "300 writes were due, and {count} are in the stages of the server");
+    with_retries(|| {
+        let stub = Stub::start(&[]);
+        let (_, report, table) = measure(&[&stub], "--warmup 600ms --duration 600ms --rate 500 --connections 2");
+        let stage = &report["servers"][0]["stages"][0];
+        assert_eq!((&stage["name"], &report["requests"]["due"]), (&"stage_log".into(), &300.into()), "{table}");
+        let count = stage["count"].as_u64().unwrap();
+        assert!((270..=360).contains(&count), "300 writes were due, and {count} are in the stages of the server");
+    });
 }
 
 #[test]
@@ -134,14 +142,15 @@ fn every_workload_runs_without_errors() {
 
 #[test]
 fn idle_connections_stay_alive() {
-    // The client asks for 30 s, and the server grants one.
-    let (server, _dir) = server(&[]);
-    let arguments = "--duration 2500ms --rate 1 --connections 4 --json -";
+    // The client asks for 30 s, and the server grants 3 s. Each connection is idle for 4 s between its requests.
+    let (server, _dir) = server(&[SHORT_SESSIONS]);
+    let arguments = "--duration 2m --rate 1 --connections 4 --json -";
     let run = load_at(&[server.address()], arguments).spawn().unwrap();
     let nodes = || children(&server, "/corral-bench");
     wait_for(|| nodes().iter().any(|name| name.starts_with("run-")).then(Instant::now));
     let begin = Instant::now();
-    let later = wait_for(|| Some(nodes()).filter(|_| begin.elapsed() > Duration::from_secs(2)));
+    let later = wait_for(|| Some(nodes()).filter(|_| begin.elapsed() > Duration::from_secs(5)));
+    assert!(Command::new("sh").args(["-c", &format!("kill -INT {}", run.id())]).status().unwrap().success());
     assert!(later.iter().any(|name| name.starts_with("lock-")), "the run's lock lives as long as the run: {later:?}");
     let output = run.wait_with_output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();

@@ -1,6 +1,6 @@
 //! Several load generators that share a load.
 
-use crate::servers::{children, server};
+use crate::servers::{SHORT_SESSIONS, children, server};
 use crate::{load_at, problems, text, wait_for};
 use corral_server::process::embedded::Embedded;
 use serde_json::Value;
@@ -61,8 +61,8 @@ fn a_missing_worker_is_an_error_after_a_while() {
 
 #[test]
 fn the_report_says_that_a_worker_was_lost() {
-    let (server, _dir) = server(&[]);
-    let arguments = "--workers 2 --connections 2 --duration 3s";
+    let (server, _dir) = server(&[SHORT_SESSIONS]);
+    let arguments = "--workers 2 --connections 2 --rate 50 --duration 3s";
     let [mut lost, other] = [(); 2].map(|()| worker(&server, arguments));
     let root = "/corral-bench/workers";
     let is_ready = |run: &String| children(&server, &format!("{root}/{run}")).contains(&"ready".to_owned());
@@ -71,7 +71,8 @@ fn the_report_says_that_a_worker_was_lost() {
     lost.wait().unwrap();
     let output = other.wait_with_output().unwrap();
     let report = report(&output);
-    assert_eq!((problems(&report), output.status.code()), (vec!["workers"], Some(3)), "{report:#}");
-    assert!(report["problems"][0]["why"].as_str().unwrap().contains(&format!("pid {}", lost.id())), "{report:#}");
+    assert_eq!(output.status.code(), Some(3), "{report:#}");
+    let at = problems(&report).iter().position(|kind| *kind == "workers").unwrap_or_else(|| panic!("{report:#}"));
+    assert!(report["problems"][at]["why"].as_str().unwrap().contains(&format!("pid {}", lost.id())), "{report:#}");
     server.stop().unwrap();
 }

@@ -1372,8 +1372,8 @@ def test_closed_session_stays_closed(t):
 def test_session_expires(t):
     zk, root = start_at_root(t)
     proxy = Proxy(t)
-    owner = start(t, via=proxy, timeout=2 * t.tick)
-    timeout = 2 * t.tick
+    owner = start(t, via=proxy, timeout=8 * t.tick)
+    timeout = 8 * t.tick
     seen, session = states(owner), owner.client_id
     path = f"{root}/e"
     owner.create(path, ephemeral=True)
@@ -1396,7 +1396,7 @@ def test_session_expires(t):
 def test_session_is_kept_by_pings(t):
     zk, root = start_at_root(t)
     # kazoo sends pings up to 0.4 s early, so it needs a longer timeout than the server's minimum.
-    timeout = max(2 * t.tick, 2.0)
+    timeout = max(2 * t.tick, 5.0)
     quiet = start(t, timeout=timeout)
     seen, session = states(quiet), quiet.client_id
     quiet.create(f"{root}/e", ephemeral=True)

@@ -364,7 +364,7 @@ class Cluster:
         self.writer.goes_on()
         assert self.timeline(new) == before + 1
         assert free > TTL * 0.6, f"the lock was free after only {free:.1f} s"
-        assert free < TTL + TICK + 4, f"the lock stayed for {free:.1f} s"
+        assert free < TTL + TICK + SLACK, f"the lock stayed for {free:.1f} s"
         return f"lock free after {free:.1f} s, the other node led after {led:.1f} s; {self.all_there(new)}"
 
     def comes_back(self):

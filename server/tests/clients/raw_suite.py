@@ -1247,7 +1247,7 @@ def test_silent_session_expires(t):
     connection = open_connection(t)
     connection.seconds = 30
     connection.sock.settimeout(30)
-    session = connection.handshake(timeout_ms=2 * t.tick_ms)
+    session = connection.handshake(timeout_ms=8 * t.tick_ms)
     timeout = session.timeout_ms / 1000
     path = f"{root}/e"
     connection.call(wire.CREATE, wire.create(path, flags=wire.EPHEMERAL))
@@ -1269,8 +1269,8 @@ def test_silent_session_expires(t):
 
 
 def test_pings_keep_a_session_alive(t):
-    connection = client(t, timeout_ms=2 * t.tick_ms)
-    end = time.monotonic() + 4.5 * t.tick
+    connection = client(t, timeout_ms=8 * t.tick_ms)
+    end = time.monotonic() + 11 * t.tick
     while time.monotonic() < end:
         connection.send(request(-2, wire.PING))
         check_equal(connection.read().xid, -2)
@@ -1279,8 +1279,8 @@ def test_pings_keep_a_session_alive(t):
 
 
 def test_reads_keep_a_session_alive(t):
-    connection = client(t, timeout_ms=2 * t.tick_ms)
-    end = time.monotonic() + 4.5 * t.tick
+    connection = client(t, timeout_ms=8 * t.tick_ms)
+    end = time.monotonic() + 11 * t.tick
     while time.monotonic() < end:
         connection.call(wire.GET_DATA, wire.watched("/"))
         time.sleep(t.tick / 2)

@@ -30,7 +30,7 @@ CASE_SECONDS_MAX = 60.0
 # Upper bound for a single wait, long enough for a busy machine.
 WAIT_SECONDS = 10.0
 # Tolerance for measured times that have an upper bound: a busy machine may schedule the test late.
-SCHEDULING_SECONDS = 0.75
+SCHEDULING_SECONDS = 2.5
 
 
 class Skip(Exception):

@@ -4,7 +4,7 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
-use crate::common::ensemble::{Ensemble, Implementation, Writers, connect, dump, rounds};
+use crate::common::ensemble::{Ensemble, Implementation, SYNC_LIMIT, Writers, connect, dump, rounds};
 use crate::common::trials::{Test, test};
 use crate::common::{WAIT_MAX, create, eventually};
 use corral_net::client::{BlockingClient, Session, four_letter_word};
@@ -27,7 +27,13 @@ pub(crate) fn tests(missing: Option<&String>) -> Vec<Test> {
 /// Runs `scene` on an ensemble of three, round by round, while clients write. Then checks that no acknowledged
 /// write is missing.
 fn under_load(scene: impl Fn(&Ensemble, &Writers, usize)) {
+    under_load_with(SYNC_LIMIT, scene);
+}
+
+/// The same as [`under_load`], with this `syncLimit`.
+fn under_load_with(sync_limit: u32, scene: impl Fn(&Ensemble, &Writers, usize)) {
     let mut ensemble = Ensemble::with_cuttable_network(3);
+    ensemble.set(&format!("syncLimit={sync_limit}"));
     ensemble.start_all(&CORRAL);
     let writers = Writers::start(&ensemble.addresses(), 3);
     for round in 0..rounds(1) {
@@ -85,7 +91,8 @@ fn leader_cut_off() {
 /// Cuts a follower off with `lose(ensemble, leader, follower)`. The other two go on under the same leader, also
 /// after the follower is back.
 fn follower_lost(lose: impl Fn(&Ensemble, usize, usize)) {
-    under_load(|ensemble, writers, round| {
+    // A pause of the machine must not cause an election. 16 ticks are still less than the writers' request timeout.
+    under_load_with(16, |ensemble, writers, round| {
         let leader = ensemble.leader();
         let follower = others(leader)[round % 2];
         let elections = || ensemble.log_text(leader).matches("LEADING - ").count();

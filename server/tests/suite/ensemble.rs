@@ -68,13 +68,14 @@ fn a_member_whose_tree_differs_takes_its_leaders_tree() {
 #[test]
 fn a_dead_connection_is_closed_although_its_session_goes_on_elsewhere() {
     let mut ensemble = Ensemble::new(2, 0);
-    ensemble.set("nio.sessionlessCnxnTimeout=100");
+    ensemble.set("nio.sessionlessCnxnTimeout=1000");
     ensemble.start_all(&CORRAL);
     let first = connect(&[ensemble.address(1)]);
     first.close().expect("the ensemble serves");
     let [here, there] = [1, 2].map(|id| ensemble.address(id));
-    let short = Session::new(Duration::from_secs(3));
-    let mut dead = BlockingClient::connect(here, short, Duration::from_secs(1)).expect("it serves");
+    let mut dead = eventually("it serves", || {
+        BlockingClient::connect(here, Session::new(Duration::from_secs(3)), Duration::from_secs(1)).ok()
+    });
     let mut alive = BlockingClient::connect(there, dead.session(), Duration::from_secs(20)).expect("it moves");
     eventually("the connection is closed", || {
         alive.request(&Request::Exists(PathWatch { path: "/", watch: false })).expect("the session lives");
@@ -436,10 +437,14 @@ fn a_learner_reconnects_and_is_sent_a_snapshot_if_its_leaders_log_is_damaged() {
     assert!(late.contains("receiving a snapshot of") && leader.contains("SNAP of"), "{leader}\n{late}");
 }
 
+/// With this setting, a leader keeps its role while its followers or the whole machine are paused.
+const STABLE_LEADER: &str = "syncLimit=120";
+
 /// A txn that only a leader has logged was never acknowledged. When that leader comes back, it truncates the txn.
 #[test]
 fn a_tail_that_no_quorum_has_is_truncated() {
     let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set(STABLE_LEADER);
     ensemble.start_all(&CORRAL);
     let leader = ensemble.leader();
     let mut client = connect(&[ensemble.address(leader)]);
@@ -476,6 +481,7 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
     let ways: [&dyn Fn(u64) -> (u64, Vec<u8>); 3] = [&all, &second_half, &first_block];
     for lost in ways {
         let mut ensemble = Ensemble::new(3, 0);
+        ensemble.set(STABLE_LEADER);
         ensemble.start_all(&CORRAL);
         let writers = Writers::start(&ensemble.addresses(), 3);
         writers.await_more(200);
@@ -523,6 +529,7 @@ fn metric(ensemble: &Ensemble, id: usize, name: &str) -> u64 {
 #[test]
 fn a_session_moves_between_servers_and_ends_everywhere() {
     let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set(STABLE_LEADER);
     ensemble.start_all(&CORRAL);
     let leader = ensemble.leader();
     let (here, there) = (leader % 3 + 1, (leader + 1) % 3 + 1);

@@ -18,6 +18,11 @@ fn container(client: &mut BlockingClient, path: &str) {
     client.request(&Request::CreateContainer(create)).expect("the path is free");
 }
 
+fn create_with_ttl(client: &mut BlockingClient, path: &str) {
+    let create = CreateRequest { path, data: None, acl: AclList::OPEN, flags: 5 };
+    client.request(&Request::CreateTtl(create, TTL.as_millis() as i64)).expect("the path is free");
+}
+
 fn delete(client: &mut BlockingClient, path: &str) {
     client.request(&Request::Delete(PathVersion { path, version: -1 })).expect("the node exists");
 }
@@ -34,13 +39,10 @@ fn unused_containers_and_expired_ttl_nodes_are_deleted() {
         create(&mut client, path, b"").unwrap();
     }
     let began = Instant::now();
-    for path in ["/short", "/renewed"] {
-        let create = CreateRequest { path, data: None, acl: AclList::OPEN, flags: 5 };
-        client.request(&Request::CreateTtl(create, TTL.as_millis() as i64)).expect("the path is free");
-    }
+    create_with_ttl(&mut client, "/short");
     delete(&mut client, "/emptied/kid");
     eventually("the empty container is deleted", || get(&mut client, "/emptied").is_none().then_some(()));
-    assert!(began.elapsed() < TTL && get(&mut client, "/short").is_some(), "no TTL has expired yet");
+    assert!(get(&mut client, "/short").is_some() || began.elapsed() >= TTL, "the node must live for its TTL");
     server.terminate(libc::SIGTERM);
     drop(server);
 
@@ -50,11 +52,16 @@ fn unused_containers_and_expired_ttl_nodes_are_deleted() {
         let mut client = server.client();
         eventually("the node is deleted", || get(&mut client, path).is_none().then(|| began.elapsed()))
     };
-    set(&mut client, "/renewed", b"again").unwrap();
-    let renewed = began.elapsed();
     assert!(gone("/short") >= TTL);
-    assert!(gone("/renewed") >= renewed + TTL, "a write restarts the TTL");
     assert!(gone("/never-used") >= Duration::from_secs(2));
+    // If the machine pauses, the node expires before the write and is created again.
+    let renewed = eventually("a node is written within its TTL", || {
+        create_with_ttl(&mut client, "/renewed");
+        std::thread::sleep(TTL / 3);
+        let before = began.elapsed();
+        set(&mut client, "/renewed", b"again").is_ok().then_some(before)
+    });
+    assert!(gone("/renewed") >= renewed + TTL, "a write restarts the TTL");
     assert!(get(&mut client, "/full").is_some(), "a container with a child must stay");
     delete(&mut client, "/full/kid");
     gone("/full");

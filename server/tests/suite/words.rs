@@ -141,8 +141,9 @@ fn srst_and_crst_reset_the_statistics() {
 #[test]
 fn crst_closes_no_connection() {
     let dir = temp_dir();
-    let server = Server::start(dir.path(), &["tickTime=100", "nio.sessionlessCnxnTimeout=100"]);
-    let session = Session::new(Duration::from_secs(2));
+    let server =
+        Server::start(dir.path(), &["tickTime=100", "maxSessionTimeout=5000", "nio.sessionlessCnxnTimeout=1000"]);
+    let session = Session::new(Duration::from_secs(5));
     let mut client = BlockingClient::connect(server.address, session, WAIT_MAX).expect("the server serves");
     let uptime_ms = || {
         let reply = word(&server, "mntr");
@@ -152,13 +153,13 @@ fn crst_closes_no_connection() {
     let began = uptime_ms();
     eventually("the connection is older than its timeout", || {
         get(&mut client, "/");
-        (uptime_ms() > began + 2200).then_some(())
+        (uptime_ms() > began + 5200).then_some(())
     });
     assert_eq!(word(&server, "crst"), "Connection stats reset.\n");
     let reset = uptime_ms();
     eventually("the server has looked at its connections twice", || {
         assert!(word(&server, "cons").contains("sid="), "the client was heard a moment ago");
-        (uptime_ms() > reset + 500).then_some(())
+        (uptime_ms() > reset + 2500).then_some(())
     });
     get(&mut client, "/");
 }

@@ -274,7 +274,7 @@ fn a_roll_stops_before_it_costs_the_quorum() {
     let why = "it still runs its old process, although the restart command has ended; it was the last one\n";
     assert!(idle.expect_exit(1).ends_with(why), "{idle:?}");
     let note = dir.join("sleeper");
-    let busy = roll(&format!("sleep 600 & echo $! >'{}'; wait", note.display()), &["--timeout", "1s"]);
+    let busy = roll(&format!("sleep 600 & echo $! >'{}'; wait", note.display()), &["--timeout", "3s"]);
     assert!(
         busy.expect_exit(1).contains("it has a restart command that is still running; not restarted: "),
         "{busy:?}"

@@ -215,7 +215,8 @@ mod tests {
         for sent in [&b""[..], b"\x16\x03"] {
             let waits = |mut stream: std::net::TcpStream| {
                 stream.write_all(sent).unwrap();
-                std::thread::sleep(2 * SOON);
+                // The read returns when the other side closes the connection.
+                let _ = std::io::Read::read(&mut stream, &mut [0]);
             };
             assert!(!begins_tls(SOON, waits).unwrap());
         }
