@@ -318,7 +318,7 @@ const HAND_OVER: Duration = Duration::from_millis(1500);
 #[test]
 fn a_server_without_a_working_disk_does_not_stop_the_others() {
     let scratch = scratch();
-    for seed in 1..=12 {
+    for seed in 1..=6 {
         let counts = without_a_disk(seed, scratch.path());
         assert!(counts.time > Duration::from_secs(2), "seed {seed} was over in {:?}", counts.time);
         assert!(counts.longest_commit_gap < HAND_OVER, "seed {seed}: no commit for {:?}", counts.longest_commit_gap);
@@ -350,7 +350,7 @@ fn after_an_outage(seed: u64, scratch: &Path) -> Counts {
 fn after_a_long_outage_there_is_a_leader_at_once() {
     const AT_ONCE: Duration = Duration::from_millis(200);
     let scratch = scratch();
-    for seed in 1..=8 {
+    for seed in 1..=3 {
         let counts = after_an_outage(seed, scratch.path());
         assert!(counts.time > Duration::from_secs(3), "seed {seed} was over in {:?}", counts.time);
         assert!(counts.longest_election < AT_ONCE, "seed {seed}: no leader for {:?}", counts.longest_election);

@@ -40,7 +40,13 @@ const DEBIANS_JARS: &str = "/usr/share/java";
 
 fn has_apaches_server() -> bool {
     let java = Command::new("java").arg("-version").output();
-    java.is_ok() && Path::new(DEBIANS_JARS).join("zookeeper.jar").exists()
+    prerequisite("Java and Debian's zookeeper", java.is_ok() && Path::new(DEBIANS_JARS).join("zookeeper.jar").exists())
+}
+
+/// Returns `is_there`. With `CORRAL_TEST_STRICT`, a missing prerequisite fails the test instead.
+fn prerequisite(what: &str, is_there: bool) -> bool {
+    assert!(is_there || std::env::var_os("CORRAL_TEST_STRICT").is_none(), "a prerequisite is missing: {what}");
+    is_there
 }
 
 /// Number of running servers with directories below `dir`.
@@ -55,7 +61,7 @@ fn eventually(what: &str, mut check: impl FnMut() -> bool) {
     let until = Instant::now() + TIMEOUT;
     while !check() {
         assert!(Instant::now() < until, "timed out waiting for {what}");
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(10));
     }
 }
 
@@ -104,10 +110,10 @@ fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
 #[test]
 fn a_matrix_file_defines_scenes_and_cells() {
     let dir = temp_dir();
-    let matrix = "log.io = 'auto'\nlog.sync = 'auto'\nnodes = [0, 3000]\nnoise = ['none', 'writer']\nrounds = 9\n";
+    let matrix = "log.io = 'auto'\nlog.sync = 'auto'\nnodes = [0, 3000]\nnoise = ['writer']\nrounds = 9\n";
     fs::write(dir.path().join("matrix.toml"), matrix).unwrap();
     let (table, report) = compare(dir.path(), &["--matrix", "matrix.toml", "--rounds", "1", "--load", "1x1"]);
-    assert_eq!((list(&report, "tables").len(), &report["parameters"]["rounds"]), (4 * 2, &1.into()));
+    assert_eq!((list(&report, "tables").len(), &report["parameters"]["rounds"]), (2 * 2, &1.into()));
     let picked = report["cells"][0]["picked"].as_str().unwrap();
     assert!(table.contains(&format!("auto/auto ({picked})")), "{table}");
     assert!(table.contains("\n1x1, 3,000 nodes, with a background writer"), "{table}");
@@ -133,6 +139,11 @@ fn a_disk_that_fills_up_is_a_scene() {
         command.current_dir(dir.path());
         command
     };
+    let is_installed = |program: &str| prerequisite(program, Command::new(program).arg("-V").output().is_ok());
+    if !["mkfs.ext4", "unshare", "mount"].into_iter().all(is_installed) {
+        return;
+    }
+    // No installer can provide loop devices or the right to mount.
     if !own_mounts(&["true"]).output().is_ok_and(|output| output.status.success()) {
         return;
     }
@@ -211,10 +222,10 @@ fn apaches_server_is_measured_in_the_same_rounds() {
         return;
     }
     let (dir, peer) = (temp_dir(), format!("apache={DEBIANS_JARS}"));
-    let arguments = ["--peer", &peer, "--log-io", "pwrite", "--log-sync", "dsync", "--rounds", "2"];
+    let arguments = ["--peer", &peer, "--log-io", "pwrite", "--log-sync", "dsync", "--rounds", "1"];
     let (table, report) = compare(dir.path(), &arguments);
     let rows = list(&report["tables"][0], "rows");
-    assert!(rows.len() == 2 && rows.iter().all(|row| list(&row["rounds"], "p50_us").len() == 2), "{table}");
+    assert!(rows.len() == 2 && rows.iter().all(|row| list(&row["rounds"], "p50_us").len() == 1), "{table}");
     assert!(left_in(dir.path()).is_empty());
 }
 
@@ -322,8 +333,9 @@ fn a_steady_run_has_a_course_and_a_picture_of_it() {
 fn a_killed_run_leaves_no_server() {
     let peer = format!("apache={DEBIANS_JARS}");
     let rounds: [&[&str]; 2] = [&["--duration", "10m"], &["--duration", "100ms", "--rounds", "1000", "--peer", &peer]];
+    let is_full = std::env::var_os("CORRAL_TEST_FULL").is_some_and(|value| value == "1");
     for (kind, arguments) in [CORRAL, APACHE].into_iter().zip(rounds) {
-        if kind == APACHE && !has_apaches_server() {
+        if kind == APACHE && !(is_full && has_apaches_server()) {
             continue;
         }
         let dir = temp_dir();

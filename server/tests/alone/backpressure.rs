@@ -4,8 +4,8 @@ use crate::common::ensemble::{Ensemble, Implementation, connect};
 use crate::common::trials::{Test, test, tests};
 use crate::common::{WAIT_MAX, create, eventually, get, metric, set};
 use corral_net::client::{BlockingClient, Session};
-use corral_proto::request::{Request, SetDataRequest};
-use corral_proto::{ConnectRequest, Jute, RequestHeader, Xid};
+use corral_proto::request::{CreateRequest, Request, SetDataRequest};
+use corral_proto::{AclList, ConnectRequest, Jute, RequestHeader, Xid};
 use corral_server::budget::Bounds;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -96,14 +96,26 @@ fn clients_that_reconnect_and_retry_do_not_use_up_the_memory() {
     assert!(high < 90, "{high} MiB after 200 retries of 1 MB");
 }
 
+/// Creates `/n0`, `/n1` and so on. The requests are pipelined, so that they share their syncs.
+pub(crate) fn create_numbered(client: &mut BlockingClient, count: u64, data: &[u8]) {
+    let paths: Vec<String> = (0..count).map(|n| format!("/n{n}")).collect();
+    for paths in paths.chunks(100) {
+        let requests: Vec<_> = paths
+            .iter()
+            .map(|path| Request::Create(CreateRequest { path, data: Some(data), acl: AclList::OPEN, flags: 0 }))
+            .collect();
+        client.pipeline(&requests, |_, header, _| assert_eq!(header.error, 0)).unwrap();
+    }
+}
+
 /// Regression: it held its old tree beside the new one, and was killed at every start under a memory limit.
 fn a_member_that_takes_a_snapshot_holds_one_tree() {
     const TREE_MIB: u64 = 120;
     let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("snapshotSizeFactor=-1\ncommitLogCount=10");
+    ensemble.set("snapshotSizeFactor=-1\ncommitLogCount=10\nforceSync=no");
     ensemble.start_each(&[&CORRAL; 3]);
     let mut writer = client(ensemble.address(1));
-    (0..TREE_MIB * 16).for_each(|n| create(&mut writer, &format!("/n{n}"), &[7; 64 << 10]).unwrap());
+    create_numbered(&mut writer, TREE_MIB * 16, &[7; 64 << 10]);
     let mut restart = |missed: usize| {
         ensemble.kill(1);
         let mut writer = client(ensemble.address(3));

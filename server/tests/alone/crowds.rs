@@ -11,7 +11,7 @@
 
 use crate::common::ensemble::{Ensemble, Implementation, SYNC_LIMIT, connect};
 use crate::common::tls::{self, Ca};
-use crate::common::trials::{Test, test, tests};
+use crate::common::trials::{Test, is_full, test, tests};
 use crate::common::{
     Server, WAIT_MAX, command_with_ulimit, create, eventually, eventually_within, get, high_water_mib, processor_time,
     segments, set, temp_dir,
@@ -55,10 +55,6 @@ const BATCH: usize = 250;
 /// Number of connections from one client address before the next address is used. An address has 28,000 ports.
 /// Finding a free one is slow unless most of them are free.
 const FROM_ONE_ADDRESS: usize = 1000;
-
-fn is_full() -> bool {
-    std::env::var("CORRAL_TEST_FULL").is_ok_and(|value| value == "1")
-}
 
 fn size<T>(small: T, full: T) -> T {
     if is_full() { full } else { small }

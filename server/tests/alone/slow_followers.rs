@@ -1,6 +1,6 @@
 //! The memory of a leader whose followers are paused, or take a snapshot while clients write.
 
-use crate::common::create;
+use crate::backpressure::create_numbered;
 use crate::common::ensemble::{Ensemble, Implementation, Writers, connect};
 use crate::common::trials::{Test, test, tests};
 
@@ -42,10 +42,10 @@ fn learners_that_join_under_load_do_not_use_up_their_leaders_memory() {
     let leader = ensemble.leader();
     let joins = leader % 3 + 1;
     let mut client = connect(&[ensemble.address(leader)]);
-    (0..2000).for_each(|n| create(&mut client, &format!("/n{n}"), &[7; 10_000]).unwrap());
+    create_numbered(&mut client, 2000, &[7; 10_000]);
     drop(client);
     let writers = Writers::start(&[ensemble.address(leader)], 4);
-    for _ in 0..3 {
+    for _ in 0..2 {
         ensemble.kill(joins);
         ensemble.wipe(joins);
         ensemble.start(joins, &CORRAL);

@@ -15,7 +15,7 @@ write is lost (Patroni replicates synchronously).
 One thread writes without a pause to the PostgreSQL server that accepts writes, and remembers what was
 acknowledged. Another one asks both servers without a pause whether they accept writes. The cases run one after the
 other. Each case continues with the state that the last one left, and waits for conditions with deadlines. The
-first failure ends the run.
+first failure ends the run. The cases that kill the coordination server run only with CORRAL_TEST_FULL=1.
 
 Prints `ok NAME: measurements` or `FAILED NAME: why` for each case. The exit status is 0 only if nothing failed.
 
@@ -95,6 +95,7 @@ class Coordination:
         if jars:
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
             self.command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+            self.command += ["-XX:-UsePerfData", "-Xshare:auto"]
             self.command += ["-cp", f"{jars}/*", main, f"{work}/zoo.cfg"]
         else:
             self.command = [os.environ["CORRAL_SERVER"], "--config", f"{work}/zoo.cfg"]
@@ -439,7 +440,11 @@ class Cluster:
             return value, stat.czxid, stat.ephemeralOwner
 
 
-CASES = ("bootstrap", "nodes_of_patroni", "configuration", "switchover", "failover", "comes_back", "restart", "outage", "never_two")
+CASES = ("bootstrap", "nodes_of_patroni", "configuration", "switchover", "failover", "comes_back")
+# Each of these waits for a whole session timeout.
+if os.environ.get("CORRAL_TEST_FULL") == "1":
+    CASES += ("restart", "outage")
+CASES += ("never_two",)
 
 
 def own(path):

@@ -19,7 +19,8 @@ apt=(apt-get -q -o "Dir::Etc::sourcelist=$work/sources.list" -o Dir::Etc::source
 "${apt[@]}" source --download-only zookeeper
 tar xzf zookeeper_*.orig.tar.gz --strip-components=1
 
-java -cp /usr/share/java/zookeeper-jute.jar org.apache.jute.compiler.generated.Rcc \
+java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Xshare:auto \
+  -cp /usr/share/java/zookeeper-jute.jar org.apache.jute.compiler.generated.Rcc \
   -l c zookeeper-jute/src/main/resources/zookeeper.jute
 cd zookeeper-client/zookeeper-client-c
 # What its `configure` finds out.

@@ -33,7 +33,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Several JVMs run at once and not for long, so each gets little memory, a cheap collector and only the quick compiler.
-pub(crate) const CHEAP_JVM: [&str; 3] = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+pub(crate) const CHEAP_JVM: [&str; 5] =
+    ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xshare:auto"];
 
 /// Short ticks keep timeouts short.
 pub(crate) const TICK: Duration = Duration::from_millis(250);

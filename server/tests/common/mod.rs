@@ -94,9 +94,14 @@ pub(crate) fn command_with_ulimit(ulimit: &str, dir: &Path, settings: &[&str]) -
 /// Returns true if strace is installed, which makes system calls fail.
 pub(crate) fn has_strace() -> bool {
     let version = Command::new("strace").arg("-V").stdout(Stdio::null()).status();
-    let is_there = version.is_ok_and(|status| status.success());
+    prerequisite("strace", version.is_ok_and(|status| status.success()))
+}
+
+/// Returns `is_there`. With `CORRAL_TEST_STRICT`, a missing prerequisite fails the test instead.
+pub(crate) fn prerequisite(what: &str, is_there: bool) -> bool {
     if !is_there {
-        eprintln!("not tested: strace is not installed");
+        assert!(std::env::var_os("CORRAL_TEST_STRICT").is_none(), "a prerequisite is missing: {what}");
+        eprintln!("not tested: {what} is not installed");
     }
     is_there
 }

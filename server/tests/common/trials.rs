@@ -35,6 +35,12 @@ macro_rules! tests {
 }
 pub(crate) use tests;
 
+/// Returns true in the long run, which `CORRAL_TEST_FULL=1` selects. Its additional tests are not listed otherwise.
+#[allow(dead_code, reason = "not every test program has a long run")]
+pub(crate) fn is_full() -> bool {
+    std::env::var_os("CORRAL_TEST_FULL").is_some_and(|value| value == "1")
+}
+
 /// What a test may return.
 pub(crate) trait Outcome {
     fn result(self) -> Result<(), Failed>;

@@ -19,12 +19,10 @@ pub(crate) fn tests() -> Vec<Test> {
         test("only_hosts_of_the_ensemble_are_members", Kdc::missing(), members),
         test("principals_may_have_canonical_host_names", Kdc::missing(), canonical_names),
     ];
-    for (release, apache) in [("debian", debians_zookeeper()), ("other", other_zookeeper())] {
-        let missing =
-            apache.is_none().then(|| "needs Java, and the jars of ZooKeeper".to_owned()).or_else(Kdc::missing);
-        let name = format!("{release}::members_of_both_kinds_log_in_with_tickets");
-        tests.push(test(name, missing, move || of_both_kinds(&apache.expect("the test is not ignored"))));
-    }
+    let apache = other_zookeeper().or_else(debians_zookeeper);
+    let missing = apache.is_none().then(|| "needs Java, and the jars of ZooKeeper".to_owned()).or_else(Kdc::missing);
+    let name = "apache::members_of_both_kinds_log_in_with_tickets";
+    tests.push(test(name, missing, move || of_both_kinds(&apache.expect("the test is not ignored"))));
     tests
 }
 

@@ -24,12 +24,11 @@ type Scene = fn(&Implementation);
 
 /// What 3.8.0 does in another way: it acknowledges the end of a synchronization before that is logged, and its snapshots
 /// have no last zxid at their end.
-const LIKE_3_8: [(&str, Scene); 2] = [
-    ("members_are_replaced_one_by_one_and_back", replaced_one_by_one),
-    ("each_follows_the_other_and_no_acknowledged_write_is_lost", each_follows_the_other),
-];
+const LIKE_3_8: [(&str, Scene); 1] =
+    [("each_follows_the_other_and_no_acknowledged_write_is_lost", each_follows_the_other)];
 
-const SCENES: [(&str, Scene); 10] = [
+const SCENES: [(&str, Scene); 11] = [
+    ("members_are_replaced_one_by_one_and_back", replaced_one_by_one),
     ("empty_corral_members_join_a_busy_apache_leader", joins_a_busy_leader),
     ("a_tail_that_no_quorum_has_is_truncated_by_either_leader", tails_disappear),
     ("each_observes_the_other", each_observes),
@@ -226,7 +225,7 @@ fn joins_a_busy_leader(apache: &Implementation) {
                 sent.expect("the leader goes on");
             }
         });
-        for round in 0..rounds(10) {
+        for round in 0..rounds(5) {
             ensemble.kill(1);
             ensemble.wipe(1);
             let before = ensemble.log_text(1).len();

@@ -1,4 +1,4 @@
-//! Logins with SASL of clients from elsewhere: Java clients of two releases, the C client and kazoo, with passwords and with tickets of a real
+//! Logins with SASL of clients from elsewhere: the Java client, the C client and kazoo, with passwords and with tickets of a real
 //! Kerberos server, and ensembles in which a login counts at members of the other kind, too.
 
 use crate::clients::{python, succeeds};
@@ -21,17 +21,14 @@ const ONLY_LOGINS: &str = "sessionRequireClientSASLAuth=true";
 /// The tests of this module.
 pub(crate) fn tests() -> Vec<Test> {
     let mut tests = Vec::new();
-    for (release, kind) in [("debian", debians_zookeeper()), ("other", other_zookeeper())] {
-        let missing = kind.is_none().then(|| "needs Java, and the jars of ZooKeeper".to_owned());
-        let class_path = if let Some(Implementation::Apache(path)) = kind { path } else { String::new() };
-        let [first, second, third] = [(); 3].map(|()| class_path.clone());
-        tests.push(test(format!("{release}::java_client"), missing.clone(), move || java_client_with_password(&first)));
-        let no_kdc = missing.clone().or_else(Kdc::missing);
-        tests.push(test(format!("{release}::java_client_with_ticket"), no_kdc, move || {
-            java_client_with_ticket(&second)
-        }));
-        tests.push(test(format!("{release}::logins_count_everywhere"), missing, move || mixed(&third)));
-    }
+    let kind = other_zookeeper().or_else(debians_zookeeper);
+    let missing = kind.is_none().then(|| "needs Java, and the jars of ZooKeeper".to_owned());
+    let class_path = if let Some(Implementation::Apache(path)) = kind { path } else { String::new() };
+    let [first, second, third] = [(); 3].map(|()| class_path.clone());
+    tests.push(test("apache::java_client", missing.clone(), move || java_client_with_password(&first)));
+    let no_kdc = missing.clone().or_else(Kdc::missing);
+    tests.push(test("apache::java_client_with_ticket", no_kdc, move || java_client_with_ticket(&second)));
+    tests.push(test("apache::logins_count_everywhere", missing, move || mixed(&third)));
     let (shell, missing) = secure_c_client();
     let other = shell.clone();
     tests.push(test("c_client", missing.clone(), move || c_client_with_password(&shell)));

@@ -4,7 +4,7 @@
 use crate::clients::{python, succeeds};
 use crate::common::ensemble::{CHEAP_JVM, Ensemble, Implementation, Writers, connect, debians_zookeeper};
 use crate::common::tls::{self, Ca, config, give_to_members, options};
-use crate::common::trials::{Test, test};
+use crate::common::trials::{Test, is_full, test};
 use crate::common::{Server, eventually, temp_dir};
 use crate::mixed::{leader_dies_and_follows, replace_and_back};
 use crate::programs::{beside, program, run};
@@ -22,18 +22,18 @@ use std::process::Command;
 type Scene = fn(&str);
 
 /// What the releases may do in another way.
-const FOR_EACH: [(&str, Scene); 3] = [
-    ("java_client", java_client),
-    ("certificates_count_everywhere", mixed),
-    ("members_of_both_kinds_use_tls", members_with_tls),
-];
+const FOR_EACH: [(&str, Scene); 1] = [("java_client", java_client)];
 
 /// The newer release stands for both here.
-const SCENES: [(&str, Scene); 3] = [
+const SCENES: [(&str, Scene); 4] = [
+    ("certificates_count_everywhere", mixed),
+    ("members_of_both_kinds_use_tls", members_with_tls),
     ("members_of_both_kinds_log_in", members_with_sasl),
     ("members_of_both_kinds_change_to_tls_one_by_one", members_change),
-    ("secure_members_are_replaced_one_by_one_and_back", members_are_replaced),
 ];
+
+/// Only the long run has these, because they combine what other tests check separately.
+const LONG_RUN: [(&str, Scene); 1] = [("secure_members_are_replaced_one_by_one_and_back", members_are_replaced)];
 
 /// Apache's servers speak TLS with clients only with this.
 pub(crate) const NETTY: &str = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory";
@@ -45,7 +45,8 @@ pub(crate) fn tests() -> Vec<Test> {
     let has_other = other.is_some();
     for (release, kind) in [("debian", debian), ("other", other)] {
         let missing = kind.is_none().then(|| "needs Java, and the jars of ZooKeeper and netty".to_owned());
-        let others = SCENES.into_iter().filter(|_| (release == "other") == has_other);
+        let long_run = LONG_RUN.into_iter().filter(|_| is_full());
+        let others = SCENES.into_iter().chain(long_run).filter(|_| (release == "other") == has_other);
         for (name, scene) in FOR_EACH.into_iter().chain(others) {
             let class_path = if let Some(Implementation::Apache(path)) = &kind { path.clone() } else { String::new() };
             tests.push(test(format!("{release}::{name}"), missing.clone(), move || scene(&class_path)));

@@ -29,7 +29,11 @@ fn the_packaged_configuration_is_valid() {
 #[test]
 fn systemd_accepts_the_unit() {
     let unit = packaging("debian/corral-server.corral.service");
-    let Ok(output) = Command::new("systemd-analyze").arg("verify").arg(unit).output() else { return };
+    let output = Command::new("systemd-analyze").arg("verify").arg(unit).output();
+    if !crate::common::prerequisite("systemd-analyze", output.is_ok()) {
+        return;
+    }
+    let output = output.unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     let is_expected = |line: &str| line.contains("/usr/bin/corral-server is not executable");
     assert!(stderr.lines().all(is_expected), "{stderr}");

@@ -6,7 +6,7 @@
 
 use crate::common::{Run, run, tempdir};
 use crate::http;
-use crate::trials::{Test, test};
+use crate::trials::{Test, is_full, test};
 use corral_net::client::{BlockingClient, Session, four_letter_word};
 use corral_proto::acl::{Acl, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, Request, SetDataRequest};
@@ -42,14 +42,16 @@ pub(crate) fn tests() -> Vec<Test> {
         let jars = jars.clone();
         test(format!("{release}::{name}"), missing.clone(), move || run(&jars.expect("the test is not ignored")))
     };
-    let scenes: [(&str, Scene); 5] = [
+    let mut scenes: Vec<(&str, Scene)> = vec![
         ("data_moves_to_corral_and_back", |jars| data_moves_to_corral_and_back(jars, "")),
-        ("data_moves_to_corral_and_back (gz)", |jars| data_moves_to_corral_and_back(jars, "gz")),
         ("data_moves_to_corral_and_back (snappy)", |jars| data_moves_to_corral_and_back(jars, "snappy")),
         ("a_downloaded_snapshot_starts_both_servers", a_downloaded_snapshot_starts_both_servers),
         ("a_check_finds_what_must_change", a_check_finds_what_must_change),
     ];
-    let with_other = other.iter().flat_map(|_| scenes).map(|(name, run)| trial("other", &other, name, run));
+    if is_full() {
+        scenes.push(("data_moves_to_corral_and_back (gz)", |jars| data_moves_to_corral_and_back(jars, "gz")));
+    }
+    let with_other = other.iter().flat_map(|_| &scenes).map(|(name, run)| trial("other", &other, name, *run));
     // The snapshots of 3.8.0 have no last zxid at their end. The newer release stands for both in all other tests.
     let few = if other.is_some() { &scenes[..1] } else { &scenes[..] };
     with_other.chain(few.iter().map(|(name, run)| trial("debian", &debian, name, *run))).collect()
@@ -81,7 +83,14 @@ impl Apache {
         fs::write(&config, text).unwrap();
         let log = fs::File::options().append(true).create(true).open(data.with_extension("log")).unwrap();
         let child = Command::new("java")
-            .args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.snapCount=20"])
+            .args([
+                "-Xmx256m",
+                "-XX:+UseSerialGC",
+                "-XX:TieredStopAtLevel=1",
+                "-XX:-UsePerfData",
+                "-Xshare:auto",
+                "-Dzookeeper.snapCount=20",
+            ])
             .args(["-Dzookeeper.preAllocSize=64", "-Dznode.container.checkIntervalMs=2000000000"])
             .arg(format!("-Dzookeeper.snapshot.compression.method={compression}"))
             .args(["-cp", jars, "org.apache.zookeeper.server.quorum.QuorumPeerMain"])

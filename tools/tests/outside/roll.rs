@@ -345,7 +345,7 @@ fn apaches_servers_are_restarted_by_a_command() {
     let (program, dir) = (dir.path().join("apache"), dir.path().join("ensemble"));
     // The tool starts it as `apache --config FILE`.
     let script = format!(
-        "#!/bin/sh\nexec java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 \
+        "#!/bin/sh\nexec java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Xshare:auto \
          -cp '/usr/share/java/slf4j-simple.jar:{APACHE}:/usr/share/java/*' \
          org.apache.zookeeper.server.quorum.QuorumPeerMain \"$2\"\n"
     );

@@ -124,7 +124,8 @@ public final class CuratorRecipes {
 
         Worker(String server) throws IOException {
             process = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(), "-Xmx256m", "-XX:+UseSerialGC",
-                "-XX:TieredStopAtLevel=1", "-Dslf4j.internal.verbosity=ERROR", "-Dorg.apache.logging.log4j.level=OFF",
+                "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xshare:auto",
+                "-Dslf4j.internal.verbosity=ERROR", "-Dorg.apache.logging.log4j.level=OFF",
                 "-Dwithout-recipes=" + Boolean.getBoolean("without-recipes"), "-cp", System.getProperty("java.class.path"), "CuratorWorker",
                 server).redirectError(ProcessBuilder.Redirect.INHERIT).start();
             in = new PrintStream(process.getOutputStream(), true, StandardCharsets.UTF_8);

@@ -86,6 +86,7 @@ class Server:
                 command += ["-o", f"{name}={value}"]
         else:
             command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8"]
+            command += ["-XX:-UsePerfData", "-Xshare:auto"]
             command += [f"-Dzookeeper.{name}={value}" for name, value in self._properties.items()]
             command += [self._jaas_flag, "-Dreadonlymode.enabled=true", "-Dorg.apache.logging.log4j.level=INFO", "-cp", JAVA_CLASSPATH]
             command += ["org.apache.zookeeper.server.quorum.QuorumPeerMain", self._config]

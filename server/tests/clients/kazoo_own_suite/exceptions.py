@@ -9,6 +9,15 @@ CANNOT_APPLY = {
     "test_sasl.py::TestSASLGSSAPIAuthentication": "Kerberos: its key tab is for 127.0.0.1, where these servers are not",
 }
 
+# Files that test only kazoo itself, or that repeat the client's tests with another event loop.
+REDUNDANT = [
+    f"test_{name}.py"
+    for name in (
+        "build", "exceptions", "hosts", "paths", "retry", "security", "selectors_select", "threading_handler", "utils",
+        "eventlet_handler", "gevent_handler",
+    )
+]
+
 
 def is_left_out(test):
-    return any(name in test for name in CANNOT_APPLY)
+    return any(name in test for name in (*CANNOT_APPLY, *REDUNDANT))

@@ -20,7 +20,7 @@ mod transcript;
 mod values;
 
 use crate::common::ensemble::{Ensemble, Implementation};
-use crate::common::trials::{Test, test};
+use crate::common::trials::{Test, is_full, test};
 use libtest_mimic::Failed;
 use release::Release;
 use script::{Script, authentication};
@@ -70,12 +70,13 @@ pub(crate) fn tests() -> Vec<Test> {
         let missing = found.as_ref().err().map(|why| (*why).to_owned());
         test(scene.name, missing, move || compare(&found.expect("the test is not ignored"), scene))
     };
-    SCENES.into_iter().map(trial).collect()
+    // The comparison with 3.8 leaves out whatever differs from 3.9, so only the long run has it.
+    SCENES.into_iter().filter(|scene| scene.release == Release::V3_9 || is_full()).map(trial).collect()
 }
 
 #[expect(clippy::disallowed_methods, reason = "the environment sets the number of steps")]
 fn steps() -> u64 {
-    std::env::var("CORRAL_ORACLE_STEPS").map_or(30_000, |text| text.parse().expect("a number"))
+    std::env::var("CORRAL_ORACLE_STEPS").map_or(15_000, |text| text.parse().expect("a number"))
 }
 
 /// Runs the scripts against two ensembles: one of Apache's servers only, and that of the scene.

@@ -80,7 +80,7 @@ pub(crate) fn tickets_are_taken_from_kerberos(apache: Option<&str>) {
     let mut server = match apache {
         Some(class_path) => {
             let mut java = Command::new("java");
-            java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+            java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xshare:auto"]);
             java.args([&flag, &format!("-Djava.security.krb5.conf={}", at("krb5.conf").display())]);
             java.args(["-cp", class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]);
             java

@@ -142,7 +142,7 @@ pub(crate) fn apaches_shell() -> Result<Apaches, &'static str> {
 impl Apaches {
     fn command(&self) -> Command {
         let mut command = Command::new("java");
-        command.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+        command.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xshare:auto"]);
         command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", &self.class_path]);
         command.arg("org.apache.zookeeper.ZooKeeperMain");
         command
