@@ -8,8 +8,8 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tempfile::TempDir;
 
-/// The report of a real load. It reads, because a busy disk may complete no write in such a short time. Its problems are
-/// removed, because a busy machine can make the run invalid.
+/// The report of a real load. It reads, because a busy disk may complete no write in such a short time.
+/// Its problems are removed, because a busy machine can make the run invalid.
 static REPORT: LazyLock<Value> = LazyLock::new(|| {
     let dir = temp_dir();
     let json = dir.path().join("run.json");

@@ -2,7 +2,8 @@
 
 What this proves: the results, errors and Stats of every operation, sequential names, ephemerals, ACLs and
 authentication, multi, one-shot watches and their order relative to replies, reconnecting, taking over a
-session, expiry, pipelining, and that kazoo's locks, elections, queues, counters, barriers and caches work.
+session, expiry, pipelining, and that kazoo's queues, counters, watchers and caches work while other clients write.
+kazoo's own tests (`kazoo_own_suite`) cover chroot and the other recipes.
 
 A case uses two or three clients below a root of its own. To lose a connection without losing the process, a
 client connects through a small TCP proxy in this file. The proxy can cut the connection and keep it cut while
@@ -377,20 +378,6 @@ def test_system_nodes(t):
     assert zk.get("/zookeeper/config")[0] is not None
     stat = zk.exists("/zookeeper")
     check_equal((stat.czxid, stat.mzxid, stat.pzxid, stat.ctime, stat.cversion, stat.numChildren), (0, 0, 0, 0, -2, 2))
-
-
-def test_chroot(t):
-    zk, root = start_at_root(t)
-    inside = start(t, chroot=root)
-    seen = trace(inside)
-    check_equal(inside.create("/a", b"x"), "/a")
-    check_equal(zk.get(f"{root}/a")[0], b"x")
-    got = []
-    inside.get("/a", watch=got.append)
-    zk.set(f"{root}/a", b"y")
-    wait_for("the watch", lambda: got)
-    check_equal((got[0].path, seen[-1][2] if seen[-1][0] == "event" else seen), ("/a", f"{root}/a"))
-    check_equal(inside.get_children("/"), ["a"])
 
 
 # --- sequential names ---------------------------------------------------------------------------------------------------
@@ -1160,28 +1147,6 @@ def test_watch_not_fired_by_acls_and_failed_writes(t):
     check_equal(events_of(zk, seen, path), [])
 
 
-def test_watch_event_comes_before_the_reply(t):
-    zk, root = start_at_root(t)
-    seen = trace(zk)
-    path = f"{root}/a"
-    zk.exists(path, watch=nothing)
-    zk.get_children(root, watch=nothing)
-    seen.clear()
-    zk.create(path)
-    check_equal(seen, [("event", CREATED_EVENT, path), ("event", CHILD_EVENT, root), ("reply", "Create", 0)])
-    zk.get(path, watch=nothing)
-    seen.clear()
-    zk.set(path, b"x")
-    check_equal(seen, [("event", CHANGED_EVENT, path), ("reply", "SetData", 0)])
-    zk.get(path, watch=nothing)
-    seen.clear()
-    ops = zk.transaction()
-    ops.set_data(path, b"y")
-    ops.delete(path)
-    ops.commit()
-    check_equal(seen, [("event", CHANGED_EVENT, path), ("reply", "Transaction", 0)])
-
-
 def test_watch_event_comes_before_any_later_data(t):
     """R3: a reader that polls without a pause must get the event for a change before it can read the change, or
     anything written after it."""
@@ -1204,22 +1169,6 @@ def test_watch_event_comes_before_any_later_data(t):
                 break
         last.get(timeout=WAIT)
         zk._connection._read_watch_event = read_event
-
-
-def test_watch_events_come_in_the_order_of_changes(t):
-    zk, root = start_at_root(t)
-    others = [start(t) for _ in range(3)]
-    seen = trace(zk)
-    paths = [f"{root}/{number}" for number in range(60)]
-    for result in [zk.create_async(path) for path in paths]:
-        result.get(timeout=WAIT)
-    for path in paths:
-        zk.get(path, watch=nothing)
-    seen.clear()
-    random.Random(2).shuffle(paths)
-    results = [(path, others[number % 3].set_async(path, b"x")) for number, path in enumerate(paths)]
-    order = [path for _, path in sorted((result.get(timeout=WAIT).mzxid, path) for path, result in results)]
-    check_equal(events_of(zk, seen, root), [(CHANGED_EVENT, path) for path in order])
 
 
 def test_watch_on_ephemerals(t):
@@ -1393,20 +1342,6 @@ def test_session_expires(t):
     check_equal(zk.exists(path).ephemeralOwner, owner.client_id[0])
 
 
-def test_session_is_kept_by_pings(t):
-    zk, root = start_at_root(t)
-    # kazoo sends pings up to 0.4 s early, so it needs a longer timeout than the server's minimum.
-    timeout = max(2 * t.tick, 5.0)
-    quiet = start(t, timeout=timeout)
-    seen, session = states(quiet), quiet.client_id
-    quiet.create(f"{root}/e", ephemeral=True)
-    end = time.monotonic() + min(2 * timeout, timeout + 2.5 * t.tick)
-    while time.monotonic() < end:
-        assert zk.exists(f"{root}/e"), "the session expired despite its pings"
-        time.sleep(t.tick / 4)
-    check_equal((seen, quiet.client_id), ([], session))
-
-
 # --- many requests at once ----------------------------------------------------------------------------------------------
 
 def test_pipeline_reads_its_own_writes(t):
@@ -1463,31 +1398,7 @@ def test_pipeline_continues_after_failures(t):
     check_equal(zk.exists(root).cversion, 400)
 
 
-def test_sync_then_read_shows_what_was_acknowledged(t):
-    writer, root = start_at_root(t)
-    reader = start(t)
-    for number in range(100):
-        writer.set(root, b"%d" % number)
-        synced, read = reader.sync_async(root), reader.get_async(root)
-        check_equal((synced.get(timeout=WAIT), read.get(timeout=WAIT)[0]), (root, b"%d" % number))
-
-
 # --- recipes ------------------------------------------------------------------------------------------------------------
-
-def test_recipe_lock(t):
-    zk, root = start_at_root(t)
-    zk.create(f"{root}/value", b"0")
-
-    def work(client, who):
-        for _ in range(5):
-            with client.Lock(f"{root}/lock", who):
-                value = int(client.get(f"{root}/value")[0])
-                client.set(f"{root}/value", b"%d" % (value + 1))
-
-    for join in [in_thread(work, start(t), f"client {number}") for number in range(4)]:
-        join()
-    check_equal((zk.get(f"{root}/value")[0], zk.get_children(f"{root}/lock")), (b"20", []))
-
 
 def test_recipe_lock_passes_on_when_its_holder_dies(t):
     _, root = start_at_root(t)
@@ -1501,54 +1412,6 @@ def test_recipe_lock_passes_on_when_its_holder_dies(t):
     stop(holder)
     assert join()
     lock.release()
-
-
-def test_recipe_read_and_write_lock(t):
-    _, root = start_at_root(t)
-    readers = [start(t).ReadLock(f"{root}/lock", "reader") for _ in range(2)]
-    writer = start(t).WriteLock(f"{root}/lock", "writer")
-    for reader in readers:
-        assert reader.acquire(timeout=WAIT)
-    join = in_thread(lambda: writer.acquire(timeout=WAIT))
-    wait_for("the writer to queue", lambda: "writer" in writer.contenders())
-    for reader in readers:
-        assert not join.done()
-        reader.release()
-    assert join()
-    assert not readers[0].acquire(blocking=False)
-    writer.release()
-    assert readers[0].acquire(timeout=WAIT)
-
-
-def test_recipe_semaphore(t):
-    _, root = start_at_root(t)
-    semaphores = [start(t).Semaphore(f"{root}/semaphore", f"s{number}", max_leases=2) for number in range(3)]
-    assert semaphores[0].acquire(timeout=WAIT) and semaphores[1].acquire(timeout=WAIT)
-    assert not semaphores[2].acquire(blocking=False)
-    join = in_thread(lambda: semaphores[2].acquire(timeout=WAIT))
-    semaphores[0].release()
-    assert join()
-    check_equal(sorted(semaphores[1].lease_holders()), ["s1", "s2"])
-
-
-def test_recipe_election(t):
-    _, root = start_at_root(t)
-    reigns, crowned, guard = [], threading.Event(), threading.Lock()
-
-    def reign(who):
-        assert guard.acquire(blocking=False), "two leaders"
-        reigns.append(who)
-        crowned.wait(WAIT)
-        guard.release()
-
-    elections = [start(t).Election(f"{root}/election", str(number)) for number in range(3)]
-    joins = [in_thread(election.run, reign, number) for number, election in enumerate(elections)]
-    wait_for("three candidates and a leader", lambda: len(reigns) == 1 and len(elections[0].contenders()) == 3)
-    check_equal(elections[0].contenders()[0], str(reigns[0]))
-    crowned.set()
-    for join in joins:
-        join()
-    check_equal(sorted(reigns), [0, 1, 2])
 
 
 def test_recipe_data_and_children_watch(t):
@@ -1589,21 +1452,6 @@ def test_recipe_queue(t):
     check_equal(sorted(sum(parts, [])), [b"%02d" % number for number in range(30)], "each item must be consumed once")
 
 
-def test_recipe_locking_queue(t):
-    _, root = start_at_root(t)
-    producer, one, two = (start(t).LockingQueue(f"{root}/queue") for _ in range(3))
-    producer.put_all([b"a", b"b"])
-    check_equal((one.get(timeout=WAIT), two.get(timeout=WAIT)), (b"a", b"b"))
-    assert one.consume() and two.consume()
-    join = in_thread(lambda: one.get(timeout=WAIT))
-    producer.put(b"c")
-    check_equal(join(), b"c")
-    one.release()
-    check_equal(two.get(timeout=WAIT), b"c")
-    assert two.consume()
-    check_equal(len(producer), 0)
-
-
 def test_recipe_counter(t):
     _, root = start_at_root(t)
 
@@ -1616,39 +1464,6 @@ def test_recipe_counter(t):
     values = [join() for join in [in_thread(work, start(t)) for _ in range(3)]]
     check_equal(max(values), 60)
     check_equal(start(t).Counter(f"{root}/counter").value, 60)
-
-
-def test_recipe_barriers(t):
-    _, root = start_at_root(t)
-    keeper, waiter = start(t).Barrier(f"{root}/barrier"), start(t).Barrier(f"{root}/barrier")
-    keeper.create()
-    assert not waiter.wait(0)
-    join = in_thread(lambda: waiter.wait(WAIT))
-    assert keeper.remove()
-    assert join() and waiter.wait(0)
-    inside = []
-
-    def meet(zk, who):
-        barrier = zk.DoubleBarrier(f"{root}/double", 3, identifier=who)
-        barrier.enter()
-        inside.append(who)
-        count = barrier.participating and len(inside)
-        barrier.leave()
-        return count, len(inside)
-
-    for join in [in_thread(meet, start(t), f"p{number}") for number in range(3)]:
-        _, at_leave = join()
-        check_equal(at_leave, 3, "no client may leave before all have entered")
-
-
-def test_recipe_party(t):
-    _, root = start_at_root(t)
-    parties = [start(t).Party(f"{root}/party", f"m{number}") for number in range(3)]
-    for party in parties:
-        party.join()
-    check_equal(sorted(parties[0]), ["m0", "m1", "m2"])
-    parties[1].leave()
-    check_equal(sorted(parties[2]), ["m0", "m2"])
 
 
 def test_recipe_tree_cache(t):

@@ -13,6 +13,9 @@ suite. If the whitelist is `*`, the case about a refused word is skipped. `--ses
 sessionlessCnxnTimeout; without it, the case that waits for this timeout is skipped.
 
 Not here: what needs a real client (`kazoo_suite.py`, `c_client.sh`), addWatch, containers, TTL nodes, reconfig.
+The unit tests in `src/clients/worker/tests` cover the limits of the session timeout, handshakes that are truncated, have
+no read-only flag, name an unknown session or have seen a newer state, the xid of pings, requests after closeSession,
+and the zxid order of events and replies.
 """
 
 import random
@@ -100,17 +103,6 @@ def events_before(connection, path):
 
 # --- the handshake ------------------------------------------------------------------------------------------------------
 
-def test_connect_44_bytes_is_answered_with_36(t):
-    connection = open_connection(t)
-    body = wire.connect_request(read_only=None)
-    check_equal(len(body), 44, "length of the request")
-    connection.send(wire.frame(body))
-    session = connection.read_session()
-    check_equal((session.length, session.read_only, len(session.password)), (36, None, 16))
-    connection.call(wire.GET_DATA, wire.watched("/"))
-    connection.close_session()
-
-
 def test_connect_45_bytes_is_answered_with_37(t):
     connection = open_connection(t)
     body = wire.connect_request(read_only=0)
@@ -135,34 +127,9 @@ def test_connect_version_and_password_of_a_new_session_are_ignored(t):
         connection.call(wire.GET_DATA, wire.watched("/"))
 
 
-def test_connect_timeout_is_clamped(t):
-    tick = t.tick_ms
-    for asked, granted in (
-        (1, 2 * tick),
-        (0, 2 * tick),
-        (-5, 2 * tick),
-        (2 * tick + 1, 2 * tick + 1),
-        (5 * tick, 5 * tick),
-        (20 * tick, 20 * tick),
-        (20 * tick + 1, 20 * tick),
-        (10_000_000, 20 * tick),
-    ):
-        connection = client(t, timeout_ms=asked)
-        check_equal(connection.session.timeout_ms, granted, f"granted for {asked}")
-        connection.close_session()
-
-
 def test_connect_session_ids_differ(t):
     ids = [client(t).session.id for _ in range(10)]
     check_equal(len(set(ids)), 10, "different ids")
-
-
-def test_connect_with_an_unknown_session_is_refused(t):
-    for read_only, length in ((0, 37), (None, 36)):
-        connection = open_connection(t)
-        session = connection.handshake(session=0x0123456789ABCDEF, password=b"p" * 16, read_only=read_only)
-        check_equal(session, wire.Session(0, bytes(16), 0, None if read_only is None else 0, length))
-        connection.expect_closed(orderly=True)
 
 
 def test_connect_with_a_wrong_password_is_refused(t):
@@ -179,17 +146,6 @@ def test_connect_with_a_wrong_password_is_refused(t):
     again = open_connection(t)
     check_equal(again.handshake(session=live.session.id, password=live.session.password).id, live.session.id)
     again.close_session()
-
-
-def test_connect_with_last_zxid_ahead_is_closed(t):
-    connection = open_connection(t)
-    connection.send(wire.frame(wire.connect_request(last_zxid=0x7FFF_0000_0000_0000)))
-    connection.expect_closed()
-    live = client(t)
-    connection = open_connection(t)
-    connection.send(wire.frame(wire.connect_request(
-        session=live.session.id, password=live.session.password, last_zxid=0x7FFF_0000_0000_0000)))
-    connection.expect_closed()
 
 
 def test_connect_with_last_zxid_just_seen_is_welcome(t):
@@ -378,33 +334,7 @@ def test_bad_length_closes_after_the_handshake(t):
     assert_serving(t)
 
 
-def test_truncated_connect_closes(t):
-    whole = wire.connect_request()
-    for length in (0, 1, 4, 12, 16, 24, 27, 28, 43):
-        connection = open_connection(t)
-        connection.send(wire.frame(whole[:length]))
-        connection.expect_closed()
-    assert_serving(t)
-
-
-def test_frame_shorter_than_a_header_closes(t):
-    for length in range(8):
-        connection = client(t)
-        connection.send(wire.frame(request(1, wire.PING)[4 : 4 + length]))
-        connection.expect_closed()
-        connection.session = None
-    assert_serving(t)
-
-
 # --- xid and zxid -------------------------------------------------------------------------------------------------------
-
-def test_ping_is_answered_with_xid_minus_2(t):
-    connection = client(t)
-    for xid in (-2, 55, 0, -1, -8, 0x7FFFFFFF):
-        connection.send(request(xid, wire.PING))
-        reply = connection.read()
-        check_equal((reply.xid, reply.err, reply.body), (-2, 0, b""))
-
 
 def test_ping_waits_its_turn(t):
     connection, root = client_at_root(t)
@@ -980,23 +910,6 @@ def test_watch_without_the_flag_is_none(t):
     check_equal(events_before(watching, root), [])
 
 
-def test_event_comes_before_the_writers_own_reply(t):
-    connection, root = client_at_root(t)
-    path = f"{root}/n"
-    connection.call(wire.EXISTS, wire.watched(path, 1), expect=wire.NO_NODE)
-    connection.call(wire.GET_CHILDREN, wire.watched(root, 1))
-    connection.post(wire.CREATE, wire.create(path))
-    frames = [connection.read() for _ in range(3)]
-    check_equal([frame[0] if isinstance(frame, Event) else "reply" for frame in frames],
-                [wire.NODE_CREATED, wire.NODE_CHILDREN_CHANGED, "reply"])
-    if not t.apache38:
-        check_equal([frame.zxid for frame in frames], [frames[2].zxid] * 3, "zxids")
-    connection.call(wire.GET_DATA, wire.watched(path, 1))
-    connection.send(request(50, wire.SET_DATA, wire.set_data(path, b"x")) + request(51, wire.GET_DATA, wire.watched(path)))
-    kinds = [type(connection.read()).__name__ for _ in range(3)]
-    check_equal(kinds, ["Event", "Reply", "Reply"])
-
-
 def test_event_comes_before_anyones_read_of_the_change(t):
     """R3: pipelined reads race with another client's writes. No read may show a change before the event for it
     arrives."""
@@ -1020,24 +933,6 @@ def test_event_comes_before_anyones_read_of_the_change(t):
         check_equal(acting.read().err, 0)
         if not told:
             check_equal(watching.read()[:3], (wire.NODE_DATA_CHANGED, 3, root))
-
-
-def test_events_come_in_the_order_of_the_changes(t):
-    watching, root = client_at_root(t)
-    acting = client(t)
-    paths = [f"{root}/{number}" for number in range(30)]
-    for path in paths:
-        acting.call(wire.CREATE, wire.create(path))
-    for path in paths:
-        watching.call(wire.GET_DATA, wire.watched(path, 1))
-    order = list(paths)
-    random.Random(1).shuffle(order)
-    for path in order:
-        acting.post(wire.SET_DATA, wire.set_data(path, b"x"))
-    events = [watching.read() for _ in order]
-    check_equal([event.path for event in events], order)
-    if not t.apache38:
-        check_equal([event.zxid for event in events], [acting.read().zxid for _ in order], "zxids")
 
 
 def test_events_of_a_multi(t):
@@ -1206,23 +1101,6 @@ def test_close_session_is_answered_then_the_stream_ends(t):
     again = open_connection(t)
     check_equal(again.handshake(session=connection.session.id, password=connection.session.password).timeout_ms, 0)
     again.expect_closed(orderly=True)
-    connection.session = None
-
-
-def test_close_session_comes_last(t):
-    other, root = client_at_root(t)
-    connection = client(t)
-    connection.send(
-        request(1, wire.CREATE, wire.create(f"{root}/before"))
-        + request(2, wire.CLOSE_SESSION)
-        + request(3, wire.CREATE, wire.create(f"{root}/after"))
-    )
-    check_equal([(reply.xid, reply.err) for reply in (connection.read(), connection.read())], [(1, 0), (2, 0)])
-    rest, _ = connection.read_to_end()
-    # Apache may reply -112 to requests behind closeSession. Corral drops them.
-    assert rest == b"" or t.apache is not None, f"{len(rest)} bytes behind the reply to closeSession"
-    other.call(wire.EXISTS, wire.watched(f"{root}/before"))
-    other.call(wire.EXISTS, wire.watched(f"{root}/after"), expect=wire.NO_NODE)
     connection.session = None
 
 

@@ -1,5 +1,5 @@
-//! Logins with SASL of clients from elsewhere: the Java client, the C client and kazoo, with passwords and with tickets of a real
-//! Kerberos server, and ensembles in which a login counts at members of the other kind, too.
+//! Logins with SASL of clients from elsewhere: the Java client, the C client and kazoo, with passwords and with tickets
+//! of a real Kerberos server, and ensembles in which a login counts at members of the other kind, too.
 
 use crate::clients::{python, succeeds};
 use crate::common::ensemble::{CHEAP_JVM, Ensemble, Implementation, connect, debians_zookeeper, other_zookeeper};
