@@ -16,7 +16,7 @@ mod tap;
 
 use crate::load::{find, raise_file_limit};
 use crate::terminal::arguments::{parse_count, parse_duration, parse_host};
-use crate::terminal::interrupt::{self, Second};
+use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::numbers::grouped;
 use crate::terminal::output;
 use clap::Args;
@@ -105,7 +105,7 @@ pub(crate) struct Certificates {
 
 /// Runs the proxy until it is interrupted. An error is one line.
 pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Result<(), String> {
-    let stop = interrupt::listen(Second::EndsTheProcess)?;
+    let stop = interrupt::listen(SecondInterrupt::EndsTheProcess)?;
     // The clients log in themselves.
     let security = ClientSecurity { tls: certificates.to_servers.clone(), login: None };
     let servers = find(&options.to, &security)?;

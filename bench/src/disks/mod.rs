@@ -1,13 +1,18 @@
 //! `corral-bench disks`: compares disks, file systems and modes of writing the log.
 //!
-//! Every cell of the comparison is a real server process in its own directories. All cells get the same loads. One
-//! request at a time shows the latency of the disk. Many requests at once show group commit. Every round measures
-//! every cell once, and also the floor: the latency of a durable append without a server.
+//! A *cell* is one configuration under test, run as a real server process in its own directories. All cells get the same loads.
+//! One request at a time shows the latency of the disk. Many requests at once show group commit. Every round measures every cell
+//! once, and also the floor: the latency of a durable append without a server. A *scene* is a combination of tree size and
+//! background I/O. A *pass* is one sweep over all cells, with some or all of a round's loads.
 //!
-//! ```text
-//! matrix ─ options ─ plan, order ─ comparison ─┬─ visit ─ servers, load ─┬─ figures, steady ─ ranking ─ advice ─ report ─ tables
-//!                                              └─ place ─ probe ─────────┘                     └─ verdict ─ live
-//! ```
+//! | step | modules |
+//! |---|---|
+//! | planning | `matrix` and `options` define the `plan`, and `order` schedules its passes |
+//! | measuring | `comparison` runs the passes; `visit` measures one cell in one scene on new `servers` |
+//! | baseline | `directory` checks each directory under test, and measures its floor |
+//! | statistics | `figures` computes a cell's summary statistics, and `steady` analyzes sustained load |
+//! | conclusions | `ranking` compares the cells, `advice` recommends settings, and `verdict` is a one-line summary |
+//! | output | `live` shows progress and interim results; `report` and `tables` are the final result |
 //!
 //! **Invariants**: a cell that fails is reported with its reason, and the others go on. No process is left behind,
 //! however the run ends, and no directory unless it is killed. An interrupt ends the run early, with a report of the
@@ -40,6 +45,8 @@ pub(crate) use directory::DirReport;
 pub(crate) use figures::{Figures, TOO_SHORT};
 pub(crate) use options::DisksOptions;
 pub(crate) use plan::{Load, Plan};
+// `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
+// program so that it is killed when the benchmark exits.
 pub(crate) use process::{AttachedOptions, ServeOptions, attached, serve};
 pub(crate) use ranking::{Row, Table};
 pub(crate) use report::Report;
@@ -49,7 +56,7 @@ pub(crate) use steady::{Phase, TimeSeries};
 
 use crate::host::IS_DEBUG;
 use crate::statistics::rounds::{seed, shuffled};
-use crate::terminal::interrupt::{self, Second};
+use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::{Output, PageFile, print_stderr};
 use comparison::Comparison;
 use jiff::Timestamp;
@@ -63,18 +70,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use visit::Round;
 
-/// Runs the comparison and prints the report. An error is one line.
+/// Runs the comparison and prints the report. An error is a one-line message.
 pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
     let options = &options.resolved();
     for cell in &plan.cells {
         if let Server::Apache(jars) = &cell.server
             && let Err(why) = apache::check(jars)
         {
-            // The report says it again, but nobody should wait for that.
+            // The report repeats this warning, but only at the end of the run.
             print_stderr(&format!("WARNING: skipped: {why}"));
         }
     }
-    let stop = interrupt::listen(Second::HasNoEffect)?;
+    let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
     }
@@ -84,12 +91,13 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
         print_stderr("cannot write the HTML report in this directory: choose a file with --html");
     }
     let report = compare(options, plan, &stop);
-    // If everything failed for one reason, the error says all.
+    // If every cell failed for the same reason, the error message is enough and no report is printed.
     let has_one_reason = report.failures.windows(2).all(|two| two[0].why == two[1].why);
     let prints_report = report.has_figures() || report.interrupted || !has_one_reason;
     let mut text = if prints_report { report.text() } else { String::new() };
     let written = write_page(options, page, &report);
     if let Ok(Some(page)) = &written {
+        // The line `page` gives the path of the HTML report.
         text += &format!("page       {}\n", page.display());
     }
     output.write(&text, &report)?;
@@ -102,8 +110,8 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
     }
 }
 
-/// Writes the page with charts and returns its name. Nobody loses a run because a page that was not asked for cannot be
-/// written.
+/// Writes the HTML report and returns its path. Without `--html`, a failure to create the default file is only printed, so that
+/// the run does not fail.
 fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &Report) -> Result<Option<PathBuf>, String> {
     if options.no_html || !report.has_figures() {
         return Ok(None);
@@ -128,13 +136,13 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &Report) -
 
 fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report {
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    // A large tree takes longer to make than a load.
-    let takes_long = plan.scenes.iter().any(|scene| scene.nodes > 0);
-    let passes = passes(options.rounds, plan.loads.len(), takes_long);
+    // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.
+    let has_slow_setup = plan.scenes.iter().any(|scene| scene.nodes > 0);
+    let passes = passes(options.rounds, plan.loads.len(), has_slow_setup);
     let mut comparison = Comparison::new(plan);
     let all = comparison.entries();
     if !all.is_empty() {
-        // The report says it again, but that can be an hour later.
+        // The report repeats this warning, but that can be an hour later.
         comparison.unusable().for_each(|why| print_stderr(&format!("WARNING: skipped: {why}")));
     }
     if options.steady.is_some() {
@@ -143,13 +151,15 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
     }
     let seed = seed(options.seed);
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());
-    let parts: Vec<usize> = (0..options.rounds).collect();
-    let parts = shuffled(&parts, 1, seed).remove(0);
+    // Each round starts with a different fraction of the log segment already filled. The fractions are evenly spaced and in
+    // random order (stratified sampling), so that segment rollovers are sampled without bias.
+    let strata: Vec<usize> = (0..options.rounds).collect();
+    let strata = shuffled(&strata, 1, seed).remove(0);
     for (pass, order) in passes.iter().zip(shuffled(&all, passes.len(), seed)) {
         if stop.load(Relaxed) {
             break;
         }
-        let segment_used = (parts[pass.round] as f64 + 0.5) / options.rounds as f64;
+        let segment_used = (strata[pass.round] as f64 + 0.5) / options.rounds as f64;
         let round = Round { seed: seed + pass.round as u64, segment_used };
         comparison.add_pass(pass, &order, options, round, stop, &mut live);
     }

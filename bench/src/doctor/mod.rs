@@ -25,7 +25,7 @@ use crate::host::storage::Storage;
 use crate::host::{Host, IS_DEBUG, Machine};
 use crate::probe::FloorRounds;
 use crate::probe::checkup::Checkup;
-use crate::terminal::interrupt::{self, Second};
+use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::{Output, SCHEMA, print_stderr};
 use crate::terminal::scratch::ScratchDir;
 use corral_server::config::Config;
@@ -43,7 +43,7 @@ const ROUNDS: u64 = 3;
 
 /// Examines the machine for `server` and prints the report. Returns the exit code: 1 if a finding needs action.
 pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String> {
-    let stop = interrupt::listen(Second::HasNoEffect)?;
+    let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }

@@ -47,7 +47,7 @@ mod timers;
 mod worker;
 
 use crate::host::IS_DEBUG;
-use crate::terminal::interrupt::{self, Second};
+use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::{self, Output, PageFile, print_stderr};
 use crate::terminal::scratch::ScratchDir;
 use corral_engine::disk::filesystem::FileSystem;
@@ -80,7 +80,8 @@ const OTHER_DESCRIPTORS: u64 = 64;
 pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     // The embedded server replies or fails soon. Clean-up at another server may take as long as that server
     // needs, so a second interrupt ends it.
-    let second = if options.run.hosts.is_empty() { Second::HasNoEffect } else { Second::EndsTheProcess };
+    let second =
+        if options.run.hosts.is_empty() { SecondInterrupt::HasNoEffect } else { SecondInterrupt::EndsTheProcess };
     let stop = interrupt::listen(second)?;
     if options.run.hosts.is_empty() {
         print_stderr("testing a temporary embedded server; to test your own servers, use --hosts");

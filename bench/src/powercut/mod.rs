@@ -29,7 +29,7 @@ mod writer;
 
 pub(crate) use options::PowercutOptions;
 
-use crate::terminal::interrupt::{self, Second};
+use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::{print, print_stderr};
 use link::Link;
 use notes::Noted;
@@ -43,7 +43,7 @@ pub(crate) fn run(options: &PowercutOptions) -> Result<u8, String> {
     match options.part()? {
         Part::Witness { listen, notes } => witness::serve(listen, notes).map(|()| 0),
         Part::Write { dir, witness } => {
-            let stop = interrupt::listen(Second::EndsTheProcess)?;
+            let stop = interrupt::listen(SecondInterrupt::EndsTheProcess)?;
             let load = Load { mode: options.mode, depth: options.depth, bytes: options.size << 20 };
             let noted = run::write(dir, witness, load, &stop)?;
             print_stderr(&format!(

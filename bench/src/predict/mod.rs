@@ -31,7 +31,7 @@ use crate::saved::{parse_json, read_as, typed};
 use crate::statistics::rounds::seed;
 use crate::terminal::arguments::{check_dir, parse_duration};
 use crate::terminal::command_line;
-use crate::terminal::interrupt::{self, Second};
+use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::{Output, print_stderr};
 use hosts::{Hosts, MEASURED};
 use report::{Host, Knee, Prediction, Report, Row};
@@ -164,7 +164,7 @@ const CONNECTIONS_MAX: usize = 32;
 
 /// Measures if necessary, predicts, and prints the report. An error is one line.
 pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String> {
-    let stop = interrupt::listen(Second::HasNoEffect)?;
+    let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     let output = Output::open(options.json.as_deref())?;
     let seed = seed(options.seed);
     let mut report = Report::new(command_line::repeat(Some(seed)), options.round_trip);

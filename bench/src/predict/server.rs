@@ -34,8 +34,8 @@ use corral_server::consensus::leadership::LinkId;
 use corral_server::consensus::message::MemberEpochs;
 use corral_server::consensus::transfer::SnapshotEncoder;
 use corral_server::machine::{
-    CoreEnvironment, CoreExchange, Job, JobEvent, Jobs, Machine, Member, MemberOptions, PeerEvent, ScrubOptions, Sent,
-    StreamPiece, TurnEvent,
+    CoreEnvironment, CoreExchange, Job, JobEvent, Jobs, Machine, Member, MemberOptions, PeerEvent, ScrubOptions,
+    StreamPiece, TransferRequest, TurnEvent,
 };
 use corral_server::process::replica_options;
 use corral_server::replica::{Now, Replica, ReplicaOptions};
@@ -360,8 +360,8 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
         Ok(())
     }
 
-    fn send(&mut self, what: Sent, pieces: Sender<StreamPiece>, _: Weak<()>) -> Result<(), String> {
-        let Sent::Tree(_, zxid) = what else { unreachable!("no learner falls behind") };
+    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, _: Weak<()>) -> Result<(), String> {
+        let TransferRequest::Tree(_, zxid) = what else { unreachable!("no learner falls behind") };
         let (tree, mut bytes) = (self.exchange.tree.read(), Vec::new());
         let mut encoder = SnapshotEncoder::new(&tree, zxid, &mut bytes);
         while encoder.step(&tree, usize::MAX, FRAME_MAX, &mut bytes) {}

@@ -81,7 +81,7 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
 }
 
 fn floor(dirs: &[PathBuf], options: &ProbeOptions) -> Result<(), String> {
-    let stop = interrupt::listen(interrupt::Second::HasNoEffect)?;
+    let stop = interrupt::listen(interrupt::SecondInterrupt::HasNoEffect)?;
     let output = Output::open(options.json.as_deref())?;
     let [dir] = dirs else {
         let rounds = if options.quick { 10 } else { 30 };

@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 
 /// Effect of a second interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Second {
+pub(crate) enum SecondInterrupt {
     /// No further effect. The remaining work is short, and cleans up.
     HasNoEffect,
     /// It ends the process, because the remaining work may wait for a server that does not reply.
@@ -16,12 +16,12 @@ pub(crate) enum Second {
 }
 
 /// Registers handlers for SIGINT, SIGTERM and SIGHUP. Returns the flag that they set.
-pub(crate) fn listen(second: Second) -> Result<Arc<AtomicBool>, String> {
+pub(crate) fn listen(second: SecondInterrupt) -> Result<Arc<AtomicBool>, String> {
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM, SIGHUP] {
         let registered = match second {
-            Second::HasNoEffect => Ok(()),
-            Second::EndsTheProcess => {
+            SecondInterrupt::HasNoEffect => Ok(()),
+            SecondInterrupt::EndsTheProcess => {
                 signal_hook::flag::register_conditional_shutdown(signal, 130, stop.clone()).map(drop)
             }
         };

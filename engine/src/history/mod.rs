@@ -6,11 +6,15 @@
 //! |---|---|
 //! | `dataLogDir/corral-log` | the log ([`crate::txnlog`]) |
 //! | `dataDir/corral-snapshots` | the snapshots ([`crate::snapshot`]) |
-//! | `dataDir/epochs`, with a copy in `dataLogDir` | what this member has promised ([`epochs`]) |
-//! | `corral-identity` in all of them | which directories belong together ([`identity`], `directory_check`) |
-//! | `dataDir/corral-log-end` | how far the log has reached ([`known_end`]) |
-//! | `dataDir/corral-restored` | that all this comes from a backup ([`from_backup`]) |
-//! | `corral.lock` | where the log is ([`log_location`]) |
+//! | `dataDir/epochs`, with a copy in `dataLogDir` | `acceptedEpoch` and `currentEpoch` ([`epochs`]) |
+//! | `corral-identity` in all of them | the *identity*, a random ID that ties the directories together ([`identity`]) |
+//! | `dataDir/corral-log-end` | the log's high-water mark: the last zxid that it is known to have reached ([`known_end`]) |
+//! | `dataDir/corral-restored` | a marker that the data was restored from a backup ([`from_backup`]) |
+//! | `corral.lock` | the location of the log ([`log_location`]) |
+//!
+//! `directory_check` compares the identities at startup. [`adoption`] installs a snapshot from the leader in a crash-safe way.
+//! To *set aside* a history is to quarantine its directories under other names ([`set_aside`]). A [`Hold`] is the lock that a
+//! tool holds on the directory of a stopped server.
 //!
 //! **Invariants**: startup changes nothing as long as a part is missing; before a history becomes shorter, its recorded
 //! end is deleted.
@@ -80,19 +84,19 @@ pub struct History {
     files: Arc<dyn Files>,
     layout: DataLayout,
     identity: Identity,
-    /// The number that it gets if a part of it is accepted as lost.
+    /// The identity that replaces the current one if `log.acceptLoss` accepts a loss of data.
     next_identity: Identity,
     log: OpenedDir,
     snapshots: SnapshotDir,
     unfinished: Vec<PathBuf>,
-    /// The last transaction from a backup, until the server serves with it.
+    /// The last zxid of a restored backup, until [`History::take_from_backup`] clears it when the server first serves.
     from_backup: Option<Zxid>,
 }
 
 impl History {
-    /// Checks that everything is in its place, and makes what is missing because the server is new. The directories of
-    /// [`DataLayout::homes`] must exist, and no other server may use them. A new history gets the number `new`, which must be
-    /// random.
+    /// Checks that the data is complete, and creates the files of a new server. `dataDir` and `dataLogDir` (the latter is
+    /// `log_home`, and both are the [`DataLayout::homes`]) must exist, and no other server may use them. A new history gets the
+    /// identity `new`, which must be random.
     ///
     /// # Errors
     /// [`StorageError::Refused`]: a part is missing, or belongs to another server. Nothing was changed then.
@@ -112,6 +116,7 @@ impl History {
         let own = match directory_check::find_missing(&layout, found)? {
             Some(Missing { dir, why, lost }) if lost.is_some() && layout.accept_loss == lost => {
                 tracing::error!("{}: {why} Starting anyway, because log.acceptLoss accepts the loss", dir.display());
+                // Persist a flag that data was lost, so that the member does not vote until it has synchronized with a leader.
                 layout.renounce_vote(&files)?;
                 None
             }
@@ -127,7 +132,8 @@ impl History {
         match own {
             Some(own) => {
                 layout.check_owner()?;
-                // The segments were deleted, or the disk of the log is missing.
+                // The segments were deleted, or the log disk is missing. That is expected only if the member has quarantined
+                // its history and has not resynchronized yet (`are_set_aside`).
                 if layout.member.is_some() && directory_check::is_without_log(&layout)? && !layout.are_set_aside()? {
                     tracing::error!(
                         "{}: {} This server does not vote until it has synchronized with a leader",
@@ -164,7 +170,7 @@ impl History {
     }
 
     /// Restores the tree from the newest intact snapshot and the log after it. Checks that nothing is missing at the end. A
-    /// history that cannot be restored is set aside if the other members may have it.
+    /// history that cannot be restored is quarantined if the other members can form a quorum without this one (`has_others`).
     ///
     /// # Errors
     /// As for [`restore::restore`]; [`StorageError::Refused`] if the end of the log is missing, with the setting that accepts
@@ -193,10 +199,11 @@ impl History {
             Probe::SnapshotInstallResumed.hit();
             tracing::info!("finished the interrupted installation of the leader's snapshot of {zxid}");
         }
-        // A killed process may have named its last snapshot without syncing the directory. The log is about to continue from
-        // that snapshot, and retention to delete what it covers, so a power loss must not undo the rename.
+        // A killed process may have renamed its last snapshot to its final name without syncing the directory. The log is about
+        // to continue from that snapshot, and retention to delete what it covers, so a power loss must not undo the rename.
         sync_dir(&*self.files, &snapshots)?;
         let restored = restore::restore(&snapshots, &log, seed, progress)?;
+        // Preserve each corrupt file for analysis, as a hard link named `damaged-…`.
         restored.damage().iter().for_each(|damage| scrub::keep(&*self.files, damage));
         self.check_end(&restored)?;
         Ok(restored)
@@ -211,7 +218,7 @@ impl History {
         }
         Probe::LogEndMissing.hit();
         if layout.are_set_aside()? {
-            // The member knows that it lacks something.
+            // The member has quarantined its history, so the loss is already recorded.
             return KnownEnd::forget(&*self.files, &layout.data_dir);
         }
         let why = format!(
@@ -274,17 +281,17 @@ impl History {
         &self.snapshots
     }
 
-    /// Takes over what [`SnapshotDir::monitor`] has found on another thread.
+    /// Stores the directory state that [`SnapshotDir::monitor`] has found on another thread.
     pub fn found_snapshots(&mut self, found: SnapshotDir) {
         self.snapshots = found;
     }
 
-    /// The note that the log has reached `logged`.
+    /// Returns the high-water mark for a log that has reached `logged`, without persisting it.
     pub fn known_end(&self, logged: Zxid) -> KnownEnd {
         KnownEnd { history: self.identity, logged }
     }
 
-    /// Notes that the log has reached `logged`.
+    /// Persists `logged` as the log's high-water mark, in `corral-log-end`.
     ///
     /// # Errors
     /// As for [`SnapshotDir::write_note`].
@@ -292,7 +299,7 @@ impl History {
         self.snapshots.write_note(&*self.files, self.known_end(logged))
     }
 
-    /// Writes the number of the history again where another program has deleted its file. The directories must be in place.
+    /// Recreates the identity files that another program has deleted. The directories must be in place.
     pub fn keep_identity(&self) {
         let log_dir = self.layout.log_dir();
         for dir in self.layout.homes().into_iter().chain([log_dir.as_path()]) {
@@ -307,14 +314,15 @@ impl History {
     /// Prepares the history to be truncated or replaced. Nothing else may use its files any more.
     ///
     /// # Errors
-    /// A directory was replaced, or the note of the log's end cannot be deleted. The history must not be changed then.
+    /// A directory was replaced, or the log's high-water mark cannot be deleted. The history must not be changed then.
     pub fn release(&self) -> Result<(), StorageError> {
         self.log.check()?;
         self.snapshots.check()?;
         KnownEnd::forget(&*self.files, &self.layout.data_dir)
     }
 
-    /// See [`set_aside::given_up`].
+    /// Quarantines a log and snapshots that have diverged from the leader's, and continues with empty directories. Returns the
+    /// path of the quarantined data.
     ///
     /// # Errors
     /// See [`set_aside::given_up`].
@@ -324,7 +332,7 @@ impl History {
         Ok(aside)
     }
 
-    /// See [`set_aside::copy`].
+    /// Preserves a copy of the history, and returns its path ([`set_aside::copy`]).
     ///
     /// # Errors
     /// See [`set_aside::copy`].
@@ -332,8 +340,8 @@ impl History {
         set_aside::copy(&*self.files, &self.layout)
     }
 
-    /// Remembers the directories that have taken the place of the ones set aside. The new log belongs to this history too:
-    /// without the number, nobody could move it to another disk.
+    /// Opens the directories that have replaced the quarantined ones. The new log directory gets the identity too, because it
+    /// could not be moved to another disk without it.
     fn open_again(&mut self) -> Result<(), StorageError> {
         let log_dir = self.layout.log_dir();
         if let Err(error) = self.identity.write(&*self.files, &log_dir) {
@@ -345,13 +353,13 @@ impl History {
     }
 }
 
-/// Gives the history another number. Until now it had none, or a part of it was accepted as lost. Then `log.acceptLoss`
-/// accepts nothing more.
+/// Writes a new identity, for a new history or after an accepted loss. `log.acceptLoss` names the old identity, so its value
+/// cannot accept a second loss.
 fn renew(files: &dyn Files, layout: &DataLayout, identity: Identity) -> Result<(), StorageError> {
     identity.write_all(files, &layout.data_dir, &[&layout.log_dir(), &layout.log_home])
 }
 
-/// Writes the number again where its file is damaged, or missing because the log was moved or set aside.
+/// Rewrites each identity file that is corrupt, or missing because the log was moved or quarantined.
 fn mend_identity(files: &dyn Files, layout: &DataLayout, own: Identity) {
     for dir in [&layout.data_dir, &layout.log_home, &layout.log_dir()] {
         let found = Identity::read(dir);
@@ -360,7 +368,7 @@ fn mend_identity(files: &dyn Files, layout: &DataLayout, own: Identity) {
         if is_wrong && own.write(files, dir).is_ok() {
             let file = dir.join(identity::FILE);
             match found {
-                // Who moves the log to another disk does not move this file.
+                // This is expected after an operator has moved `corral-log` to another disk without its parent's identity file.
                 Ok(_) => tracing::info!("{} was missing; restoring it from its copy", file.display()),
                 Err(_) => tracing::warn!("{} was corrupt; restoring it from its copy", file.display()),
             }
@@ -368,12 +376,12 @@ fn mend_identity(files: &dyn Files, layout: &DataLayout, own: Identity) {
     }
 }
 
-/// Takes the number from a copy of the log that stayed in the data directory when the log was copied to another disk. From
-/// now on the copy is out of date. If that disk is not mounted one day, nobody must take the copy for the log.
+/// Deletes the identity file of a stale copy of the log, which stayed in `dataDir` when the log was copied to another disk.
+/// Otherwise the copy could be mistaken for the log if that disk is ever not mounted.
 fn disown_old_log(files: &dyn Files, layout: &DataLayout, own: Identity) {
     let (old, log_dir) = (layout.data_dir.join(layout::LOG_DIR), layout.log_dir());
     let inode = |dir: &Path| fs::metadata(dir).map(|data| (data.dev(), data.ino()));
-    // A directory that cannot be looked at may be the log itself, under another name.
+    // A directory whose metadata cannot be read may be the log itself, under another name.
     let is_other = matches!((inode(&old), inode(&log_dir)), (Ok(old), Ok(log)) if old != log);
     if !is_other || !matches!(Identity::read(&old), Ok(Some(found)) if found == own) {
         return;
@@ -392,7 +400,7 @@ fn make_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     check_usable(files, dir)
 }
 
-/// Checks that files can be created in a directory. A full disk is no reason against it: a server lives with that.
+/// Checks that files can be created in a directory. A full disk is not an error, because the server can run with one.
 ///
 /// # Errors
 /// [`StorageError::Refused`].
@@ -408,7 +416,8 @@ pub fn check_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
 }
 
 /// Deletes the files in `dir` that a killed server had not finished. They never got their final names, so nothing depends on
-/// them. Large ones get another name, because this server may need theirs, and are returned.
+/// them. Files above [`removal::PIECE`] (8 MiB, one step of incremental deletion) are slow to delete. They are renamed instead,
+/// because this server may need their names, and returned.
 fn remove_unfinished(files: &dyn Files, dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let io = StorageError::io("clean up", dir);
     let mut large = Vec::new();

@@ -5,8 +5,10 @@
 //! to the latency and to gain nothing. An optional delay exists only so that the benchmark can show this. Write pacing
 //! under CPU steal is the exception ([`super::distance`]).
 //!
-//! A transaction is encoded once, here, in its final form and place. From then on its bytes are only sliced. Others can
-//! have the slices before the batch goes to the disk, even before it is sealed ([`GroupCommit::cut`]).
+//! A transaction is encoded once, here, in its final form and place. To *cut* a record is to hand it out as a zero-copy slice, for
+//! replication and for applying it. That can happen before its batch is written, even before it is sealed ([`GroupCommit::cut`]).
+//!
+//! A record's *head* is its header. A *mark* is an empty batch that starts a new segment ([`GroupCommit::mark`]).
 //!
 //! **Invariants**: zxids of appended records grow; a sealed batch has at least one record (only a mark has none),
 //! fits into one write, and never changes except for its header, which is filled in when its position in a segment is known
@@ -27,7 +29,7 @@ use std::time::Duration;
 /// when the chunk is full. A larger record gets memory of its own.
 pub const BATCH_BYTES: usize = 1 << 20;
 
-/// The batches that are only in memory so far.
+/// The group-commit buffer, which holds the batches that have not been submitted to the disk yet.
 pub struct GroupCommit {
     pool: Pool,
     /// A new batch does not start with less than this left in its chunk. It would be sealed early and cost a write
@@ -61,6 +63,7 @@ struct OpenBatch {
 struct Batch {
     buf: Region,
     len: usize,
+    /// The running CRC-32C over the headers of the records.
     heads_crc: u32,
     records: Records,
     first: Zxid,
@@ -70,7 +73,7 @@ struct Batch {
 /// Where the records lie in the batch.
 struct Records {
     all: Vec<Record>,
-    /// How many of them were cut.
+    /// How many of them have been handed out as slices.
     cut: usize,
 }
 
@@ -120,7 +123,7 @@ impl Batch {
 }
 
 impl GroupCommit {
-    /// Starts a group after record `last`, for segments with block size `block`. `delay` is
+    /// Creates an empty buffer for a log that ends with record `last` and has the block size `block`. `delay` is
     /// `log.groupCommitDelayUs`.
     pub fn new(last: Zxid, block: BlockSize, delay: Duration) -> GroupCommit {
         GroupCommit {
@@ -212,8 +215,8 @@ impl GroupCommit {
         sealed.chain(open).sum()
     }
 
-    /// Passes on the records that wait to be written, each once. [`PlacedBatch::uncut`] has those that were not cut before
-    /// their batch went to the disk.
+    /// Hands out each unwritten record once, as a zero-copy slice. [`PlacedBatch::uncut`] returns those that were not handed out
+    /// before their batch was submitted to the disk.
     pub fn cut(&mut self, mut each: impl FnMut(RecordSlice)) {
         let cut = self.sealed.partition_point(|sealed| sealed.batch.records.are_cut());
         let sealed = self.sealed.range_mut(cut..).map(|sealed| &mut sealed.batch);
@@ -245,8 +248,8 @@ impl GroupCommit {
         self.sealed.pop_front().inspect(|batch| self.sealed_bytes -= batch.padded)
     }
 
-    /// From now on, a batch that is not full is taken at least this long after the one before. One that comes later than that
-    /// does not wait.
+    /// Sets the interval for write pacing: a batch that is not full is taken at least `distance` after the previous one. A batch
+    /// that is opened later than that does not wait.
     pub fn keep_apart(&mut self, distance: Duration) {
         self.distance = distance;
     }
@@ -256,8 +259,8 @@ impl GroupCommit {
         self.distance
     }
 
-    /// Makes a mark: a batch without records that follows record `last`. It begins a segment without waiting for
-    /// the next transaction ([`super::Log::renew`]).
+    /// Creates a mark: a batch without records that follows record `last`. It lets a forced segment rollover
+    /// ([`super::Log::renew`]) start the new segment without waiting for the next transaction.
     pub fn mark(&mut self, last: Zxid) -> SealedBatch {
         let buf = self.rest.take().unwrap_or_else(|| self.pool.take(self.room_min));
         let (len, records) = (BatchHeader::LEN, Records::NONE);
@@ -337,7 +340,7 @@ impl PlacedBatch {
         self.records.all.iter().map(|record| (record.zxid, self.bytes.slice(record.start..record.end)))
     }
 
-    /// Bytes of all transactions, without their heads.
+    /// Bytes of all transactions, without their record headers.
     pub fn record_bytes(&self) -> u64 {
         self.records.all.iter().map(|record| (record.end - record.start) as u64).sum()
     }

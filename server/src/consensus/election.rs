@@ -9,13 +9,13 @@
 //! joins later is told the result by the members that already follow or lead. It follows that
 //! leader if a quorum names it and the leader itself confirms it.
 //!
-//! Members that never had a leader's history elect one of them only if all voters take part. One that is missing
-//! may have the data: when one server grows into three, the two new ones are a quorum, and would begin with an
-//! empty tree. (Apache's servers do that.) The operator may say that all are new ([`Newcomer`]).
+//! A *newcomer* is a member that has never synchronized with a leader, so its `currentEpoch` is 0. Newcomers elect one of
+//! themselves only if all voters take part, because a missing voter may have the data: when one server grows into three, the two
+//! new ones are a quorum, and would begin with an empty tree. (Apache's servers do that.) The operator can declare the whole
+//! ensemble new, with `db.autocreate=true` or an `initialize` file ([`Newcomer`]).
 //!
-//! For the same reason such a member does not help to elect an older history while a voter is missing. Its disk may
-//! have been replaced, and with the old one it may have acknowledged what only the missing voter has now
-//! ([`Election::may_count`]).
+//! For the same reason a newcomer does not help to elect an older history while a voter is missing. Its disk may have been
+//! replaced, and with the old one it may have acknowledged what only the missing voter has now ([`Election::may_count`]).
 //!
 //! A member whose tree is known to be wrong is no candidate, but it still has acknowledged transactions in its log. So it
 //! starts with a placeholder that nobody adopts, and then supports only a history that is at least as new as its own
@@ -27,6 +27,8 @@
 //!
 //! **Invariants**: rounds never go back. During an election, a member's vote only gets better within a round,
 //! and it supports no history that is older than its own. Members that do not vote never count.
+//!
+//! Each `mutation::is_on` guards a deliberately injected bug, which mutation tests enable to check that it is detected.
 //!
 //! **Not here**: connections between members, the history itself, and what an elected leader does.
 
@@ -62,23 +64,24 @@ impl Default for ElectionTimeouts {
 /// answer each other's replies forever (observed between Apache servers).
 const ANSWER_AGAIN: Duration = Duration::from_millis(50);
 
-/// The zxid in the votes of a member that has lost its history. Such a member must not vote. (Apache's
-/// servers use it for an empty disk that is not known to have been empty before.)
+/// The zxid in the votes of a member that has lost its history. Such votes do not count. (Apache's servers vote with this zxid
+/// if they have no database and no `initialize` file.)
 pub const LOST_HISTORY: Zxid = Zxid(-1);
 
 /// The epoch in the placeholder vote of a member that is no candidate. It loses against every real vote.
 const NO_CANDIDATE: i64 = -1;
 
-/// What the operator has said about a member that never had a leader's history. It is new, or its disks were
+/// How the operator has configured a member that has never synchronized with a leader. Such a member is new, or its disks were
 /// replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Newcomer {
-    /// Nothing. It votes, but such members elect one of them only if all voters take part.
+    /// There is neither `db.autocreate` nor an `initialize` file. The member votes, but newcomers elect one of themselves only
+    /// if all voters take part.
     #[default]
     Unknown,
-    /// It is new, and so is the ensemble.
+    /// `db.autocreate=true` or an `initialize` file declares that the member and its ensemble are new.
     IsNew,
-    /// It may have lost its data. It does not vote.
+    /// `db.autocreate=false` means that the member may have lost its data, so it does not vote.
     MayHaveLostData,
 }
 
@@ -148,7 +151,7 @@ pub struct Election {
     repeat: Duration,
     repeat_at: Duration,
     finish_at: Option<Duration>,
-    /// The operator says that the whole ensemble is new.
+    /// The whole ensemble is configured as new ([`Newcomer::IsNew`]).
     is_declared_new: bool,
     /// A quorum of newcomers waits for the other voters.
     is_held_back: bool,
@@ -187,7 +190,7 @@ impl Election {
         }
     }
 
-    /// The operator says that the whole ensemble is new: a quorum of newcomers may elect one of them.
+    /// Declares the whole ensemble new ([`Newcomer::IsNew`]), so that a quorum of newcomers may elect one of themselves.
     pub fn declare_new(&mut self) {
         self.is_declared_new = true;
     }
@@ -203,8 +206,8 @@ impl Election {
         self.ensemble.voters().filter(is_missing).collect()
     }
 
-    /// Returns true if the elected leader may count this member for its first quorum. False for a newcomer while a
-    /// voter is missing, unless the leader was a standalone server until now: then there is no older ensemble.
+    /// Returns true if the elected leader may count this member towards the quorum that establishes its epoch. False for a
+    /// newcomer while a voter is missing, unless the leader was a standalone server until now: then there is no older ensemble.
     pub fn may_count(&self) -> bool {
         self.may_count
     }
@@ -224,7 +227,8 @@ impl Election {
     /// Returns true if the leader in `vote` has everything that this member can have acknowledged.
     fn is_safe_with(&self, vote: Vote) -> bool {
         let is_newcomer = self.own.epoch == 0;
-        // A standalone server has become a member, or all members are new.
+        // No earlier ensemble exists if all members are new, or if the leader was a standalone server. Such a server gets the
+        // epoch `FIRST_AS_MEMBER` when it first starts in an ensemble, while its transactions have epoch 0.
         let is_first = vote.epoch == 0
             || (vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO);
         !is_newcomer
@@ -240,10 +244,10 @@ impl Election {
         voter == self.me || received.any(|ballot| ballot.has_no_more_than(vote))
     }
 
-    /// Returns true unless the winner is a newcomer, and another member may have the data. A newcomer may have a part of
-    /// its leader's history already, but not an epoch.
+    /// Returns true unless the winner is a newcomer and another member may have the data. An interrupted first synchronization
+    /// can leave a newcomer with transactions, but its `currentEpoch` is still 0.
     fn may_end(&self) -> bool {
-        // A server may have been declared new long before it starts.
+        // The declaration that the ensemble is new may be stale, so it is ignored if any vote has a nonzero epoch.
         let has_data = |ballot: &ReceivedVote| ballot.vote.epoch != 0;
         self.vote.epoch > 0
             || (self.is_declared_new && !self.ballots.values().chain(self.settled.values()).any(has_data))
@@ -315,7 +319,7 @@ impl Election {
             // The voters tell an observer their result only when it asks.
             self.ask_again_soon(now);
         }
-        // Only the newest word of a member counts.
+        // A member's latest notification supersedes its earlier ones.
         let older = if is_looking { &mut self.settled } else { &mut self.ballots };
         older.remove(&from);
         let ballot = ReceivedVote {
@@ -425,7 +429,7 @@ impl Election {
         };
     }
 
-    /// Others may elect a leader soon. They tell only members that ask.
+    /// Resets the retransmission interval. The others may elect a leader soon, and report it only in reply to a notification.
     fn ask_again_soon(&mut self, now: Duration) {
         self.repeat = self.timeouts.repeat_min;
         self.repeat_at = self.repeat_at.min(now + self.repeat);

@@ -12,7 +12,7 @@ use super::links::{LINKS_MAX, LinkEvent};
 use super::member::Member;
 use super::peers::{Arrival, Peers};
 use super::replacement::with_room;
-use super::{CoreEnvironment, PeerEvent, Sent, StreamPiece, TurnEvent};
+use super::{CoreEnvironment, PeerEvent, StreamPiece, TransferRequest, TurnEvent};
 use crate::consensus::leadership::LinkId;
 use crate::consensus::message::Message;
 use crate::coverage::Probe;
@@ -165,7 +165,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                         self.replica.set_log_reach(self.reach());
                     }
                     let exchange = self.exchange.clone();
-                    let direct = self.direct(now);
+                    let direct = self.direct_port(now);
                     direct.replica.on_message(&exchange.tree.read(), direct.log, now, link, message);
                     self.execute_commands(now, environment)?;
                 }
@@ -202,7 +202,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.execute_commands(now, environment)?;
         let dirty = self.peers.as_mut().map(|peers| peers.links.take_dirty()).unwrap_or_default();
         if !dirty.is_empty() {
-            self.push_writes();
+            self.start_queued_writes();
         }
         let Some(peers) = &mut self.peers else { return Ok(()) };
         for link in dirty {
@@ -263,7 +263,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             Command::AdoptEpoch(epoch) => {
                 self.check_position();
                 with_room(environment, |_| Ok(self.peers().epochs.take_over(epoch)))?;
-                environment.observe(TurnEvent::TookOver(epoch));
+                environment.observe(TurnEvent::AdoptedEpoch(epoch));
             }
             Command::Snapshot(link, zxid) => {
                 if self.replica.state().is_none() {
@@ -277,16 +277,18 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 }
                 self.figures.synchronized.1 += 1;
                 self.send_on(link, Message::about(PacketKind::Snap, zxid));
-                self.stream(link, |pieces, wanted| environment.send(Sent::Tree(link, zxid), pieces, wanted))?;
+                self.stream(link, |pieces, wanted| {
+                    environment.send(TransferRequest::Tree(link, zxid), pieces, wanted)
+                })?;
             }
             Command::SendLogRange(link, log_range) => {
                 self.figures.synchronized.0 += u64::from(!log_range.continues);
-                self.stream(link, |pieces, wanted| environment.send(Sent::Log(log_range), pieces, wanted))?;
+                self.stream(link, |pieces, wanted| environment.send(TransferRequest::Log(log_range), pieces, wanted))?;
             }
             Command::Load(link, zxid) => self.expect_snapshot(link, zxid, environment)?,
             Command::Verify(link, upto, digest) => {
                 let (exchange, now) = (self.exchange.clone(), environment.now());
-                let direct = self.direct(now);
+                let direct = self.direct_port(now);
                 direct.replica.verify(&mut exchange.tree.write(), direct.log, now.uptime, link, (upto, digest));
             }
             Command::Truncate(upto) => self.truncate(upto, now, environment)?,

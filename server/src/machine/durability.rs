@@ -82,7 +82,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.timeline.durable(durable.upto(), now.uptime);
             self.replica.durable(&mut log.group, now.uptime, durable);
             if self.is_behind() {
-                self.replica.reads_later(now.uptime);
+                self.replica.reset_leader_timeout(now.uptime);
             }
         }
         self.timeline.committed(self.replica.committed(), now.uptime);

@@ -188,7 +188,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     ///
     /// # Errors
     /// The directory was replaced, or the disk refuses it. That does no harm.
-    pub fn note_last(&self) -> Result<(), StorageError> {
+    pub fn persist_log_end(&self) -> Result<(), StorageError> {
         let durable = self.replica.durable_upto();
         match durable > Zxid::ZERO && self.options.log.mode.sync != LogSync::None {
             true => self.history.note_end(durable),

@@ -182,12 +182,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// Makes the disk start on submitted writes now, because this core is about to do something slow.
-    pub(super) fn push_writes(&mut self) {
+    pub(super) fn start_queued_writes(&mut self) {
         self.disk().submit_queued();
     }
 
     /// The direct way to the replica, for requests on this core.
-    pub(super) fn direct(&mut self, now: Now) -> DirectPort<'_> {
+    pub(super) fn direct_port(&mut self, now: Now) -> DirectPort<'_> {
         let log = &mut self.log.as_mut().expect(OPEN).group;
         DirectPort {
             replica: &mut self.replica,
@@ -290,7 +290,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// Deletes empty containers and expired TTL nodes.
-    pub(super) fn reap(&mut self, now: Now) {
+    pub(super) fn reap_expired_nodes(&mut self, now: Now) {
         if self.replica.next_reaping().is_some_and(|at| at <= now.uptime) {
             self.replica.reap(&self.exchange.tree.read(), &mut self.log.as_mut().expect(OPEN).group, now);
         }

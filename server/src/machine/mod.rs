@@ -1,8 +1,9 @@
-//! One core as a state machine: the work of one turn.
+//! One core as an I/O-free state machine. A *turn* is one iteration of the core's event loop.
 //!
-//! Every core serves its own clients ([`clients`]). On `core-0` the machine also drives the member of the
-//! ensemble ([`member`]): it takes messages from other members and requests from other cores, submits log
-//! batches to the disk ([`durability`]), applies committed transactions, and carries out the replica's commands.
+//! Every core serves its own clients ([`clients`]). On `core-0` the machine also has a [`Member`], the driver of the [`Replica`].
+//! The replica is the pure ZAB state machine, and only emits commands. The member feeds it messages from other servers and requests
+//! from other cores, submits log batches to the disk ([`durability`]), applies committed transactions, and executes those commands.
+//! A *link* is a connection between a leader and a learner, and a server's *history* is its log and snapshots.
 //!
 //! The caller passes in what arrived, runs a turn ([`Machine::turn`]), and sleeps until the next event or
 //! [`Machine::deadline`]. It does not sleep while [`Machine::has_work`] returns true. Threads drive the
@@ -10,12 +11,13 @@
 //! and disk. Neither has turn logic of its own: everything outside the machine is behind [`CoreEnvironment`],
 //! [`Host`], the streams and the disk.
 //!
-//! **Invariants**: a turn does all work that it makes possible, or `has_work` returns true afterwards; the
-//! disk gets its batch before anything is sent that can wait, unless writing blocks the core.
+//! **Invariants**: a turn also does the follow-up work that it unblocks, or else `has_work` returns true afterwards. A log write
+//! is submitted before any network send that is not urgent, except with `pwrite`, which blocks the core.
 //!
 //! **Not here**: threads, sockets, clocks.
 
 mod admission;
+// Warns when the log disk runs out of space.
 mod alarm;
 mod clients;
 mod commands;
@@ -28,12 +30,14 @@ mod maintenance;
 mod member;
 mod peers;
 mod port;
+// Truncates the log (`TRUNC`), or replaces the log and snapshots with the leader's snapshot (`SNAP`).
 mod replacement;
 mod report;
 mod retention;
 mod scrubbing;
 mod send_queue;
 mod shutdown;
+// Tracks unreachable members, in order to warn about them.
 mod unreached;
 mod votes;
 
@@ -89,20 +93,20 @@ pub enum TurnEvent<'a> {
     Applied(&'a Tree, bool),
     /// The member begins to serve clients.
     Serves(&'a Replica, &'a Tree),
-    /// The member's own history now belongs to this epoch.
-    TookOver(u32),
+    /// The member has persisted this epoch as its `currentEpoch`. This happens on leaders and learners alike.
+    AdoptedEpoch(u32),
     /// The log was truncated and now ends here.
     Truncated(Zxid),
-    /// A leader wants the log cut back to this zxid, although more was committed.
+    /// A leader has ordered a truncation to this zxid, although later transactions were committed.
     LosesCommitted(Zxid),
-    /// The history is given up, because the leader does not know it.
+    /// The local log and snapshots are quarantined, because they have diverged from the leader's history.
     GivesUpHistory,
     /// The history was replaced by the snapshot of this zxid, which came over this link.
     Loaded(LinkId, Zxid),
 }
 
-/// A part of the history for a learner.
-pub enum Sent {
+/// The data that a leader streams to a learner in order to synchronize it.
+pub enum TransferRequest {
     /// A snapshot of the tree over this link, as the tree is at this zxid or a little later.
     Tree(LinkId, Zxid),
     /// A range of the log on the disk.
@@ -111,7 +115,7 @@ pub enum Sent {
 
 /// Everything that a machine needs from its environment. `D` is the log's disk, `S` a stream to another member.
 pub trait CoreEnvironment<D: Disk, S>: Jobs {
-    /// The current time on both clocks.
+    /// Returns the current monotonic time and wall-clock time.
     fn now(&self) -> Now;
     /// Sends pending output to the connections named by [`Worker::take_dirty`].
     fn flush(&mut self, worker: &mut Worker, now: Now);
@@ -128,7 +132,7 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     /// Opens the quorum port to learners, or closes it.
     ///
     /// # Errors
-    /// One line for the operator. The server cannot go on.
+    /// Returns a one-line message. The error is fatal.
     fn listen(&mut self, open: bool) -> Result<(), String>;
     /// The next learner that has connected, with its address.
     fn accept(&mut self) -> Option<(S, SocketAddr)>;
@@ -140,13 +144,13 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     /// Starts to send `what` over a link, as a series of `pieces`. Sending may stop once `wanted` has been dropped.
     ///
     /// # Errors
-    /// One line for the operator. The server cannot go on.
-    fn send(&mut self, what: Sent, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String>;
+    /// Returns a one-line message. The error is fatal.
+    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String>;
 
     /// Opens the log at the end that recovery has found.
     ///
     /// # Errors
-    /// One line for the operator. The server cannot go on.
+    /// Returns a one-line message. The error is fatal.
     fn open_log(&mut self, options: &LogOptions, recovered: &Recovered) -> Result<Log<D>, String>;
     /// Observes a step of the turn. Does nothing by default.
     fn observe(&mut self, _: TurnEvent<'_>) {}
@@ -182,11 +186,12 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         }
     }
 
-    /// Runs `work` with the worker, the tree and the way to the replica. The tree does not change while
-    /// `work` runs. The worker first gets every delivery that led to this state of the tree.
+    /// Runs `work` with the worker, the tree and a [`ReplicaPort`], which is a handle for submitting requests to the replica: by a
+    /// direct call on `core-0`, and through a queue elsewhere. The tree does not change while `work` runs. The worker first
+    /// receives the queued replies and watch events of all transactions that have been applied to the tree.
     pub fn with_tree<R>(&mut self, now: Now, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
         match &mut self.member {
-            Some(member) => self.clients.with_replica(member.direct(now), work),
+            Some(member) => self.clients.with_replica(member.direct_port(now), work),
             None => self.clients.with_queue(now, work),
         }
     }
@@ -208,7 +213,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     /// Does all work of this core except reading from client sockets.
     ///
     /// # Errors
-    /// One line for the operator. Nothing is acknowledged after an error.
+    /// Returns a one-line message for a fatal error. Nothing is acknowledged after an error.
     pub fn turn(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         let is_activity_due = now.uptime >= self.next_activity_report;
         if is_activity_due {
@@ -221,27 +226,28 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             member.replica.touch(&clients.take_active_sessions(is_due), now.uptime);
             member.admit(now);
             member.expire(now);
-            member.reap(now);
+            member.reap_expired_nodes(now);
             member.receive_from_peers(now, environment)?;
             member.shed(now);
+            // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system call.
             member.submit(now, environment)?;
             if member.has_commands() {
                 member.send(now, environment)?;
             }
             let later = environment.now();
             member.complete(later, environment)?;
-            let own = member.apply(clients.worker.wants_changes(), later, environment);
+            let local_deliveries = member.apply(clients.worker.wants_changes(), later, environment);
             member.publish_lease();
-            clients.deliver(member.direct(later), &own, later);
+            clients.deliver(member.direct_port(later), &local_deliveries, later);
             // A few replies leave before the learners hear of the commit. Many replies would delay the
             // learners' clients. Without replies, the system call in which this core goes to sleep also
             // submits the batch.
             if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) || member.would_block() {
-                member.push_writes();
+                member.start_queued_writes();
                 environment.flush(&mut clients.worker, later);
             }
-            // A request that was held behind an answered write may be in the next batch, and the disk may be
-            // free now.
+            // A request that was blocked behind a write that has now been answered may be in the next batch, and the disk may
+            // be free now.
             member.submit(later, environment)?;
             member.send(later, environment)?;
             member.maintain(later, environment);
@@ -251,16 +257,17 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
             self.with_tree(now, |worker, tree, port| worker.retry(tree, port, now.uptime));
         }
-        // The disk takes longest, so its batch goes out before the replies and long work.
+        // The disk takes longest, so its batch goes out before the replies and before the next time slice of *long work*, such as
+        // a huge getChildren reply.
         let has_long_work = self.clients.worker.has_long_work();
         if (self.clients.worker.dirty() > 0 || has_long_work)
             && let Some(member) = &mut self.member
         {
-            member.push_writes();
+            member.start_queued_writes();
         }
         environment.flush(&mut self.clients.worker, now);
         if has_long_work {
-            self.with_tree(now, |worker, tree, _| worker.go_on_with_long_work(tree, now.uptime));
+            self.with_tree(now, |worker, tree, _| worker.run_long_work_slice(tree, now.uptime));
             environment.flush(&mut self.clients.worker, now);
         }
         self.continue_shutdown(now, environment);

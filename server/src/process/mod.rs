@@ -1,7 +1,8 @@
 //! The I/O of a server: its threads, sockets and directories, and its startup. To run a server inside another program, use
 //! [`embedded`].
 //!
-//! Each core has one thread with an event loop. `core-0` also owns the replica and the log; the other cores only serve clients.
+//! Each core has one thread with an event loop. `core-0` also owns the log and the replica, which is the ZAB state machine (the
+//! counterpart of ZooKeeper's `QuorumPeer`). The other cores only serve clients.
 //! The logic of an event-loop iteration does no I/O and is in [`crate::machine`]. The modules here wait, read and write.
 //! Each of them imports only from those listed above it:
 //!
@@ -19,24 +20,25 @@
 //!
 //! | thread | writes | reads |
 //! |---|---|---|
-//! | `core-0` | the tree (under its lock), the replica, the log, the ring, its own connections | |
-//! | `core-N` | its own connections and watches | the tree (under its lock), its deliveries |
-//! | `prealloc` | log segments that have no name yet, or no longer | |
-//! | `snapshot` | one snapshot at a time, and the record of the log's end | the tree (under its lock, a few nodes at a time) |
-//! | `scrub` | nothing, except hard links to corrupt files | log and snapshots on the disk |
-//! | `dir-monitor` | small files that another program has deleted | the directories, once a second |
-//! | `stolen-time` | nothing | `/proc/stat`, while the log is busy |
-//! | `transfer` | the data for one learner | the tree in the same way, or the log on the disk |
-//! | `tls-N` | TLS clients, until their handshake completes | |
-//! | `login-N` | steps of logins with Kerberos, which read and write files | |
-//! | `certificates` | the certificates of the next handshakes | their files, every two seconds |
-//! | `admin`, `words`, `lists` | nothing | the reports of the cores |
-//! | `download` | the snapshot that an operator requests | the tree in the same way, and the log |
+//! | `core-0` | the tree (under its lock), the replica, the log, the io_uring instance, its own connections | |
+//! | `core-N` | its own connections and watches | the tree (under its lock), its queue of replies and events from `core-0` |
+//! | `prealloc` | new log segments under a temporary name, and retired ones that it recycles or deletes | |
+//! | `snapshot` | one snapshot at a time, and the log's high-water mark | the tree (under its lock, a few nodes at a time) |
+//! | `scrub` | hard links named `damaged-…`, which preserve corrupt files for analysis | log and snapshots on the disk |
+//! | `dir-monitor` | metadata files, such as `corral-identity`, if another program deletes them | the directories, once a second |
+//! | `stolen-time` | nothing | CPU steal in `/proc/stat`, while the log is busy |
+//! | `transfer` | a snapshot or log range for one learner | the tree (like `snapshot`), or the log on the disk |
+//! | `tls-N` | TLS client connections, until their handshake completes | |
+//! | `login-N` | the results of SASL steps with Kerberos, which block on file I/O | |
+//! | `certificates` | the TLS configuration for new connections (hot reload) | key and trust stores, every two seconds |
+//! | `admin` | nothing; it serves HTTP | the statistics that each core publishes (its *report*) |
+//! | `words`, `lists` | nothing; they answer four-letter words, `lists` those with long listings such as `cons` | the reports |
+//! | `download` | the snapshot that an operator requests | the tree (like `snapshot`), and the log |
 //! | `election`, `handshake` | votes, and new connections between members until both sides are authenticated | |
 //! | `resolve` | nothing | one host name |
 //! | `history` | the log and snapshots, when a leader has them replaced or truncated, while `core-0` waits | |
 //! | `replay`, `clean-up` | at startup: deletes large unfinished files | at startup: snapshot and log |
-//! | `log-lines` | stderr | messages of all threads |
+//! | `log-lines` | stderr | log messages of all threads |
 //! | `signals` | nothing | SIGTERM and SIGINT |
 //!
 //! **Invariant**: the first thread that fails stops the server.
@@ -73,6 +75,8 @@ pub mod start;
 pub mod embedded;
 
 pub use server::Server;
+// These are shared with the workspace's binaries. `manuals` generates man pages and shell completions, `usage` prints help text
+// and command-line errors, and `variables` returns the environment variables.
 #[doc(hidden)]
 pub use {
     auth::{certificates, client_options, client_security, logins},

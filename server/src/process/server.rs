@@ -8,7 +8,7 @@ use super::admin::http::Http;
 use super::auth::certificates::Certificates;
 use super::clients::listening::Listeners;
 use super::clients::tls_acceptor::TlsAcceptor;
-use super::core::environment::{Begin, Membership};
+use super::core::environment::{Membership, StartupState};
 use super::core::event_loop::Core;
 use super::host::pinning::Pinning;
 use super::host::spawn;
@@ -194,7 +194,7 @@ impl Server {
             _watches: watches,
             asked: None,
         };
-        let mut begin = Some(Begin { store, recovered, damage, membership });
+        let mut begin = Some(StartupState { store, recovered, damage, membership });
         let mut sockets = sockets.into_iter();
         let (ready, started) = bounded(cores);
         for (index, poll) in polls.into_iter().enumerate() {

@@ -101,7 +101,7 @@ impl Replica {
             // It is answered when that transaction is applied.
             let charge = charge(path.map_or(0, str::len), None);
             newest.charge += charge;
-            self.proposals_charge += charge;
+            self.proposal_bytes += charge;
             leading.syncs.push_back((newest.zxid, asker, path.map(Box::from)));
         } else {
             self.answer(asker, tree.last_applied(), 0, &Response::Sync(path), false);
@@ -381,7 +381,14 @@ impl Replica {
     }
 
     /// Handles a learner's packet about sessions or requests.
-    pub(super) fn asked(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: &Message) {
+    pub(super) fn on_learner_request(
+        &mut self,
+        tree: &Tree,
+        log: &mut GroupCommit,
+        now: Now,
+        link: LinkId,
+        message: &Message,
+    ) {
         let Role::Leading(leading) = &mut self.role else { return };
         match message.kind {
             PacketKind::Ping if mutation::is_on(Mutation::ActivityIsLostOnTheWay) => {}

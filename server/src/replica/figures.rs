@@ -31,7 +31,7 @@ pub struct ReplicaCounters {
     /// Clients that were sent away, because this member did not serve.
     pub sent_away: u64,
     /// How often it stopped leading because a voter looked for a leader again.
-    pub deserted: u64,
+    pub leaderships_abandoned: u64,
     /// Since when it has not served. `None` if it serves.
     pub(super) unavailable_since: Option<Duration>,
 }

@@ -176,7 +176,10 @@ impl FollowerState {
 
     /// The local client that requested this transaction, with the reads to answer before it. `None` if no
     /// local client did.
-    pub(super) fn asker(&mut self, header: &TxnHeader) -> Option<(PendingClient, Option<ReadsWithWrite>)> {
+    pub(super) fn take_requesting_client(
+        &mut self,
+        header: &TxnHeader,
+    ) -> Option<(PendingClient, Option<ReadsWithWrite>)> {
         let waiting = self.forwarded.get_mut(&header.session)?;
         let asker = waiting.pop_front_if(|request| request.number == header.cxid);
         if waiting.is_empty() {

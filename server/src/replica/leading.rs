@@ -181,7 +181,7 @@ impl LeaderState {
     }
 
     /// Keeps the stamp in a learner's packet, if it has one.
-    pub(super) fn stamped(&mut self, link: LinkId, message: &Message) {
+    pub(super) fn record_timestamp(&mut self, link: LinkId, message: &Message) {
         if let Some(stamp) = message.extension(Extension::Stamp)
             && let Some(watched) = self.links.get_mut(&link)
         {

@@ -235,11 +235,11 @@ pub struct Replica {
     history: CommittedLog,
     proposals: VecDeque<Proposal>,
     /// The sum of their charges.
-    proposals_charge: usize,
+    proposal_bytes: usize,
     /// For [`ReadsWithWrite::of`].
     room_for_reads: BytesMut,
     /// How many proposals at the front of `proposals` have their record.
-    cut: usize,
+    sliced_proposals: usize,
     durable: Zxid,
     committed: Zxid,
     /// What may be applied while this member is being synchronized.
@@ -329,9 +329,9 @@ impl Replica {
             read_only: ReadOnly::Off,
             history,
             proposals: VecDeque::new(),
-            proposals_charge: 0,
+            proposal_bytes: 0,
             room_for_reads: BytesMut::new(),
-            cut: 0,
+            sliced_proposals: 0,
             durable: epochs.last,
             committed: epochs.last,
             catches_up_to: Zxid::ZERO,
@@ -364,14 +364,14 @@ impl Replica {
     pub fn cut(&mut self, records: impl Iterator<Item = RecordSlice>) {
         let mut actions = Vec::new();
         for RecordSlice { zxid, bytes, held } in records {
-            let proposal = &mut self.proposals[self.cut];
+            let proposal = &mut self.proposals[self.sliced_proposals];
             assert!(proposal.zxid == zxid, "batches keep the order of the proposals");
             if let Role::Leading(leading) = &mut self.role {
                 leading.propose(zxid, Record { bytes: bytes.clone(), held }, &mut actions);
                 self.proposed += 1;
             }
             proposal.record = bytes;
-            self.cut += 1;
+            self.sliced_proposals += 1;
         }
         self.lead(Duration::ZERO, actions);
         self.answer_renewals();
@@ -470,9 +470,12 @@ impl Replica {
         // On a leader, a quorum of others may be faster than the leader's own disk. A learner reports a
         // transaction as committed only when it is durable.
         let leads = matches!(self.role, Role::Leading(_));
-        assert!(self.cut > 0 && (leads || proposal.zxid <= self.durable), "committed transactions are in the log");
-        self.cut -= 1;
-        self.proposals_charge -= proposal.charge;
+        assert!(
+            self.sliced_proposals > 0 && (leads || proposal.zxid <= self.durable),
+            "committed transactions are in the log"
+        );
+        self.sliced_proposals -= 1;
+        self.proposal_bytes -= proposal.charge;
         let entry = TxnEntry::decode(&proposal.record).expect("it was checked when received, or encoded here");
         assert!(entry.header.zxid == proposal.zxid, "the record has the zxid of its proposal");
         self.ages.others += u64::from(!matches!(proposal.from, TxnOrigin::Client(_)));
@@ -570,7 +573,7 @@ impl Replica {
     /// before it is applied.
     fn logged(&mut self, log: &GroupCommit, created_ms: i64, from: TxnOrigin, reads: Option<ReadsWithWrite>) {
         let (zxid, charge) = (log.last(), charge(log.last_held(), reads.as_ref()));
-        self.proposals_charge += charge;
+        self.proposal_bytes += charge;
         self.counters.logged += 1;
         self.ages.logged(zxid, created_ms);
         self.epochs.last = zxid;
@@ -582,7 +585,7 @@ impl Replica {
     pub fn in_flight_bytes(&self) -> usize {
         match &self.role {
             Role::Following(following) => following.forwarded_charge,
-            _ => self.proposals_charge,
+            _ => self.proposal_bytes,
         }
     }
 

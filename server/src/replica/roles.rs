@@ -5,6 +5,10 @@
 //! serves no clients while it looks for a leader or is not synchronized yet, except for reads
 //! ([`super::read_only`]). Clients that were connected are disconnected and must connect again.
 //!
+//! A *link* is a connection between a leader and a learner. The field `history` is the in-memory cache of recent transactions
+//! (ZooKeeper's `committedLog`); in comments, "the history" alone means the log and snapshots on disk. A `Probe` is a coverage
+//! marker that the simulator counts, and a `Mutation` is a deliberately injected bug for mutation testing.
+//!
 //! **Not here**: the protocols of the roles ([`crate::consensus`]), requests of clients ([`super::clients`]).
 
 use super::following::{FollowerState, stamp};
@@ -77,7 +81,7 @@ impl Replica {
             && leading.leadership.needs(from)
             && leading.has_waited_enough(now)
         {
-            self.counters.deserted += 1;
+            self.counters.leaderships_abandoned += 1;
             self.start_election(
                 now,
                 &format!("no quorum has connected, and server {from} is looking for a leader again"),
@@ -155,6 +159,7 @@ impl Replica {
             Role::Connecting { again_at, by, .. } => Some(again_at.map_or(*by, |at| at.min(*by))),
             Role::Following(following) => {
                 let heartbeat = following.next_heartbeat().filter(|_| self.serving);
+                // Once the lease has expired, the next deadline is the time at which the learner counts as stalled and leaves.
                 let lease =
                     self.lease_end().map(|end| if following.is_stale { following.lease.stalled_from() } else { end });
                 [Some(following.deadline()), lease, heartbeat].into_iter().flatten().min()
@@ -292,9 +297,9 @@ impl Replica {
         }
     }
 
-    /// This member reads nothing from its leader until its disk has caught up, and the disk works. So the leader's silence
-    /// means nothing.
-    pub fn reads_later(&mut self, now: Duration) {
+    /// Restarts the leader's timeout. Call this while backpressure from a working disk keeps this member from reading from its
+    /// leader, because the leader's silence is then no sign of a failure.
+    pub fn reset_leader_timeout(&mut self, now: Duration) {
         if let Role::Following(following) = &mut self.role {
             following.record_leader_activity(now);
         }
@@ -316,12 +321,13 @@ impl Replica {
         match &mut self.role {
             Role::Leading(leading) => {
                 if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
-                    leading.stamped(link, &message);
+                    // The leader echoes the learner's timestamp in its next ping, which renews the learner's lease.
+                    leading.record_timestamp(link, &message);
                 }
                 let mut actions = Vec::new();
                 leading.leadership.on_message(link, message, &mut actions);
                 for (link, message) in self.lead(now.uptime, actions) {
-                    self.asked(tree, log, now, link, &message);
+                    self.on_learner_request(tree, log, now, link, &message);
                 }
                 if let Role::Leading(leading) = &self.role
                     && leading.leadership.needs_full_election()
@@ -350,6 +356,7 @@ impl Replica {
     pub fn loaded(&mut self) {
         let Role::Following(following) = &mut self.role else { return };
         following.learner.loaded();
+        // This is the highest zxid that may be applied, which here is the end of the snapshot.
         let end = following.learner.applicable();
         if std::mem::take(&mut self.is_diverged) {
             self.resynced_in_epoch = Some(following.learner.epoch());
@@ -357,6 +364,7 @@ impl Replica {
         self.needs_snapshot_from = None;
         self.begin_at(end);
         self.history.forget();
+        // A fuzzy snapshot may contain parts of later transactions, so the tree must not be served in read-only mode yet.
         self.withhold_tree();
     }
 
@@ -372,8 +380,8 @@ impl Replica {
         }
     }
 
-    /// The tree was restored from the unchanged history, which ends with `end`. That must be where it ended before, or the beginning
-    /// of a later epoch if a snapshot was taken there; then the member votes again. Returns false if it is neither.
+    /// The tree was restored from the unchanged history, which ends with `end`. That must be where it ended before, or the
+    /// start of a later epoch if a snapshot was taken there; then the member votes again. Returns false if it is neither.
     pub fn reloaded(&mut self, now: Duration, end: Zxid) -> bool {
         let last = self.epochs.last;
         if end < last || end > last && end.counter() > 0 {
@@ -404,10 +412,11 @@ impl Replica {
         }
     }
 
-    /// The log ends with `end`, and the tree has all of it.
+    /// Resets the replica to a log that ends with `end` and is fully applied. No proposal is pending, so the count of those that
+    /// have their encoded record and the bytes accounted to them are both zero.
     fn begin_at(&mut self, end: Zxid) {
         self.proposals.clear();
-        (self.cut, self.proposals_charge) = (0, 0);
+        (self.sliced_proposals, self.proposal_bytes) = (0, 0);
         (self.epochs.last, self.durable, self.committed) = (end, end, end);
         self.catches_up_to = end;
     }
@@ -493,7 +502,8 @@ impl Replica {
         }
     }
 
-    /// Carries out the instructions of the leadership. Returns the packets about sessions and requests.
+    /// Executes the actions of the leader's state machine. Returns the packets about sessions and requests, which it passes on
+    /// (`LeaderAction::Pass`) for the caller to handle.
     pub(super) fn lead(&mut self, now: Duration, actions: Vec<leadership::LeaderAction>) -> Vec<(LinkId, Message)> {
         let mut passed = Vec::new();
         for action in actions {
@@ -506,8 +516,8 @@ impl Replica {
                 leadership::LeaderAction::SendLogRange(link, log_range) => {
                     self.commands.push(Command::SendLogRange(link, log_range))
                 }
-                leadership::LeaderAction::Promise(epoch) => self.promise(epoch),
-                leadership::LeaderAction::AdoptEpoch(epoch) => self.take_over(epoch),
+                leadership::LeaderAction::Promise(epoch) => self.set_accepted_epoch(epoch),
+                leadership::LeaderAction::AdoptEpoch(epoch) => self.set_current_epoch(epoch),
                 leadership::LeaderAction::Serve(epoch) => {
                     self.election.established(epoch.into());
                     self.committed = self.epochs.last;
@@ -547,7 +557,7 @@ impl Replica {
         passed
     }
 
-    /// Carries out the instructions of the learner.
+    /// Executes the actions of the learner's state machine.
     pub(super) fn follow(&mut self, log: &mut GroupCommit, now: Duration, actions: Vec<learner::LearnerAction>) {
         for action in actions {
             let Role::Following(following) = &mut self.role else { return };
@@ -557,18 +567,18 @@ impl Replica {
                     let is_stamped = message.kind == PacketKind::Ack && message.zxid.counter() == 0;
                     self.commands.push(Command::Send(link, if is_stamped { stamp(message, now) } else { message }));
                 }
-                learner::LearnerAction::Promise(epoch) => self.promise(epoch),
+                learner::LearnerAction::Promise(epoch) => self.set_accepted_epoch(epoch),
                 learner::LearnerAction::AdoptEpoch(epoch) => {
                     following.lease.acknowledged(now);
-                    self.take_over(epoch);
+                    self.set_current_epoch(epoch);
                 }
                 learner::LearnerAction::Truncate(upto) => self.commands.push(Command::Truncate(upto)),
                 learner::LearnerAction::Load(zxid) => self.commands.push(Command::Load(link, zxid)),
                 learner::LearnerAction::Verify(upto, digest) => self.commands.push(Command::Verify(link, upto, digest)),
                 learner::LearnerAction::Append(zxid, record) => match TxnEntry::decode(&record) {
                     Ok(entry) if entry.header.zxid == zxid => {
-                        let (from, reads) = match following.asker(&entry.header) {
-                            Some((asker, reads)) => (TxnOrigin::Client(asker), reads),
+                        let (from, reads) = match following.take_requesting_client(&entry.header) {
+                            Some((client, reads)) => (TxnOrigin::Client(client), reads),
                             None => (TxnOrigin::Nobody, None),
                         };
                         log.append_encoded(zxid, &record, now);
@@ -614,14 +624,16 @@ impl Replica {
         }
     }
 
-    fn promise(&mut self, epoch: u32) {
+    /// Sets `acceptedEpoch`, and has it persisted: this member promises not to follow a leader of an earlier epoch.
+    fn set_accepted_epoch(&mut self, epoch: u32) {
         self.epochs.accepted = epoch;
         if !mutation::is_on(Mutation::AcceptedEpochIsNotStored) {
             self.commands.push(Command::Promise(epoch));
         }
     }
 
-    fn take_over(&mut self, epoch: u32) {
+    /// Sets `currentEpoch`, and has it persisted. Leaders and learners both do this during synchronization.
+    fn set_current_epoch(&mut self, epoch: u32) {
         self.epochs.current = epoch;
         self.needs_snapshot_from = None;
         self.is_lost = false;
@@ -631,13 +643,13 @@ impl Replica {
     }
 }
 
-/// Said when a leader gives up while this member has no data.
+/// Appended to the log message when this member loses its leader while it has no data.
 const NEWCOMER_HINT: &str = ". This server has no data. If its disk was replaced, it may have acknowledged \
     transactions that only a missing server still has, so it does not count for a quorum until all voters take part. \
     Start the missing ones. If one is permanently lost, create a file named initialize in dataDir, and restart this \
     server";
 
-/// Says why members without data elect no leader.
+/// Logs why members without data do not elect a leader.
 fn warn_of_missing(voters: &[ServerId]) {
     let names: Vec<String> = voters.iter().map(|voter| format!("server {voter}")).collect();
     tracing::warn!(

@@ -8,8 +8,9 @@
 //! that no core spins, that no member serves stale data, and that load alone closes no link.
 //!
 //! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
-//! - [`aim`]: crashes that wait for a state change. [`enumeration`]: every crash during one synchronization.
-//! - [`coverage`]: the probes that the runs have reached.
+//! - [`aim`]: targeted (*aimed*) crashes, which a protocol state transition triggers.
+//! - [`enumeration`]: tries every crash point during one synchronization of a learner.
+//! - [`coverage`]: which coverage markers (*probes*) in the production code the runs have reached.
 //! - `world`: the timeline, and what each event does. `network`, `member` and `start` are its parts.
 //! - `history`: what all members together must agree on. `client`: what each client is guaranteed.
 //! - [`journal`]: one line per event.
@@ -47,15 +48,16 @@ use world::World;
 /// The number of steps with faults in a run of the usual length.
 pub const DEFAULT_STEPS: u64 = 8000;
 
-/// Calls `run` with each of the `numbers`, on several threads. Returns the sums of all runs.
-pub fn in_parallel(numbers: Range<u64>, threads: usize, run: impl Fn(u64) -> Counts + Sync) -> (Counts, Coverage) {
-    let numbers = parking_lot::Mutex::new(numbers);
+/// Calls `run` with each of the `run_ids`, which are seeds or indices of enumerated crash points, on several threads. Returns
+/// the sums of all runs.
+pub fn in_parallel(run_ids: Range<u64>, threads: usize, run: impl Fn(u64) -> Counts + Sync) -> (Counts, Coverage) {
+    let run_ids = parking_lot::Mutex::new(run_ids);
     let sum = parking_lot::Mutex::new((Counts::default(), Coverage::default()));
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
             scope.spawn(|| {
-                for number in std::iter::from_fn(|| numbers.lock().next()) {
-                    let counts = run(number);
+                for run_id in std::iter::from_fn(|| run_ids.lock().next()) {
+                    let counts = run(run_id);
                     sum.lock().0.add(&counts);
                 }
                 sum.lock().1.add(&Coverage::take());
@@ -65,7 +67,7 @@ pub fn in_parallel(numbers: Range<u64>, threads: usize, run: impl Fn(u64) -> Cou
     sum.into_inner()
 }
 
-/// Simulates one run, with its disks in a new directory below `scratch`. `writes` turns the journal on. A
+/// Simulates one run, with its disks in a new directory below `scratch`. `writes` turns the event journal on. A
 /// violated guarantee is a panic.
 pub fn simulate(plan: Plan, scratch: &Path, writes: bool) -> Counts {
     journal::begin(writes);
@@ -88,19 +90,19 @@ impl Counts {
         self.time += other.time;
         self.longest_commit_gap = self.longest_commit_gap.max(other.longest_commit_gap);
         self.longest_election = self.longest_election.max(other.longest_election);
-        self.longest_return = self.longest_return.max(other.longest_return);
+        self.longest_time_until_all_serve = self.longest_time_until_all_serve.max(other.longest_time_until_all_serve);
         for (sum, one) in [
             (&mut self.steps, other.steps),
             (&mut self.commits, other.commits),
             (&mut self.epochs, other.epochs),
             (&mut self.answers, other.answers),
-            (&mut self.deaths, other.deaths),
+            (&mut self.process_crashes, other.process_crashes),
             (&mut self.aimed_crashes, other.aimed_crashes),
             (&mut self.truncations, other.truncations),
             (&mut self.snapshots, other.snapshots),
             (&mut self.log_ranges, other.log_ranges),
             (&mut self.lost_histories, other.lost_histories),
-            (&mut self.rotten_files, other.rotten_files),
+            (&mut self.corrupted_files, other.corrupted_files),
             (&mut self.repairs, other.repairs),
             (&mut self.faults, other.faults),
         ] {

@@ -174,23 +174,23 @@ fn format_counts(counts: &Counts) -> String {
         commits,
         epochs,
         answers,
-        deaths,
+        process_crashes,
         aimed_crashes,
         truncations,
         snapshots,
         log_ranges: stretches,
         lost_histories,
-        rotten_files,
+        corrupted_files,
         repairs,
         faults,
         ..
     } = counts;
     let (time, silence) = (counts.time.as_secs_f64(), counts.longest_commit_gap.as_secs_f64());
-    let (leader, back) = (counts.longest_election.as_secs_f64(), counts.longest_return.as_secs_f64());
+    let (leader, back) = (counts.longest_election.as_secs_f64(), counts.longest_time_until_all_serve.as_secs_f64());
     format!(
         "{steps} steps, {time:.1} s of simulated time, {commits} commits in {epochs} epochs (longest gap \
-         {silence:.1} s), {answers} replies; {faults} faults, {deaths} crashes, {aimed_crashes} aimed crashes, \
-         {lost_histories} histories lost, {rotten_files} files corrupted while in use ({repairs} repaired), \
+         {silence:.1} s), {answers} replies; {faults} faults, {process_crashes} crashes, {aimed_crashes} aimed crashes, \
+         {lost_histories} histories lost, {corrupted_files} files corrupted while in use ({repairs} repaired), \
          {truncations} truncations, {snapshots} snapshots and {stretches} logs sent; after the last fault a leader \
          within {leader:.2} s, all members within {back:.2} s; nothing violated"
     )

@@ -17,7 +17,7 @@ pub(crate) use table::Program;
 
 use super::files::Files;
 use crate::host::Machine;
-use crate::terminal::interrupt::{self, Second};
+use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::Output;
 use corral_engine::disk::durability::Durability;
 use report::{Measured, Report};
@@ -36,7 +36,7 @@ pub(super) fn run(
     round: Duration,
     json: Option<&Path>,
 ) -> Result<u8, String> {
-    let stop = interrupt::listen(Second::HasNoEffect)?;
+    let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     let output = Output::open(json)?;
     let needs = program.needs();
     let files = Files::make(dir, 1, &stop)?;

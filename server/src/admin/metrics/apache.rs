@@ -125,7 +125,7 @@ pub(super) fn members(facts: &ServerFacts, replica: &ReplicaReport) -> Vec<Metri
         counter(
             "quit_leading_due_to_disloyal_voter",
             "Times this server gave up leadership because a voter restarted the election.",
-            counters.deserted,
+            counters.leaderships_abandoned,
         ),
     ];
     match (replica.state, replica.leader) {

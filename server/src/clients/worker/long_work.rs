@@ -13,13 +13,13 @@ use corral_proto::Xid;
 use std::time::Duration;
 
 impl Worker {
-    /// Returns true if [`Worker::go_on_with_long_work`] has work.
+    /// Returns true if [`Worker::run_long_work_slice`] has work.
     pub fn has_long_work(&self) -> bool {
         !self.long_lists.is_empty() || !self.closed_with_watches.is_empty()
     }
 
     /// Takes one step of it. Requests that waited for it continue with the next [`Worker::retry`].
-    pub fn go_on_with_long_work(&mut self, tree: &Tree, now: Duration) {
+    pub fn run_long_work_slice(&mut self, tree: &Tree, now: Duration) {
         self.go_on_closing();
         self.go_on_listing(tree, now);
     }

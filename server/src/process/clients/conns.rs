@@ -145,7 +145,7 @@ impl Conns {
 
     /// Sees to it that all sockets are watched while the core sleeps. A member that takes over another history opens its log
     /// anew, with another ring.
-    pub(crate) fn keep_watching(&mut self, machine: &mut CoreMachine) {
+    pub(crate) fn register_sockets(&mut self, machine: &mut CoreMachine) {
         let ended = std::mem::take(&mut self.unwatched);
         let id = ring_of(machine).map(|ring| {
             ended.into_iter().for_each(|watch| ring.unwatch(watch));
@@ -221,7 +221,7 @@ impl Conns {
     }
 
     /// Reads the sockets that need no event.
-    pub(crate) fn read_again(&mut self, machine: &mut CoreMachine, now: Now) {
+    pub(crate) fn resume_reads(&mut self, machine: &mut CoreMachine, now: Now) {
         for slot in std::mem::take(&mut self.again) {
             if let Some(socket) = self.sockets[slot as usize].as_mut() {
                 socket.listed = false;
@@ -385,7 +385,7 @@ impl Conns {
     }
 
     /// Sends the replies to four-letter words that are ready.
-    pub(crate) fn answer_words(&mut self, worker: &mut Worker, now: Now) {
+    pub(crate) fn send_four_letter_replies(&mut self, worker: &mut Worker, now: Now) {
         if self.replies.is_empty() {
             return;
         }

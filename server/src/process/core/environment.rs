@@ -1,5 +1,5 @@
 //! The I/O that a core's machine needs, with sockets, a device and threads. Every core has an [`ThreadEnvironment`];
-//! only `core-0` has an [`Own`].
+//! only `core-0` has an [`CoreZeroIo`].
 //!
 //! **Not here**: when this I/O happens ([`crate::machine`]).
 
@@ -13,7 +13,7 @@ use crate::consensus::election::Newcomer;
 use crate::consensus::leadership::LinkId;
 use crate::consensus::message::MemberEpochs;
 use crate::machine::{
-    CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, ScrubOptions, Sent, StreamPiece,
+    CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, ScrubOptions, StreamPiece, TransferRequest,
 };
 use crate::process::clients::conns::Conns;
 use crate::process::host::spawn;
@@ -58,7 +58,7 @@ const DATA_EXTRA: usize = 32 << 20;
 const REPORT_EVERY: Duration = Duration::from_millis(100);
 
 /// Everything that `core-0` needs to start.
-pub(crate) struct Begin {
+pub(crate) struct StartupState {
     pub(crate) store: Store,
     pub(crate) recovered: Recovered,
     /// Damage that the restore could do without.
@@ -81,11 +81,11 @@ pub(crate) struct Membership {
 pub(crate) struct ThreadEnvironment {
     pub(crate) shared: Arc<Shared>,
     pub(crate) conns: Conns,
-    pub(crate) own: Option<Own>,
+    pub(crate) own: Option<CoreZeroIo>,
 }
 
 /// The part of the outside that only `core-0` has.
-pub(crate) struct Own {
+pub(crate) struct CoreZeroIo {
     jobs: HistoryThreads,
     directory_monitor: DirectoryMonitor,
     /// `None` if the configuration says how long writes wait for each other, or if they are not synced and cost the host little.
@@ -103,15 +103,15 @@ struct PeerSockets {
     listener: Option<Listener>,
 }
 
-impl Own {
+impl CoreZeroIo {
     /// Opens the log, makes the ensemble member, and starts the threads for snapshots, checks and elections.
-    pub(crate) fn begin(
+    pub(crate) fn new(
         shared: &Arc<Shared>,
         registry: Registry,
-        begin: Begin,
+        begin: StartupState,
         seed: u64,
-    ) -> Result<(Member<Device, PeerSocket>, Own), String> {
-        let Begin { store, recovered, damage, membership } = begin;
+    ) -> Result<(Member<Device, PeerSocket>, CoreZeroIo), String> {
+        let StartupState { store, recovered, damage, membership } = begin;
         let config = &shared.config;
         let options = member_options(config, &store, &shared.side_activity, seed);
         let Store { history, locks, .. } = store;
@@ -142,7 +142,7 @@ impl Own {
         };
         let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
         member.found_damage(damage);
-        Ok((member, Own { jobs, directory_monitor, stolen_time, peer_sockets, _locks: locks }))
+        Ok((member, CoreZeroIo { jobs, directory_monitor, stolen_time, peer_sockets, _locks: locks }))
     }
 
     /// Starts a check of the directories, on a thread of its own.
@@ -180,7 +180,7 @@ impl Own {
     }
 
     /// Notes the end of the log when the server stops, and that it was stopped unless it `has_failed`.
-    pub(crate) fn note_last(&mut self, member: &Member<Device, PeerSocket>, has_failed: bool) {
+    pub(crate) fn persist_log_end(&mut self, member: &Member<Device, PeerSocket>, has_failed: bool) {
         if let Some(dir) = self.directory_monitor.hanging() {
             tracing::warn!(
                 "{} is not responding, so the server stops without recording the end of the log",
@@ -189,7 +189,7 @@ impl Own {
             return;
         }
         self.jobs.interrupt();
-        member.note_last().unwrap_or_else(|error| tracing::warn!("{error}"));
+        member.persist_log_end().unwrap_or_else(|error| tracing::warn!("{error}"));
         if !has_failed {
             last_end::end(&member.history().layout().data_dir);
         }
@@ -281,7 +281,7 @@ fn open_log(shared: &Arc<Shared>, options: &LogOptions, recovered: &Recovered) -
 }
 
 impl ThreadEnvironment {
-    fn own(&mut self) -> &mut Own {
+    fn own(&mut self) -> &mut CoreZeroIo {
         self.own.as_mut().expect("only core-0 has a member")
     }
 
@@ -362,11 +362,13 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
         self.own().peer_sockets().registry.register(stream.socket_mut(), token, Interest::READABLE | Interest::WRITABLE)
     }
 
-    fn send(&mut self, what: Sent, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
         let shared = self.shared.clone();
         self.start_thread("transfer", move || match what {
-            Sent::Tree(_, zxid) => transfers::send_tree(&shared, zxid, &pieces, &wanted),
-            Sent::Log(log_range) => transfers::send_log(&shared, &shared.facts.segment_dir, log_range, &pieces),
+            TransferRequest::Tree(_, zxid) => transfers::send_tree(&shared, zxid, &pieces, &wanted),
+            TransferRequest::Log(log_range) => {
+                transfers::send_log(&shared, &shared.facts.segment_dir, log_range, &pieces)
+            }
         })
     }
 

@@ -1,7 +1,8 @@
-//! The loop of one core: wait for events, pass them to the machine, run a turn.
+//! The event loop of one core. It waits for events, passes them to the core's I/O-free state machine ([`Machine`]), and runs one
+//! iteration of that machine, which is called a *turn*.
 //!
-//! `core-0` sleeps in the io_uring ring, where both the disk and the sockets wake it. Without a ring, and on
-//! all other cores, the thread sleeps in its poll.
+//! `core-0` blocks in io_uring (the *ring*), where both the disk and the sockets wake it. Without io_uring, and on all other
+//! cores, the thread blocks in epoll.
 //!
 //! **Invariant**: before it sleeps, a core announces that and then checks every queue once more
 //! ([`corral_net::WakeUp`]).
@@ -9,8 +10,8 @@
 //! **Not here**: the logic of a turn ([`crate::machine`]), the I/O that a turn needs ([`super::environment`]).
 
 use super::busy_poll::BusyPoll;
-use super::environment::{Begin, Own, ThreadEnvironment};
-use super::lists::ListMaker;
+use super::environment::{CoreZeroIo, StartupState, ThreadEnvironment};
+use super::lists::ListingBuilder;
 use crate::admin::report::{CoreLists, CoreReport, Extra, largest};
 use crate::budget::Bounds;
 use crate::clients::worker::WorkerOptions;
@@ -43,22 +44,24 @@ pub(crate) struct Core {
     listener: Option<Listener>,
     machine: CoreMachine,
     environment: ThreadEnvironment,
-    /// The number of the last request for a report that was answered. `None` before the first report, which is made without
-    /// a request, so that there is always one to repeat.
+    /// The sequence number of the last request for a statistics report that was answered, or `None` before the first report.
+    /// That one is published unrequested, so that a cached report always exists if the core does not answer in time.
     reported: Option<u64>,
-    lists: ListMaker,
+    /// Incrementally builds the session, connection and watch listings for commands such as `dump`, `cons` and `wchs`.
+    lists: ListingBuilder,
+    /// The interval between calls of [`Core::housekeeping_step`].
     housekeeping: Duration,
     next_housekeeping: Duration,
     /// This core is counted in [`Shared::finished`].
     is_finished: bool,
     busy_poll: BusyPoll,
-    /// See [`Core::give_way`].
-    gives_way_from: Duration,
+    /// The earliest time at which [`Core::yield_cpu`] may yield the CPU again.
+    next_yield_at: Duration,
     /// Connections refused because the server had too many.
     refused: u64,
 }
 
-/// Returns true if `poll` has events, or gets one within this time. They stay there.
+/// Returns true if `poll` has events, or gets one within `timeout`. The events are not consumed.
 fn has_events(poll: &Poll, timeout: Duration) -> bool {
     let timeout = Timespec::try_from(timeout).unwrap_or_default();
     let mut epoll = [PollFd::new(poll.registry(), PollFlags::IN)];
@@ -66,12 +69,13 @@ fn has_events(poll: &Poll, timeout: Duration) -> bool {
 }
 
 impl Core {
+    /// Creates a core. Only `core-0` gets `startup`, the storage and the state that were recovered at startup.
     pub(crate) fn new(
         index: usize,
         shared: Arc<Shared>,
         poll: Poll,
         mut listener: Option<Listener>,
-        begin: Option<Begin>,
+        startup: Option<StartupState>,
         seed: u64,
     ) -> Result<Core, String> {
         if let Some(listener) = &mut listener {
@@ -94,9 +98,9 @@ impl Core {
         let registry =
             || poll.registry().try_clone().map_err(|error| format!("cannot duplicate the epoll descriptor: {error}"));
         let conns = Conns::new(index, shared.clone(), registry()?);
-        let (member, own) = match begin {
-            Some(begin) => {
-                let (member, own) = Own::begin(&shared, registry()?, begin, seed)?;
+        let (member, own) = match startup {
+            Some(startup) => {
+                let (member, own) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
                 (Some(member), Some(own))
             }
             None => (None, None),
@@ -104,6 +108,7 @@ impl Core {
         let tick = Duration::from_millis(config.tick_ms.into());
         Ok(Core {
             index,
+            // `exchange` holds the shared tree and the queues between the cores.
             machine: Machine::new(shared.exchange.clone(), options, member, tick),
             environment: ThreadEnvironment { shared: shared.clone(), conns, own },
             housekeeping: half_tick(tick),
@@ -112,10 +117,10 @@ impl Core {
             poll,
             listener,
             reported: None,
-            lists: ListMaker::default(),
+            lists: ListingBuilder::default(),
             next_housekeeping: Duration::ZERO,
             is_finished: false,
-            gives_way_from: Duration::ZERO,
+            next_yield_at: Duration::ZERO,
             refused: 0,
         })
     }
@@ -123,7 +128,7 @@ impl Core {
     /// Runs until the server stops.
     ///
     /// # Errors
-    /// One line for the operator. Nothing is acknowledged after an error.
+    /// Returns a one-line message for a fatal error. Nothing is acknowledged after an error.
     pub(crate) fn run(&mut self) -> Result<(), String> {
         self.shared.pinning.enter_core(self.index);
         let (mut events, mut ring_events) = (Events::with_capacity(1024), Vec::new());
@@ -161,18 +166,18 @@ impl Core {
                     }
                 }
             }
-            if self.environment.own.as_ref().is_some_and(Own::has_learners) {
+            if self.environment.own.as_ref().is_some_and(CoreZeroIo::has_learners) {
                 self.machine.learner_waiting();
             }
             while let Some(arrival) = self.shared.cores[self.index].handed_over.pop() {
                 self.environment.conns.adopt(&mut self.machine, arrival, now);
             }
-            self.environment.conns.read_again(&mut self.machine, now);
-            self.go_on_with_logins(now);
+            self.environment.conns.resume_reads(&mut self.machine, now);
+            self.advance_logins(now);
             self.machine.turn(now, &mut self.environment)?;
             let reported = self.report();
             self.lists.advance(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
-            self.environment.conns.answer_words(&mut self.machine.clients.worker, now);
+            self.environment.conns.send_four_letter_replies(&mut self.machine.clients.worker, now);
             self.environment.conns.shed_next(&mut self.machine.clients.worker, now);
             if let Some((member, own)) = self.machine.member.as_mut().zip(self.environment.own.as_mut()) {
                 own.apply_directory_status(member, now).map_err(|error| error.to_string())?;
@@ -187,7 +192,7 @@ impl Core {
                 }
                 if self.stop_step(now) {
                     if let Some((member, own)) = self.machine.member.as_ref().zip(self.environment.own.as_mut()) {
-                        own.note_last(member, self.shared.has_failed.load(Ordering::SeqCst));
+                        own.persist_log_end(member, self.shared.has_failed.load(Ordering::SeqCst));
                     }
                     return Ok(());
                 }
@@ -195,7 +200,7 @@ impl Core {
         }
     }
 
-    /// Looks for events without sleeping, for as long as the configuration allows. They stay where they are.
+    /// Busy-polls for events, for at most `cpu.busyPollUs`. The events are not consumed.
     fn poll_busily(&mut self, deadline: Duration) {
         if self.shared.config.host.busy_poll.is_zero() || !self.busy_poll.begin(self.shared.uptime(), deadline) {
             return;
@@ -220,14 +225,15 @@ impl Core {
         }
     }
 
-    /// A core with long work does not sleep. So the kernel's thread that completes a disk write would wait for this processor,
-    /// for some milliseconds. After another thread has had it, the core keeps it for as long.
-    fn give_way(&mut self) {
+    /// Yields the CPU. A core does not sleep during time-sliced work, such as a huge getChildren reply, so the kernel thread that
+    /// completes a disk write could wait several milliseconds for this CPU. After a yield that lasted for a time T, the core does
+    /// not yield again for T, so it keeps at least half of the CPU.
+    fn yield_cpu(&mut self) {
         let before = self.shared.uptime();
-        if before >= self.gives_way_from {
+        if before >= self.next_yield_at {
             std::thread::yield_now();
             let after = self.shared.uptime();
-            self.gives_way_from = after + (after - before);
+            self.next_yield_at = after + (after - before);
         }
     }
 
@@ -236,9 +242,9 @@ impl Core {
             || self.lists.is_begun()
             || self.environment.conns.has_long_replies()
         {
-            self.give_way();
+            self.yield_cpu();
         }
-        self.environment.conns.keep_watching(&mut self.machine);
+        self.environment.conns.register_sockets(&mut self.machine);
         self.shared.cores[self.index].wake_up.about_to_sleep();
         let until = self.machine.deadline().min(self.next_housekeeping);
         let until = self.environment.conns.deadline().map_or(until, |at| at.min(until));
@@ -276,8 +282,8 @@ impl Core {
         }
     }
 
-    /// Passes on the steps of logins that read files, and takes the results.
-    fn go_on_with_logins(&mut self, now: Now) {
+    /// Offloads SASL steps that block on file I/O (Kerberos) to the login threads, and collects their results.
+    fn advance_logins(&mut self, now: Now) {
         let worker = &mut self.machine.clients.worker;
         worker.take_login_steps().into_iter().for_each(|step| self.shared.logins.begin(step));
         while let Some(done) = self.shared.cores[self.index].logins.pop() {
@@ -302,13 +308,14 @@ impl Core {
             match listener.accept() {
                 Ok((_, remote)) if self.shared.is_full(remote) => self.refused += 1,
                 Ok((stream, remote)) => {
-                    let (arrival, home) = (Arrival::plain(stream, remote), self.shared.home(Some(self.index)));
-                    let passed_on = match home == self.index {
+                    let (arrival, target_core) =
+                        (Arrival::plain(stream, remote), self.shared.choose_core(Some(self.index)));
+                    let passed_on = match target_core == self.index {
                         true => Err(arrival),
-                        false => self.shared.cores[home].handed_over.push(arrival),
+                        false => self.shared.cores[target_core].handed_over.push(arrival),
                     };
                     match passed_on {
-                        Ok(()) => self.shared.cores[home].wake_up.wake(),
+                        Ok(()) => self.shared.cores[target_core].wake_up.wake(),
                         Err(arrival) => self.environment.conns.adopt(&mut self.machine, arrival, now),
                     }
                 }
@@ -325,7 +332,8 @@ impl Core {
         }
     }
 
-    /// Publishes this core's report if a new one was requested. Returns the number of the last request that has one.
+    /// Publishes this core's statistics if a new report was requested, and first runs the commands attached to the request
+    /// ([`Extra`]). Returns the sequence number of the last request that has been answered.
     fn report(&mut self) -> u64 {
         let wanted = self.shared.reports.wanted();
         if Some(wanted) == self.reported {
@@ -333,6 +341,7 @@ impl Core {
         }
         let before = self.reported.replace(wanted).unwrap_or_default();
         let worker = &mut self.machine.clients.worker;
+        // `crst` resets the statistics of the connections, and does not close them.
         if self.shared.reports.is_wanted(Extra::ResetConnections, before) {
             worker.reset_connections();
         }
@@ -347,11 +356,13 @@ impl Core {
         let (clients, member) = (&self.machine.clients, self.machine.member.as_ref());
         let (conn_count, mut stages) = self.environment.conns.report();
         stages.add(&clients.stages);
+        // The timeline records how long writes spend in each stage from the log to the tree.
         member.into_iter().for_each(|member| stages.add(member.timeline().stages()));
         let report = CoreReport {
             stages,
             slowest_writes,
             workers: clients.worker.counters(),
+            // These are the worker's request metrics other than the plain counters above.
             figures: clients.worker.figures().clone(),
             outstanding: clients.worker.outstanding(),
             watches: clients.worker.watches().len(),
@@ -369,8 +380,8 @@ impl Core {
         wanted
     }
 
-    /// Periodic work: lets a thread look after the data directories, closes late connections, frees memory, and tries again to
-    /// accept clients and learners for whom there was no free descriptor.
+    /// Runs the periodic work: starts a background health check of the data directories, closes connections that have missed a
+    /// deadline, frees spare buffers, and retries accepting clients and learners for whom there was no free descriptor.
     fn housekeeping_step(&mut self, now: Now) {
         self.next_housekeeping = now.uptime + self.housekeeping;
         if let Some((member, own)) = self.machine.member.as_ref().zip(self.environment.own.as_mut()) {

@@ -34,15 +34,15 @@ enum Part {
 
 /// The lists of one core.
 #[derive(Default)]
-pub(crate) struct ListMaker {
+pub(crate) struct ListingBuilder {
     /// The lists are for the requests after the first number, up to the second.
     requests: (u64, u64),
     parts: Vec<Part>,
     lists: CoreLists,
 }
 
-impl ListMaker {
-    /// Returns true if [`ListMaker::advance`] has work. `reported` is the number of the last request that has a report.
+impl ListingBuilder {
+    /// Returns true if [`ListingBuilder::advance`] has work. `reported` is the number of the last request that has a report.
     pub(crate) fn has_work(&self, reported: u64) -> bool {
         self.is_begun() || reported > self.requests.1
     }

@@ -1,8 +1,8 @@
 //! The handshake on a new connection between members: TLS, then SASL authentication.
 //!
 //! Each handshake runs on its own thread, so it may block. It takes milliseconds of CPU time and as much wall time as the peer
-//! needs, up to a timeout. With Kerberos it may also read files and request a ticket. Afterwards, votes and links use the
-//! connection like any other.
+//! needs, up to a timeout. With Kerberos it may also read files and request a ticket. Afterwards, the connection carries election
+//! notifications or leader-learner traffic, like one that needed no handshake.
 //!
 //! | port | order |
 //! |---|---|
@@ -30,6 +30,8 @@ use std::time::Duration;
 
 /// This member's settings for inbound and outbound handshakes.
 pub(crate) struct PeerHandshake {
+    /// The TLS mode and the certificates. The mode's `dials` enables TLS on outbound connections (`sslQuorum`), and `takes_plain`
+    /// also admits plaintext on inbound ones (`portUnification`).
     tls: Option<(MemberTls, Arc<Certificates<PeerOptions>>)>,
     sasl: Option<PeerSasl>,
     /// The first message that this member sends on an election connection.
@@ -40,10 +42,10 @@ pub(crate) struct PeerHandshake {
 }
 
 impl PeerHandshake {
-    /// `certificates` are those for other servers. `None` without TLS.
+    /// Loads the settings. `certificates` are those for the quorum and election ports, or `None` without TLS.
     ///
     /// # Errors
-    /// One line for the operator: a file for SASL cannot be used.
+    /// Returns a one-line message if a file that SASL needs is unreadable or invalid.
     pub(crate) fn load(
         config: &Config,
         certificates: Option<Arc<Certificates<PeerOptions>>>,
@@ -86,10 +88,11 @@ impl PeerHandshake {
         let _ = socket.set_nodelay(true);
         let mut stream = HandshakeStream::new(socket, self.timeout, &|| true);
         let result = self.initiate(&mut stream, host, port);
-        self.finish(stream, remote, result.map(|is_introduced| (Vec::new(), is_introduced)))
+        self.finish(stream, remote, result.map(|is_hello_sent| (Vec::new(), is_hello_sent)))
     }
 
-    /// Returns true if this member's [`Hello`] has been sent.
+    /// Runs the client side of TLS and SASL, as far as they are enabled for outbound connections (`dials`). The `dials` field of
+    /// the TLS configuration is its client half. Returns true if this member's [`Hello`] has been sent.
     fn initiate(&self, stream: &mut HandshakeStream<'_>, host: &str, port: PeerPort) -> io::Result<bool> {
         if let Some((_, certificates)) = self.tls.as_ref().filter(|(mode, _)| mode.dials) {
             let name = ServerName::try_from(host.to_owned());
@@ -98,12 +101,12 @@ impl PeerHandshake {
         }
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.dials()) else { return Ok(false) };
         stream.reset_deadline(self.timeout);
-        let is_introduced = port == PeerPort::Election;
-        if is_introduced {
+        let is_hello_sent = port == PeerPort::Election;
+        if is_hello_sent {
             stream.send(&self.hello)?;
         }
-        sasl.prove(stream, host)?;
-        Ok(is_introduced)
+        sasl.authenticate_as_client(stream, host)?;
+        Ok(is_hello_sent)
     }
 
     /// Runs the handshake with a member that has connected to this `port`. It is cancelled when `is_wanted` returns false.
@@ -123,9 +126,11 @@ impl PeerHandshake {
         self.finish(stream, remote, result.map(|hello| (hello, false)))
     }
 
-    /// Returns the [`Hello`] that the member sent before it authenticated, if any.
+    /// Runs the server side of TLS and SASL. The `accepts` field of the TLS configuration is its server half. Returns the
+    /// [`Hello`] that the member sent before it authenticated, if any.
     fn answer(&self, stream: &mut HandshakeStream<'_>, port: PeerPort) -> io::Result<Vec<u8>> {
         if let Some((mode, certificates)) = &self.tls {
+            // The first bytes show whether the peer uses TLS. They must arrive within `handshakeDetectionTimeoutMillis`.
             stream.reset_deadline(mode.detection);
             let is_tls = stream.begins_tls()?;
             stream.reset_deadline(self.timeout);
@@ -138,10 +143,12 @@ impl PeerHandshake {
         }
         let Some(sasl) = &self.sasl else { return Ok(Vec::new()) };
         let hello = if port == PeerPort::Election { hello(stream)? } else { Vec::new() };
-        sasl.check(stream)?;
+        sasl.authenticate_as_server(stream)?;
         Ok(hello)
     }
 
+    /// Converts the stream into a peer socket, or closes it if the handshake failed. `result` holds the bytes that were already
+    /// read and that the protocol layer must still see, and whether this member's [`Hello`] has been sent.
     fn finish(
         &self,
         stream: HandshakeStream<'_>,
@@ -149,10 +156,10 @@ impl PeerHandshake {
         result: io::Result<(Vec<u8>, bool)>,
     ) -> io::Result<PeerSocket> {
         match result {
-            Ok((mut early, is_introduced)) => {
+            Ok((mut unread, is_hello_sent)) => {
                 let (transport, received) = stream.end();
-                early.extend(received);
-                Ok(PeerSocket::prepared(transport, early, is_introduced, (self.warnings.clone(), remote)))
+                unread.extend(received);
+                Ok(PeerSocket::prepared(transport, unread, is_hello_sent, (self.warnings.clone(), remote)))
             }
             Err(error) => {
                 match error.kind() {

@@ -88,7 +88,7 @@ impl PeerSasl {
     ///
     /// # Errors
     /// It does not accept this member, or has not proved who it is itself.
-    pub(crate) fn prove(&self, stream: &mut HandshakeStream<'_>, host: &str) -> io::Result<()> {
+    pub(crate) fn authenticate_as_client(&self, stream: &mut HandshakeStream<'_>, host: &str) -> io::Result<()> {
         let Some(initiators) = &self.initiators else { return Ok(()) };
         let refused = |why: Refused| invalid(format!("this member cannot log in: {why}"));
         let host =
@@ -125,7 +125,7 @@ impl PeerSasl {
     ///
     /// # Errors
     /// It has not proved who it is, although it wanted to, or has to.
-    pub(crate) fn check(&self, stream: &mut HandshakeStream<'_>) -> io::Result<()> {
+    pub(crate) fn authenticate_as_server(&self, stream: &mut HandshakeStream<'_>) -> io::Result<()> {
         while stream.received().len() < AuthPacket::MAGIC.len() && AuthPacket::MAGIC.starts_with(stream.received()) {
             match stream.receive() {
                 // It says nothing more, or has hung up. Others notice that, too.
@@ -245,11 +245,12 @@ mod tests {
         std::thread::scope(|scope| {
             let dialing = scope.spawn(|| {
                 let mut stream = HandshakeStream::new(near, Duration::from_secs(20), &|| true);
-                let proved = dialing.prove(&mut stream, "b").and_then(|()| stream.send(b"then the rest"));
+                let proved =
+                    dialing.authenticate_as_client(&mut stream, "b").and_then(|()| stream.send(b"then the rest"));
                 end(stream, proved)
             });
             let mut stream = HandshakeStream::new(TcpStream::from_std(far), Duration::from_secs(20), &|| true);
-            let checked = accepting.check(&mut stream);
+            let checked = accepting.authenticate_as_server(&mut stream);
             while checked.is_ok() && stream.received().len() < 13 {
                 stream.receive().unwrap();
             }

@@ -19,7 +19,7 @@ pub(crate) struct PeerSocket {
     /// Bytes that were read before this connection was used. They come first.
     unread: Vec<u8>,
     /// The other side has heard who this member is.
-    is_introduced: bool,
+    is_hello_sent: bool,
     /// Where an error of an encrypted stream is reported, and whose it is.
     warnings: Option<(Arc<PeerWarnings>, SocketAddr)>,
 }
@@ -27,18 +27,18 @@ pub(crate) struct PeerSocket {
 impl PeerSocket {
     /// A connection on which nothing was said yet.
     pub(crate) fn plain(socket: TcpStream) -> PeerSocket {
-        PeerSocket { stream: Stream::Plain(socket), unread: Vec::new(), is_introduced: false, warnings: None }
+        PeerSocket { stream: Stream::Plain(socket), unread: Vec::new(), is_hello_sent: false, warnings: None }
     }
 
-    /// A connection that was prepared: `unread` are the bytes that came too early, and `is_introduced` says that the other side
+    /// A connection that was prepared: `unread` are the bytes that came too early, and `is_hello_sent` says that the other side
     /// has heard who this member is.
     pub(crate) fn prepared(
         stream: Stream<TcpStream>,
         unread: Vec<u8>,
-        is_introduced: bool,
+        is_hello_sent: bool,
         warnings: (Arc<PeerWarnings>, SocketAddr),
     ) -> PeerSocket {
-        PeerSocket { stream, unread, is_introduced, warnings: Some(warnings) }
+        PeerSocket { stream, unread, is_hello_sent, warnings: Some(warnings) }
     }
 
     /// The socket, to set its options.
@@ -114,7 +114,7 @@ impl PeerStream for PeerSocket {
     }
 
     fn introduce(&mut self, hello: &[u8]) -> io::Result<()> {
-        if self.is_introduced { Ok(()) } else { self.write_all(hello) }
+        if self.is_hello_sent { Ok(()) } else { self.write_all(hello) }
     }
 }
 

@@ -69,7 +69,7 @@ impl Shared {
     }
 
     /// Chooses the core for a connection that `accepting` has accepted. `None`: a thread without clients.
-    pub(crate) fn home(&self, accepting: Option<usize>) -> usize {
+    pub(crate) fn choose_core(&self, accepting: Option<usize>) -> usize {
         let count = |core: usize| self.cores[core].conns.load(Ordering::Relaxed);
         let own_core = self.config.host.replica_own_core;
         let least_busy = || (usize::from(own_core)..self.cores.len()).min_by_key(|core| count(*core)).unwrap_or(0);

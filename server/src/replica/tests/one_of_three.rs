@@ -441,12 +441,12 @@ fn a_member_that_waits_for_its_own_disk_does_not_take_its_leader_for_silent() {
     for is_connected in [true, true, true, false] {
         member.pass(Duration::from_millis(4 * TICK_MS));
         if is_connected {
-            member.replica.reads_later(member.now);
+            member.replica.reset_leader_timeout(member.now);
         }
         member.pass(Duration::from_millis(4 * TICK_MS));
         assert_eq!(member.is_connected(link), is_connected);
         if is_connected {
-            member.replica.reads_later(member.now);
+            member.replica.reset_leader_timeout(member.now);
         }
     }
 }

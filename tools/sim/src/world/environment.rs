@@ -19,7 +19,7 @@ use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_proto::peer::{PacketKind, Vote};
 use corral_server::clients::worker::Worker;
 use corral_server::machine::{
-    CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, Sent, StreamPiece, TurnEvent,
+    CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamPiece, TransferRequest, TurnEvent,
 };
 use corral_server::replica::Replica;
 use crossbeam::channel::Sender;
@@ -228,10 +228,10 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         Ok(())
     }
 
-    fn send(&mut self, what: Sent, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
         let _simulator = Scope::unmetered();
         let (learner, source) = match what {
-            Sent::Tree(link, zxid) => {
+            TransferRequest::Tree(link, zxid) => {
                 let member = &self.world.members[self.index()];
                 let history = member.entries[..member.count_upto(zxid)].to_vec();
                 let learner = self.world.network.wires.borrow_mut().find(self.process.id, link).map(|wire| {
@@ -242,7 +242,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
                 (learner.unwrap_or(self.index()), TransferSource::Tree(zxid, None))
             }
-            Sent::Log(log_range) => (log_range.sid.0 as usize - 1, TransferSource::Log(log_range)),
+            TransferRequest::Log(log_range) => (log_range.sid.0 as usize - 1, TransferSource::Log(log_range)),
         };
         self.begin_transfer(learner, source, pieces, wanted);
         Ok(())
@@ -290,7 +290,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 world.serves(index, replica, tree);
                 world.crashes.steps.push(Step::Serves);
             }
-            TurnEvent::TookOver(epoch) => {
+            TurnEvent::AdoptedEpoch(epoch) => {
                 self.changes_history |= world.members[index].is_lost || world.members[index].gives_up_history;
                 world.took_over(index, epoch);
             }

@@ -113,7 +113,7 @@ impl World {
         if self.can_lose_history(member, false)
             && let Some(what) = self.members[member].rot()
         {
-            self.counts.rotten_files += 1;
+            self.counts.corrupted_files += 1;
             self.trace(Some(member), || format!("a bit flips in {what}"));
         }
     }
@@ -139,7 +139,7 @@ impl World {
     pub(super) fn die(&mut self, index: usize, power: bool, back: Duration) {
         let Some(life) = &self.members[index].life else { return };
         let id = life.process.id;
-        self.counts.deaths += 1;
+        self.counts.process_crashes += 1;
         let ends = self.network.wires.borrow().of(id);
         // Without power, the member does not even say that its process has ended.
         let is_dark = power && self.random.random();

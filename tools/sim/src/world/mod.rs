@@ -164,7 +164,7 @@ pub struct Counts {
     /// Number of replies to clients.
     pub answers: u64,
     /// Number of processes that died.
-    pub deaths: u64,
+    pub process_crashes: u64,
     /// Number of aimed crashes, each of one or more processes.
     pub aimed_crashes: u64,
     /// Number of truncated histories.
@@ -176,7 +176,7 @@ pub struct Counts {
     /// Number of members that lost their history.
     pub lost_histories: u64,
     /// Number of files in which a bit flipped while they were in use.
-    pub rotten_files: u64,
+    pub corrupted_files: u64,
     /// Number of these that a running server has replaced.
     pub repairs: u64,
     /// Number of faults of the plan that happened.
@@ -186,7 +186,7 @@ pub struct Counts {
     /// The longest time from the end of all faults until there was a leader, and until all members served.
     pub longest_election: Duration,
     /// See [`Counts::longest_election`].
-    pub longest_return: Duration,
+    pub longest_time_until_all_serve: Duration,
 }
 
 /// The simulated world.
@@ -359,7 +359,7 @@ impl World {
             &World::is_settled,
         );
         self.counts.longest_election = self.counts.longest_election.max(leader);
-        self.counts.longest_return = self.counts.longest_return.max(members);
+        self.counts.longest_time_until_all_serve = self.counts.longest_time_until_all_serve.max(members);
     }
 
     /// The time that it takes to send the largest tree of a running member to another one, which stores it.

@@ -394,7 +394,7 @@ impl Rig {
     /// One step of a long list, as in a turn of the core.
     fn list_some(&mut self) {
         self.hand_over();
-        self.worker.go_on_with_long_work(&self.tree, self.now);
+        self.worker.run_long_work_slice(&self.tree, self.now);
     }
 
     /// Runs until no request is left.
