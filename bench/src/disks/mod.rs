@@ -140,6 +140,7 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
     let has_slow_setup = plan.scenes.iter().any(|scene| scene.nodes > 0);
     let passes = passes(options.rounds, plan.loads.len(), has_slow_setup);
     let mut comparison = Comparison::new(plan);
+    // An entry is one cell (configuration) paired with one scene. These are the indices of the entries that can run.
     let all = comparison.entries();
     if !all.is_empty() {
         // The report repeats this warning, but that can be an hour later.
@@ -147,7 +148,10 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
     }
     if options.steady.is_some() {
         let seconds = options.duration.as_secs_f64() * (passes.len() * all.len()) as f64;
-        print_stderr(&format!("this takes {}; press Ctrl-C to stop early with a report", steady::length(seconds)));
+        print_stderr(&format!(
+            "this takes {}; press Ctrl-C to stop early with a report",
+            steady::format_run_duration(seconds)
+        ));
     }
     let seed = seed(options.seed);
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());

@@ -167,13 +167,13 @@ fn summary(phases: &[Phase]) -> String {
     };
     let after = |phase: &Phase| {
         let written = phase.written_gib.filter(|gib| *gib >= 1.0).map(|gib| format!(" and {gib:.0} GiB"));
-        format!("after {}{}", length(phase.from_s), written.unwrap_or_default())
+        format!("after {}{}", format_run_duration(phase.from_s), written.unwrap_or_default())
     };
     let slower = worst(&|before, after| before.ops_per_s / after.ops_per_s.max(0.1), SLOWER);
     if let Some((ratio, before, slow)) = slower {
         let [rate, usual] = [slow, before].map(|phase| grouped(phase.ops_per_s, 0));
         let is_over = last.ops_per_s * SLOWER >= before.ops_per_s;
-        let end = if is_over { format!(", until {}", length(slow.until_s)) } else { String::new() };
+        let end = if is_over { format!(", until {}", format_run_duration(slow.until_s)) } else { String::new() };
         let origin = slow.origin.filter(|origin| *origin != Origin::Unknown);
         let origin = origin.map_or(String::new(), |origin| format!(" (origin: {origin})"));
         return format!(
@@ -194,9 +194,9 @@ fn summary(phases: &[Phase]) -> String {
     match last.ops_per_s / first.ops_per_s.max(0.1) {
         ratio if ratio >= SLOWER => format!("{} {} times faster than at the start", after(last), times(ratio)),
         _ if phases.iter().any(|it| it.ops_per_s >= first.ops_per_s * SLOWER) => {
-            format!("as fast after {} as at the start, and faster in between", length(last.until_s))
+            format!("as fast after {} as at the start, and faster in between", format_run_duration(last.until_s))
         }
-        _ => format!("steady for {}", length(last.until_s)),
+        _ => format!("steady for {}", format_run_duration(last.until_s)),
     }
 }
 
@@ -206,7 +206,7 @@ fn times(ratio: f64) -> String {
 }
 
 /// A time as in `90 s` and `12 min`.
-pub(super) fn length(seconds: f64) -> String {
+pub(super) fn format_run_duration(seconds: f64) -> String {
     if seconds < 119.5 { format!("{seconds:.0} s") } else { format!("{:.0} min", seconds / 60.0) }
 }
 

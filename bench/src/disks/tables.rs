@@ -10,7 +10,7 @@ use super::noise;
 use super::plan::Load;
 use super::ranking::{CellReport, Row, Table};
 use super::report::Report;
-use super::steady::{TimeSeries, length};
+use super::steady::{TimeSeries, format_run_duration};
 use crate::load::slow_writes;
 use crate::load::stalls::ENOUGH;
 use crate::probe::floors;
@@ -60,7 +60,7 @@ impl Report {
                 counted(cells, "cell", "cells"),
                 counted(rounds, "round", "rounds")
             ),
-            false => format!("{} with each cell", length(seconds)),
+            false => format!("{} with each cell", format_run_duration(seconds)),
         };
         line("disks", format_args!("setData of {size} bytes; {extent}; seed {seed}"));
         line(

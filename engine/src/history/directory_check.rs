@@ -74,7 +74,10 @@ pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Re
 }
 
 /// Finds the log in the data directory if `dataLogDir` was set since the last start, and has none yet.
-pub(super) fn left_behind(layout: &DataLayout, own: Option<Identity>) -> Result<Option<PathBuf>, StorageError> {
+pub(super) fn find_log_in_data_dir(
+    layout: &DataLayout,
+    own: Option<Identity>,
+) -> Result<Option<PathBuf>, StorageError> {
     let (old, log_dir) = (layout.data_dir.join(LOG_DIR), layout.log_dir());
     let is_new = old != log_dir && own.is_some() && (!is_there(&log_dir)? || is_empty(&log_dir)?);
     Ok((is_new && has_segments(&old)? && Identity::read(&old)? == own).then_some(old))
@@ -95,16 +98,16 @@ pub(super) fn find_missing(layout: &DataLayout, found: Found) -> Result<Option<M
     match found {
         // It has no log that could be missing, and no vote.
         (Some(_), None) if !is_alone && layout.are_set_aside()? => Ok(None),
-        (Some(own), None) => missing(&layout.log_home, without_log(layout, own)?, Some(own)),
+        (Some(own), None) => missing(&layout.log_home, missing_log_message(layout, own)?, Some(own)),
         (Some(one), Some(other)) if one != other => {
             let why = format!("the log in this directory does not belong to {data}; were disks swapped?");
             missing(&layout.log_home, why, None)
         }
         (Some(own), Some(_)) if !is_there(&layout.log_dir())? && !layout.are_set_aside()? => {
-            missing(&layout.log_home, without_log(layout, own)?, Some(own))
+            missing(&layout.log_home, missing_log_message(layout, own)?, Some(own))
         }
         (Some(own), Some(_)) if is_alone && is_without_log(layout)? => {
-            missing(&layout.log_home, without_log(layout, own)?, Some(own))
+            missing(&layout.log_home, missing_log_message(layout, own)?, Some(own))
         }
         (None, Some(own)) if has_segments(&layout.log_dir())? && !is_there(&layout.snapshot_dir())? => {
             let why = format!(
@@ -119,7 +122,7 @@ pub(super) fn find_missing(layout: &DataLayout, found: Found) -> Result<Option<M
 }
 
 /// The message for the missing log of history `own`: where it belongs and what a start without it would lose.
-pub(super) fn without_log(layout: &DataLayout, own: Identity) -> Result<String, StorageError> {
+pub(super) fn missing_log_message(layout: &DataLayout, own: Identity) -> Result<String, StorageError> {
     let since = newest_snapshot(layout)?.map_or(String::new(), |start| format!(" after {start}"));
     let known = KnownEnd::read(&layout.data_dir)?.filter(|known| known.history == own);
     let until = known.map_or(String::new(), |known| format!(", up to {} or later", known.logged));

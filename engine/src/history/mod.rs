@@ -10,14 +10,14 @@
 //! | `corral-identity` in all of them | the *identity*, a random ID that ties the directories together ([`identity`]) |
 //! | `dataDir/corral-log-end` | the log's high-water mark: the last zxid that it is known to have reached ([`known_end`]) |
 //! | `dataDir/corral-restored` | a marker that the data was restored from a backup ([`from_backup`]) |
-//! | `corral.lock` | the location of the log ([`log_location`]) |
+//! | `dataDir/corral.lock` | the lock file, which also stores the path of the log so that tools can find it ([`log_location`]) |
 //!
 //! `directory_check` compares the identities at startup. [`adoption`] installs a snapshot from the leader in a crash-safe way.
 //! To *set aside* a history is to quarantine its directories under other names ([`set_aside`]). A [`Hold`] is the lock that a
 //! tool holds on the directory of a stopped server.
 //!
-//! **Invariants**: startup changes nothing as long as a part is missing; before a history becomes shorter, its recorded
-//! end is deleted.
+//! **Invariants**: startup changes nothing as long as a part is missing; the high-water mark file `corral-log-end` is deleted
+//! before the log is truncated or replaced.
 //!
 //! **Not here**: when a member does all this; locks and threads (the server).
 
@@ -101,8 +101,9 @@ impl History {
     /// # Errors
     /// [`StorageError::Refused`]: a part is missing, or belongs to another server. Nothing was changed then.
     pub fn open(files: Arc<dyn Files>, layout: DataLayout, new: Identity) -> Result<History, StorageError> {
+        // The identities that are stored in `dataDir` (`found.0`) and in `dataLogDir` (`found.1`).
         let found = directory_check::identities(&layout.data_dir, &layout.log_home, &layout.log_dir())?;
-        if let Some(old) = directory_check::left_behind(&layout, found.0)? {
+        if let Some(old) = directory_check::find_log_in_data_dir(&layout, found.0)? {
             let why = format!(
                 "the log of this server is still in {}, where it was before dataLogDir was set. Nothing was changed. \
                  Move the log and restart the server: mv {} {}",
@@ -113,7 +114,8 @@ impl History {
             return Err(StorageError::Refused { path: layout.log_home, why });
         }
         let (log_dir, snapshot_dir) = (layout.log_dir(), layout.snapshot_dir());
-        let own = match directory_check::find_missing(&layout, found)? {
+        let identity = match directory_check::find_missing(&layout, found)? {
+            // `lost` is the identity of the history whose data is missing. `log.acceptLoss` must be set to that value.
             Some(Missing { dir, why, lost }) if lost.is_some() && layout.accept_loss == lost => {
                 tracing::error!("{}: {why} Starting anyway, because log.acceptLoss accepts the loss", dir.display());
                 // Persist a flag that data was lost, so that the member does not vote until it has synchronized with a leader.
@@ -129,8 +131,8 @@ impl History {
             }
             None => found.0,
         };
-        match own {
-            Some(own) => {
+        match identity {
+            Some(identity) => {
                 layout.check_owner()?;
                 // The segments were deleted, or the log disk is missing. That is expected only if the member has quarantined
                 // its history and has not resynchronized yet (`are_set_aside`).
@@ -138,12 +140,12 @@ impl History {
                     tracing::error!(
                         "{}: {} This server does not vote until it has synchronized with a leader",
                         log_dir.display(),
-                        directory_check::without_log(&layout, own)?
+                        directory_check::missing_log_message(&layout, identity)?
                     );
                     layout.renounce_vote(&files)?;
                 }
-                mend_identity(&*files, &layout, own);
-                disown_old_log(&*files, &layout, own);
+                mend_identity(&*files, &layout, identity);
+                disown_old_log(&*files, &layout, identity);
             }
             None => {
                 // Create this directory first. Once the history has an identity, a missing log directory counts as lost
@@ -158,7 +160,7 @@ impl History {
             unfinished.append(&mut remove_unfinished(&*files, dir)?);
         }
         Ok(History {
-            identity: own.unwrap_or(new),
+            identity: identity.unwrap_or(new),
             next_identity: new,
             log: OpenedDir::new(&log_dir)?,
             snapshots: SnapshotDir::new(&layout.data_dir, &snapshot_dir)?,
@@ -169,8 +171,9 @@ impl History {
         })
     }
 
-    /// Restores the tree from the newest intact snapshot and the log after it. Checks that nothing is missing at the end. A
-    /// history that cannot be restored is quarantined if the other members can form a quorum without this one (`has_others`).
+    /// Performs recovery at startup: rebuilds the tree from the newest intact snapshot and the log after it. `seed` is the hash
+    /// seed of the tree, which prevents clients from choosing colliding names. Checks that nothing is missing at the end. A history
+    /// that cannot be restored is quarantined if the other members can form a quorum without this one (`has_others`).
     ///
     /// # Errors
     /// As for [`restore::restore`]; [`StorageError::Refused`] if the end of the log is missing, with the setting that accepts
@@ -228,6 +231,7 @@ impl History {
         );
         let log_dir = layout.log_dir();
         if layout.has_others {
+            // `used` lists the segment files that make up the recovered log, oldest first.
             let end = recovered.used.last().map_or(log_dir, |(path, _)| path.clone());
             return Err(StorageError::Corrupt { file: end, offset: recovered.end.offset.into(), why });
         }
@@ -258,8 +262,9 @@ impl History {
         std::mem::take(&mut self.unfinished)
     }
 
-    /// The last transaction of a history that was restored from a backup and has not been used since. From now on it counts as
-    /// any other.
+    /// Returns the last zxid of the backup if the data was restored from one and has not been served since, and deletes the marker
+    /// file `corral-restored`. The marker only serves to warn the operator if synchronization with a leader has changed the
+    /// restored data.
     pub fn take_from_backup(&mut self) -> Option<Zxid> {
         let last = self.from_backup.take()?;
         from_backup::forget(&*self.files, &self.layout.data_dir);
@@ -291,7 +296,7 @@ impl History {
         KnownEnd { history: self.identity, logged }
     }
 
-    /// Persists `logged` as the log's high-water mark, in `corral-log-end`.
+    /// Persists `logged` as the log's high-water mark, in `corral-log-end`. A *note* is a small metadata file such as this one.
     ///
     /// # Errors
     /// As for [`SnapshotDir::write_note`].

@@ -32,9 +32,9 @@ pub const BATCH_BYTES: usize = 1 << 20;
 /// The group-commit buffer, which holds the batches that have not been submitted to the disk yet.
 pub struct GroupCommit {
     pool: Pool,
-    /// A new batch does not start with less than this left in its chunk. It would be sealed early and cost a write
-    /// for little data.
-    room_min: usize,
+    /// The minimum free space for starting a batch in the current buffer (*chunk*). With less, the batch starts in a new chunk,
+    /// because it would otherwise fill up early and cost a disk write for little data.
+    min_free_bytes: usize,
     /// The unused rest of the chunk that holds the newest sealed batch.
     rest: Option<Region>,
     block: BlockSize,
@@ -128,7 +128,7 @@ impl GroupCommit {
     pub fn new(last: Zxid, block: BlockSize, delay: Duration) -> GroupCommit {
         GroupCommit {
             pool: Pool::new(BATCH_BYTES),
-            room_min: BATCH_BYTES / 4,
+            min_free_bytes: BATCH_BYTES / 4,
             rest: None,
             block,
             delay,
@@ -145,7 +145,7 @@ impl GroupCommit {
 
     /// Uses chunks of another size than [`BATCH_BYTES`], for simulations in which all bounds are small.
     pub fn set_chunk_bytes(&mut self, bytes: usize) {
-        (self.pool, self.room_min) = (Pool::new(bytes), bytes / 4);
+        (self.pool, self.min_free_bytes) = (Pool::new(bytes), bytes / 4);
     }
 
     /// Encodes a transaction into the open batch.
@@ -167,7 +167,7 @@ impl GroupCommit {
         if self.open.as_ref().is_some_and(|open| open.batch.len + RECORD_HEAD + len > open.batch.buf.len()) {
             self.seal();
         }
-        let needed = (BatchHeader::LEN + RECORD_HEAD + len).max(self.room_min);
+        let needed = (BatchHeader::LEN + RECORD_HEAD + len).max(self.min_free_bytes);
         let (pool, rest) = (&self.pool, &mut self.rest);
         let open = self.open.get_or_insert_with(|| {
             let buf = rest.take().filter(|rest| rest.len() >= needed).unwrap_or_else(|| pool.take(needed));
@@ -262,7 +262,7 @@ impl GroupCommit {
     /// Creates a mark: a batch without records that follows record `last`. It lets a forced segment rollover
     /// ([`super::Log::renew`]) start the new segment without waiting for the next transaction.
     pub fn mark(&mut self, last: Zxid) -> SealedBatch {
-        let buf = self.rest.take().unwrap_or_else(|| self.pool.take(self.room_min));
+        let buf = self.rest.take().unwrap_or_else(|| self.pool.take(self.min_free_bytes));
         let (len, records) = (BatchHeader::LEN, Records::NONE);
         self.finish(Batch { buf, len, heads_crc: 0, records, first: last, prev_last: last })
     }
@@ -288,7 +288,7 @@ impl GroupCommit {
         if !mutation::is_on(Mutation::PaddingIsNotCharged) {
             self.uncharged += padded - batch.len;
         }
-        self.rest = Some(batch.buf.split_off(padded)).filter(|rest| rest.len() >= self.room_min);
+        self.rest = Some(batch.buf.split_off(padded)).filter(|rest| rest.len() >= self.min_free_bytes);
         SealedBatch { batch, padded }
     }
 }
@@ -306,7 +306,8 @@ impl SealedBatch {
     }
 
     /// Fills in the header for position `at` and freezes the bytes. The batch before this one ended at `prev`
-    /// and has the checksum `prev_crc`. Everything before `durable` is durable now.
+    /// and has the checksum `prev_crc`. Everything before `durable` is durable now. `salt` is the segment's random checksum seed.
+    /// It changes when the file is recycled, so that stale batches fail their checksums.
     pub fn place(self, salt: u64, at: Position, prev: Position, prev_crc: u32, durable: Position) -> PlacedBatch {
         let mut batch = self.batch;
         let header = BatchHeader {

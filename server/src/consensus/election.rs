@@ -5,8 +5,8 @@
 //! round in which they were cast. A member that is behind moves to the later round and starts again. When a
 //! quorum has the same vote, the member waits a moment for a better one, unless none can come. Then it leads or follows.
 //!
-//! A member that has a leader tells all voters, so that its vote of the election does not count any more. A member that
-//! joins later is told the result by the members that already follow or lead. It follows that
+//! A member that leaves the `LOOKING` state notifies all voters of its new state, which supersedes its `LOOKING` vote. A member
+//! that joins later is told the result by the members that already follow or lead. It follows that
 //! leader if a quorum names it and the leader itself confirms it.
 //!
 //! A *newcomer* is a member that has never synchronized with a leader, so its `currentEpoch` is 0. Newcomers elect one of
@@ -15,7 +15,8 @@
 //! ensemble new, with `db.autocreate=true` or an `initialize` file ([`Newcomer`]).
 //!
 //! For the same reason a newcomer does not help to elect an older history while a voter is missing. Its disk may have been
-//! replaced, and with the old one it may have acknowledged what only the missing voter has now ([`Election::may_count`]).
+//! replaced, and before that it may have acknowledged transactions that now survive only on the missing voter
+//! ([`Election::may_count`]).
 //!
 //! A member whose tree is known to be wrong is no candidate, but it still has acknowledged transactions in its log. So it
 //! starts with a placeholder that nobody adopts, and then supports only a history that is at least as new as its own
@@ -94,7 +95,7 @@ pub struct Elected {
     pub vote: Vote,
 }
 
-/// Notifications to send. The sender adds the configuration.
+/// Notifications to send. The transport layer adds the ensemble configuration (ZooKeeper's `QuorumVerifier` string) to each.
 pub type Outbox = Vec<(ServerId, Notification<'static>)>;
 
 /// The last notification from a member, as far as it counts for the election.
@@ -217,8 +218,8 @@ impl Election {
         self.ensemble.voters().all(|voter| voter == self.me || self.seen_voters.contains(&voter))
     }
 
-    /// Returns true for a voter that could lead, unless it has said in this round that it has no newer history than the
-    /// one that this member votes for.
+    /// Returns true for a voter that is eligible to lead (its quorum weight is not zero), unless it has reported in this round that
+    /// it has no newer history than the one that this member votes for.
     fn may_have_more(&self, voter: ServerId) -> bool {
         let received = self.ballots.get(&voter);
         self.ensemble.may_lead(voter) && !received.is_some_and(|ballot| ballot.has_no_more_than(self.vote))
@@ -414,8 +415,8 @@ impl Election {
         if (self.round, self.vote) != before {
             self.broadcast_and_rearm(now, out);
         } else if ballot.vote != self.vote {
-            // It may have heard this member's vote while it still had a leader. Otherwise it would wait until the vote is
-            // repeated.
+            // The sender may have ignored this member's vote because it was not `LOOKING` yet. Resend the vote now, so that the
+            // sender does not have to wait for the retransmission timer.
             self.answer(now, from, out);
         }
         let is_repeated = self.ballots.insert(from, ballot) == Some(ballot);

@@ -274,7 +274,7 @@ impl Leadership {
 
     /// Returns true if the epoch cannot be established without `voter`, because the other voters that are connected are no
     /// quorum.
-    pub fn needs(&self, voter: ServerId) -> bool {
+    pub fn needs_for_quorum(&self, voter: ServerId) -> bool {
         let is_connected = |other: ServerId| {
             other == self.me || self.learners.values().any(|learner| learner.sid == other && learner.votes)
         };

@@ -181,7 +181,7 @@ impl Learner {
     /// Sends the leader the checksum of the last transaction, whose `record` is given. It follows the bytes
     /// that Apache's leaders read. With it the leader detects a different transaction under the same zxid,
     /// for example after a quorum has restarted with empty disks.
-    pub fn with_last(self, record: &[u8]) -> Learner {
+    pub fn with_last_txn_checksum(self, record: &[u8]) -> Learner {
         Learner { last_crc: Some(crc32c::crc32c(record)), ..self }
     }
 
@@ -191,7 +191,7 @@ impl Learner {
     /// send all transactions if it has them. The checksum of an empty record tells it to send a snapshot
     /// instead.
     pub fn requesting_snapshot(self) -> Learner {
-        Learner { wants_all: true, ..self.with_last(&[]) }
+        Learner { wants_all: true, ..self.with_last_txn_checksum(&[]) }
     }
 
     /// The epoch of its leader. Before the leader has named it, the newest epoch that this member has

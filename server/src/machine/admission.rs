@@ -24,7 +24,7 @@ use corral_engine::txnlog::GroupCommit;
 pub(super) struct Admission {
     bounds: Bounds,
     /// Writes of the clients of `core-0` that could not be admitted at once.
-    pub(super) own: RequestBatch,
+    pub(super) local_writes: RequestBatch,
     /// The batch that is being admitted, from any core.
     pub(super) current: RequestBatch,
     /// Forwarded requests wait on a link, or did so when the links were last polled.
@@ -42,7 +42,7 @@ impl Admission {
         let batch = || RequestBatch::new(bounds.request_batch);
         Admission {
             bounds,
-            own: batch(),
+            local_writes: batch(),
             current: batch(),
             has_deferred: false,
             cores_lead: 0,
@@ -62,7 +62,7 @@ impl Admission {
 
     /// Returns true if a write that has just arrived may be admitted without waiting for its turn.
     pub(super) fn is_clear(&self, replica: &Replica, log: &GroupCommit) -> bool {
-        self.own.is_empty() && self.current.is_empty() && !self.has_deferred && self.is_open(replica, log)
+        self.local_writes.is_empty() && self.current.is_empty() && !self.has_deferred && self.is_open(replica, log)
     }
 
     /// Returns true if the next write to admit is a learner's.
@@ -82,12 +82,14 @@ impl Admission {
         if !self.current.is_empty() {
             return;
         }
-        let next = if self.until_own_turn == 0 && !self.own.is_empty() { None } else { other() };
+        let next = if self.until_own_turn == 0 && !self.local_writes.is_empty() { None } else { other() };
         self.until_own_turn = if next.is_some() { self.until_own_turn.saturating_sub(1) } else { self.other_cores };
         match next {
             Some(batch) => self.current = batch,
-            None if self.own.is_empty() => {}
-            None => self.current = std::mem::replace(&mut self.own, RequestBatch::new(self.bounds.request_batch)),
+            None if self.local_writes.is_empty() => {}
+            None => {
+                self.current = std::mem::replace(&mut self.local_writes, RequestBatch::new(self.bounds.request_batch))
+            }
         }
     }
 }
@@ -122,9 +124,9 @@ mod tests {
             batch
         };
         let is_own_turn = |_: &u32| {
-            (admission.own, admission.current) = (batch(), RequestBatch::new(1));
+            (admission.local_writes, admission.current) = (batch(), RequestBatch::new(1));
             admission.refill(|| Some(batch()));
-            admission.own.is_empty()
+            admission.local_writes.is_empty()
         };
         assert_eq!((1..=200).filter(is_own_turn).collect::<Vec<_>>(), [64, 128, 192]);
     }

@@ -125,12 +125,12 @@ impl Clients {
     }
 
     /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if collected
-    /// requests can be handed over. `own` is where writes wait on the replica's own core.
-    pub(super) fn has_work(&self, own: Option<&RequestBatch>) -> bool {
+    /// requests can be handed over. `local_writes` is where writes wait on the replica's own core.
+    pub(super) fn has_work(&self, local_writes: Option<&RequestBatch>) -> bool {
         let Clients { worker, exchange, request_batch, session_batch, .. } = self;
         worker.has_ready()
             || worker.has_long_work()
-            || worker.waits_to_write() && !own.unwrap_or(request_batch).is_full()
+            || worker.waits_to_write() && !local_writes.unwrap_or(request_batch).is_full()
             || worker.waits_to_renew() && !session_batch.is_full()
             || self.has_deliveries()
             || exchange.can_push(&exchange.inbox, request_batch)

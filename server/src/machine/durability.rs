@@ -18,7 +18,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Submits the next batch to the disk if the log allows it, and tells the replica whether the disk keeps
     /// up. A leader's learners do not wait for its disk: they are sent what has no place there yet, too.
     pub(super) fn submit(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
-        if self.would_block() {
+        if self.has_blocking_log_write() {
             self.propose_waiting(environment);
             self.send(now, environment)?;
             // The turn has replies to make, and comes here again after them.
@@ -47,7 +47,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Returns true if there is a batch to write, and this core can do nothing else meanwhile. Then all messages leave before
     /// it. Otherwise the disks of a leader and its learners would work one after the other.
-    pub(super) fn would_block(&self) -> bool {
+    pub(super) fn has_blocking_log_write(&self) -> bool {
         self.options.log.mode.io == LogIo::Pwrite && !self.log().group.is_empty()
     }
 

@@ -241,7 +241,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// Sheds writes of the links that are not read, if they have been congested for a tick ([`Admission`]).
-    pub(super) fn shed(&mut self, now: Now) {
+    pub(super) fn shed_forwarded_writes(&mut self, now: Now) {
         if let Some(peers) = &mut self.peers {
             peers.links.shed(self.options.tick, now.uptime);
         }
@@ -257,17 +257,17 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Returns true if [`Member::admit`] has something to do.
     fn has_admissions(&self) -> bool {
-        let Admission { own, current, has_deferred, .. } = &self.admission;
+        let Admission { local_writes, current, has_deferred, .. } = &self.admission;
         !self.exchange.session_inbox.is_empty()
-            || current.is_empty() && !(own.is_empty() && self.exchange.inbox.is_empty())
+            || current.is_empty() && !(local_writes.is_empty() && self.exchange.inbox.is_empty())
             || (!current.is_empty() || *has_deferred) && self.admission.is_open(&self.replica, &self.log().group)
     }
 
     /// Bytes of the writes that wait for admission on `core-0` and on the links of learners.
     pub(super) fn waiting_bytes(&self) -> usize {
-        let Admission { own, current, .. } = &self.admission;
+        let Admission { local_writes, current, .. } = &self.admission;
         let deferred = self.peers.as_ref().map_or(0, |peers| peers.links.deferred_bytes());
-        own.bytes.len() + current.bytes.len().saturating_sub(current.taken) + deferred
+        local_writes.bytes.len() + current.bytes.len().saturating_sub(current.taken) + deferred
     }
 
     /// Closes expired sessions.

@@ -9,10 +9,11 @@
 //! [`Machine::deadline`]. It does not sleep while [`Machine::has_work`] returns true. Threads drive the
 //! machine with sockets and a device ([`crate::process`]). The simulator drives it with a simulated network
 //! and disk. Neither has turn logic of its own: everything outside the machine is behind [`CoreEnvironment`],
-//! [`Host`], the streams and the disk.
+//! the [`Host`] trait (which reads the uptime and wakes other cores), the streams and the disk.
 //!
-//! **Invariants**: a turn also does the follow-up work that it unblocks, or else `has_work` returns true afterwards. A log write
-//! is submitted before any network send that is not urgent, except with `pwrite`, which blocks the core.
+//! **Invariants**: a turn also does the follow-up work that it unblocks, or else `has_work` returns true afterwards. A log write is
+//! submitted before replies are sent to clients. Only the replica's pending messages to other members, such as proposals, may be
+//! sent ahead of it. The exception is `pwrite`: it blocks the core, so all messages are sent first.
 //!
 //! **Not here**: threads, sockets, clocks.
 
@@ -21,6 +22,7 @@ mod admission;
 mod alarm;
 mod clients;
 mod commands;
+// The leader's queue of requests that a learner has forwarded and that wait for admission.
 mod deferred;
 mod durability;
 mod exchange;
@@ -83,13 +85,14 @@ pub enum PeerEvent<S> {
 
 /// A step that a turn has taken, reported to observers such as the simulator's checks.
 pub enum TurnEvent<'a> {
-    /// A transaction is on its way to the disk, and to the learners. True on a leader that serves clients.
+    /// A transaction is on its way to the disk, and to the learners. The flag is true if this member is an established leader, one
+    /// that serves clients.
     Logged(&'a RecordSlice, bool),
     /// A batch of this many bytes was submitted to the disk.
     Submitted(usize),
     /// Everything up to this zxid is durable on this member.
     Durable(Zxid),
-    /// Transactions were applied to the tree. True on a leader that serves clients.
+    /// Transactions were applied to the tree. The flag has the same meaning as in `Logged`.
     Applied(&'a Tree, bool),
     /// The member begins to serve clients.
     Serves(&'a Replica, &'a Tree),
@@ -228,7 +231,8 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             member.expire(now);
             member.reap_expired_nodes(now);
             member.receive_from_peers(now, environment)?;
-            member.shed(now);
+            // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
+            member.shed_forwarded_writes(now);
             // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system call.
             member.submit(now, environment)?;
             if member.has_commands() {
@@ -236,13 +240,15 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             }
             let later = environment.now();
             member.complete(later, environment)?;
+            // The worker needs the list of tree changes only if it has watches or large getChildren replies in progress. The result
+            // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
             let local_deliveries = member.apply(clients.worker.wants_changes(), later, environment);
             member.publish_lease();
             clients.deliver(member.direct_port(later), &local_deliveries, later);
             // A few replies leave before the learners hear of the commit. Many replies would delay the
             // learners' clients. Without replies, the system call in which this core goes to sleep also
             // submits the batch.
-            if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) || member.would_block() {
+            if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) || member.has_blocking_log_write() {
                 member.start_queued_writes();
                 environment.flush(&mut clients.worker, later);
             }
@@ -254,6 +260,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         } else {
             clients.hand_over_activity(is_activity_due);
         }
+        // Retry the requests that had to wait, for example under backpressure, and process the deliveries queued by `core-0`.
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
             self.with_tree(now, |worker, tree, port| worker.retry(tree, port, now.uptime));
         }
@@ -283,7 +290,8 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     /// Returns true if another turn would find work at once that no event announces.
     pub fn has_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
         match &self.member {
-            Some(member) => self.clients.has_work(Some(&member.admission.own)) || member.has_work(environment),
+            // `local_writes` queues the writes of this core's clients that are waiting for admission.
+            Some(member) => self.clients.has_work(Some(&member.admission.local_writes)) || member.has_work(environment),
             None => self.clients.has_work(None),
         }
     }

@@ -162,7 +162,7 @@ impl<'a> ReplicaPort<'a> {
 impl Port for ReplicaPort<'_> {
     fn has_room(&self) -> bool {
         match &self.route {
-            Route::Direct(direct) => !direct.admission.own.is_full(),
+            Route::Direct(direct) => !direct.admission.local_writes.is_full(),
             Route::Queue { writes, .. } => !writes.is_full(),
         }
     }
@@ -188,7 +188,7 @@ impl Port for ReplicaPort<'_> {
         let handed = HandOverTiming { at, decode: decoded, waited };
         self.mark = match &mut self.route {
             Route::Direct(direct) if direct.is_clear() => direct.write(self.exchange, tree, request, handed),
-            Route::Direct(DirectPort { admission: Admission { own: writes, .. }, .. }) => {
+            Route::Direct(DirectPort { admission: Admission { local_writes: writes, .. }, .. }) => {
                 Probe::WriteWaitsForAdmission.hit();
                 writes.write(request, handed);
                 self.exchange.host.uptime()
@@ -208,7 +208,7 @@ impl Port for ReplicaPort<'_> {
             Route::Direct(direct) if direct.is_clear() => {
                 direct.replica.open_session(tree, direct.log, direct.now, conn, timeout_ms)
             }
-            Route::Direct(direct) => direct.admission.own.put(ReplicaRequest::Open { conn, timeout_ms }),
+            Route::Direct(direct) => direct.admission.local_writes.put(ReplicaRequest::Open { conn, timeout_ms }),
             Route::Queue { writes, .. } => writes.put(ReplicaRequest::Open { conn, timeout_ms }),
         }
     }

@@ -36,8 +36,9 @@
 //! | `download` | the snapshot that an operator requests | the tree (like `snapshot`), and the log |
 //! | `election`, `handshake` | votes, and new connections between members until both sides are authenticated | |
 //! | `resolve` | nothing | one host name |
-//! | `history` | the log and snapshots, when a leader has them replaced or truncated, while `core-0` waits | |
-//! | `replay`, `clean-up` | at startup: deletes large unfinished files | at startup: snapshot and log |
+//! | `history` | a learner's log and snapshots (its *history*), to carry out a `SNAP` or `TRUNC` while `core-0` waits | |
+//! | `replay` | nothing | the snapshot and the log, ahead of the thread that rebuilds the tree at startup |
+//! | `clean-up` | at startup, deletes large temporary files that a crash left incomplete | |
 //! | `log-lines` | stderr | log messages of all threads |
 //! | `signals` | nothing | SIGTERM and SIGINT |
 //!
@@ -76,7 +77,9 @@ pub mod embedded;
 
 pub use server::Server;
 // These are shared with the workspace's binaries. `manuals` generates man pages and shell completions, `usage` prints help text
-// and command-line errors, and `variables` returns the environment variables.
+// and command-line errors, and `variables` returns the environment variables. `logins` loads the server's SASL (JAAS) settings for
+// authenticating clients. `client_options` and `client_security` are the TLS and SASL option and settings of Corral's own client
+// programs.
 #[doc(hidden)]
 pub use {
     auth::{certificates, client_options, client_security, logins},

@@ -126,8 +126,8 @@ impl FollowerState {
         self.next_heartbeat
     }
 
-    /// The packets of a heartbeat that no ping has asked for, if one is due. They keep the leader's stamp fresh while its pings wait
-    /// in a long queue, or are rarer than this member's ticks.
+    /// The packets of a heartbeat that no ping has asked for, if one is due. They keep the leader's stamp fresh while its pings
+    /// wait in a long queue, or are rarer than this member's ticks.
     pub(super) fn due_heartbeat(&mut self, now: Duration) -> Vec<Message> {
         let Some(due) = self.next_heartbeat.as_mut().filter(|due| **due <= now) else { return Vec::new() };
         *due = now + self.half_tick;

@@ -117,7 +117,7 @@ impl LeaderState {
     }
 
     /// Returns true if the leader has waited long enough for a voter that looks for a leader again.
-    pub(super) fn has_waited_enough(&self, now: Duration) -> bool {
+    pub(super) fn is_connect_grace_over(&self, now: Duration) -> bool {
         self.waits_until <= now
     }
 

@@ -72,8 +72,8 @@ impl Lease {
 }
 
 impl Replica {
-    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings. One that is
-    /// a quorum by itself needs none, because nobody can replace it.
+    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings. One that
+    /// is a quorum by itself needs none, because nobody can replace it.
     pub fn lease_end(&self) -> Option<Duration> {
         match &self.role {
             _ if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) => None,
@@ -112,7 +112,7 @@ impl Replica {
                     "this server serves no clients until it has caught up: its tree may be more than syncLimit ticks behind the leader's, \
                      because the link or the synchronization was slow"
                 );
-                self.close_all(false);
+                self.disconnect_clients(false);
             }
             (true, false) => tracing::info!("this server has caught up with its leader, and serves clients again"),
             _ => {}

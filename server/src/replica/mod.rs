@@ -243,7 +243,7 @@ pub struct Replica {
     durable: Zxid,
     committed: Zxid,
     /// What may be applied while this member is being synchronized.
-    catches_up_to: Zxid,
+    sync_apply_limit: Zxid,
     session_ids: SessionIds,
     request_numbers: RequestNumbers,
     throttle: Option<Throttle>,
@@ -334,7 +334,7 @@ impl Replica {
             sliced_proposals: 0,
             durable: epochs.last,
             committed: epochs.last,
-            catches_up_to: Zxid::ZERO,
+            sync_apply_limit: Zxid::ZERO,
             session_ids: SessionIds::new(options.first_session),
             request_numbers: RequestNumbers::new(me, options.seed),
             throttle: options.throttle.map(|throttle| Throttle::new(throttle, options.seed, now)),
@@ -448,7 +448,7 @@ impl Replica {
     /// While this member is being synchronized: the newest transaction that it can apply already. `None` if there is none.
     pub fn lags(&self) -> Option<Zxid> {
         let front = self.proposals.front().filter(|_| !self.serving && self.follows())?;
-        (front.zxid <= self.catches_up_to).then_some(self.catches_up_to)
+        (front.zxid <= self.sync_apply_limit).then_some(self.sync_apply_limit)
     }
 
     /// Returns true if this member is connected to its leader.

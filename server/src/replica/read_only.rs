@@ -62,7 +62,7 @@ impl Replica {
         if self.read_only_from().is_some_and(|at| at <= now) {
             tracing::warn!("there is no quorum: only clients that accept a read-only server are served");
             self.read_only = ReadOnly::On(Sessions::new(self.options.tick));
-            self.close_all(true);
+            self.disconnect_clients(true);
         }
     }
 
@@ -72,7 +72,7 @@ impl Replica {
         if self.is_read_only() {
             self.read_only = ReadOnly::From(now);
             if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
-                self.close_all(false);
+                self.disconnect_clients(false);
             }
         }
     }
@@ -83,7 +83,7 @@ impl Replica {
     }
 
     /// Closes all connections. Afterwards this member serves read-only clients, or not.
-    pub(super) fn close_all(&mut self, read_only: bool) {
+    pub(super) fn disconnect_clients(&mut self, read_only: bool) {
         self.outbox.iter_mut().for_each(|outbox| outbox.items.push(Item::CloseAll { read_only }));
     }
 

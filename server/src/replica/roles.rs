@@ -73,13 +73,16 @@ impl Replica {
     }
 
     /// Handles a notification that arrived on the election port.
+    ///
+    /// A prospective leader gives up if a voter without which it has no quorum has started a later election round, and the grace
+    /// period for followers to connect (half a tick by default) is over.
     pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>) {
         if let Role::Leading(leading) = &self.role
             && notification.state == PeerState::Looking
             && notification.round > self.election.round()
             && self.options.ensemble.is_voter(from)
-            && leading.leadership.needs(from)
-            && leading.has_waited_enough(now)
+            && leading.leadership.needs_for_quorum(from)
+            && leading.is_connect_grace_over(now)
         {
             self.counters.leaderships_abandoned += 1;
             self.start_election(
@@ -159,7 +162,8 @@ impl Replica {
             Role::Connecting { again_at, by, .. } => Some(again_at.map_or(*by, |at| at.min(*by))),
             Role::Following(following) => {
                 let heartbeat = following.next_heartbeat().filter(|_| self.serving);
-                // Once the lease has expired, the next deadline is the time at which the learner counts as stalled and leaves.
+                // Once the lease has expired, the next deadline is the stall timeout: a learner that cannot apply the commits it
+                // has received for a whole lease term disconnects from the leader and returns to `LOOKING`.
                 let lease =
                     self.lease_end().map(|end| if following.is_stale { following.lease.stalled_from() } else { end });
                 [Some(following.deadline()), lease, heartbeat].into_iter().flatten().min()
@@ -178,13 +182,16 @@ impl Replica {
                 let is_observer = !self.options.ensemble.is_voter(self.options.me);
                 let learner = Learner::new(self.options.me, is_observer, self.epochs, &mut actions);
                 let last = self.history.iter().next_back().filter(|(zxid, _)| *zxid == self.epochs.last);
-                let is_uncounted = self.is_lost() || !self.election.may_count();
-                let learner = if is_uncounted { learner.with_lost_history() } else { learner };
+                // A member does not count towards the quorum that establishes the epoch if it has lost its data (`is_lost`), or if
+                // it has never had any data and a voter missed the election (`may_count` is false).
+                let is_excluded_from_quorum = self.is_lost() || !self.election.may_count();
+                let learner = if is_excluded_from_quorum { learner.with_lost_history() } else { learner };
                 let learner = match last {
                     _ if self.has_diverged() || self.needs_snapshot_from == Some(leader) => {
                         learner.requesting_snapshot()
                     }
-                    Some((_, record)) if !is_uncounted => learner.with_last(record),
+                    // The checksum is sent in `ACKEPOCH`, so that the leader can detect a different transaction with the same zxid.
+                    Some((_, record)) if !is_excluded_from_quorum => learner.with_last_txn_checksum(record),
                     _ => learner,
                 };
                 self.role = Role::Following(Box::new(FollowerState::new(learner, link, &self.options, now)));
@@ -329,6 +336,8 @@ impl Replica {
                 for (link, message) in self.lead(now.uptime, actions) {
                     self.on_learner_request(tree, log, now, link, &message);
                 }
+                // All voters are connected, but too few count towards the quorum, because a member without data counts only
+                // after an election in which all voters took part. Hold such an election now.
                 if let Role::Leading(leading) = &self.role
                     && leading.leadership.needs_full_election()
                     && !self.election.was_complete()
@@ -412,13 +421,14 @@ impl Replica {
         }
     }
 
-    /// Resets the replica to a log that ends with `end` and is fully applied. No proposal is pending, so the count of those that
-    /// have their encoded record and the bytes accounted to them are both zero.
+    /// Resets the replica to a log that ends with `end` and is fully applied. No proposal is pending afterwards. `sliced_proposals`
+    /// counts the pending proposals that already hold their record as a slice of a log batch, and `proposal_bytes` is the memory
+    /// charged to all pending proposals, so both become zero.
     fn begin_at(&mut self, end: Zxid) {
         self.proposals.clear();
         (self.sliced_proposals, self.proposal_bytes) = (0, 0);
         (self.epochs.last, self.durable, self.committed) = (end, end, end);
-        self.catches_up_to = end;
+        self.sync_apply_limit = end;
     }
 
     /// Leaves the current role, for this reason, and looks for a leader.
@@ -435,9 +445,12 @@ impl Replica {
             }
             _ => tracing::info!("looking for a leader again: {why}"),
         }
+        // No client waits for a reply to these proposals any more. Also drop `reads`, the reads that the same client sent ahead of
+        // the write and that would have been answered just before it is applied.
         self.proposals.iter_mut().for_each(|proposal| (proposal.from, proposal.reads) = (TxnOrigin::Nobody, None));
         if std::mem::take(&mut self.serving) {
-            self.close_all(false);
+            // The argument says whether read-only clients are accepted afterwards.
+            self.disconnect_clients(false);
             self.counters.unavailable_since = Some(now);
             self.plan_read_only(now);
         }
@@ -564,8 +577,10 @@ impl Replica {
             let link = following.link;
             match action {
                 learner::LearnerAction::Send(message) => {
-                    let is_stamped = message.kind == PacketKind::Ack && message.zxid.counter() == 0;
-                    self.commands.push(Command::Send(link, if is_stamped { stamp(message, now) } else { message }));
+                    // The `ACK` of `NEWLEADER` carries the learner's timestamp, which the leader echoes in its pings for the lease.
+                    let is_new_leader_ack = message.kind == PacketKind::Ack && message.zxid.counter() == 0;
+                    self.commands
+                        .push(Command::Send(link, if is_new_leader_ack { stamp(message, now) } else { message }));
                 }
                 learner::LearnerAction::Promise(epoch) => self.set_accepted_epoch(epoch),
                 learner::LearnerAction::AdoptEpoch(epoch) => {
@@ -596,7 +611,8 @@ impl Replica {
                     assert!(!self.serving || upto >= self.committed, "what clients have seen stays committed");
                     self.committed = upto;
                 }
-                learner::LearnerAction::CatchUp(upto) => self.catches_up_to = upto,
+                // Transactions up to this zxid match the leader's history, and may be applied while synchronization continues.
+                learner::LearnerAction::CatchUp(upto) => self.sync_apply_limit = upto,
                 learner::LearnerAction::Serve => {
                     self.election.established(following.learner.epoch().into());
                     self.committed = following.learner.applicable();

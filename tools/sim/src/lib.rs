@@ -5,7 +5,8 @@
 //! log, snapshots and recovery, the codecs of packets, records and frames, and the workers that serve
 //! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to R6 (listed in
 //! `client` and `history`) and the properties of ZAB. It also checks that a ready reply is never delayed until a timer fires,
-//! that no core spins, that no member serves stale data, and that load alone closes no link.
+//! that no core spins, that no member serves stale data, and that overload without an injected fault never closes a connection
+//! between a leader and a learner.
 //!
 //! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
 //! - [`aim`]: targeted (*aimed*) crashes, which a protocol state transition triggers.
@@ -45,7 +46,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use world::World;
 
-/// The number of steps with faults in a run of the usual length.
+/// The default number of steps (simulated events) in a run's fault-injection phase. A fault-free phase follows, in which the
+/// ensemble must recover.
 pub const DEFAULT_STEPS: u64 = 8000;
 
 /// Calls `run` with each of the `run_ids`, which are seeds or indices of enumerated crash points, on several threads. Returns
@@ -95,6 +97,7 @@ impl Counts {
             (&mut self.steps, other.steps),
             (&mut self.commits, other.commits),
             (&mut self.epochs, other.epochs),
+            // Replies that the simulated clients received.
             (&mut self.answers, other.answers),
             (&mut self.process_crashes, other.process_crashes),
             (&mut self.aimed_crashes, other.aimed_crashes),
@@ -103,6 +106,7 @@ impl Counts {
             (&mut self.log_ranges, other.log_ranges),
             (&mut self.lost_histories, other.lost_histories),
             (&mut self.corrupted_files, other.corrupted_files),
+            // Corrupted files that a running server has replaced by itself.
             (&mut self.repairs, other.repairs),
             (&mut self.faults, other.faults),
         ] {

@@ -4,8 +4,8 @@
 //! **Invariants**: a socket has the same slot number here and in the worker; a socket that the worker does
 //! not want to read for now is put on a list and read again without an event.
 //!
-//! **Not here**: where they come from ([`crate::process::shared::arrivals`]), a single socket ([`super::sockets`]), what frames mean
-//! ([`crate::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
+//! **Not here**: where they come from ([`crate::process::shared::arrivals`]), a single socket ([`super::sockets`]), what frames
+//! mean ([`crate::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
 
 use super::sockets::{Got, SCRATCH, Socket, State};
 use crate::admin::report::ConnReport;

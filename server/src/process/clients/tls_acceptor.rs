@@ -8,7 +8,8 @@
 //! of pending handshakes is bounded; when all slots are taken, the oldest handshake is aborted and new clients wait. Each
 //! handshake has a deadline. A client's certificate is verified before its first request.
 //!
-//! **Not here**: whose certificates are accepted ([`corral_net::tls`]), limits on connections ([`crate::process::shared::arrivals`]).
+//! **Not here**: whose certificates are accepted ([`corral_net::tls`]), limits on connections
+//! ([`crate::process::shared::arrivals`]).
 
 use crate::process::auth::certificates::Certificates;
 use crate::process::host::DRAIN;

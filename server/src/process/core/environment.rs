@@ -81,7 +81,7 @@ pub(crate) struct Membership {
 pub(crate) struct ThreadEnvironment {
     pub(crate) shared: Arc<Shared>,
     pub(crate) conns: Conns,
-    pub(crate) own: Option<CoreZeroIo>,
+    pub(crate) core_zero_io: Option<CoreZeroIo>,
 }
 
 /// The part of the outside that only `core-0` has.
@@ -196,8 +196,8 @@ impl CoreZeroIo {
     }
 
     /// Returns true if a learner has connected and has completed the handshake.
-    pub(crate) fn has_learners(&self) -> bool {
-        self.peer_sockets.as_ref().is_some_and(|sockets| sockets.election.has_learners())
+    pub(crate) fn has_pending_learners(&self) -> bool {
+        self.peer_sockets.as_ref().is_some_and(|sockets| sockets.election.has_pending_learners())
     }
 
     fn peer_sockets(&mut self) -> &mut PeerSockets {
@@ -281,8 +281,8 @@ fn open_log(shared: &Arc<Shared>, options: &LogOptions, recovered: &Recovered) -
 }
 
 impl ThreadEnvironment {
-    fn own(&mut self) -> &mut CoreZeroIo {
-        self.own.as_mut().expect("only core-0 has a member")
+    fn core_zero_io(&mut self) -> &mut CoreZeroIo {
+        self.core_zero_io.as_mut().expect("only core-0 has a member")
     }
 
     fn start_thread(&self, name: &str, body: impl FnOnce() + Send + 'static) -> Result<(), String> {
@@ -300,24 +300,24 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
     }
 
     fn next_peer_event(&mut self) -> Option<PeerEvent<PeerSocket>> {
-        self.own().peer_sockets().election.next()
+        self.core_zero_io().peer_sockets().election.next()
     }
 
     fn has_peer_events(&self) -> bool {
-        let sockets = self.own.as_ref().and_then(|own| own.peer_sockets.as_ref());
+        let sockets = self.core_zero_io.as_ref().and_then(|core_zero_io| core_zero_io.peer_sockets.as_ref());
         sockets.is_some_and(|sockets| sockets.election.has_events())
     }
 
     fn notify(&mut self, to: ServerId, notification: Notification<'static>) {
-        self.own().peer_sockets().election.notify(to, notification);
+        self.core_zero_io().peer_sockets().election.notify(to, notification);
     }
 
     fn dial(&mut self, leader: ServerId) -> bool {
-        self.own().peer_sockets().election.dial(leader)
+        self.core_zero_io().peer_sockets().election.dial(leader)
     }
 
     fn listen(&mut self, open: bool) -> Result<(), String> {
-        let sockets = self.own().peer_sockets();
+        let sockets = self.core_zero_io().peer_sockets();
         sockets.listener = None;
         if open {
             let listening = Listener::new(&sockets.quorum, false, -1).and_then(|mut listener| {
@@ -330,7 +330,7 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
     }
 
     fn accept(&mut self) -> Option<(PeerSocket, SocketAddr)> {
-        let PeerSockets { election, listener, .. } = self.own().peer_sockets();
+        let PeerSockets { election, listener, .. } = self.core_zero_io().peer_sockets();
         let Some(listener) = listener else {
             // They have come too late.
             while election.next_learner().is_some() {}
@@ -359,7 +359,11 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
 
     fn watch(&mut self, stream: &mut PeerSocket, link: LinkId) -> io::Result<()> {
         let token = Token(LINKS + link.0 as usize);
-        self.own().peer_sockets().registry.register(stream.socket_mut(), token, Interest::READABLE | Interest::WRITABLE)
+        self.core_zero_io().peer_sockets().registry.register(
+            stream.socket_mut(),
+            token,
+            Interest::READABLE | Interest::WRITABLE,
+        )
     }
 
     fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
@@ -379,11 +383,11 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
 
 impl Jobs for ThreadEnvironment {
     fn begin(&mut self, job: Job) -> bool {
-        self.own().jobs.begin(job)
+        self.core_zero_io().jobs.begin(job)
     }
 
     fn next_job_event(&mut self) -> Option<JobEvent> {
-        self.own().jobs.next_event()
+        self.core_zero_io().jobs.next_event()
     }
 
     fn retained_snapshots(&self) -> Option<usize> {
@@ -391,9 +395,9 @@ impl Jobs for ThreadEnvironment {
     }
 
     fn cancel_jobs(&mut self, history: &mut History) {
-        let own = self.own();
-        own.jobs.interrupt();
-        if let Some(status) = own.directory_monitor.finish() {
+        let core_zero_io = self.core_zero_io();
+        core_zero_io.jobs.interrupt();
+        if let Some(status) = core_zero_io.directory_monitor.finish() {
             history.found_snapshots(status.snapshots);
         }
     }

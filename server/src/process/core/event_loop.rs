@@ -3,6 +3,8 @@
 //!
 //! `core-0` blocks in io_uring (the *ring*), where both the disk and the sockets wake it. Without io_uring, and on all other
 //! cores, the thread blocks in epoll.
+//! Only `core-0` has a [`Member`], which drives the local replica and its log, and a [`CoreZeroIo`], which holds the I/O resources
+//! for that: the directory monitor, the peer sockets and the background jobs.
 //!
 //! **Invariant**: before it sleeps, a core announces that and then checks every queue once more
 //! ([`corral_net::WakeUp`]).
@@ -98,10 +100,10 @@ impl Core {
         let registry =
             || poll.registry().try_clone().map_err(|error| format!("cannot duplicate the epoll descriptor: {error}"));
         let conns = Conns::new(index, shared.clone(), registry()?);
-        let (member, own) = match startup {
+        let (member, core_zero_io) = match startup {
             Some(startup) => {
-                let (member, own) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
-                (Some(member), Some(own))
+                let (member, core_zero_io) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
+                (Some(member), Some(core_zero_io))
             }
             None => (None, None),
         };
@@ -110,7 +112,7 @@ impl Core {
             index,
             // `exchange` holds the shared tree and the queues between the cores.
             machine: Machine::new(shared.exchange.clone(), options, member, tick),
-            environment: ThreadEnvironment { shared: shared.clone(), conns, own },
+            environment: ThreadEnvironment { shared: shared.clone(), conns, core_zero_io },
             housekeeping: half_tick(tick),
             busy_poll: BusyPoll::new(shared.config.host.busy_poll),
             shared,
@@ -166,9 +168,10 @@ impl Core {
                     }
                 }
             }
-            if self.environment.own.as_ref().is_some_and(CoreZeroIo::has_learners) {
+            if self.environment.core_zero_io.as_ref().is_some_and(CoreZeroIo::has_pending_learners) {
                 self.machine.learner_waiting();
             }
+            // Take over the newly accepted client connections (*arrivals*) that other threads have queued for this core.
             while let Some(arrival) = self.shared.cores[self.index].handed_over.pop() {
                 self.environment.conns.adopt(&mut self.machine, arrival, now);
             }
@@ -179,9 +182,12 @@ impl Core {
             self.lists.advance(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
             self.environment.conns.send_four_letter_replies(&mut self.machine.clients.worker, now);
             self.environment.conns.shed_next(&mut self.machine.clients.worker, now);
-            if let Some((member, own)) = self.machine.member.as_mut().zip(self.environment.own.as_mut()) {
-                own.apply_directory_status(member, now).map_err(|error| error.to_string())?;
-                own.sample_stolen_time(member, now);
+            if let Some((member, core_zero_io)) =
+                self.machine.member.as_mut().zip(self.environment.core_zero_io.as_mut())
+            {
+                // Handle the result of the background health check of the data directories, if one has finished.
+                core_zero_io.apply_directory_status(member, now).map_err(|error| error.to_string())?;
+                core_zero_io.sample_stolen_time(member, now);
             }
             if now.uptime >= self.next_housekeeping {
                 self.housekeeping_step(now);
@@ -191,8 +197,10 @@ impl Core {
                     return Err(failure);
                 }
                 if self.stop_step(now) {
-                    if let Some((member, own)) = self.machine.member.as_ref().zip(self.environment.own.as_mut()) {
-                        own.persist_log_end(member, self.shared.has_failed.load(Ordering::SeqCst));
+                    if let Some((member, core_zero_io)) =
+                        self.machine.member.as_ref().zip(self.environment.core_zero_io.as_mut())
+                    {
+                        core_zero_io.persist_log_end(member, self.shared.has_failed.load(Ordering::SeqCst));
                     }
                     return Ok(());
                 }
@@ -269,7 +277,8 @@ impl Core {
             }
             timeout = Duration::ZERO;
         } else if !timeout.is_zero() && timeout < POLL_STEP {
-            // A log write may be due.
+            // The deadline, for example that of a paced log write, is less than 1 ms away. epoll would round the timeout up to a
+            // whole millisecond, so wait in poll(2) with a precise timeout instead.
             has_events(&self.poll, timeout);
             timeout = Duration::ZERO;
         }
@@ -295,7 +304,11 @@ impl Core {
     fn has_work(&self) -> bool {
         self.machine.has_work(&self.environment)
             || self.environment.conns.has_work()
-            || self.environment.own.as_ref().is_some_and(|own| own.has_directory_status() || own.has_learners())
+            || self
+                .environment
+                .core_zero_io
+                .as_ref()
+                .is_some_and(|core_zero_io| core_zero_io.has_directory_status() || core_zero_io.has_pending_learners())
             || !self.shared.cores[self.index].handed_over.is_empty()
             || self.machine.clients.worker.has_login_steps()
             || !self.shared.cores[self.index].logins.is_empty()
@@ -362,12 +375,13 @@ impl Core {
             stages,
             slowest_writes,
             workers: clients.worker.counters(),
-            // These are the worker's request metrics other than the plain counters above.
+            // `figures` holds the worker's detailed metrics, such as the distributions of read and write latencies.
             figures: clients.worker.figures().clone(),
             outstanding: clients.worker.outstanding(),
             watches: clients.worker.watches().len(),
             lists: CoreLists::default(),
             conn_count,
+            // Report memory usage per kind of limit. Where each client or learner has its own limit, report the largest user.
             held: largest(self.machine.held()).collect(),
             refused: self.refused + self.environment.conns.refused(),
             dropped: self.environment.conns.dropped(),
@@ -384,8 +398,8 @@ impl Core {
     /// deadline, frees spare buffers, and retries accepting clients and learners for whom there was no free descriptor.
     fn housekeeping_step(&mut self, now: Now) {
         self.next_housekeeping = now.uptime + self.housekeeping;
-        if let Some((member, own)) = self.machine.member.as_ref().zip(self.environment.own.as_mut()) {
-            own.start_directory_check(member, now);
+        if let Some((member, core_zero_io)) = self.machine.member.as_ref().zip(self.environment.core_zero_io.as_mut()) {
+            core_zero_io.start_directory_check(member, now);
         }
         self.environment.conns.close_late(&mut self.machine.clients.worker, now);
         self.machine.clients.worker.free_spare_buffers();

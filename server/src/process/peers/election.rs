@@ -162,7 +162,7 @@ impl ElectionHandle {
     }
 
     /// Returns true if a learner has completed the handshake.
-    pub(crate) fn has_learners(&self) -> bool {
+    pub(crate) fn has_pending_learners(&self) -> bool {
         !self.learners.is_empty()
     }
 

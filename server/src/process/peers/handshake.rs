@@ -91,13 +91,14 @@ impl PeerHandshake {
         self.finish(stream, remote, result.map(|is_hello_sent| (Vec::new(), is_hello_sent)))
     }
 
-    /// Runs the client side of TLS and SASL, as far as they are enabled for outbound connections (`dials`). The `dials` field of
-    /// the TLS configuration is its client half. Returns true if this member's [`Hello`] has been sent.
+    /// Runs the client side of TLS and SASL, each only if it is enabled for outbound connections, which `mode.dials` and
+    /// `sasl.dials()` report. Returns true if this member's [`Hello`] has been sent.
     fn initiate(&self, stream: &mut HandshakeStream<'_>, host: &str, port: PeerPort) -> io::Result<bool> {
         if let Some((_, certificates)) = self.tls.as_ref().filter(|(mode, _)| mode.dials) {
             let name = ServerName::try_from(host.to_owned());
             let name = name.map_err(|_| invalid(format!("{host:?} is not a valid TLS server name")))?;
-            stream.secure(|socket| Stream::client(socket, certificates.config().dials, name, false))?;
+            // This `dials` is not a flag, but the rustls `ClientConfig` for outbound connections.
+            stream.upgrade_to_tls(|socket| Stream::client(socket, certificates.config().dials, name, false))?;
         }
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.dials()) else { return Ok(false) };
         stream.reset_deadline(self.timeout);
@@ -135,7 +136,7 @@ impl PeerHandshake {
             let is_tls = stream.begins_tls()?;
             stream.reset_deadline(self.timeout);
             if is_tls {
-                stream.secure(|socket| Stream::server(socket, certificates.config().accepts))?;
+                stream.upgrade_to_tls(|socket| Stream::server(socket, certificates.config().accepts))?;
             } else if !mode.takes_plain {
                 let todo = "set sslQuorum=true there, or portUnification=true here until all members use TLS";
                 return Err(invalid(format!("it does not use TLS; {todo}")));
@@ -159,7 +160,7 @@ impl PeerHandshake {
             Ok((mut unread, is_hello_sent)) => {
                 let (transport, received) = stream.end();
                 unread.extend(received);
-                Ok(PeerSocket::prepared(transport, unread, is_hello_sent, (self.warnings.clone(), remote)))
+                Ok(PeerSocket::after_handshake(transport, unread, is_hello_sent, (self.warnings.clone(), remote)))
             }
             Err(error) => {
                 match error.kind() {

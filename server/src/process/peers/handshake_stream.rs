@@ -36,7 +36,8 @@ pub(crate) struct HandshakeStream<'a> {
 }
 
 impl<'a> HandshakeStream<'a> {
-    /// `timeout` applies to all operations until [`HandshakeStream::reset_deadline`]. `is_wanted` returns false to cancel the handshake.
+    /// `timeout` applies to all operations until [`HandshakeStream::reset_deadline`]. `is_wanted` returns false to cancel the
+    /// handshake.
     pub(crate) fn new(socket: TcpStream, timeout: Duration, is_wanted: &'a dyn Fn() -> bool) -> HandshakeStream<'a> {
         let (stream, received) = (Some(Stream::Plain(socket)), Vec::new());
         HandshakeStream { stream, received, until: Instant::now() + timeout, is_wanted }
@@ -124,7 +125,10 @@ impl<'a> HandshakeStream<'a> {
     }
 
     /// Upgrades the connection to TLS.
-    pub(crate) fn secure(&mut self, begin: impl FnOnce(TcpStream) -> io::Result<Stream<TcpStream>>) -> io::Result<()> {
+    pub(crate) fn upgrade_to_tls(
+        &mut self,
+        begin: impl FnOnce(TcpStream) -> io::Result<Stream<TcpStream>>,
+    ) -> io::Result<()> {
         let Some(Stream::Plain(socket)) = self.stream.take() else { unreachable!("TLS comes first") };
         self.stream = Some(begin(socket)?);
         self.carry_out(PollFlags::IN, Stream::handshake).map_err(|error| match error.kind() {

@@ -30,9 +30,9 @@ impl PeerSocket {
         PeerSocket { stream: Stream::Plain(socket), unread: Vec::new(), is_hello_sent: false, warnings: None }
     }
 
-    /// A connection that was prepared: `unread` are the bytes that came too early, and `is_hello_sent` says that the other side
-    /// has heard who this member is.
-    pub(crate) fn prepared(
+    /// Wraps a connection whose TLS and SASL handshake is complete: `unread` are the bytes that came too early, and `is_hello_sent`
+    /// says that the other side has heard who this member is.
+    pub(crate) fn after_handshake(
         stream: Stream<TcpStream>,
         unread: Vec<u8>,
         is_hello_sent: bool,
