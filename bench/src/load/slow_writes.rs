@@ -83,12 +83,12 @@ pub(crate) fn table(writes: &[SlowWrite]) -> String {
         out.truncate(out.trim_end_matches(' ').len());
         out.push('\n');
     };
-    let head = ["total"].into_iter().chain(STAGES).chain(["in batch", "at (UTC)", "background work"]);
+    let head = ["total"].into_iter().chain(STAGES).chain(["in batch", "at (UTC)", "background"]);
     row("slowest writes us", head.map(str::to_owned).collect());
     for write in writes.iter().take(SHOWN) {
         let times = [Some(write.total_us)].into_iter().chain(STAGES.map(|stage| write.stages_us.get(stage).copied()));
         let time = write.answered.split(['T', '.']).nth(1).unwrap_or_default().to_owned();
-        let rest = [write.batch_txns.to_string(), time, format!("{:>15}", write.beside.as_deref().unwrap_or_default())];
+        let rest = [write.batch_txns.to_string(), time, format!("{:>10}", write.beside.as_deref().unwrap_or_default())];
         row(&write.op, times.map(|us| us.map_or("-".to_owned(), |us| format!("{us:.1}"))).chain(rest).collect());
     }
     out

@@ -74,7 +74,7 @@ fn events_in_the_server_are_reported_on_request() {
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     let events = report["events"].as_array().unwrap();
     assert!(events.iter().any(|event| event["what"] == "snapshot"), "{report:#}");
-    assert!(text(&output.stderr).contains("snapshot at "), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("snapshot on "), "{}", text(&output.stderr));
     server.stop().unwrap();
 }
 

@@ -308,7 +308,7 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
     let output = run.end();
     let (table, _) = text(&output);
     assert!(output.status.success() && table.contains("interrupted: some rounds are missing"), "{table}");
-    assert!(table.contains("\nwinner (*) 1x1: pwrite/") && table.contains("\nsure       "), "{table}");
+    assert!(table.contains("\nwinner (*) 1x1: pwrite/") && table.contains("\nconfidence "), "{table}");
     assert!(left_in(dir.path()).is_empty());
 }
 

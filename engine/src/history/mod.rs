@@ -179,7 +179,7 @@ impl History {
     /// As for [`restore::restore`]; [`StorageError::Refused`] if the end of the log is missing, with the setting that accepts
     /// the loss.
     pub fn restore(&mut self, seed: u64, mut progress: impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
-        match self.restore_here(seed, &mut progress) {
+        match self.try_restore(seed, &mut progress) {
             Err(damage @ StorageError::Corrupt { .. }) if self.layout.has_others => {
                 Probe::CorruptHistorySetAside.hit();
                 let what = damage.to_string();
@@ -190,13 +190,13 @@ impl History {
                     aside.display()
                 );
                 self.open_again()?;
-                self.restore_here(seed, &mut progress)
+                self.try_restore(seed, &mut progress)
             }
             other => other,
         }
     }
 
-    fn restore_here(&mut self, seed: u64, progress: &mut impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
+    fn try_restore(&mut self, seed: u64, progress: &mut impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
         let (snapshots, log) = (self.layout.snapshot_dir(), self.layout.log_dir());
         if let Some(zxid) = adoption::finish(&*self.files, &snapshots, &log)? {
             Probe::SnapshotInstallResumed.hit();

@@ -1,8 +1,8 @@
 //! Group commit: collects transactions in an open batch, and decides when the batch is sealed.
 //!
 //! While a write is in flight, new transactions join the open batch. When the disk may take another write, the batch is
-//! sealed and handed over. Usually there is no timer: waiting for more transactions was measured to add its own length
-//! to the latency and to gain nothing. An optional delay exists only so that the benchmark can show this. Write pacing
+//! sealed and handed over. Usually there is no timer: in measurements, a group commit delay added its full duration to the
+//! commit latency and gained nothing. An optional delay exists only so that the benchmark can show this. Write pacing
 //! under CPU steal is the exception ([`super::distance`]).
 //!
 //! A transaction is encoded once, here, in its final form and place. To *cut* a record is to hand it out as a zero-copy slice, for
@@ -91,8 +91,8 @@ pub struct RecordSlice {
     pub zxid: Zxid,
     /// The encoded transaction.
     pub bytes: Bytes,
-    /// Bytes of memory that the slice keeps alive. It keeps a whole chunk of batches in memory, so each transaction counts with
-    /// everything since the one before it: its own bytes, headers, and the padding of the previous batch. Its own batch's
+    /// Bytes of memory that the slice keeps alive. A slice pins its whole buffer, so each transaction is charged all bytes
+    /// since the previous transaction: its own bytes, headers, and the padding of the previous batch. Its own batch's
     /// padding is not known yet when it is cut early.
     pub held: usize,
 }

@@ -102,9 +102,9 @@ fn wrong_passwords_and_unknown_users_are_refused_alike() {
     assert_eq!(refused("\"bob\"", "\"eve\""), "there is no user \"eve\" with this password");
     for (from, to, why) in [
         ("=89ae9dca357ee3ab46171c5ecdecd7a2", "=", "no user"),
-        ("nc=00000001", "nc=00000002", "its nc is not"),
-        (NONCE, PLAIN_NONCE, "its nonce is not"),
-        ("realm=\"zk-sasl-md5\"", "realm=\"x\"", "its realm is not"),
+        ("nc=00000001", "nc=00000002", "its nc does not match"),
+        (NONCE, PLAIN_NONCE, "its nonce does not match"),
+        ("realm=\"zk-sasl-md5\"", "realm=\"x\"", "its realm does not match"),
         ("zookeeper/", "ldap/", "its digest-uri is not zookeeper/zk-sasl-md5"),
         ("qop=auth", "qop=auth-conf", "use TLS"),
         ("charset=utf-8", "charset=latin", "a charset other than"),

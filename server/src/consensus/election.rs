@@ -98,7 +98,7 @@ pub struct Elected {
 /// Notifications to send. The transport layer adds the ensemble configuration (ZooKeeper's `QuorumVerifier` string) to each.
 pub type Outbox = Vec<(ServerId, Notification<'static>)>;
 
-/// The last notification from a member, as far as it counts for the election.
+/// The fields of a peer's latest notification that the election uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct ReceivedVote {
     state: PeerState,
@@ -116,8 +116,8 @@ impl ReceivedVote {
         if self.state == PeerState::Looking || other.state == PeerState::Looking {
             return self.vote == other.vote && self.round == other.round;
         }
-        let is_old = |ballot: &ReceivedVote| ballot.version == 0;
-        same_leader && (is_old(self) != is_old(other) || self.vote.epoch == other.vote.epoch)
+        let is_legacy_format = |ballot: &ReceivedVote| ballot.version == 0;
+        same_leader && (is_legacy_format(self) != is_legacy_format(other) || self.vote.epoch == other.vote.epoch)
     }
 
     /// Returns true if the member that said this has no newer history than the one in `vote`. The vote of a member that
@@ -225,7 +225,7 @@ impl Election {
         self.ensemble.may_lead(voter) && !received.is_some_and(|ballot| ballot.has_no_more_than(self.vote))
     }
 
-    /// Returns true if the leader in `vote` has everything that this member can have acknowledged.
+    /// Returns true if the leader in `vote` is known to have every transaction that this member may have acknowledged.
     fn is_safe_with(&self, vote: Vote) -> bool {
         let is_newcomer = self.own.epoch == 0;
         // No earlier ensemble exists if all members are new, or if the leader was a standalone server. Such a server gets the

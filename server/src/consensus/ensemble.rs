@@ -156,7 +156,7 @@ mod tests {
         let ensemble = Ensemble::new(voters, [ServerId(3)]).unwrap();
         let contradiction = |id, is_observer| ensemble.contradiction(ServerId(id), is_observer).unwrap_or_default();
         assert_eq!([contradiction(2, false), contradiction(3, true)], [""; 2]);
-        assert!(contradiction(2, true).ends_with("votes") && contradiction(3, false).ends_with("observes"));
+        assert!(contradiction(2, true).ends_with("as a voter") && contradiction(3, false).ends_with("as an observer"));
         assert!(
             [contradiction(4, false), contradiction(4, true)]
                 .iter()

@@ -75,9 +75,9 @@ const REPLIES_BEFORE_COMMITS_MAX: usize = 4;
 
 /// A message from another member that did not come over a link.
 pub enum PeerEvent<S> {
-    /// A vote from this member.
+    /// A vote from the peer with this id.
     Vote(ServerId, Notification<'static>),
-    /// The process of this member has ended.
+    /// The process of the peer with this id has ended.
     Gone(ServerId),
     /// The result of dialling this leader: the connection to its quorum port, or `None` if that failed.
     Dialed(ServerId, Option<(S, SocketAddr)>),
@@ -281,7 +281,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         Ok(())
     }
 
-    /// Memory held for clients and for other members, each with its upper bound.
+    /// The current size and the limit of each buffer for clients and peers.
     pub fn held(&self) -> impl Iterator<Item = BudgetState> {
         let member = self.member.iter().flat_map(|member| member.held_for_learners().chain([member.backlog()]));
         self.clients.held().chain(member)

@@ -33,7 +33,7 @@ const TRIES: u32 = 11;
 const PAUSE: Duration = Duration::from_millis(1);
 
 impl Replica {
-    /// The log is durable up to `durable`. This is the member's acknowledgement.
+    /// The log has become durable up to `durable`. A follower sends an `ACK`, and a leader counts it as its own.
     pub fn durable(&mut self, log: &mut GroupCommit, now: Duration, durable: Durable) {
         self.durable = self.durable.max(durable.upto());
         match &mut self.role {

@@ -12,7 +12,7 @@
 //! - [`aim`]: targeted (*aimed*) crashes, which a protocol state transition triggers.
 //! - [`enumeration`]: tries every crash point during one synchronization of a learner.
 //! - [`coverage`]: which coverage markers (*probes*) in the production code the runs have reached.
-//! - `world`: the timeline, and what each event does. `network`, `member` and `start` are its parts.
+//! - `world`: the event queue with the virtual clock, and what each event does. `network`, `member` and `start` are its parts.
 //! - `history`: what all members together must agree on. `client`: what each client is guaranteed.
 //! - [`journal`]: one line per event.
 //!

@@ -138,8 +138,8 @@ impl PeerHandshake {
             if is_tls {
                 stream.upgrade_to_tls(|socket| Stream::server(socket, certificates.config().accepts))?;
             } else if !mode.takes_plain {
-                let todo = "set sslQuorum=true there, or portUnification=true here until all members use TLS";
-                return Err(invalid(format!("it does not use TLS; {todo}")));
+                let advice = "set sslQuorum=true there, or portUnification=true here until all members use TLS";
+                return Err(invalid(format!("it does not use TLS; {advice}")));
             }
         }
         let Some(sasl) = &self.sasl else { return Ok(Vec::new()) };
