@@ -103,7 +103,7 @@ fn the_enumeration_finds_a_truncation_below_the_only_snapshot() {
     mutation::set(Some(Mutation::TruncationNeedsNoProof));
     let failure = snapshots.rev().step_by(5).find_map(|case| failure(|| case.run(scratch.path(), false)));
     mutation::set(None);
-    assert!(failure.as_ref().is_some_and(|how| how.starts_with("the history ends with 0x0")), "{failure:?}");
+    assert!(failure.as_ref().is_some_and(|how| how.starts_with("the history ends at 0x0")), "{failure:?}");
 }
 
 /// The message of the panic with which a run fails, if it does.

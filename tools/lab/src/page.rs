@@ -42,13 +42,13 @@ pub fn document(title: &str, body: &Markup) -> String {
     .into_string()
 }
 
-/// A table. The first row is its head. Cells that begin with "broken" stand out.
+/// A table. The first row is its head. Cells that begin with "violated" stand out.
 pub fn table(rows: &[Vec<String>]) -> Markup {
     html! {
         div.scroll { table {
             @for (nth, row) in rows.iter().enumerate() {
                 tr { @for cell in row {
-                    @if nth == 0 { th { (cell) } } @else if cell.starts_with("broken") { td.broken { (cell) } } @else { td { (cell) } }
+                    @if nth == 0 { th { (cell) } } @else if cell.starts_with("violated") { td.broken { (cell) } } @else { td { (cell) } }
                 } }
             }
         } }

@@ -34,6 +34,8 @@ mount --rbind /dev "$MEMORY/system/dev"
 /// An operator installs the Debian package, starts the server as its unit does, upgrades it, and removes everything.
 const ON_DEBIAN: &str = r#"
 export DEBIAN_FRONTEND=noninteractive
+# Otherwise each step rebuilds the index of all man pages.
+rm -f /var/lib/man-db/auto-update
 dpkg --install "$PACKAGE"
 test "$(stat -c %U:%G:%a /etc/corral/zoo.cfg)" = root:corral:640
 ldd /usr/bin/corral-server | grep -q libc.so
@@ -110,9 +112,9 @@ fn package(end: &str) -> PathBuf {
     PACKAGES.join(name)
 }
 
-/// Runs a script until its first failure, with its own network, processes and mounts, and 30 s of time.
+/// Runs a script until its first failure, with its own network, processes and mounts, and two minutes of time.
 fn shell(script: &str, environment: &[(&str, &Path)]) -> Command {
-    let mut command = isolated(&["timeout", "30", "sh", "-ec", script]);
+    let mut command = isolated(&["timeout", "120", "sh", "-ec", script]);
     command.envs(environment.iter().copied());
     command
 }

@@ -265,7 +265,7 @@ fn a_roll_stops_before_it_costs_the_quorum() {
     let failed = roll("echo {host} {port} >&2; false", &[]);
     let why = format!(
         "{}\ncorral-tool: member {first} did not come back: it serves as follower, and its restart command has failed \
-         (exit status: 1); not touched: {second}, {last}\n",
+         (exit status: 1); not restarted: {second}, {last}\n",
         first.replace(':', " ")
     );
     assert_eq!((failed.code, failed.err), (Some(1), why));

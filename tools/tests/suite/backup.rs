@@ -173,7 +173,7 @@ fn a_moment_is_found_although_the_clock_went_back() {
     // It was ahead for a while.
     let run = at(&[100, 9000, 9001, 200, 300], 250);
     assert!(run.code == Some(0) && run.out.contains("up to transaction 0x4"), "{run:?}");
-    assert!(run.err.lines().count() == 1 && run.err.contains("0x1 (of 1970-01-01T00:00:00.100Z)"), "{run:?}");
+    assert!(run.err.lines().count() == 1 && run.err.contains("0x1 (1970-01-01T00:00:00.100Z)"), "{run:?}");
     assert!(run.err.contains("--zxid"), "{run:?}");
     let early = at(&[100, 200], 50);
     assert!(early.expect_exit(1).contains("the backup begins at 1970-01-01T00:00:00.100Z"), "{early:?}");
