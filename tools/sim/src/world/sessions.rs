@@ -23,8 +23,8 @@ struct Activity {
     times: VecDeque<(Duration, LifeId)>,
     /// A tree up to here has the session.
     since: Zxid,
-    /// A leader has proposed to close the session. With a slow disk, the commit may take any time.
-    is_closing: bool,
+    /// When a leader proposed to close the session. With a slow disk, the commit may take any time.
+    closing_since: Option<Duration>,
 }
 
 /// The sessions from whose clients a server has received something.
@@ -51,9 +51,9 @@ impl LiveSessions {
         let activity = self.activity.entry(session).or_insert_with(|| Activity {
             times: VecDeque::new(),
             since,
-            is_closing: false,
+            closing_since: None,
         });
-        if activity.is_closing {
+        if activity.closing_since.is_some() {
             return;
         }
         activity.times.push_back((now, server));
@@ -63,8 +63,10 @@ impl LiveSessions {
     }
 
     /// Notes which sessions a leader is closing. What their clients send from now on comes too late to keep them.
-    pub(super) fn note_closing(&mut self, is_closing: impl Fn(SessionId) -> bool) {
-        self.activity.iter_mut().for_each(|(session, activity)| activity.is_closing = is_closing(*session));
+    pub(super) fn note_closing(&mut self, now: Duration, is_closing: impl Fn(SessionId) -> bool) {
+        for (session, activity) in &mut self.activity {
+            activity.closing_since = is_closing(*session).then(|| activity.closing_since.unwrap_or(now));
+        }
     }
 
     /// The client has closed its session.
@@ -77,6 +79,7 @@ impl LiveSessions {
         let calm_since = self.calm_since;
         self.activity.retain(|session, activity| {
             let lives = tree.last_applied() < activity.since || tree.sessions().contains_key(session);
+            let now = activity.closing_since.unwrap_or(now);
             let was_in_time = |(at, server): &(Duration, LifeId)| {
                 let ago = now.saturating_sub(*at);
                 (LATE..LEAST).contains(&ago) && (*server == leader || calm_since < *at && follows(server))

@@ -112,7 +112,7 @@ impl World {
         if let Some(voter) = &machine.member {
             process.waits_for_disk = calls > 0 && self.members[index].hung_until > began;
             if matches!(voter.replica.state(), Some((PeerState::Leading, _))) {
-                self.live_sessions.note_closing(|session| voter.replica.is_closing(session));
+                self.live_sessions.note_closing(began, |session| voter.replica.is_closing(session));
             }
             let repaired = voter.scrub_figures().repaired;
             if voter.replica.leader().is_some() && voter.replica.leader() != leader_before {
