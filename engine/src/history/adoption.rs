@@ -56,7 +56,6 @@ pub(crate) fn keep_only(files: &dyn Files, snapshots: &Path, log: &Path, zxid: Z
     make_dir(files, &room)?;
     let (kept, waiting) = (snapshots.join(snapshot::file_name(zxid)), room.join(snapshot::file_name(zxid)));
     files.link(&kept, &waiting).map_err(StorageError::io("link the snapshot to", &waiting))?;
-    sync_dir(files, &room)?;
     finish(files, snapshots, log).map(drop)
 }
 
@@ -87,6 +86,8 @@ pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<
         sync_dir(files, snapshots)?;
         return sync_dir(files, &room).map(|()| None);
     };
+    // The previous process may have been killed before it synced the adopted snapshot's name, and the old history is about to go.
+    sync_dir(files, &room)?;
     let segments = segment::list(log)?.into_iter().map(|(_, path)| path).collect();
     let (empty, others) = close_as_empty(files, log, segments)?;
     for path in others.iter().rev() {

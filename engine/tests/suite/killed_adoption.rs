@@ -1,12 +1,16 @@
 //! A process is killed while it adopts a snapshot, and the power fails after its successor has started.
 
 use corral_engine::Tree;
+use corral_engine::disk::files::real;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::adoption;
+use corral_engine::history::restore::restore;
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
+use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
 use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Regression: the final rename was visible but not durable. The power loss undid it, and the next start deleted the log with
@@ -29,6 +33,57 @@ fn an_adoption_that_a_restart_finds_complete_stays_complete() {
             adoption::finish(&disk, &snapshots, &log).unwrap();
             disk.lose_power();
             assert!(!adoption::is_unfinished(&snapshots), "killed after {calls} file operations, seed {seed}");
+        }
+    }
+}
+
+/// A tree that has applied one transaction.
+fn tree_at(zxid: Zxid) -> RwLock<Tree> {
+    let header = TxnHeader { session: SessionId(1), cxid: Xid(1), zxid, time_ms: 1 };
+    let mut tree = Tree::new(1);
+    let _ =
+        tree.apply(&TxnEntry { header, txn: Txn::SetData { path: "/", data: None, version: 1 }, digest: None }, None);
+    RwLock::new(tree)
+}
+
+/// Regression: the adopted snapshot's name was visible but not durable, and the next start deleted the old history. A power loss
+/// then left neither.
+#[test]
+fn a_restart_deletes_the_old_history_only_when_the_adopted_one_is_durable() {
+    let (old, new) = (Zxid(1), Zxid(2));
+    // Returns whether the adoption, and whether its completion, had ended before it was interrupted.
+    let interrupted = |killed_after: u32, power_lost_after: u32, seed: u64| {
+        let root =
+            tempfile::tempdir_in(if Path::new("/dev/shm").is_dir() { "/dev/shm" } else { env!("CARGO_TARGET_TMPDIR") })
+                .unwrap();
+        let (snapshots, log) = (root.path().join("snapshots"), root.path().join("log"));
+        fs::create_dir(&snapshots).and_then(|()| fs::create_dir(&log)).unwrap();
+        let options =
+            SnapshotOptions { files: real(), dir: snapshots.clone(), compression: Compression::None, rate_limit: 0 };
+        adoption::adopt(&options, &log, &tree_at(old), 0).unwrap();
+        let disk = SimulatedDisk::new(root.path(), seed);
+        disk.cut_power_after(Some(killed_after));
+        let options = SnapshotOptions { files: Arc::new(disk.clone()), ..options };
+        let is_adopted = adoption::adopt(&options, &log, &tree_at(new), 0).is_ok();
+        disk.kill();
+        disk.cut_power_after(Some(power_lost_after));
+        let is_finished = adoption::finish(&disk, &snapshots, &log).is_ok();
+        disk.lose_power();
+        adoption::finish(&*real(), &snapshots, &log).unwrap();
+        let last = restore(&snapshots, &log, 1, |_| ()).map(|restored| restored.tree.last_applied()).ok();
+        assert!(
+            [Some(old), Some(new)].contains(&last),
+            "{last:?} after {killed_after} and {power_lost_after} operations, seed {seed}"
+        );
+        (is_adopted, is_finished)
+    };
+    for seed in 0..6 {
+        for killed_after in 0.. {
+            let (is_adopted, _) =
+                (0..).map(|after| interrupted(killed_after, after, seed)).find(|ended| ended.1).unwrap();
+            if is_adopted {
+                break;
+            }
         }
     }
 }

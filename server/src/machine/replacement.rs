@@ -16,6 +16,7 @@ use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
+use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, truncation};
@@ -117,7 +118,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, String> {
         self.free_tree(environment)?;
         let MemberOptions { snapshots, log, seed, .. } = &self.options;
-        let restored = aside(environment, || restore(&snapshots.dir, &log.dir, *seed, |_| ()))?;
+        let restored = aside(environment, || {
+            // A snapshot whose directory sync has failed is visible, and the log is about to continue from it.
+            sync_dir(&*snapshots.files, &snapshots.dir)?;
+            restore(&snapshots.dir, &log.dir, *seed, |_| ())
+        })?;
         let damage = restored.damage();
         *self.exchange.tree.write() = restored.tree;
         self.open_log(&restored.recovered, environment)?;

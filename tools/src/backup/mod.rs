@@ -26,6 +26,7 @@ use crate::log::writer;
 use base::Base;
 use copied_log::CopiedLog;
 use corral_engine::disk::files::RealFiles;
+use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::History;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Damage, StorageError};
@@ -64,6 +65,8 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     refuse_inside(to, &files.log)?;
     let source = Source { files };
     let _lock = claim(to, identity)?;
+    // A killed run may have renamed its base backup without syncing the directory.
+    sync_dir(&RealFiles, to)?;
     let newest = Base::list(to)?.into_iter().next();
     if let Some(why) = newest.as_ref().map(Base::missing_snapshot).transpose()?.flatten() {
         notes(&format!("{why}; starting a new base backup"));
