@@ -1,12 +1,15 @@
-//! The former names of methods. They keep released programs compiling, and nothing in the workspace uses them.
+//! Methods that were renamed or have no purpose any more. They keep released programs compiling, and nothing in the workspace uses them.
 
+use crate::disk::Disk;
 use crate::disk::files::Files;
 use crate::error::StorageError;
 use crate::history::epochs::{Epochs, Promised};
 use crate::history::{DataLayout, History, SnapshotDir};
 use crate::txnlog::format::Position;
 use crate::txnlog::live_reader::LiveLogReader;
+use crate::txnlog::{GroupCommit, Log};
 use std::path::Path;
+use std::time::Duration;
 
 impl History {
     /// The former name of [`History::layout`].
@@ -37,5 +40,37 @@ impl LiveLogReader {
     #[deprecated(note = "renamed to `batch_position`")]
     pub fn place(&self) -> Option<Position> {
         self.batch_position()
+    }
+}
+
+impl<D: Disk> Log<D> {
+    /// Does nothing, and returns false.
+    #[deprecated(note = "the log does not react to CPU steal; set a group commit delay instead")]
+    pub fn hear_stolen(&mut self, _stolen: f64) -> bool {
+        false
+    }
+
+    /// Does nothing.
+    #[deprecated(note = "the log does not react to CPU steal; set a group commit delay instead")]
+    pub fn note_load(&mut self, _is_busy: bool) {}
+
+    /// The group commit delay.
+    #[deprecated(note = "use `GroupCommit::delay`")]
+    pub fn distance(&self) -> Duration {
+        self.group.delay()
+    }
+}
+
+impl GroupCommit {
+    /// Sets the group commit delay, which also keeps batches that are not full at least this far apart.
+    #[deprecated(note = "pass a delay to `GroupCommit::new`")]
+    pub fn keep_apart(&mut self, distance: Duration) {
+        self.delay = distance;
+    }
+
+    /// The former name of [`GroupCommit::delay`].
+    #[deprecated(note = "renamed to `delay`")]
+    pub fn distance(&self) -> Duration {
+        self.delay()
     }
 }

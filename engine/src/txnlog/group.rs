@@ -2,8 +2,7 @@
 //!
 //! While a write is in flight, new transactions join the open batch. When the disk may take another write, the batch is
 //! sealed and handed over. Usually there is no timer: in measurements, a group commit delay added its full duration to the
-//! commit latency and gained nothing. An optional delay exists only so that the benchmark can show this. Write pacing
-//! under CPU steal is the exception ([`super::distance`]).
+//! commit latency and gained nothing. An optional delay exists only so that the benchmark can show this.
 //!
 //! A transaction is encoded once, here, in its final form and place. To *cut* a record is to hand it out as a zero-copy slice, for
 //! replication and for applying it. That can happen before its batch is written, even before it is sealed ([`GroupCommit::cut`]).
@@ -38,11 +37,7 @@ pub struct GroupCommit {
     /// The unused rest of the chunk that holds the newest sealed batch.
     rest: Option<Region>,
     block: BlockSize,
-    delay: Duration,
-    /// The shortest time from one batch to the next ([`GroupCommit::keep_apart`]).
-    distance: Duration,
-    /// When a batch was taken last.
-    taken: Option<Duration>,
+    pub(crate) delay: Duration,
     open: Option<OpenBatch>,
     sealed: VecDeque<SealedBatch>,
     /// The padded size of all sealed batches.
@@ -132,8 +127,6 @@ impl GroupCommit {
             rest: None,
             block,
             delay,
-            distance: Duration::ZERO,
-            taken: None,
             open: None,
             sealed: VecDeque::new(),
             sealed_bytes: 0,
@@ -228,10 +221,7 @@ impl GroupCommit {
     pub fn due(&self) -> Option<Duration> {
         match (&self.open, self.sealed.is_empty()) {
             (_, false) => Some(Duration::ZERO),
-            (Some(open), true) => {
-                let next = self.taken.map_or(Duration::ZERO, |taken| taken + self.distance);
-                Some(next.max(open.since + self.delay))
-            }
+            (Some(open), true) => Some(open.since + self.delay),
             (None, true) => None,
         }
     }
@@ -244,19 +234,12 @@ impl GroupCommit {
         if self.sealed.is_empty() {
             self.seal();
         }
-        self.taken = Some(now);
         self.sealed.pop_front().inspect(|batch| self.sealed_bytes -= batch.padded)
     }
 
-    /// Sets the interval for write pacing: a batch that is not full is taken at least `distance` after the previous one. A batch
-    /// that is opened later than that does not wait.
-    pub fn keep_apart(&mut self, distance: Duration) {
-        self.distance = distance;
-    }
-
-    /// What [`GroupCommit::keep_apart`] has set.
-    pub fn distance(&self) -> Duration {
-        self.distance
+    /// The group commit delay: how long a batch that is not full waits for more transactions.
+    pub fn delay(&self) -> Duration {
+        self.delay
     }
 
     /// Creates a mark: a batch without records that follows record `last`. It lets a forced segment rollover
@@ -435,22 +418,6 @@ mod tests {
         assert_eq!(group.due(), Some(now + Duration::from_micros(200)));
         assert!(group.take(now).is_none());
         assert!(group.take(now + Duration::from_micros(200)).is_some());
-    }
-
-    #[test]
-    fn batches_are_kept_apart_unless_one_is_full_or_comes_late() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
-        let us = Duration::from_micros;
-        group.keep_apart(us(400));
-        group.append(&set(1, b""), us(1000));
-        assert!(group.take(us(1000)).is_some(), "the first one");
-        group.append(&set(2, b""), us(1100));
-        assert_eq!((group.due(), group.take(us(1399)).is_none()), (Some(us(1400)), true));
-        assert!(group.take(us(1400)).is_some());
-        group.append(&set(3, b""), us(1900));
-        assert!(group.take(us(1900)).is_some(), "it comes late by itself");
-        (4..=5).for_each(|zxid| group.append(&set(zxid, &vec![1; BATCH_BYTES]), us(2000)));
-        assert!(group.take(us(2000)).is_some(), "it is full");
     }
 
     /// A leader's followers need not wait until the leader's disk takes a batch.

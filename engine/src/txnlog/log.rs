@@ -20,7 +20,6 @@
 //! **Not here**: how a batch is built ([`super::group`]), how a write reaches the device ([`crate::disk`]).
 
 use super::allocator::{AllocationFailure, RETRY, SegmentAllocator, Wake};
-use super::distance::WriteDistance;
 use super::format::{FIRST_BATCH, Position, batch_crc};
 use super::full_segments::{DurablePart, FullSegments, Needless};
 use super::group::{GroupCommit, PlacedBatch, SealedBatch};
@@ -99,9 +98,6 @@ pub struct LogHistograms {
 pub struct Log<D: Disk> {
     /// Collects appended transactions into batches.
     pub group: GroupCommit,
-    write_distance: WriteDistance,
-    /// The counters at the last [`Log::hear_stolen`], or when the log was last quiet.
-    looked_at: LogCounters,
     dir: PathBuf,
     disk: D,
     supply: SegmentAllocator,
@@ -218,8 +214,6 @@ impl<D: Disk> Log<D> {
     pub fn with_allocator(options: &LogOptions, disk: D, recovered: &Recovered, supply: SegmentAllocator) -> Log<D> {
         Log {
             group: GroupCommit::new(recovered.last, options.mode.block, options.group_commit_delay),
-            write_distance: WriteDistance::new(),
-            looked_at: LogCounters::default(),
             dir: options.dir.clone(),
             disk,
             supply,
@@ -273,32 +267,6 @@ impl<D: Disk> Log<D> {
     /// The histograms so far.
     pub fn histograms(&self) -> &LogHistograms {
         &self.histograms
-    }
-
-    /// The host of this virtual machine took this part of one processor's time away since the last call. If larger writes help,
-    /// they begin further apart from now on. Returns true if the distance has changed. Call this about four times a second while
-    /// the log is busy.
-    pub fn hear_stolen(&mut self, stolen: f64) -> bool {
-        let distance = self.write_distance.distance();
-        let before = std::mem::replace(&mut self.looked_at, self.counters);
-        let (records, writes) = (self.counters.records - before.records, self.counters.batches - before.batches);
-        self.write_distance.look(records, stolen, records as f64 / writes.max(1) as f64);
-        self.group.keep_apart(self.write_distance.distance());
-        self.write_distance.distance() != distance
-    }
-
-    /// Says whether the log is busy. Only then do its writes wait for each other: a few do not use up what the host allows.
-    pub fn note_load(&mut self, is_busy: bool) {
-        if !is_busy {
-            // The quiet time says nothing about the writes of the next busy one.
-            self.looked_at = self.counters;
-        }
-        self.group.keep_apart(if is_busy { self.write_distance.distance() } else { Duration::ZERO });
-    }
-
-    /// The shortest time between the beginnings of two writes. Only stolen time makes it more than zero.
-    pub fn distance(&self) -> Duration {
-        self.group.distance()
     }
 
     /// When [`Log::submit`] must be called again even if nothing else happens.

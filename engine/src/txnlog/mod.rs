@@ -3,7 +3,6 @@
 //! - [`mod@format`]: the bytes of a segment header, a batch and a record, and the checksums that tie them
 //!   together.
 //! - [`group`]: the open batch, and when it is sealed.
-//! - `distance`: write pacing, the minimum interval between writes under CPU steal.
 //! - [`segment`]: the names of segment files, and how a file is reused or closed.
 //! - [`allocator`]: preallocates the next segment before it is needed, from a thread of its own.
 //! - [`segment_factory`]: creates, reuses and deletes segments in steps that are safe against a power loss between any
@@ -23,7 +22,6 @@
 
 pub mod allocator;
 pub mod chain;
-mod distance;
 pub mod format;
 pub mod full_segments;
 pub mod group;

@@ -462,28 +462,3 @@ fn a_tool_that_writes_a_log_gets_an_error_if_the_disk_is_full() {
     let error = log.flush_blocking(&ready).unwrap_err();
     assert!(matches!(error, StorageError::Full { .. }), "{error}");
 }
-
-/// Regression: after a night with few writes, these counted as those of the next busy time, so the pauses came back for
-/// minutes. And the few had to wait, too.
-#[test]
-fn writes_wait_for_each_other_only_while_the_log_is_busy() {
-    let (dir, us) = (tempdir(), Duration::from_micros);
-    let mode = main_modes(dir.path()).pop().expect("one mode works everywhere");
-    let mut run = LogRun::on_device(dir.path(), &mode, SMALL, 1);
-    let write_two = |run: &mut LogRun<Device>| {
-        run.append(10);
-        run.commit_one(10);
-    };
-    write_two(&mut run);
-    assert!(run.log.hear_stolen(0.5));
-    assert_eq!(run.log.distance(), us(400));
-    run.log.note_load(false);
-    assert_eq!(run.log.distance(), Duration::ZERO);
-    (0..20).for_each(|_| run.commit_one(10));
-    run.log.note_load(false);
-    write_two(&mut run);
-    run.log.note_load(true);
-    assert_eq!(run.log.distance(), us(400));
-    assert!(run.log.hear_stolen(0.5));
-    assert_eq!(run.log.distance(), us(600), "only the last write counts");
-}

@@ -171,8 +171,8 @@ pub struct ReplicaReport {
     pub waiting_writes: u64,
     /// Bytes of the log that are kept only for learners.
     pub learner_log: u64,
-    /// The shortest time between two log writes.
-    pub log_distance: Duration,
+    /// How long a log write waits for more transactions.
+    pub group_commit_delay: Duration,
     /// How long the oldest batch has waited for the disk, in ms.
     pub oldest_batch_wait_ms: u64,
     /// Histograms of log writes.

@@ -316,8 +316,7 @@ pub const KEYS: &[Key] = &[
     supported("log.blockBytes", Kind::OneOf(&["auto", "512", "1024", "2048", "4096"]), "auto",
         "block size of log writes in bytes; auto is the physical block size of the device, at most 4096"),
     supported("log.groupCommitDelayUs", Kind::Int(0, 1_000_000), "0",
-        "group commit delay: microseconds that a log write waits for more transactions; if it is not set, writes \
-         are paced only under CPU steal"),
+        "group commit delay: microseconds that a log write waits for more transactions"),
 
     // Core. The upper bound of tickTime ensures that the longest default session timeout, 20 ticks, fits into
     // a jute int.

@@ -294,8 +294,8 @@ pub struct LogConfig {
     pub pipeline_depth: u32,
     /// How long a log write waits for more txns to join its batch. 0 means not at all.
     pub group_commit_delay_us: u32,
-    /// Let log writes wait for each other while the host of a virtual machine takes processor time away. Only without
-    /// a configured delay.
+    /// Always false.
+    #[deprecated(note = "the server does not react to CPU steal")]
     pub heeds_stolen_time: bool,
     /// Block size of the log. `None` means the block size of the device.
     pub block: Option<BlockSize>,

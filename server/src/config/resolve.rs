@@ -119,7 +119,8 @@ pub(super) fn resolve(
         measure: given.flag("log.measure"),
         pipeline_depth: given.int("log.pipelineDepth"),
         group_commit_delay_us: given.int("log.groupCommitDelayUs"),
-        heeds_stolen_time: given.get("log.groupCommitDelayUs").is_none(),
+        #[expect(deprecated, reason = "released programs may read it")]
+        heeds_stolen_time: false,
         block: given.text("log.blockBytes").parse().ok().and_then(BlockSize::new),
         segment_bytes: share(&given, "preAllocSize", 16),
         slow_sync_ms: given.int("fsync.warningthresholdms"),
@@ -419,7 +420,8 @@ clientPort=2181
             measure: true,
             pipeline_depth: 2,
             group_commit_delay_us: 0,
-            heeds_stolen_time: true,
+            #[expect(deprecated, reason = "released programs may read it")]
+            heeds_stolen_time: false,
             block: None,
             segment_bytes: VolumeShare { bytes: 64 << 20, part: Some(16) },
             slow_sync_ms: 1000,

@@ -63,26 +63,6 @@ impl Maintenance {
 }
 
 impl<D: Disk, S: Read + Write> Member<D, S> {
-    /// The host took this part of one processor's time away while the log was busy ([`corral_engine::txnlog::Log::hear_stolen`]).
-    pub fn hear_stolen(&mut self, stolen: f64) {
-        let log = self.open_log_mut();
-        if !log.hear_stolen(stolen) {
-            return;
-        }
-        match log.distance() {
-            Duration::ZERO => tracing::info!("write pacing is off: log writes are no longer delayed"),
-            now => tracing::info!(
-                "write pacing is on because of CPU steal: log writes start at least {} us apart",
-                now.as_micros()
-            ),
-        }
-    }
-
-    /// Tells the log whether it is busy ([`corral_engine::txnlog::Log::note_load`]).
-    pub fn note_load(&mut self, is_busy: bool) {
-        self.open_log_mut().note_load(is_busy);
-    }
-
     /// Begins with a newly opened log, whose counters start at zero. Reads the snapshot directory again, whose files may not
     /// come from this process.
     ///

@@ -70,7 +70,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             log: log.counters(),
             log_uses_io_uring: self.options.log.mode.io != LogIo::Pwrite,
             log_bytes_free: log.room(),
-            log_distance: log.distance(),
+            group_commit_delay: log.group.delay(),
             log_backlog: self.backlog().bytes as u64,
             write_window: self.replica.in_flight_bytes() as u64,
             waiting_writes: self.waiting_bytes() as u64,

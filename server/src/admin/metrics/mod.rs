@@ -339,8 +339,8 @@ fn storage(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) 
         counter("log_segment_failures", "Log segments that could not be created.", log.segment_failures),
         gauge(
             "log_distance_us",
-            "Write pacing: minimum interval between log writes, in us. Above 0 only under CPU steal.",
-            replica.log_distance.as_micros() as u64,
+            "The group commit delay (log.groupCommitDelayUs), in us.",
+            replica.group_commit_delay.as_micros() as u64,
         ),
         gauge("log_io_uring", "1 if the log is written with io_uring.", u8::from(replica.log_uses_io_uring)),
         gauge("log_bytes_left", "Bytes that fit into the log before it needs another segment.", replica.log_bytes_free),

@@ -3,7 +3,6 @@
 //!
 //! **Not here**: when this I/O happens ([`crate::machine`]).
 
-use super::stolen_time::StolenTime;
 use crate::budget::Bounds;
 use crate::clients::worker::Worker;
 use crate::config::{Config, Members};
@@ -32,7 +31,6 @@ use crate::process::storage::store::Store;
 use crate::replica::{Now, Replica, ReplicaOptions};
 use crate::requests::session;
 use crate::stages::side_work::SideWork;
-use corral_engine::disk::LogSync;
 use corral_engine::disk::device::Device;
 use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
@@ -88,8 +86,6 @@ pub(crate) struct ThreadEnvironment {
 pub(crate) struct CoreZeroIo {
     jobs: HistoryThreads,
     directory_monitor: DirectoryMonitor,
-    /// `None` if the configuration says how long writes wait for each other, or if they are not synced and cost the host little.
-    stolen_time: Option<StolenTime>,
     peer_sockets: Option<PeerSockets>,
     /// Held as long as the server runs.
     _locks: Vec<File>,
@@ -117,8 +113,6 @@ impl CoreZeroIo {
         let Store { history, locks, .. } = store;
         let jobs = HistoryThreads::start(shared, options.snapshots.clone())?;
         let directory_monitor = DirectoryMonitor::start(shared, &history)?;
-        let heeds_stolen_time = config.log.heeds_stolen_time && options.log.mode.sync != LogSync::None;
-        let stolen_time = heeds_stolen_time.then(|| StolenTime::start(shared)).transpose()?;
         let log = open_log(shared, &options.log, &recovered)?;
         let now = shared.now();
         let mut newest_txns = CommittedLog::keeping(config.commit_log_count, Bounds::PRODUCTION.recent_txns);
@@ -142,7 +136,7 @@ impl CoreZeroIo {
         };
         let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
         member.found_damage(damage);
-        Ok((member, CoreZeroIo { jobs, directory_monitor, stolen_time, peer_sockets, _locks: locks }))
+        Ok((member, CoreZeroIo { jobs, directory_monitor, peer_sockets, _locks: locks }))
     }
 
     /// Starts a check of the directories, on a thread of its own.
@@ -172,11 +166,6 @@ impl CoreZeroIo {
             member.replace_deleted_files(now, has_snapshots);
         }
         Ok(())
-    }
-
-    /// Tells the log how much processor time the host takes away, if it should know.
-    pub(crate) fn sample_stolen_time(&mut self, member: &mut Member<Device, PeerSocket>, now: Now) {
-        self.stolen_time.iter_mut().for_each(|stolen_time| stolen_time.step(member, now.uptime));
     }
 
     /// Notes the end of the log when the server stops, and that it was stopped unless it `has_failed`.

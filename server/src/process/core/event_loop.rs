@@ -187,7 +187,6 @@ impl Core {
             {
                 // Handle the result of the background health check of the data directories, if one has finished.
                 core_zero_io.apply_directory_status(member, now).map_err(|error| error.to_string())?;
-                core_zero_io.sample_stolen_time(member, now);
             }
             if now.uptime >= self.next_housekeeping {
                 self.housekeeping_step(now);
@@ -277,7 +276,7 @@ impl Core {
             }
             timeout = Duration::ZERO;
         } else if !timeout.is_zero() && timeout < POLL_STEP {
-            // The deadline, for example that of a paced log write, is less than 1 ms away. epoll would round the timeout up to a
+            // The deadline, for example that of a delayed group commit, is less than 1 ms away. epoll would round the timeout up to a
             // whole millisecond, so wait in poll(2) with a precise timeout instead.
             has_events(&self.poll, timeout);
             timeout = Duration::ZERO;

@@ -4,4 +4,3 @@ mod busy_poll;
 pub(super) mod environment;
 pub(super) mod event_loop;
 mod lists;
-mod stolen_time;
