@@ -6,7 +6,7 @@
 //! newest valid snapshot and replays the log after it ([`history::restore`]).
 //!
 //! **Invariants**: a record counts as durable only when it and every record before it are durable; a failed
-//! write or sync is final; unsafe code lives in [`disk`] only.
+//! write or sync is final; unsafe code lives in [`disk`] and `chunk` only.
 //!
 //! **Not here**: sockets, client connections, peers, and permission checks.
 
@@ -15,6 +15,7 @@ pub mod error;
 pub mod histogram;
 pub mod mutation;
 
+mod chunk;
 mod deprecated;
 pub mod disk;
 pub mod txnlog;

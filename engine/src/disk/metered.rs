@@ -12,10 +12,6 @@ use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A zeroed block of this size is not charged, because its pages take no memory until they are written. The tree reserves such
-/// blocks for its short strings, and a simulated tree uses a few hundred bytes of each.
-const MAPPED_LAZILY: usize = 128 << 10;
-
 thread_local! {
     static CURRENT: Cell<Option<Account>> = const { Cell::new(None) };
 }
@@ -131,7 +127,6 @@ unsafe impl GlobalAlloc for Metered {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        let _untouched = (layout.size() >= MAPPED_LAZILY).then(Scope::unmetered);
         // SAFETY: as above.
         Metered::allocate(layout, |whole| unsafe { System.alloc_zeroed(whole) })
     }

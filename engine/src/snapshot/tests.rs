@@ -61,6 +61,8 @@ fn a_snapshot_gives_the_tree_back_in_every_compression() {
         assert_eq!((back.ephemeral_count(), back.bytes()), (tree.read().ephemeral_count(), tree.read().bytes()));
         assert!(summary.blocks > 3 && summary.footer.nodes == 6004, "{summary:?}");
         assert_eq!(summary.header.wall_ms, 99);
+        let others = summary.footer.raw_bytes - back.snapshot_bytes();
+        assert!(others < 100, "beside the nodes there are one session and two lists: {others} bytes");
     }
 }
 

@@ -23,6 +23,7 @@ use crate::disk::replace_file::sync_dir;
 use crate::disk::round_up;
 use crate::error::StorageError;
 use crate::tree::Tree;
+use crate::tree::image::SiblingWalk;
 use bytes::BufMut;
 use corral_proto::{TreeDigest, Zxid};
 use parking_lot::RwLock;
@@ -143,14 +144,14 @@ fn walk(
     cancel: &AtomicBool,
 ) -> Result<Option<(u64, Zxid, TreeDigest)>, StorageError> {
     let mut acls: BTreeMap<Vec<u8>, u32> = BTreeMap::new();
-    let (mut count, mut nodes, mut next) = (0u32, 0u64, 0u32);
+    let (mut count, mut nodes, mut walk) = (0u32, 0u64, SiblingWalk::new(&tree.read()));
     loop {
         if cancel.load(Ordering::Relaxed) {
             return Ok(None);
         }
         let before = payload.len();
         let tree = tree.read();
-        let go_on = tree.walk(next, WALK_NODES, |path, image| {
+        let go_on = walk.step(&tree, WALK_NODES, |path, image| {
             let acl = match acls.get(image.acl.encoded()) {
                 Some(acl) => *acl,
                 None => {
@@ -168,12 +169,11 @@ fn walk(
         });
         let end = (tree.last_applied(), tree.digest());
         drop(tree);
-        if payload.len() >= BLOCK_BYTES || go_on.is_none() {
+        if payload.len() >= BLOCK_BYTES || !go_on {
             out.block(Kind::Nodes, std::mem::take(&mut count), payload)?;
         }
-        match go_on {
-            Some(slot) => next = slot,
-            None => return Ok(Some((nodes, end.0, end.1))),
+        if !go_on {
+            return Ok(Some((nodes, end.0, end.1)));
         }
     }
 }

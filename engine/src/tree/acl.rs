@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Number of a list in its [`AclTable`]. It has no meaning outside this tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct AclId(NonZeroU32);
+pub struct AclId(pub(super) NonZeroU32);
 
 impl AclId {
     fn new(slot: usize) -> AclId {

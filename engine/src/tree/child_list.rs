@@ -53,7 +53,7 @@ pub struct ChildList {
 impl ChildList {
     /// Begins the list of the children that `parent` has now.
     pub fn new(tree: &Tree, parent: NodeId) -> ChildList {
-        let fields = tree.nodes.uncommon(parent);
+        let fields = tree.nodes.rare(parent);
         let settled = vec![0; tree.nodes.slots().div_ceil(64)];
         let (next, missing) = (fields.first_child, fields.num_children as u32);
         ChildList { parent, path: tree.path(parent), next, missing, settled }
@@ -83,7 +83,9 @@ impl ChildList {
             }
             let id = self.next;
             match tree.nodes.find(id) {
-                Some(node) if node.parent == self.parent && self.settle(id) => self.next = node.next_sibling,
+                Some(node) if tree.nodes.parent(node) == self.parent && self.settle(id) => {
+                    self.next = node.next_sibling
+                }
                 _ => return Progress::Lost,
             }
             self.list(tree.nodes.name(id), names);

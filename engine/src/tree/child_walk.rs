@@ -46,7 +46,7 @@ impl ChildWalk {
         }
         let next = match self.passed.last() {
             Some(last) => tree.nodes.get(last.id).next_sibling,
-            None if self.parent.exists_in(tree) => tree.nodes.uncommon(self.parent.id).first_child,
+            None if self.parent.exists_in(tree) => tree.nodes.rare(self.parent.id).first_child,
             None => NodeId::NONE,
         };
         (next != NodeId::NONE).then(|| {

@@ -1,5 +1,7 @@
 //! Storage for names and data: millions of byte strings of any length, with almost no overhead for each.
 //!
+//! A string consists of a *head*, which never changes, and a *tail*, which may be null.
+//!
 //! Short strings lie in slots. All slots of one size form a row without holes: when a string is removed, the last one
 //! of the row moves into its place. So memory use follows the stored data, however often strings come, go and change
 //! their length. (Slots with free lists keep nearly all memory of the old size: 315 instead of 216 bytes a node.) Each
@@ -7,14 +9,16 @@
 //! adds a header, rounds up to 16 bytes, and cannot move anything: a name of 10 bytes and data of 100 take 128 bytes
 //! there, and 116 here. For long strings this does not matter, so each has an allocation of its own.
 //!
-//! A row consists of chunks, so it grows and shrinks without being copied.
+//! A row consists of [chunks](crate::chunk), so it grows and shrinks without being copied as a whole.
 //!
 //! **Invariants**: in each row, exactly the first `used` slots hold a string; a row has at most one chunk more
 //! than these need.
 //!
 //! **Not here**: the meaning of the bytes ([`super::nodes`]).
 
+use crate::chunk::Chunk;
 use slab::Slab;
+use std::num::NonZeroU16;
 
 /// Slot sizes are multiples of this, in bytes.
 const UNIT: usize = 4;
@@ -22,26 +26,39 @@ const UNIT: usize = 4;
 const OWNER: usize = size_of::<u32>();
 /// Length in bytes of the longest string that lies in a slot.
 const SHORT_MAX: usize = 1024;
-/// Upper bound for the size of a chunk in bytes. It is large, so that the addresses of all chunks for a million
-/// strings fit into the L1 cache. Pages of a chunk that were never written take no memory.
-const CHUNK_BYTES_MAX: usize = 256 << 10;
+/// The chunks of a row before its first huge one. A huge chunk is resident as a whole, so it adds at most a quarter to a row.
+const SMALL_CHUNKS: usize = 4;
 
-/// Place and length of a string. It has no meaning outside its heap.
-#[derive(Clone, Copy, Debug)]
+/// The location and the lengths of a string. It has no meaning outside its heap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StringRef {
-    len: u32,
     /// Index of the slot in its row. For a long string: index of the allocation.
     at: u32,
+    /// The length of the head, or [`StringRef::LONG`].
+    head: u16,
+    /// One more than the length of the tail (only for a short string), or [`StringRef::NULL`].
+    tail: NonZeroU16,
 }
 
 impl StringRef {
-    pub(super) fn len(self) -> usize {
-        self.len as usize
+    const LONG: u16 = u16::MAX;
+    const NULL: NonZeroU16 = NonZeroU16::MAX;
+
+    fn new(at: u32, head: usize, tail: Option<usize>) -> StringRef {
+        let is_short = row(head + tail.unwrap_or(0)).is_some();
+        let tail = tail.map(|len| NonZeroU16::MIN.saturating_add(if is_short { len as u16 } else { 0 }));
+        StringRef {
+            at,
+            head: if is_short { head as u16 } else { StringRef::LONG },
+            tail: tail.unwrap_or(StringRef::NULL),
+        }
     }
 
-    /// Index of the row. `None` for a long string.
-    fn row(self) -> Option<usize> {
-        row(self.len())
+    /// The row and the total length of a short string. `None` for a long one.
+    fn short(self) -> Option<(usize, usize)> {
+        let tail = if self.tail == StringRef::NULL { 0 } else { self.tail.get() - 1 };
+        let len = usize::from(self.head) + usize::from(tail);
+        Some((row(len)?, len))
     }
 }
 
@@ -65,47 +82,41 @@ impl Moved {
 #[derive(Debug)]
 struct Row {
     slot_bytes: usize,
-    /// Binary logarithm of the number of slots in a chunk.
-    chunk_shift: u32,
-    chunks: Vec<Box<[u8]>>,
+    slots_per_chunk: u32,
     used: u32,
+    chunks: Vec<Chunk<u8>>,
 }
 
 impl Row {
-    fn new(slot_bytes: usize) -> Row {
-        Row { slot_bytes, chunk_shift: (CHUNK_BYTES_MAX / slot_bytes).ilog2(), chunks: Vec::new(), used: 0 }
-    }
-
-    /// Number of chunks that hold strings.
-    fn needed(&self) -> usize {
-        self.used.div_ceil(1 << self.chunk_shift) as usize
+    fn new(index: usize) -> Row {
+        let slot_bytes = OWNER + index * UNIT;
+        Row { slot_bytes, slots_per_chunk: (Chunk::<u8>::CAPACITY / slot_bytes) as u32, used: 0, chunks: Vec::new() }
     }
 
     /// The chunk of a slot, and the slot's byte offset there.
     fn locate(&self, at: u32) -> (usize, usize) {
-        let in_chunk = at & ((1 << self.chunk_shift) - 1);
-        ((at >> self.chunk_shift) as usize, in_chunk as usize * self.slot_bytes)
+        ((at / self.slots_per_chunk) as usize, (at % self.slots_per_chunk) as usize * self.slot_bytes)
     }
 
-    /// The bytes from the beginning of the slot to the end of its chunk.
     fn slot(&self, at: u32) -> &[u8] {
         let (chunk, begin) = self.locate(at);
-        &self.chunks[chunk][begin..]
+        &self.chunks[chunk][begin..][..self.slot_bytes]
     }
 
     fn slot_mut(&mut self, at: u32) -> &mut [u8] {
         let (chunk, begin) = self.locate(at);
-        &mut self.chunks[chunk][begin..]
+        &mut self.chunks[chunk][begin..][..self.slot_bytes]
     }
 
     /// Adds a slot at the end and returns its index.
     fn push(&mut self) -> u32 {
-        let at = self.used;
-        self.used += 1;
-        if self.locate(at).0 == self.chunks.len() {
-            self.chunks.push(vec![0; self.slot_bytes << self.chunk_shift].into());
+        let (chunk, _) = self.locate(self.used);
+        if chunk == self.chunks.len() {
+            self.chunks.push(if chunk < SMALL_CHUNKS { Chunk::small() } else { Chunk::huge() });
         }
-        at
+        self.chunks[chunk].grow(self.slot_bytes, 0);
+        self.used += 1;
+        self.used - 1
     }
 
     /// Removes the slot at `at`. The last slot moves into its place.
@@ -119,24 +130,26 @@ impl Row {
             Some(chunk) => chunk[to.1..][..self.slot_bytes].copy_from_slice(&last[0][moved]),
             None => last[0].copy_within(moved, to.1),
         }
-        // Keep one empty chunk, so that strings that come and go at the edge cause no allocations.
-        self.chunks.truncate(self.needed() + 1);
+        last[0].truncate(from.1);
+        // An empty chunk is kept for a while, so that strings that come and go at its edge cause no allocations.
+        self.chunks
+            .truncate(self.used.saturating_add(self.slots_per_chunk / 4).div_ceil(self.slots_per_chunk) as usize);
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Heap {
-    rows: Vec<Row>,
-    long: Slab<Box<[u8]>>,
-    /// Total length of all strings.
-    bytes: u64,
+struct LongString {
+    head: usize,
+    bytes: Box<[u8]>,
 }
 
-impl Default for Heap {
-    fn default() -> Heap {
-        let rows = (0..=SHORT_MAX.div_ceil(UNIT)).map(|units| Row::new(OWNER + units * UNIT)).collect();
-        Heap { rows, long: Slab::new(), bytes: 0 }
-    }
+#[derive(Debug, Default)]
+pub(super) struct Heap {
+    /// The rows up to that of the longest short string so far.
+    rows: Vec<Row>,
+    long: Slab<LongString>,
+    /// Total length of all strings.
+    bytes: u64,
 }
 
 impl Heap {
@@ -145,64 +158,64 @@ impl Heap {
         self.bytes
     }
 
-    pub(super) fn get(&self, stored: StringRef) -> &[u8] {
-        match stored.row() {
-            Some(row) => &self.rows[row].slot(stored.at)[OWNER..][..stored.len()],
-            None => &self.long[stored.at as usize],
-        }
-    }
-
-    fn get_mut(&mut self, stored: StringRef) -> &mut [u8] {
-        match stored.row() {
-            Some(row) => &mut self.rows[row].slot_mut(stored.at)[OWNER..][..stored.len()],
-            None => &mut self.long[stored.at as usize],
-        }
-    }
-
-    /// Stores `head` and `tail` as one string of `owner`.
-    pub(super) fn put(&mut self, owner: u32, head: &[u8], tail: &[u8]) -> StringRef {
-        let len = head.len() + tail.len();
-        self.bytes += len as u64;
-        let Some(row) = row(len) else {
-            let at = self.long.insert([head, tail].concat().into());
-            return StringRef { len: len as u32, at: at as u32 };
+    /// The head and the tail of a string. The bytes themselves are not read.
+    pub(super) fn get(&self, stored: StringRef) -> (&[u8], Option<&[u8]>) {
+        let (head, tail) = match stored.short() {
+            Some((row, len)) => self.rows[row].slot(stored.at)[OWNER..][..len].split_at(stored.head.into()),
+            None => {
+                let long = &self.long[stored.at as usize];
+                long.bytes.split_at(long.head)
+            }
         };
-        let stored = StringRef { len: len as u32, at: self.rows[row].push() };
-        self.rows[row].slot_mut(stored.at)[..OWNER].copy_from_slice(&owner.to_be_bytes());
-        let (first, second) = self.get_mut(stored).split_at_mut(head.len());
-        first.copy_from_slice(head);
-        second.copy_from_slice(tail);
-        stored
+        (head, (stored.tail != StringRef::NULL).then_some(tail))
     }
 
-    /// Keeps the first `keep` bytes of a string of `owner` and replaces the rest with `tail`. Another string
-    /// may move.
-    pub(super) fn replace(
-        &mut self,
-        owner: u32,
-        old: StringRef,
-        keep: usize,
-        tail: &[u8],
-    ) -> (StringRef, Option<Moved>) {
-        let len = keep + tail.len();
-        if old.len() == len || old.row().is_some() && old.row() == row(len) {
-            let stored = StringRef { len: len as u32, ..old };
-            self.get_mut(stored)[keep..].copy_from_slice(tail);
-            self.bytes = self.bytes + len as u64 - old.len() as u64;
-            return (stored, None);
-        }
-        let head = self.get(old)[..keep].to_vec();
-        let stored = self.put(owner, &head, tail);
-        (stored, self.remove(old))
+    /// Stores a string of `owner`.
+    pub(super) fn put(&mut self, owner: u32, head: &[u8], tail: Option<&[u8]>) -> StringRef {
+        let rest = tail.unwrap_or_default();
+        let len = head.len() + rest.len();
+        self.bytes += len as u64;
+        let at = match row(len) {
+            Some(row) => {
+                self.rows.extend((self.rows.len()..=row).map(Row::new));
+                let at = self.rows[row].push();
+                let (number, string) = self.rows[row].slot_mut(at).split_at_mut(OWNER);
+                number.copy_from_slice(&owner.to_be_bytes());
+                string[..head.len()].copy_from_slice(head);
+                string[head.len()..len].copy_from_slice(rest);
+                at
+            }
+            None => self.long.insert(LongString { head: head.len(), bytes: [head, rest].concat().into() }) as u32,
+        };
+        StringRef::new(at, head.len(), tail.map(<[u8]>::len))
+    }
+
+    /// Replaces the tail of a string of `owner`. Another string may move.
+    pub(super) fn replace(&mut self, owner: u32, old: StringRef, tail: Option<&[u8]>) -> (StringRef, Option<Moved>) {
+        let (rest, (head, before)) = (tail.unwrap_or_default(), self.get(old));
+        let (head_len, old_len) = (head.len(), head.len() + before.map_or(0, <[u8]>::len));
+        let len = head_len + rest.len();
+        let string = match old.short() {
+            Some((index, _)) if row(len) == Some(index) => &mut self.rows[index].slot_mut(old.at)[OWNER..],
+            None if len == old_len => &mut self.long[old.at as usize].bytes[..],
+            _ => {
+                let head = self.get(old).0.to_vec();
+                let stored = self.put(owner, &head, tail);
+                return (stored, self.remove(old));
+            }
+        };
+        string[head_len..len].copy_from_slice(rest);
+        self.bytes = self.bytes + len as u64 - old_len as u64;
+        (StringRef::new(old.at, head_len, tail.map(<[u8]>::len)), None)
     }
 
     /// Removes a string. Another string may move into its place.
     pub(super) fn remove(&mut self, stored: StringRef) -> Option<Moved> {
-        self.bytes -= stored.len() as u64;
-        let Some(row) = stored.row() else {
-            self.long.remove(stored.at as usize);
+        let Some((row, len)) = stored.short() else {
+            self.bytes -= self.long.remove(stored.at as usize).bytes.len() as u64;
             return None;
         };
+        self.bytes -= len as u64;
         let row = &mut self.rows[row];
         row.swap_remove(stored.at);
         (stored.at < row.used).then(|| {
@@ -225,7 +238,11 @@ mod tests {
     impl Heap {
         /// Bytes allocated for short strings.
         fn chunk_bytes(&self) -> usize {
-            self.rows.iter().flat_map(|row| &row.chunks).map(|chunk| chunk.len()).sum()
+            let bytes = |chunk: &Chunk<u8>| match chunk {
+                Chunk::Small(bytes) => bytes.capacity().min(Chunk::<u8>::CAPACITY),
+                Chunk::Huge(_) => Chunk::<u8>::CAPACITY,
+            };
+            self.rows.iter().flat_map(|row| &row.chunks).map(bytes).sum()
         }
     }
 
@@ -239,15 +256,15 @@ mod tests {
     impl Owners {
         fn put(&mut self, bytes: Vec<u8>) {
             let (head, tail) = bytes.split_at(bytes.len() / 3);
-            let stored = self.heap.put(self.strings.len() as u32, head, tail);
+            let stored = self.heap.put(self.strings.len() as u32, head, Some(tail));
             self.strings.push(Some((stored, bytes)));
         }
 
         fn replace(&mut self, owner: usize, tail: &[u8]) {
             let Some((stored, bytes)) = &mut self.strings[owner] else { return };
-            let keep = bytes.len() / 2;
+            let keep = self.heap.get(*stored).0.len();
             let moved;
-            (*stored, moved) = self.heap.replace(owner as u32, *stored, keep, tail);
+            (*stored, moved) = self.heap.replace(owner as u32, *stored, Some(tail));
             bytes.truncate(keep);
             bytes.extend_from_slice(tail);
             self.follow(moved);
@@ -268,12 +285,14 @@ mod tests {
 
         fn check(&self) {
             for (stored, bytes) in self.strings.iter().flatten() {
-                assert_eq!(self.heap.get(*stored), &bytes[..]);
+                let (head, tail) = self.heap.get(*stored);
+                assert_eq!((head, tail.unwrap()), bytes.split_at(head.len()));
             }
             let bytes: usize = self.strings.iter().flatten().map(|(_, bytes)| bytes.len()).sum();
             assert_eq!(self.heap.bytes(), bytes as u64);
             for row in &self.heap.rows {
-                assert!((row.needed()..=row.needed() + 1).contains(&row.chunks.len()));
+                let needed = row.used.div_ceil(row.slots_per_chunk) as usize;
+                assert!((needed..=needed + 1).contains(&row.chunks.len()));
             }
         }
     }
@@ -285,7 +304,7 @@ mod tests {
         Remove(usize),
     }
 
-    /// Mostly large slots, so that some rows have several chunks.
+    /// Mostly around the limit between short and long strings.
     fn len() -> impl Strategy<Value = usize> {
         prop_oneof![2 => 0..64usize, 6 => 1000..1040usize, 1 => 0..3000usize]
     }
@@ -328,8 +347,33 @@ mod tests {
             (0..4000).filter(|owner| owner % 50 != len / 100).for_each(|owner| owners.replace(owner, &vec![2; len]));
             owners.check();
             let strings = owners.heap.bytes() as usize + 4000 * (OWNER + UNIT);
-            let spare = owners.heap.rows.iter().filter(|row| !row.chunks.is_empty()).count() * 2 * CHUNK_BYTES_MAX;
-            assert!(owners.heap.chunk_bytes() < strings + spare, "{}", owners.heap.chunk_bytes());
+            assert!(owners.heap.chunk_bytes() < 2 * strings, "{}", owners.heap.chunk_bytes());
+        }
+    }
+
+    #[test]
+    fn a_row_grows_into_huge_chunks_and_frees_them() {
+        let mut owners = Owners::default();
+        let count = (SMALL_CHUNKS + 2) * Chunk::<u8>::CAPACITY / SHORT_MAX;
+        (0..count).for_each(|owner| owners.put(vec![owner as u8; SHORT_MAX]));
+        assert!(matches!(owners.heap.rows.last().unwrap().chunks.last(), Some(Chunk::Huge(_))));
+        (0..count).step_by(2).for_each(|owner| owners.remove(owner));
+        owners.check();
+        (2..count).for_each(|owner| owners.remove(owner));
+        owners.check();
+        assert!(owners.heap.chunk_bytes() < 16 << 10, "{}", owners.heap.chunk_bytes());
+    }
+
+    #[test]
+    fn a_null_tail_differs_from_an_empty_one() {
+        let mut heap = Heap::default();
+        for head in [&b""[..], b"name", &[7; SHORT_MAX], &[7; 70_000]] {
+            let mut stored = heap.put(0, head, None);
+            for tail in [None, Some(&b""[..]), Some(b"x"), Some(&[1; 70_000]), None] {
+                (stored, _) = heap.replace(0, stored, tail);
+                assert_eq!(heap.get(stored), (head, tail));
+            }
+            assert!(heap.remove(stored).is_none() && heap.bytes() == 0);
         }
     }
 }

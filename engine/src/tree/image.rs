@@ -31,18 +31,10 @@ impl Tree {
     /// returns false. Returns the slot to continue from, or `None` at the end. It may return earlier, and without a node,
     /// because slots of deleted nodes take time, too.
     pub fn walk(&self, from: u32, limit: usize, mut each: impl FnMut(&str, NodeImage<'_>) -> bool) -> Option<u32> {
-        // Neighbours usually have the same parent, so only the last name of the path changes.
-        let (mut path, mut parent) = (String::new(), NodeId::NONE);
+        let mut path = String::new();
         let last = from.saturating_add(u32::try_from(limit.saturating_mul(SLOTS_PER_NODE)).unwrap_or(u32::MAX));
         for (seen, id) in self.nodes.ids_within(from, last).enumerate() {
-            let above = self.nodes.get(id).parent;
-            if above == NodeId::NONE || above != parent {
-                path = self.path(id);
-                parent = above;
-            } else {
-                path.truncate(path.rfind('/').expect("a path begins with a slash") + 1);
-                path.push_str(self.nodes.name(id));
-            }
+            self.nodes.copy_path(id, &mut path);
             if !each(&path, self.image(id)) || seen + 1 == limit {
                 return Some(id.0 + 1);
             }
@@ -73,8 +65,7 @@ impl Tree {
     }
 
     fn child_or_placeholder(&mut self, parent: NodeId, path: &str) -> NodeId {
-        let (_, name) = path::split(path).expect("a path begins with a slash");
-        self.child(parent, name.as_bytes()).unwrap_or_else(|| {
+        self.find(path).unwrap_or_else(|| {
             let stat = StatPersisted::new(Zxid::ZERO, 0, SessionId::NONE);
             let id = self.insert(parent, path, &NodeImage { data: None, acl: AclList::OPEN, stat });
             self.nodes.update(id, path, |node| node.placeholder = true);
@@ -86,7 +77,7 @@ impl Tree {
     /// Overwrites the node with `image`. It keeps its place and its children.
     pub(super) fn overwrite(&mut self, id: NodeId, path: &str, image: &NodeImage<'_>) {
         self.disown(id);
-        self.placeholders -= usize::from(self.nodes.uncommon(id).placeholder);
+        self.placeholders -= usize::from(self.nodes.rare(id).placeholder);
         let acl = self.acls.intern(image.acl);
         let old = self.nodes.overwrite(id, path, image, acl);
         self.acls.release(old);
@@ -101,7 +92,63 @@ impl Tree {
             next += 1;
         }
         // Remove children before their parents.
-        doomed[1..].iter().rev().for_each(|id| self.remove(*id));
+        doomed[1..].iter().rev().for_each(|id| self.remove(*id, &self.path(*id)));
+    }
+}
+
+/// A walk that passes siblings in a row, whereas [`Tree::walk`] passes nodes in the order of their slots. Such an image compresses
+/// better and loads faster, and the tree that is built from it has the children of a node next to each other in memory.
+///
+/// It also goes through all slots, but after each node it continues with the newer siblings, and marks their slots so that it skips
+/// them later. So a node that exists during the whole walk is passed exactly once. The marks take one bit for each slot.
+#[derive(Debug)]
+pub struct SiblingWalk {
+    next_slot: u32,
+    /// The newer sibling of the node that was passed last. If that was deleted since, any node in its slot will do.
+    sibling: NodeId,
+    passed: Vec<u64>,
+    path: String,
+}
+
+impl SiblingWalk {
+    /// Begins at the root.
+    pub fn new(tree: &Tree) -> SiblingWalk {
+        let passed = vec![0; tree.nodes.slots().div_ceil(64)];
+        SiblingWalk { next_slot: 0, sibling: NodeId::NONE, passed, path: String::new() }
+    }
+
+    /// Passes nodes to `each`, until `limit` nodes were passed or `each` returns false. Returns false at the end of the walk. Like
+    /// [`Tree::walk`], it may return earlier, and without a node.
+    pub fn step(&mut self, tree: &Tree, limit: usize, mut each: impl FnMut(&str, NodeImage<'_>) -> bool) -> bool {
+        let mut work_left = limit.saturating_mul(SLOTS_PER_NODE);
+        while work_left > 0 {
+            work_left -= 1;
+            let mut id = std::mem::replace(&mut self.sibling, NodeId::NONE);
+            if self.mark(id) != Some(true) {
+                if self.next_slot as usize >= tree.nodes.slots() {
+                    return false;
+                }
+                id = NodeId(self.next_slot);
+                self.next_slot += 1;
+                if self.mark(id) == Some(false) {
+                    continue;
+                }
+            }
+            let Some(node) = tree.nodes.find(id) else { continue };
+            self.sibling = node.prev_sibling;
+            tree.nodes.copy_path(id, &mut self.path);
+            work_left = work_left.saturating_sub(SLOTS_PER_NODE - 1);
+            if !each(&self.path, tree.image(id)) {
+                break;
+            }
+        }
+        true
+    }
+
+    /// Marks a slot, and returns true if it was not marked before. `None` for a slot that is newer than the walk.
+    fn mark(&mut self, NodeId(slot): NodeId) -> Option<bool> {
+        let (word, bit) = (self.passed.get_mut(slot as usize / 64)?, 1 << (slot % 64));
+        Some(std::mem::replace(word, *word | bit) & bit == 0)
     }
 }
 
@@ -122,7 +169,6 @@ impl Builder {
 
     /// Reserves memory for `nodes` nodes. Growing step by step would move the index again and again.
     pub fn reserve(&mut self, nodes: usize) {
-        self.tree.nodes.reserve(nodes);
         self.tree.index.reserve(nodes);
     }
 
@@ -142,13 +188,15 @@ impl Builder {
         if self.last_parent.0 != parent {
             let ends = parent.bytes().enumerate().skip(1).filter(|(_, byte)| *byte == b'/').map(|(at, _)| at);
             let ends = ends.chain((parent != "/").then_some(parent.len()));
-            let id = ends.fold(NodeId::ROOT, |at, end| self.tree.child_or_placeholder(at, &parent[..end]));
-            self.last_parent = (parent.to_owned(), id);
+            let id = self.tree.find(parent).unwrap_or_else(|| {
+                ends.fold(NodeId::ROOT, |at, end| self.tree.child_or_placeholder(at, &parent[..end]))
+            });
+            parent.clone_into(&mut self.last_parent.0);
+            self.last_parent.1 = id;
         }
-        let parent = self.last_parent.1;
-        match self.tree.child(parent, name.as_bytes()) {
+        match self.tree.find(path) {
             Some(id) => self.tree.overwrite(id, path, image),
-            None => _ = self.tree.insert(parent, path, image),
+            None => _ = self.tree.insert(self.last_parent.1, path, image),
         }
         Ok(())
     }
@@ -181,6 +229,7 @@ impl Builder {
 mod tests {
     use super::super::digest::number;
     use super::*;
+    use corral_proto::jute::put_string;
     use corral_proto::txn::CreateTxn;
     use corral_proto::{Jute, SubTxns, Txn, TxnEntry, TxnHeader, Xid};
     use proptest::prelude::*;
@@ -191,6 +240,10 @@ mod tests {
         tree.walk(0, usize::MAX, |path, image| {
             digest = digest.exchange(0, number(path, image.data, &image.stat));
             let id = tree.find(path).unwrap();
+            let (mut listed, mut linked) = (Vec::new(), Vec::new());
+            tree.children(id, &mut listed);
+            tree.nodes.children(id).for_each(|child| put_string(&mut linked, tree.nodes.name(child)));
+            assert_eq!(listed, linked, "the list of children is the same from both ends");
             nodes.push((path.to_owned(), format!("{image:?} {:?} {}", tree.stat(id), tree.descendant_count(id))));
             true
         });
@@ -291,7 +344,7 @@ mod tests {
             Wish::Close(session) => {
                 let mut raw = Vec::new();
                 let paths = tree.ephemerals(SessionId((*session).into()));
-                paths.iter().for_each(|path| corral_proto::jute::put_string(&mut raw, path));
+                paths.iter().for_each(|path| put_string(&mut raw, path));
                 let list = corral_proto::jute::StrList::from_encoded(paths.len() as u32, &raw);
                 encoded(*session, Txn::CloseSession { paths: Some(list) })
             }
@@ -317,6 +370,23 @@ mod tests {
         sessions: Vec<(SessionId, i32)>,
         nodes: Vec<(String, OwnedImage)>,
         next: Option<u32>,
+        /// If present, it is used instead of [`Tree::walk`].
+        siblings: Option<SiblingWalk>,
+    }
+
+    impl Walk {
+        fn advance(&mut self, tree: &Tree, limit: usize) {
+            let Some(from) = self.next else { return };
+            let nodes = &mut self.nodes;
+            let each = |path: &str, image: NodeImage<'_>| {
+                nodes.push((path.to_owned(), own(image)));
+                true
+            };
+            self.next = match &mut self.siblings {
+                Some(walk) => walk.step(tree, limit, each).then_some(from),
+                None => tree.walk(from, limit, each),
+            };
+        }
     }
 
     struct OwnedImage {
@@ -331,12 +401,12 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(2000))]
+        #![proptest_config(ProptestConfig::with_cases(3000))]
 
         /// The property that all rules above serve: any interleaving of a walk and transactions, restored and
         /// replayed, gives the original tree.
         #[test]
-        fn a_fuzzy_image_and_a_replay_give_the_exact_tree(wishes in wishes(), begin in 0..40usize) {
+        fn a_fuzzy_image_and_a_replay_give_the_exact_tree(wishes in wishes(), begin in 0..40usize, by_siblings: bool) {
             let mut tree = Tree::new(1);
             let mut log: Vec<Vec<u8>> = Vec::new();
             let mut walk: Option<Walk> = None;
@@ -348,17 +418,11 @@ mod tests {
             for (step, wish) in wishes.iter().enumerate() {
                 if step == begin {
                     let sessions = tree.sessions().iter().map(|(id, timeout)| (*id, *timeout)).collect();
-                    walk = Some(Walk { start: tree.last_applied(), sessions, nodes: vec![], next: Some(0) });
+                    let siblings = by_siblings.then(|| SiblingWalk::new(&tree));
+                    walk = Some(Walk { start: tree.last_applied(), sessions, nodes: vec![], next: Some(0), siblings });
                 }
                 match wish {
-                    Wish::Walk(limit) => {
-                        if let Some(Walk { nodes, next: next @ Some(_), .. }) = &mut walk {
-                            *next = tree.walk(next.unwrap(), *limit, |path, image| {
-                                nodes.push((path.to_owned(), own(image)));
-                                true
-                            });
-                        }
-                    }
+                    Wish::Walk(limit) => walk.iter_mut().for_each(|walk| walk.advance(&tree, *limit)),
                     Wish::Both(one, two) => {
                         // Like a multi: the second request is decided on a tree that already has the first.
                         if let Some((session, first, op)) = decide(&tree, one) {
@@ -382,12 +446,8 @@ mod tests {
                 }
             }
             let Some(mut walk) = walk else { return Ok(()) };
-            while let Some(from) = walk.next {
-                let nodes = &mut walk.nodes;
-                walk.next = tree.walk(from, 1, |path, image| {
-                    nodes.push((path.to_owned(), own(image)));
-                    true
-                });
+            while walk.next.is_some() {
+                walk.advance(&tree, 1);
             }
             let mut restored = Builder::new(2);
             walk.sessions.iter().for_each(|(id, timeout)| restored.session(*id, *timeout));
@@ -404,6 +464,23 @@ mod tests {
             prop_assert_eq!((restored.difference(), restored.differences()), (None, 0));
             prop_assert_eq!(dump(&restored), dump(&tree));
         }
+    }
+
+    #[test]
+    fn siblings_are_passed_in_a_row_although_their_directories_grew_side_by_side() {
+        let leaves = (0..100).flat_map(|leaf| ["a", "b", "c"].map(|parent| format!("/{parent}/{leaf:02}")));
+        let mut tree = Tree::new(1);
+        for (zxid, path) in (1..).zip(["/a", "/b", "/c"].map(String::from).into_iter().chain(leaves)) {
+            super::super::tests::apply(&mut tree, zxid, super::super::tests::create(&path, -1));
+        }
+        let (mut walk, mut passed) = (SiblingWalk::new(&tree), Vec::new());
+        let mut each = |path: &str, _: NodeImage<'_>| {
+            passed.push(path.to_owned());
+            true
+        };
+        while walk.step(&tree, 7, &mut each) {}
+        assert_eq!(passed.len(), tree.len());
+        assert!(passed[passed.len() - 300..].is_sorted(), "{passed:?}");
     }
 
     #[test]

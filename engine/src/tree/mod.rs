@@ -4,8 +4,7 @@
 //! never refuses one. The tree may differ from what the transaction expects only while transactions are
 //! replayed over a fuzzy snapshot. Then the rules of Apache's `DataTree` apply (each has a test by name).
 //!
-//! Nodes live in a slab ([`nodes`]), their names and data in a [`heap`]. A hash [`index`] finds a child by
-//! parent and name, and [`last_parent`] shortens the way there.
+//! Nodes live in a slab (`nodes`), their names and data in a `heap`. A hash `index` finds a node by its path.
 //!
 //! **Invariants**: every node but the root has a parent and is in the index once; an ephemeral node is in the
 //! set of its session, a container or TTL node in the set `expirable_nodes`, and no other node is in either; zxids of
@@ -21,22 +20,21 @@ pub mod digest;
 mod heap;
 pub mod image;
 mod index;
-mod last_parent;
 mod node;
 mod nodes;
 pub mod path;
 pub mod quota;
+mod slots;
 
 pub use node::NodeId;
 
 use acl::AclTable;
 use child_list::Position;
-use corral_proto::jute::{StrList, put_string};
+use corral_proto::jute::StrList;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, EventType, SessionId, Stat, StatPersisted, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
 use digest::{Difference, DigestHistory};
 use index::Index;
-use last_parent::LastParent;
 use node::NodeImage;
 use nodes::Nodes;
 use quota::Quotas;
@@ -48,6 +46,9 @@ use std::sync::Arc;
 pub const BUILT_IN: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG];
 /// The node that lists the members of the ensemble.
 const CONFIG: &str = "/zookeeper/config";
+
+/// What a node takes in a snapshot beside its path and its data, in bytes.
+const RECORD_OVERHEAD: u64 = 73;
 
 /// One in this many own writes of data is checked ([`Tree::apply_own`]).
 const CHECKED: i64 = 64;
@@ -88,7 +89,6 @@ pub enum Applied {
 pub struct Tree {
     nodes: Nodes,
     index: Index,
-    last_parent: LastParent,
     acls: AclTable,
     ephemerals: BTreeMap<SessionId, BTreeSet<NodeId>>,
     ephemeral_count: usize,
@@ -112,7 +112,6 @@ impl Tree {
         let mut tree = Tree {
             nodes: Nodes::default(),
             index: Index::new(seed),
-            last_parent: LastParent::ROOT,
             acls: AclTable::default(),
             ephemerals: BTreeMap::new(),
             ephemeral_count: 0,
@@ -185,6 +184,11 @@ impl Tree {
         self.nodes.bytes()
     }
 
+    /// The size in bytes of an uncompressed snapshot of the nodes.
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.bytes() + self.len() as u64 * RECORD_OVERHEAD
+    }
+
     /// The digest of all nodes ([`digest`]).
     pub fn digest(&self) -> TreeDigest {
         self.nodes.digest()
@@ -236,14 +240,10 @@ impl Tree {
 
     /// Finds the node at `path`. The empty path is the root, as in Apache's reads. An invalid path has no node.
     pub fn find(&self, path: &str) -> Option<NodeId> {
-        if path == "/" {
+        if matches!(path, "" | "/") {
             return Some(NodeId::ROOT);
         }
-        let (start, rest) = self.last_parent.start(path);
-        if rest.is_empty() {
-            return Some(start);
-        }
-        path::names(rest.strip_prefix('/')?).try_fold(start, |parent, name| self.child(parent, name))
+        self.index.find(self.index.hash(path), |id| self.nodes.is_at(id, path))
     }
 
     /// The node's stat as clients see it.
@@ -259,7 +259,7 @@ impl Tree {
     /// The encoded access control list of the node, shared so that it can be used after the tree's lock is
     /// released.
     pub fn acl_shared(&self, id: NodeId) -> &Arc<[u8]> {
-        self.acls.shared(self.nodes.get(id).acl)
+        self.acls.shared(self.nodes.rare(id).acl)
     }
 
     /// All access control lists in use, encoded.
@@ -269,7 +269,7 @@ impl Tree {
 
     /// The node's access control list.
     pub fn acl(&self, id: NodeId) -> AclList<'_> {
-        self.acls.get(self.nodes.get(id).acl)
+        self.acls.get(self.nodes.rare(id).acl)
     }
 
     /// The stored part of the node's stat.
@@ -284,22 +284,17 @@ impl Tree {
 
     /// Number of direct children.
     pub fn num_children(&self, id: NodeId) -> i32 {
-        self.nodes.uncommon(id).num_children
+        self.nodes.rare(id).num_children
     }
 
     /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number.
     pub fn children(&self, id: NodeId, raw: &mut Vec<u8>) -> u32 {
-        let mut count = 0;
-        for child in self.nodes.children(id) {
-            put_string(raw, self.nodes.name(child));
-            count += 1;
-        }
-        count
+        self.nodes.put_children(id, raw)
     }
 
     /// Number of nodes below the node, at any depth.
     pub fn descendant_count(&self, id: NodeId) -> usize {
-        self.nodes.below(id)
+        self.nodes.rare(id).below as usize
     }
 
     /// The containers and TTL nodes after `after`, in a stable order. The server deletes them when they [have
@@ -314,13 +309,13 @@ impl Tree {
     /// or be unchanged for more than `unused_ms`. A TTL node must be unchanged for longer than its TTL. False
     /// for all other nodes.
     pub fn is_expired(&self, id: NodeId, now_ms: i64, unused_ms: Option<i64>) -> bool {
-        let uncommon = self.nodes.uncommon(id);
+        let rare = self.nodes.rare(id);
         let unchanged_ms = now_ms.saturating_sub(self.nodes.get(id).mtime);
-        let is_over = match uncommon.owner {
-            SessionId::CONTAINER => uncommon.created > 0 || unused_ms.is_some_and(|limit| unchanged_ms > limit),
+        let is_over = match rare.owner {
+            SessionId::CONTAINER => rare.created > 0 || unused_ms.is_some_and(|limit| unchanged_ms > limit),
             owner => owner.ttl_ms().is_some_and(|limit| unchanged_ms > limit),
         };
-        is_over && uncommon.num_children == 0
+        is_over && rare.num_children == 0
     }
 
     /// Paths of the session's ephemeral nodes.
@@ -345,16 +340,9 @@ impl Tree {
 
     /// The full path of a node.
     pub fn path(&self, id: NodeId) -> String {
-        if id == NodeId::ROOT {
-            return "/".to_owned();
-        }
-        let ancestry = std::iter::successors(Some(id), |id| Some(self.nodes.get(*id).parent));
-        let mut names: Vec<&str> =
-            ancestry.take_while(|id| *id != NodeId::ROOT).map(|id| self.nodes.name(id)).collect();
-        // Makes the path begin with a slash.
-        names.push("");
-        names.reverse();
-        names.join("/")
+        let mut path = String::new();
+        self.nodes.copy_path(id, &mut path);
+        path
     }
 
     /// Applies a committed transaction. Appends its changes to `changes`, if given.
@@ -432,10 +420,8 @@ impl Tree {
         owner: SessionId,
         changes: &mut Option<&mut Vec<Change>>,
     ) -> Applied {
-        let Some((parent_path, name)) = path::split(txn.path) else { return Applied::Nothing };
-        let Some(parent) = self.find(parent_path) else { return Applied::Nothing };
-        self.last_parent.note(parent, txn.path);
-        let existing = self.child(parent, name.as_bytes());
+        let existing = self.find(txn.path);
+        let Some((parent_path, parent)) = self.parent(txn.path, existing) else { return Applied::Nothing };
         self.nodes.update(parent, parent_path, |above| {
             let created = if txn.parent_cversion == -1 { above.created.wrapping_add(1) } else { txn.parent_cversion };
             if created > above.created {
@@ -448,8 +434,8 @@ impl Tree {
         });
         let mut stat = StatPersisted::new(header.zxid, header.time_ms, owner);
         if let Some(existing) = existing {
-            if self.nodes.uncommon(existing).placeholder {
-                stat.created = self.nodes.uncommon(existing).created;
+            if self.nodes.rare(existing).placeholder {
+                stat.created = self.nodes.rare(existing).created;
                 self.overwrite(existing, txn.path, &NodeImage { data: txn.data, acl: txn.acl, stat });
             } else {
                 self.change_acl(existing, txn.acl);
@@ -464,13 +450,12 @@ impl Tree {
     }
 
     fn delete(&mut self, header: &TxnHeader, path: &str, changes: &mut Option<&mut Vec<Change>>) -> Applied {
-        let Some((parent_path, name)) = path::split(path) else { return Applied::Nothing };
-        let Some(parent) = self.find(parent_path) else { return Applied::Nothing };
-        self.last_parent.note(parent, path);
+        let existing = self.find(path);
+        let Some((parent_path, parent)) = self.parent(path, existing) else { return Applied::Nothing };
         // Do this even if the node is gone already: otherwise the parent would keep an older pzxid
         // (ZOOKEEPER-3125).
         self.nodes.update(parent, parent_path, |above| above.pzxid = header.zxid.max(above.pzxid));
-        let Some(id) = self.child(parent, name.as_bytes()) else { return Applied::Nothing };
+        let Some(id) = existing else { return Applied::Nothing };
         self.report(changes, header.zxid, EventType::NodeDeleted, path, id);
         if header.zxid <= self.fuzzy_until {
             // During the replay over a fuzzy image, children found here belong to a later node at this path.
@@ -478,7 +463,7 @@ impl Tree {
             self.remove_children(id);
         }
         let bytes = self.data(id).map_or(0, <[u8]>::len);
-        self.remove(id);
+        self.remove(id, path);
         self.quota_deleted(path, bytes);
         self.report(changes, header.zxid, EventType::NodeChildrenChanged, parent_path, parent);
         Applied::Done
@@ -493,7 +478,6 @@ impl Tree {
         changes: &mut Option<&mut Vec<Change>>,
     ) -> Applied {
         let Some(id) = self.find(path) else { return Applied::Nothing };
-        self.last_parent.note(self.nodes.get(id).parent, path);
         let len = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len) as i64;
         let more = len(data) - len(self.data(id));
         self.nodes.set(id, path, data, version, (header.zxid, header.time_ms));
@@ -541,22 +525,24 @@ impl Tree {
         }
     }
 
-    fn child(&self, parent: NodeId, name: &[u8]) -> Option<NodeId> {
-        let hash = self.index.hash(parent, name);
-        self.index.find(hash, |id| self.nodes.get(id).parent == parent && self.nodes.name_bytes(id) == name)
+    /// The path and the node of the parent of `path`, at which there is the node `existing`. `None` if the parent does not exist,
+    /// and for a path with an empty name, whose node could not be found again.
+    fn parent<'a>(&self, path: &'a str, existing: Option<NodeId>) -> Option<(&'a str, NodeId)> {
+        let (parent, _) = path::split(path).filter(|(_, name)| !name.is_empty() && !path.starts_with("//"))?;
+        Some((parent, existing.map(|id| self.nodes.parent(self.nodes.get(id))).or_else(|| self.find(parent))?))
     }
 
     fn insert(&mut self, parent: NodeId, path: &str, image: &NodeImage<'_>) -> NodeId {
         let acl = self.acls.intern(image.acl);
         let id = self.nodes.insert(parent, path, image, acl);
-        self.index.insert(self.index.hash(parent, self.nodes.name_bytes(id)), id);
+        self.index.insert(self.index.hash(path), id);
         self.own(id);
         id
     }
 
     /// Adds the node to the set of its session, or to `expirable_nodes`. Does nothing for a node without an owner.
     fn own(&mut self, id: NodeId) {
-        let owner = self.nodes.uncommon(id).owner;
+        let owner = self.nodes.rare(id).owner;
         if owner.is_session() {
             self.ephemerals.entry(owner).or_default().insert(id);
             self.ephemeral_count += 1;
@@ -566,7 +552,7 @@ impl Tree {
     }
 
     fn disown(&mut self, id: NodeId) {
-        let owner = self.nodes.uncommon(id).owner;
+        let owner = self.nodes.rare(id).owner;
         if owner.is_session() {
             let set = self.ephemerals.get_mut(&owner).expect("a session with ephemeral nodes has a set");
             set.remove(&id);
@@ -579,11 +565,10 @@ impl Tree {
         }
     }
 
-    fn remove(&mut self, id: NodeId) {
+    fn remove(&mut self, id: NodeId, path: &str) {
         self.disown(id);
-        self.last_parent.forget(id);
-        self.placeholders -= usize::from(self.nodes.uncommon(id).placeholder);
-        self.index.remove(self.index.hash(self.nodes.get(id).parent, self.nodes.name_bytes(id)), id);
+        self.placeholders -= usize::from(self.nodes.rare(id).placeholder);
+        self.index.remove(self.index.hash(path), id);
         let acl = self.nodes.remove(id);
         self.acls.release(acl);
     }

@@ -1,12 +1,14 @@
-//! One znode, in little memory: with a name of 10 bytes and data of 100, it takes about 200 bytes in all.
+//! One znode, in little memory: with a name of 10 bytes and data of 100, it takes about 190 bytes in all.
 //!
-//! [`Node`] has the fields that every node needs. [`RareFields`] has the fields that few nodes need: children, an
-//! owner, a changed access control list. A node gets an [`RareFields`] with the first of these and keeps it until
-//! it is deleted. Name and data lie together in the [heap](super::heap). A [`NodeId`] has 32 bits.
+//! [`Node`] has the fields that every node needs, in one cache line. [`RareFields`] has the fields that few nodes need: children,
+//! an owner, a changed access control list. A node gets its [`RareFields`] with the first of these and keeps them until it is
+//! deleted. Name and data lie together in the [heap](super::heap). A [`NodeId`] has 32 bits.
 
 use super::acl::AclId;
 use super::heap::StringRef;
+use super::slots::Slots;
 use corral_proto::{AclList, SessionId, StatPersisted, Zxid};
+use std::num::NonZeroU32;
 
 /// Number of a node in its tree. It is reused after the node is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,66 +31,81 @@ pub struct NodeImage<'a> {
     pub stat: StatPersisted,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Node {
-    pub(super) parent: NodeId,
+    /// The rare fields of the parent, which have its path. [`RareId::NONE`] for the root.
+    pub(super) parent: RareId,
+    /// The next older and the next newer sibling.
     pub(super) next_sibling: NodeId,
     pub(super) prev_sibling: NodeId,
-    pub(super) acl: AclId,
+    pub(super) extra: PackedExtra,
     pub(super) czxid: Zxid,
     pub(super) mzxid: Zxid,
     pub(super) ctime: i64,
     pub(super) mtime: i64,
     pub(super) version: i32,
-    pub(super) uncommon: UncommonId,
-    pub(super) shape: Shape,
     /// The node's part of the tree's digest.
     pub(super) number: u32,
     /// The name, then the data.
     pub(super) stored: StringRef,
 }
 
-const _: () = assert!(size_of::<Option<Node>>() <= 72);
+const _: () = assert!(Slots::<Node>::SLOT_BYTES == 64 && Slots::<RareFields>::SLOT_BYTES == 64);
 
-/// Length of the node's name, and whether it has data, in four bytes.
+/// A node has either only an access control list, or rare fields, which include that list.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shape(u32);
+pub(super) enum Extra {
+    Acl(AclId),
+    Rare(RareId),
+}
 
-impl Shape {
-    const HAS_DATA: u32 = 1 << 31;
+/// An [`Extra`] in four bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PackedExtra(NonZeroU32);
 
-    pub(super) fn new(name_len: usize) -> Shape {
-        assert!(name_len < Shape::HAS_DATA as usize, "a record is smaller than 1 GiB");
-        Shape(name_len as u32)
+impl PackedExtra {
+    const IS_RARE: NonZeroU32 = NonZeroU32::new(1 << 31).expect("one bit is set");
+
+    pub(super) fn new(extra: Extra) -> PackedExtra {
+        let (number, packed) = match extra {
+            Extra::Acl(AclId(number)) => (number.get(), number),
+            Extra::Rare(RareId(number)) => (number, PackedExtra::IS_RARE | number),
+        };
+        assert!(number < PackedExtra::IS_RARE.get(), "a tree has fewer than 2^31 lists, and nodes with rare fields");
+        PackedExtra(packed)
     }
 
-    pub(super) fn with_data(self, has_data: bool) -> Shape {
-        Shape(self.0 & !Shape::HAS_DATA | if has_data { Shape::HAS_DATA } else { 0 })
-    }
-
-    pub(super) fn name_len(self) -> usize {
-        (self.0 & !Shape::HAS_DATA) as usize
-    }
-
-    pub(super) fn has_data(self) -> bool {
-        self.0 & Shape::HAS_DATA != 0
+    pub(super) fn unpack(self) -> Extra {
+        match self.0.get().checked_sub(PackedExtra::IS_RARE.get()) {
+            Some(number) => Extra::Rare(RareId(number)),
+            None => Extra::Acl(AclId(self.0)),
+        }
     }
 }
 
 /// Index of a node's [`RareFields`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct UncommonId(pub(super) u32);
+pub(super) struct RareId(pub(super) u32);
 
-impl UncommonId {
-    pub(super) const NONE: UncommonId = UncommonId(u32::MAX);
+impl RareId {
+    pub(super) const NONE: RareId = RareId(u32::MAX);
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RareFields {
+    /// The node that has these fields.
+    pub(super) node: NodeId,
+    /// A copy of [`Node::parent`], so that a walk up to the root touches no nodes.
+    pub(super) parent: RareId,
+    pub(super) acl: AclId,
+    /// What the paths of the children begin with: the node's path and a slash. `None` until there is a child.
+    pub(super) prefix: Option<StringRef>,
+    /// The newest and the oldest child.
     pub(super) first_child: NodeId,
+    pub(super) last_child: NodeId,
     pub(super) num_children: i32,
-    /// Number of nodes below this one, at any depth. Not maintained for the root.
-    pub(super) below: i32,
+    /// Number of nodes below this one, at any depth.
+    pub(super) below: u32,
     /// Number of children ever created. Sequential names use this counter, and the cversion that clients see is
     /// derived from it.
     pub(super) created: i32,
@@ -101,15 +118,20 @@ pub(super) struct RareFields {
 }
 
 impl RareFields {
-    /// The values for a node without an [`RareFields`].
-    pub(super) fn of_most(czxid: Zxid) -> RareFields {
+    /// The values for a node that has only an access control list.
+    pub(super) fn implied(id: NodeId, node: &Node, acl: AclId) -> RareFields {
         RareFields {
+            node: id,
+            parent: node.parent,
+            acl,
+            prefix: None,
             first_child: NodeId::NONE,
+            last_child: NodeId::NONE,
             num_children: 0,
             below: 0,
             created: 0,
             aversion: 0,
-            pzxid: czxid,
+            pzxid: node.czxid,
             owner: SessionId::NONE,
             placeholder: false,
         }

@@ -1,31 +1,37 @@
 //! The nodes of a tree in a slab, and the links between them.
 //!
 //! Children form a doubly linked list through the nodes themselves, so a parent needs no memory per child. The
-//! number of a deleted node is reused.
+//! number of a deleted node is reused. A node stores only its name. A parent also stores its own path once, as the *prefix* of its
+//! children, so a node's path is compared or built without visiting its ancestors.
 //!
 //! **Invariants**: every node but the root is in its parent's list once; `num_children` is the length of that
-//! list; a node without an [`RareFields`] has no children and never had any; every node but the root knows the
-//! number of nodes below it; `digest` is the sum of the digest numbers of all nodes.
+//! list; a node without [`RareFields`] has no children and never had any; every node knows the number of nodes
+//! below it; `digest` is the sum of the digest numbers of all nodes.
 //!
-//! **Not here**: finding a child by its name ([`super::index`]), counting the users of access control lists.
+//! **Not here**: finding a node by its path ([`super::index`]), counting the users of access control lists.
 
 use super::acl::AclId;
 use super::digest;
-use super::heap::{Heap, Moved};
-use super::node::{Node, NodeId, NodeImage, RareFields, Shape, UncommonId};
+use super::heap::{Heap, Moved, StringRef};
+use super::node::{Extra, Node, NodeId, NodeImage, PackedExtra, RareFields, RareId};
 use super::path;
+use super::slots::Slots;
+use corral_proto::jute::put_buffer;
 use corral_proto::{SessionId, Stat, StatPersisted, TreeDigest, Zxid};
-use slab::Slab;
+
+const EXISTS: &str = "a node's number is used only while the node exists";
 
 #[derive(Debug, Default)]
 pub(super) struct Nodes {
-    slots: Vec<Option<Node>>,
-    free: Vec<NodeId>,
-    uncommon: Slab<RareFields>,
+    slots: Slots<Node>,
+    rare: Slots<RareFields>,
+    /// Names and data, owned by a [`NodeId`].
     heap: Heap,
+    /// The prefixes of parents, owned by a [`RareId`].
+    prefixes: Heap,
     longest_data: usize,
     /// The total length of all paths without the names at their ends.
-    prefixes: u64,
+    prefix_bytes: u64,
     digest: TreeDigest,
     /// The digest is switched off.
     is_uncounted: bool,
@@ -35,12 +41,12 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn len(&self) -> usize {
-        self.slots.len() - self.free.len()
+        self.slots.len()
     }
 
     /// Total size of all paths and data in bytes. Less is stored, because paths share their beginnings.
     pub(super) fn bytes(&self) -> u64 {
-        self.heap.bytes() + self.prefixes
+        self.heap.bytes() + self.prefix_bytes
     }
 
     /// The tree's digest ([`super::digest`]).
@@ -51,7 +57,7 @@ impl Nodes {
     /// Switches the digest off and sets it to zero.
     pub(super) fn stop_counting(&mut self) {
         self.is_uncounted = true;
-        self.slots.iter_mut().flatten().for_each(|node| node.number = 0);
+        (0..self.slots() as u32).for_each(|id| self.slots.get_mut(id).into_iter().for_each(|node| node.number = 0));
         self.digest = TreeDigest::default();
     }
 
@@ -76,83 +82,123 @@ impl Nodes {
 
     /// The nodes in the slots from `from` on and before `end`.
     pub(super) fn ids_within(&self, from: u32, end: u32) -> impl Iterator<Item = NodeId> {
-        let end = end.min(self.slots.len() as u32);
-        (from..end).map(NodeId).filter(|id| self.slots[id.0 as usize].is_some())
+        (from..end.min(self.slots() as u32)).map(NodeId).filter(|id| self.find(*id).is_some())
     }
 
     /// The number of slots, which may be free.
     pub(super) fn slots(&self) -> usize {
-        self.slots.len()
-    }
-
-    /// Reserves memory for `nodes` nodes in all.
-    pub(super) fn reserve(&mut self, nodes: usize) {
-        self.slots.reserve(nodes.saturating_sub(self.slots.len()));
+        self.slots.end()
     }
 
     /// The children of a node, newest first.
     pub(super) fn children(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
         let exists = |id: NodeId| (id != NodeId::NONE).then_some(id);
-        std::iter::successors(exists(self.uncommon(id).first_child), move |id| exists(self.get(*id).next_sibling))
+        std::iter::successors(exists(self.rare(id).first_child), move |id| exists(self.get(*id).next_sibling))
+    }
+
+    /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number.
+    pub(super) fn put_children(&self, id: NodeId, raw: &mut Vec<u8>) -> u32 {
+        // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets the CPU
+        // overlap two of them, and it overlaps those of the names if they are copied afterwards.
+        let RareFields { first_child: mut newer, last_child: mut older, num_children, .. } = self.rare(id);
+        let count = num_children as usize;
+        let mut names: Vec<Option<StringRef>> = vec![None; count];
+        for at in 0..count.div_ceil(2) {
+            let (front, back) = (self.get(newer), self.get(older));
+            (names[at], names[count - 1 - at]) = (Some(front.stored), Some(back.stored));
+            (newer, older) = (front.next_sibling, back.prev_sibling);
+        }
+        names.into_iter().flatten().for_each(|stored| put_buffer(raw, Some(self.heap.get(stored).0)));
+        count as u32
     }
 
     /// The node with this number; `None` if it was deleted.
     pub(super) fn find(&self, id: NodeId) -> Option<&Node> {
-        self.slots.get(id.0 as usize)?.as_ref()
+        self.slots.get(id.0)
     }
 
     pub(super) fn get(&self, id: NodeId) -> &Node {
-        self.slots[id.0 as usize].as_ref().expect("a node's number is used only while the node exists")
+        self.find(id).expect(EXISTS)
     }
 
     fn get_mut(&mut self, id: NodeId) -> &mut Node {
-        occupied(&mut self.slots, id)
+        self.slots.get_mut(id.0).expect(EXISTS)
     }
 
-    pub(super) fn uncommon(&self, id: NodeId) -> RareFields {
+    /// The node's rare fields, or the values that it has without them.
+    #[inline]
+    pub(super) fn rare(&self, id: NodeId) -> RareFields {
         let node = self.get(id);
-        match node.uncommon {
-            UncommonId::NONE => RareFields::of_most(node.czxid),
-            UncommonId(number) => self.uncommon[number as usize],
+        match node.extra.unpack() {
+            Extra::Acl(acl) => RareFields::implied(id, node, acl),
+            Extra::Rare(rare) => *self.rare.get(rare.0).expect(EXISTS),
         }
     }
 
-    /// The node's [`RareFields`], to be changed. Creates one if the node has none.
-    fn uncommon_mut(&mut self, id: NodeId) -> &mut RareFields {
-        let node = occupied(&mut self.slots, id);
-        if node.uncommon == UncommonId::NONE {
-            node.uncommon = UncommonId(self.uncommon.insert(RareFields::of_most(node.czxid)) as u32);
+    /// The index of the node's rare fields. Creates them if the node has none.
+    fn rare_id(&mut self, id: NodeId) -> RareId {
+        let node = self.slots.get_mut(id.0).expect(EXISTS);
+        match node.extra.unpack() {
+            Extra::Acl(acl) => {
+                let rare = RareId(self.rare.insert(|_| RareFields::implied(id, node, acl)));
+                node.extra = PackedExtra::new(Extra::Rare(rare));
+                rare
+            }
+            Extra::Rare(rare) => rare,
         }
-        &mut self.uncommon[node.uncommon.0 as usize]
     }
 
-    pub(super) fn name_bytes(&self, id: NodeId) -> &[u8] {
+    fn rare_mut(&mut self, rare: RareId) -> &mut RareFields {
+        self.rare.get_mut(rare.0).expect(EXISTS)
+    }
+
+    /// The parent of a node. [`NodeId::NONE`] for the root.
+    pub(super) fn parent(&self, node: &Node) -> NodeId {
+        self.rare.get(node.parent.0).map_or(NodeId::NONE, |parent| parent.node)
+    }
+
+    /// The node's path in two parts: its parent's prefix and its name.
+    fn path_parts(&self, id: NodeId) -> [&[u8]; 2] {
         let node = self.get(id);
-        &self.heap.get(node.stored)[..node.shape.name_len()]
+        let prefix = self.rare.get(node.parent.0).and_then(|parent| parent.prefix);
+        [prefix.map_or(&b"/"[..], |prefix| self.prefixes.get(prefix).0), self.heap.get(node.stored).0]
+    }
+
+    /// Returns true if this is the node at `path`.
+    pub(super) fn is_at(&self, id: NodeId, path: &str) -> bool {
+        let [prefix, name] = self.path_parts(id);
+        path.as_bytes().split_at_checked(prefix.len()) == Some((prefix, name))
+    }
+
+    /// Replaces the contents of `path` with the node's path.
+    pub(super) fn copy_path(&self, id: NodeId, path: &mut String) {
+        let [prefix, name] = self.path_parts(id).map(|part| str::from_utf8(part).expect("paths are stored as UTF-8"));
+        path.clear();
+        path.reserve(prefix.len() + name.len());
+        path.extend([prefix, name]);
     }
 
     pub(super) fn name(&self, id: NodeId) -> &str {
-        str::from_utf8(self.name_bytes(id)).expect("names are stored as UTF-8")
+        str::from_utf8(self.heap.get(self.get(id).stored).0).expect("names are stored as UTF-8")
     }
 
     pub(super) fn data(&self, id: NodeId) -> Option<&[u8]> {
-        let node = self.get(id);
-        node.shape.has_data().then(|| &self.heap.get(node.stored)[node.shape.name_len()..])
+        self.heap.get(self.get(id).stored).1
     }
 
     /// The stored part of a node's stat.
     pub(super) fn persisted(&self, id: NodeId) -> StatPersisted {
-        let (node, uncommon) = (self.get(id), self.uncommon(id));
+        let (node, rare) = (self.get(id), self.rare(id));
         StatPersisted {
             czxid: node.czxid,
             mzxid: node.mzxid,
             ctime: node.ctime,
             mtime: node.mtime,
             version: node.version,
-            created: uncommon.created,
-            aversion: uncommon.aversion,
-            owner: uncommon.owner,
-            pzxid: uncommon.pzxid,
+            created: rare.created,
+            aversion: rare.aversion,
+            owner: rare.owner,
+            pzxid: rare.pzxid,
         }
     }
 
@@ -176,11 +222,12 @@ impl Nodes {
         self.digest = self.digest.exchange(before, number);
     }
 
-    /// Changes the uncommon fields of the node at `path`. `update` must not change the fields that depend on
+    /// Changes the rare fields of the node at `path`. `update` must not change the fields that depend on
     /// its children.
     pub(super) fn update(&mut self, id: NodeId, path: &str, update: impl FnOnce(&mut RareFields)) {
         let before = self.persisted(id);
-        update(self.uncommon_mut(id));
+        let rare = self.rare_id(id);
+        update(self.rare_mut(rare));
         if !self.is_uncounted {
             let number = digest::number_after(path, self.get(id).number, &before, &self.persisted(id));
             self.set_number(id, number);
@@ -189,7 +236,13 @@ impl Nodes {
 
     /// Sets the node's access control list and returns the previous one.
     pub(super) fn exchange_acl(&mut self, id: NodeId, acl: AclId) -> AclId {
-        std::mem::replace(&mut self.get_mut(id).acl, acl)
+        match self.get(id).extra.unpack() {
+            Extra::Acl(before) => {
+                self.get_mut(id).extra = PackedExtra::new(Extra::Acl(acl));
+                before
+            }
+            Extra::Rare(rare) => std::mem::replace(&mut self.rare_mut(rare).acl, acl),
+        }
     }
 
     /// Sets the data of the node at `path`. `by` is the transaction and its time.
@@ -208,10 +261,9 @@ impl Nodes {
 
     fn set_data(&mut self, id: NodeId, data: Option<&[u8]>) {
         self.has_had(data);
-        let node = occupied(&mut self.slots, id);
+        let node = self.slots.get_mut(id.0).expect(EXISTS);
         let moved;
-        (node.stored, moved) = self.heap.replace(id.0, node.stored, node.shape.name_len(), data.unwrap_or_default());
-        node.shape = node.shape.with_data(data.is_some());
+        (node.stored, moved) = self.heap.replace(id.0, node.stored, data);
         self.follow(moved);
     }
 
@@ -223,7 +275,7 @@ impl Nodes {
 
     pub(super) fn stat(&self, id: NodeId) -> Stat {
         let node = self.get(id);
-        let uncommon = self.uncommon(id);
+        let rare = self.rare(id);
         Stat {
             czxid: node.czxid,
             mzxid: node.mzxid,
@@ -231,84 +283,67 @@ impl Nodes {
             mtime: node.mtime,
             version: node.version,
             // Clients see creations and deletions together, and deletions are creations minus children.
-            cversion: uncommon.created.wrapping_mul(2).wrapping_sub(uncommon.num_children),
-            aversion: uncommon.aversion,
+            cversion: rare.created.wrapping_mul(2).wrapping_sub(rare.num_children),
+            aversion: rare.aversion,
             // Clients do not see the owner of a container or TTL node.
-            ephemeral_owner: if uncommon.owner.is_session() { uncommon.owner } else { SessionId::NONE },
-            data_length: (node.stored.len() - node.shape.name_len()) as i32,
-            num_children: uncommon.num_children,
-            pzxid: uncommon.pzxid,
+            ephemeral_owner: if rare.owner.is_session() { rare.owner } else { SessionId::NONE },
+            data_length: self.heap.get(node.stored).1.map_or(0, <[u8]>::len) as i32,
+            num_children: rare.num_children,
+            pzxid: rare.pzxid,
         }
     }
 
     /// Creates the root from `image`, with the access control list `acl`.
     pub(super) fn root(&mut self, image: &NodeImage<'_>, acl: AclId) {
-        assert!(self.slots.is_empty(), "the root is the first node");
-        self.put(NodeId::NONE, "/", image, acl);
-        self.prefixes = 1;
+        assert!(self.len() == 0, "the root is the first node");
+        self.put(RareId::NONE, "/", image, acl);
     }
 
     /// Creates a node at `path` as the newest child of `parent`.
     pub(super) fn insert(&mut self, parent: NodeId, path: &str, image: &NodeImage<'_>, acl: AclId) -> NodeId {
+        let parent = self.rare_id(parent);
         let id = self.put(parent, path, image, acl);
-        let above = self.uncommon_mut(parent);
-        let first = std::mem::replace(&mut above.first_child, id);
+        let above = self.rare_mut(parent);
         above.num_children += 1;
-        if first != NodeId::NONE {
-            self.get_mut(first).prev_sibling = id;
+        match std::mem::replace(&mut above.first_child, id) {
+            NodeId::NONE => above.last_child = id,
+            older => (self.get_mut(older).prev_sibling, self.get_mut(id).next_sibling) = (id, older),
         }
-        self.get_mut(id).next_sibling = first;
-        self.prefixes += self.count_below(parent, 1);
+        self.count_below(parent, 1);
         id
     }
 
-    /// Adds `change` to the number of nodes below this node and all its ancestors but the root. Returns the length of what
-    /// the paths of its children begin with.
-    fn count_below(&mut self, mut id: NodeId, change: i32) -> u64 {
-        let mut prefix = 1;
-        while id != NodeId::ROOT {
-            self.uncommon_mut(id).below += change;
-            let node = self.get(id);
-            prefix += node.shape.name_len() as u64 + 1;
-            id = node.parent;
-        }
-        prefix
-    }
-
-    /// Number of nodes below this one.
-    pub(super) fn below(&self, id: NodeId) -> usize {
-        match id {
-            NodeId::ROOT => self.len() - 1,
-            id => self.uncommon(id).below as usize,
+    /// Adds `change` to the number of nodes below this node and all its ancestors.
+    fn count_below(&mut self, mut ancestor: RareId, change: i32) {
+        while let Some(fields) = self.rare.get_mut(ancestor.0) {
+            fields.below = fields.below.wrapping_add_signed(change);
+            ancestor = fields.parent;
         }
     }
 
-    fn put(&mut self, parent: NodeId, path: &str, image: &NodeImage<'_>, acl: AclId) -> NodeId {
+    fn put(&mut self, parent: RareId, path: &str, image: &NodeImage<'_>, acl: AclId) -> NodeId {
         let (_, name) = path::split(path).expect("a path begins with a slash");
+        let prefix = &path.as_bytes()[..path.len() - name.len()];
+        if let Some(above) = self.rare.get_mut(parent.0) {
+            above.prefix.get_or_insert_with(|| self.prefixes.put(parent.0, prefix, None));
+        }
+        self.prefix_bytes += prefix.len() as u64;
         self.has_had(image.data);
-        let id = self.free.pop().unwrap_or(NodeId(self.slots.len() as u32));
-        assert!(id != NodeId::NONE, "a tree holds fewer than 2^32 - 1 nodes");
         let stat = &image.stat;
-        let node = Some(Node {
+        let id = NodeId(self.slots.insert(|id| Node {
             parent,
             next_sibling: NodeId::NONE,
             prev_sibling: NodeId::NONE,
-            acl,
+            extra: PackedExtra::new(Extra::Acl(acl)),
             czxid: stat.czxid,
             mzxid: stat.mzxid,
             ctime: stat.ctime,
             mtime: stat.mtime,
             version: stat.version,
-            uncommon: UncommonId::NONE,
-            shape: Shape::new(name.len()).with_data(image.data.is_some()),
             number: 0,
-            stored: self.heap.put(id.0, name.as_bytes(), image.data.unwrap_or_default()),
-        });
-        match self.slots.get_mut(id.0 as usize) {
-            Some(slot) => *slot = node,
-            None => self.slots.push(node),
-        }
-        self.set_uncommon(id, stat);
+            stored: self.heap.put(id, name.as_bytes(), image.data),
+        }));
+        self.set_rare(id, stat);
         self.count_anew(id, path);
         id
     }
@@ -320,46 +355,46 @@ impl Nodes {
         let (node, stat) = (self.get_mut(id), &image.stat);
         (node.czxid, node.mzxid) = (stat.czxid, stat.mzxid);
         (node.ctime, node.mtime, node.version) = (stat.ctime, stat.mtime, stat.version);
-        self.set_uncommon(id, stat);
+        self.set_rare(id, stat);
         self.count_anew(id, path);
         self.exchange_acl(id, acl)
     }
 
-    fn set_uncommon(&mut self, id: NodeId, stat: &StatPersisted) {
-        let before = self.uncommon(id);
+    fn set_rare(&mut self, id: NodeId, stat: &StatPersisted) {
+        let before = self.rare(id);
         let StatPersisted { pzxid, created, aversion, owner, .. } = *stat;
-        let uncommon = RareFields { pzxid, created, aversion, owner, placeholder: false, ..before };
-        if uncommon != before {
-            *self.uncommon_mut(id) = uncommon;
+        let after = RareFields { pzxid, created, aversion, owner, placeholder: false, ..before };
+        if after != before {
+            let rare = self.rare_id(id);
+            *self.rare_mut(rare) = after;
         }
     }
 
     /// Removes a node without children. Returns its access control list.
     pub(super) fn remove(&mut self, id: NodeId) -> AclId {
-        assert!(self.uncommon(id).num_children == 0, "only a node without children is deleted");
-        let node = self.slots[id.0 as usize].take().expect("a node's number is used only while the node exists");
-        self.free.push(id);
+        let RareFields { num_children, prefix, acl, .. } = self.rare(id);
+        assert!(num_children == 0, "only a node without children is deleted");
+        self.prefix_bytes -= self.path_parts(id)[0].len() as u64;
+        let node = self.slots.remove(id.0);
         self.digest = self.digest.exchange(node.number, 0);
         let moved = self.heap.remove(node.stored);
         self.follow(moved);
-        if node.uncommon != UncommonId::NONE {
-            self.uncommon.remove(node.uncommon.0 as usize);
+        if let Some(moved) = prefix.and_then(|prefix| self.prefixes.remove(prefix)) {
+            moved.update_ref(self.rare_mut(RareId(moved.owner)).prefix.as_mut().expect("it owns the prefix"));
         }
-        if node.next_sibling != NodeId::NONE {
-            self.get_mut(node.next_sibling).prev_sibling = node.prev_sibling;
+        if let Extra::Rare(rare) = node.extra.unpack() {
+            self.rare.remove(rare.0);
         }
-        let above = self.uncommon_mut(node.parent);
-        above.num_children -= 1;
-        if node.prev_sibling == NodeId::NONE {
-            above.first_child = node.next_sibling;
-        } else {
-            self.get_mut(node.prev_sibling).next_sibling = node.next_sibling;
+        match node.next_sibling {
+            NodeId::NONE => self.rare_mut(node.parent).last_child = node.prev_sibling,
+            older => self.get_mut(older).prev_sibling = node.prev_sibling,
         }
-        self.prefixes -= self.count_below(node.parent, -1);
-        node.acl
+        match node.prev_sibling {
+            NodeId::NONE => self.rare_mut(node.parent).first_child = node.next_sibling,
+            newer => self.get_mut(newer).next_sibling = node.next_sibling,
+        }
+        self.rare_mut(node.parent).num_children -= 1;
+        self.count_below(node.parent, -1);
+        acl
     }
-}
-
-fn occupied(slots: &mut [Option<Node>], id: NodeId) -> &mut Node {
-    slots[id.0 as usize].as_mut().expect("a node's number is used only while the node exists")
 }

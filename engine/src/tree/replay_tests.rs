@@ -6,6 +6,7 @@ use super::image::{Builder, NodeImage};
 use super::tests::{apply, create, ephemeral, stat};
 use super::*;
 use corral_proto::SubTxns;
+use corral_proto::jute::put_string;
 
 const OWNER: SessionId = SessionId(7);
 

@@ -1,6 +1,7 @@
 //! Compares the tree with a simple model, and tests Apache's rules for replayed transactions by name.
 
 use super::*;
+use corral_proto::jute::put_string;
 use corral_proto::{SubTxns, Xid};
 use proptest::prelude::*;
 
@@ -38,7 +39,7 @@ fn a_new_tree_is_the_same_as_in_apache() {
 }
 
 #[test]
-fn what_was_changed_last_does_not_change_what_is_found() {
+fn a_node_is_found_by_its_exact_path_only() {
     let mut tree = Tree::new(1);
     let paths = ["/", "/a", "/ab", "/ab/b", "/a/b", "/a/b/b"];
     (1..).zip(&paths[1..]).for_each(|(zxid, path)| _ = apply(&mut tree, zxid, create(path, 1)));
@@ -53,6 +54,19 @@ fn what_was_changed_last_does_not_change_what_is_found() {
     apply(&mut tree, 32, create("/c", 1));
     apply(&mut tree, 33, create("/c/b", 1));
     assert_eq!(["/ab", "/ab/b"].map(|path| tree.find(path)), [None; 2], "other nodes have their numbers now");
+}
+
+/// No sequencer makes such transactions, but another member can send them.
+#[test]
+fn transactions_on_paths_with_empty_names_have_no_effect() {
+    let mut tree = Tree::new(1);
+    apply(&mut tree, 1, create("/a", 1));
+    let digest = tree.digest();
+    for (zxid, path) in (2..).step_by(2).zip(["", "/", "//", "//b", "/a/", "/a//b", "a", "a/b"]) {
+        assert_eq!(apply(&mut tree, zxid, create(path, 5)), Applied::Nothing, "{path}");
+        assert_eq!(apply(&mut tree, zxid + 1, Txn::Delete { path }), Applied::Nothing, "{path}");
+    }
+    assert_eq!((tree.len(), tree.digest()), (5, digest));
 }
 
 #[test]

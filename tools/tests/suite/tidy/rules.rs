@@ -79,10 +79,11 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 3] = [
 /// The most lines that a file may have. A longer file covers a second subject, which belongs in its own file.
 pub(crate) const LINES_MAX: usize = 700;
 
-/// Where unsafe code is allowed: io_uring and aligned memory, a call of glibc, the Kerberos library, and tests that need what
+/// Where unsafe code is allowed: io_uring, aligned memory and huge pages, a call of glibc, the Kerberos library, and tests that need what
 /// the standard library lacks.
-const UNSAFE: [&str; 6] = [
+const UNSAFE: [&str; 7] = [
     "engine/src/disk/",
+    "engine/src/chunk.rs",
     "net/src/names.rs",
     "net/src/sasl/gssapi/library.rs",
     "engine/tests/",
@@ -98,7 +99,7 @@ pub(crate) const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationH
     authWriteRequest checkSession checkWatches chown cpu_set_t electionEpoch epoll_wait finalizeWait \
     generatePasswd getGlobalOutstandingLimit initConfigInZKDatabase is_read_closed isolcpus powersave proposal_latency resync \
     schedutil sd server_write_committed_time_ms setWatches setWatches2 stime totalOrderPredicate utime whoAmI \
-    writeback";
+    max_map_count writeback";
 
 /// All Rust files below `root`, sorted, without build output (`target`) and hidden directories.
 ///

@@ -1,0 +1,162 @@
+//! Memory for large tables, in chunks of 2 MiB that can be backed by transparent huge pages.
+//!
+//! A random access into a tree of millions of nodes misses the TLB as well as the cache, unless the tree is in huge pages. A huge
+//! chunk is a mapping of its own, so dropping it returns its memory to the kernel, whatever the allocator keeps. It is resident as
+//! a whole from its first use, so a table begins with small chunks, which are ordinary vectors.
+//!
+//! **Invariant**: the first `len` elements of a huge page are initialized, and no other element is read.
+//!
+//! **Not here**: which chunks of a table are huge ([`crate::tree`]).
+
+#![expect(unsafe_code, reason = "the allocator cannot ask for huge pages; each block says why it is sound")]
+
+use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
+use std::alloc::{Layout, handle_alloc_error};
+use std::ops::{Deref, DerefMut};
+use std::ptr::{NonNull, null_mut};
+
+/// The size of a chunk, which is that of a huge page on x86-64, and on AArch64 with pages of 4 KiB.
+const BYTES: usize = 2 << 20;
+/// A small chunk keeps at least this capacity, in bytes.
+const KEPT_BYTES: usize = 4096;
+
+/// A vector of at most [`Chunk::CAPACITY`] elements.
+#[derive(Debug)]
+pub(crate) enum Chunk<T> {
+    Small(Vec<T>),
+    Huge(HugePage<T>),
+}
+
+impl<T: Copy> Chunk<T> {
+    pub(crate) const CAPACITY: usize = BYTES / size_of::<T>();
+
+    /// An empty chunk whose memory follows its length.
+    pub(crate) fn small() -> Chunk<T> {
+        Chunk::Small(Vec::new())
+    }
+
+    /// An empty chunk in a huge page, or in ordinary pages if the kernel has none.
+    pub(crate) fn huge() -> Chunk<T> {
+        Chunk::Huge(HugePage::map())
+    }
+
+    /// Appends `count` copies of `value`.
+    pub(crate) fn grow(&mut self, count: usize, value: T) {
+        let len = self.len() + count;
+        assert!(len <= Self::CAPACITY, "a chunk does not grow beyond its capacity");
+        match self {
+            Chunk::Small(elements) => elements.resize(len, value),
+            Chunk::Huge(page) => {
+                // SAFETY: the mapping has room for `CAPACITY` elements, and is aligned for any type.
+                (page.len..len).for_each(|at| unsafe { page.memory.add(at).write(value) });
+                page.len = len;
+            }
+        }
+    }
+
+    /// Keeps only the first `len` elements.
+    pub(crate) fn truncate(&mut self, len: usize) {
+        match self {
+            Chunk::Small(elements) => {
+                elements.truncate(len);
+                if len < elements.capacity() / 4 {
+                    elements.shrink_to((2 * len).max(KEPT_BYTES / size_of::<T>()));
+                }
+            }
+            Chunk::Huge(page) => page.len = page.len.min(len),
+        }
+    }
+}
+
+impl<T> Deref for Chunk<T> {
+    type Target = [T];
+
+    fn deref(&self) -> &[T] {
+        match self {
+            Chunk::Small(elements) => elements,
+            // SAFETY: the first `len` elements are initialized, and the mapping lives as long as `self`.
+            Chunk::Huge(page) => unsafe { std::slice::from_raw_parts(page.memory.as_ptr(), page.len) },
+        }
+    }
+}
+
+impl<T> DerefMut for Chunk<T> {
+    fn deref_mut(&mut self) -> &mut [T] {
+        match self {
+            Chunk::Small(elements) => elements,
+            // SAFETY: as above, and `&mut self` is the only access.
+            Chunk::Huge(page) => unsafe { std::slice::from_raw_parts_mut(page.memory.as_ptr(), page.len) },
+        }
+    }
+}
+
+/// An anonymous mapping of [`BYTES`] bytes, aligned to its size.
+#[derive(Debug)]
+pub(crate) struct HugePage<T> {
+    memory: NonNull<T>,
+    len: usize,
+}
+
+// SAFETY: the mapping is owned by this value alone, like the buffer of a vector.
+unsafe impl<T: Send> Send for HugePage<T> {}
+// SAFETY: shared access only reads.
+unsafe impl<T: Sync> Sync for HugePage<T> {}
+
+impl<T> HugePage<T> {
+    fn map() -> HugePage<T> {
+        let access = ProtFlags::READ | ProtFlags::WRITE;
+        // SAFETY: the kernel chooses an unused address.
+        let Ok(mapped) = (unsafe { mmap_anonymous(null_mut(), 2 * BYTES, access, MapFlags::PRIVATE) }) else {
+            handle_alloc_error(Layout::new::<[u8; BYTES]>())
+        };
+        // Only newer kernels align a mapping by themselves. Addresses are handed out downwards, so the highest aligned part adjoins
+        // the previous chunk, and the kernel counts both as one mapping against `vm.max_map_count`.
+        let below = BYTES - mapped.addr() % BYTES;
+        // SAFETY: all three ranges are disjoint parts of the new mapping, to which nothing else refers. The advice does not change
+        // its contents.
+        let memory = unsafe {
+            let memory = mapped.byte_add(below);
+            let _ = munmap(mapped, below);
+            if below < BYTES {
+                let _ = munmap(memory.byte_add(BYTES), BYTES - below);
+            }
+            // This fails on a kernel without transparent huge pages, and ordinary pages work as well.
+            let _ = madvise(memory, BYTES, Advice::LinuxHugepage);
+            memory
+        };
+        HugePage { memory: NonNull::new(memory.cast()).expect("a mapping is not at address zero"), len: 0 }
+    }
+}
+
+impl<T> Drop for HugePage<T> {
+    fn drop(&mut self) {
+        // SAFETY: this is the range that `map` has kept, and no reference outlives `self`.
+        let _ = unsafe { munmap(self.memory.as_ptr().cast(), BYTES) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_kinds_of_chunk_behave_like_a_vector() {
+        for mut chunk in [Chunk::<u64>::small(), Chunk::huge()] {
+            chunk.grow(Chunk::<u64>::CAPACITY, 7);
+            chunk[1] = 8;
+            assert_eq!(chunk.iter().sum::<u64>(), 7 * Chunk::<u64>::CAPACITY as u64 + 1);
+            chunk.truncate(2);
+            chunk.grow(1, 9);
+            assert_eq!(*chunk, [7, 8, 9]);
+        }
+    }
+
+    #[test]
+    fn a_huge_chunk_is_aligned_and_a_small_one_shrinks() {
+        assert_eq!(Chunk::<u8>::huge().as_ptr().addr() % BYTES, 0);
+        let mut chunk = Chunk::small();
+        chunk.grow(BYTES, 0u8);
+        chunk.truncate(1);
+        assert!(matches!(&chunk, Chunk::Small(bytes) if bytes.capacity() == KEPT_BYTES));
+    }
+}

@@ -1,0 +1,169 @@
+//! A slab that grows without copying, and returns memory when its values are removed.
+//!
+//! Values have stable 32-bit indices. A new value goes into the lowest chunk with a free slot, so the higher chunks empty out
+//! when the slab shrinks, and an empty chunk is unmapped.
+//!
+//! **Invariants**: `with_room` has exactly the chunks that are not full; the last chunk is not empty; the same operations give the
+//! same indices.
+
+use crate::chunk::Chunk;
+use std::collections::BTreeSet;
+
+/// Ends a free list.
+const END: u32 = u32::MAX;
+
+#[derive(Clone, Copy, Debug)]
+enum Slot<T> {
+    Used(T),
+    Free { next: u32 },
+}
+
+#[derive(Debug)]
+struct Part<T> {
+    slots: Chunk<Slot<T>>,
+    /// The head of the free list: the slot that was freed last.
+    free: u32,
+    used: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct Slots<T> {
+    parts: Vec<Part<T>>,
+    with_room: BTreeSet<usize>,
+    /// An empty chunk that is kept, so that a value that comes and goes does not map and unmap one each time.
+    spare: Option<Chunk<Slot<T>>>,
+    len: usize,
+}
+
+impl<T> Default for Slots<T> {
+    fn default() -> Slots<T> {
+        Slots { parts: Vec::new(), with_room: BTreeSet::new(), spare: None, len: 0 }
+    }
+}
+
+impl<T: Copy> Slots<T> {
+    /// The size of one slot in bytes.
+    pub(super) const SLOT_BYTES: usize = size_of::<Slot<T>>();
+    const PER_CHUNK: usize = Chunk::<Slot<T>>::CAPACITY;
+
+    /// The number of values.
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// All indices in use are below this one.
+    pub(super) fn end(&self) -> usize {
+        self.parts.last().map_or(0, |last| (self.parts.len() - 1) * Self::PER_CHUNK + last.slots.len())
+    }
+
+    pub(super) fn get(&self, index: u32) -> Option<&T> {
+        match self.parts.get(index as usize / Self::PER_CHUNK)?.slots.get(index as usize % Self::PER_CHUNK)? {
+            Slot::Used(value) => Some(value),
+            Slot::Free { .. } => None,
+        }
+    }
+
+    pub(super) fn get_mut(&mut self, index: u32) -> Option<&mut T> {
+        match self.parts.get_mut(index as usize / Self::PER_CHUNK)?.slots.get_mut(index as usize % Self::PER_CHUNK)? {
+            Slot::Used(value) => Some(value),
+            Slot::Free { .. } => None,
+        }
+    }
+
+    /// Inserts the value that `make` returns for its index, and returns that index. It is below `u32::MAX`.
+    pub(super) fn insert(&mut self, make: impl FnOnce(u32) -> T) -> u32 {
+        let number = self.with_room.first().copied().unwrap_or(self.parts.len());
+        if number == self.parts.len() {
+            self.parts.push(Part { slots: Chunk::small(), free: END, used: 0 });
+            self.with_room.insert(number);
+        }
+        let part = &mut self.parts[number];
+        if part.used == 0 && number > 0 {
+            part.slots = self.spare.take().unwrap_or_else(Chunk::huge);
+        }
+        if part.free == END {
+            part.free = part.slots.len() as u32;
+            part.slots.grow(1, Slot::Free { next: END });
+        }
+        let at = part.free as usize;
+        let index = number * Self::PER_CHUNK + at;
+        assert!(index < END as usize, "a slab holds fewer than 2^32 - 1 values");
+        let Slot::Free { next } = std::mem::replace(&mut part.slots[at], Slot::Used(make(index as u32))) else {
+            unreachable!("a free list has only free slots")
+        };
+        (part.free, part.used, self.len) = (next, part.used + 1, self.len + 1);
+        if part.used as usize == Self::PER_CHUNK {
+            self.with_room.remove(&number);
+        }
+        index as u32
+    }
+
+    /// Removes the value at `index`, which must be in use.
+    pub(super) fn remove(&mut self, index: u32) -> T {
+        let (number, at) = (index as usize / Self::PER_CHUNK, index as usize % Self::PER_CHUNK);
+        let part = &mut self.parts[number];
+        let Slot::Used(value) = std::mem::replace(&mut part.slots[at], Slot::Free { next: part.free }) else {
+            panic!("a value is removed once")
+        };
+        if part.used as usize == Self::PER_CHUNK {
+            self.with_room.insert(number);
+        }
+        (part.free, part.used, self.len) = (at as u32, part.used - 1, self.len - 1);
+        if part.used == 0 {
+            let mut empty = std::mem::replace(&mut part.slots, Chunk::small());
+            empty.truncate(0);
+            (part.free, self.spare) = (END, (number > 0).then_some(empty));
+            while self.parts.pop_if(|last| last.used == 0).is_some() {
+                self.with_room.remove(&self.parts.len());
+            }
+        }
+        value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
+    /// A large value, so that a few hundred fill several chunks.
+    type Value = [u64; 2000];
+    const PER_CHUNK: usize = Slots::<Value>::PER_CHUNK;
+
+    fn chunks_with_memory(slots: &Slots<Value>) -> usize {
+        slots.parts.iter().filter(|part| !part.slots.is_empty()).count()
+    }
+
+    #[test]
+    fn values_keep_their_indices_while_the_slab_grows_and_shrinks() {
+        let (mut random, mut slots, mut used) = (SmallRng::seed_from_u64(1), Slots::<Value>::default(), Vec::new());
+        for target in [3 * PER_CHUNK + 1, 2, 4 * PER_CHUNK, PER_CHUNK, 0, 2 * PER_CHUNK] {
+            while used.len() != target {
+                if used.is_empty() || random.random_bool(if used.len() < target { 0.8 } else { 0.2 }) {
+                    let index = slots.insert(|index| [index.into(); 2000]);
+                    assert!(!used.contains(&index));
+                    used.push(index);
+                } else {
+                    let index = used.swap_remove(random.random_range(0..used.len()));
+                    assert_eq!(slots.remove(index)[1999], u64::from(index));
+                    assert!(slots.get(index).is_none());
+                }
+            }
+            let found: Vec<u32> = (0..slots.end() as u32).filter_map(|at| Some(slots.get(at)?[0] as u32)).collect();
+            used.sort_unstable();
+            assert_eq!((&found, slots.len()), (&used, target));
+        }
+    }
+
+    #[test]
+    fn empty_chunks_are_freed_and_the_lowest_is_filled_first() {
+        let mut slots = Slots::<Value>::default();
+        let last = (0..5 * PER_CHUNK).map(|_| slots.insert(|_| [0; 2000])).max().unwrap();
+        (1..last).for_each(|index| _ = slots.remove(index));
+        assert_eq!((chunks_with_memory(&slots), slots.end()), (2, 5 * PER_CHUNK));
+        assert!((slots.insert(|_| [0; 2000]) as usize) < PER_CHUNK);
+        slots.remove(last);
+        assert_eq!((chunks_with_memory(&slots), slots.end()), (1, PER_CHUNK));
+    }
+}
