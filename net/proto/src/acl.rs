@@ -74,6 +74,10 @@ impl<'a> AclList<'a> {
     /// Decodes and checks a list. Negative counts other than -1 mean the empty list, as in Apache ZooKeeper.
     pub fn decode(d: &mut Decoder<'a>) -> Result<AclList<'a>, JuteError> {
         let start = d.rest();
+        // Most lists are this one, and a write decodes its list several times.
+        if start.starts_with(AclList::OPEN.encoded) {
+            return Ok(AclList { encoded: d.bytes(AclList::OPEN.encoded.len())? });
+        }
         let Some(count) = d.count()? else { return Ok(AclList { encoded: NULL }) };
         for _ in 0..count {
             Acl::decode(d)?;

@@ -280,7 +280,9 @@ impl<'a> SubTxns<'a> {
 
     /// Returns true if a part failed. Nothing of the multi may be applied then.
     pub fn failed(&self) -> bool {
-        self.iter().any(|part| matches!(part, Txn::Error(_)))
+        let mut d = Decoder::new(self.raw);
+        let mut ops = (0..self.count).map_while(|_| d.int().ok().filter(|_| d.buffer().is_ok()));
+        ops.any(|op| op == OpCode::Error.code())
     }
 }
 

@@ -98,6 +98,9 @@ impl AccessOptions {
         acl: AclList<'a>,
         room: usize,
     ) -> Result<Cow<'a, [u8]>, ErrorCode> {
+        if acl == AclList::OPEN {
+            return Ok(Cow::Borrowed(acl.encoded()));
+        }
         let who = who.list();
         let mut seen = BTreeSet::new();
         let mut entries: Vec<Acl<'_>> = Vec::new();

@@ -8,8 +8,10 @@
 //! This module also knows the digest that the tree will have after all outstanding txns. It starts with the
 //! digest of the tree and updates it with each change.
 //!
-//! **Invariants**: an entry belongs to the newest outstanding txn that changes its node. When no txn is
-//! outstanding, there are no entries. The cost of closing a session depends on the session's own nodes, not on
+//! The changes and their paths are two queues, and a hash table refers to changes by number, so a change allocates nothing.
+//!
+//! **Invariants**: the table has the newest outstanding change of each node, and no other. When no txn is
+//! outstanding, it is empty. The cost of closing a session depends on the session's own nodes, not on
 //! the number of outstanding txns.
 //!
 //! **Not here**: the checks of requests ([`super::sequencer`]).
@@ -18,8 +20,11 @@ use corral_engine::Tree;
 use corral_engine::tree::digest;
 use corral_proto::{AclList, SessionId, StatPersisted, TreeDigest, Zxid};
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use std::collections::{BTreeSet, VecDeque};
+use std::hash::BuildHasher;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The state of a node, as far as later txns need it.
@@ -40,8 +45,8 @@ pub struct NodeState {
 
 impl NodeState {
     /// The state of a new node, which has neither children nor data yet.
-    pub fn new(acl: &[u8], stat: StatPersisted) -> NodeState {
-        NodeState { acl: acl.into(), stat, num_children: 0, data_len: 0, digest: 0 }
+    pub fn new(acl: Arc<[u8]>, stat: StatPersisted) -> NodeState {
+        NodeState { acl, stat, num_children: 0, data_len: 0, digest: 0 }
     }
 
     /// The decoded ACL.
@@ -50,19 +55,82 @@ impl NodeState {
     }
 }
 
-struct Entry {
+/// The number of changes, and bytes of paths, for which memory is kept when no txn is outstanding.
+const KEPT: (usize, usize) = (16 << 10, 2 << 20);
+
+/// The state in which a txn leaves a node.
+struct Change {
     zxid: Zxid,
+    /// The position of the path among the paths of all changes so far, and its hash.
+    path: Range<usize>,
+    hash: u64,
     /// None if the txn deletes the node.
     state: Option<NodeState>,
 }
 
+/// The changes of all outstanding txns, oldest first. They are numbered consecutively.
+#[derive(Default)]
+struct Changes {
+    queue: VecDeque<Change>,
+    /// The number of the first change in the queue.
+    first: usize,
+    /// The paths of the changes, one after the other, without the first `dropped_bytes`.
+    paths: String,
+    dropped_bytes: usize,
+}
+
+impl Changes {
+    /// The number of the next change.
+    fn end(&self) -> usize {
+        self.first + self.queue.len()
+    }
+
+    fn get(&self, number: usize) -> &Change {
+        &self.queue[number - self.first]
+    }
+
+    fn path(&self, number: usize) -> &str {
+        let Range { start, end } = self.get(number).path;
+        &self.paths[start - self.dropped_bytes..end - self.dropped_bytes]
+    }
+
+    /// The session whose ephemeral node exists after this change.
+    fn owner(&self, number: usize) -> Option<SessionId> {
+        self.get(number).state.as_ref().map(|state| state.stat.owner).filter(|owner| owner.is_session())
+    }
+
+    fn push(&mut self, zxid: Zxid, path: &str, hash: u64, state: Option<NodeState>) {
+        let start = self.dropped_bytes + self.paths.len();
+        self.paths.push_str(path);
+        self.queue.push_back(Change { zxid, path: start..start + path.len(), hash, state });
+    }
+
+    fn pop_newest(&mut self) {
+        let newest = self.queue.pop_back().expect("there is a change");
+        self.paths.truncate(newest.path.start - self.dropped_bytes);
+    }
+
+    fn pop_oldest(&mut self) {
+        let unused = self.queue.pop_front().expect("there is a change").path.end - self.dropped_bytes;
+        self.first += 1;
+        // Moving the remaining paths takes less time than it took to append those before them.
+        if unused * 2 >= self.paths.len() {
+            self.paths.drain(..unused);
+            self.dropped_bytes += unused;
+        }
+    }
+}
+
 /// The states of all nodes that outstanding txns change.
 pub struct Outstanding {
-    entries: HashMap<Arc<str>, Entry, FixedState>,
-    /// The paths of all entries that are ephemeral nodes, by session.
-    owned: BTreeMap<SessionId, BTreeSet<Arc<str>>>,
-    /// Every change of the outstanding txns, oldest first.
-    order: VecDeque<(Zxid, Arc<str>)>,
+    changes: Changes,
+    /// The number of the newest change of each node.
+    newest: HashTable<usize>,
+    hasher: FixedState,
+    /// Those of these changes that leave an ephemeral node, by session.
+    owned: BTreeSet<(SessionId, usize)>,
+    /// The current multi's changes that superseded an older one, and that older one.
+    superseded: Vec<(usize, usize)>,
     undo: Option<Undo>,
     /// The digest of the tree after all outstanding txns. Valid only while a txn is outstanding, and if
     /// `digests_enabled`.
@@ -73,7 +141,8 @@ pub struct Outstanding {
 
 /// The state before the current multi.
 struct Undo {
-    entries: Vec<(Arc<str>, Option<Entry>)>,
+    /// The number of its first change.
+    first: usize,
     digest: TreeDigest,
 }
 
@@ -81,21 +150,28 @@ impl Outstanding {
     /// Creates an empty set. `seed` is for the hash table: clients cannot choose paths that collide. Digests
     /// are computed only if `digests_enabled`.
     pub fn new(seed: u64, digests_enabled: bool) -> Outstanding {
-        let entries = HashMap::with_hasher(FixedState::with_seed(seed));
-        let (owned, order, digest) = (BTreeMap::new(), VecDeque::new(), TreeDigest::default());
-        Outstanding { entries, owned, order, undo: None, digest, digests_enabled }
+        Outstanding {
+            changes: Changes::default(),
+            newest: HashTable::new(),
+            hasher: FixedState::with_seed(seed),
+            owned: BTreeSet::new(),
+            superseded: Vec::new(),
+            undo: None,
+            digest: TreeDigest::default(),
+            digests_enabled,
+        }
     }
 
     /// The digest that the tree will have after all outstanding txns.
     pub fn digest(&self, tree: &Tree) -> TreeDigest {
-        let is_unchanged = self.order.is_empty() && self.undo.is_none();
+        let is_unchanged = self.newest.is_empty() && self.undo.is_none();
         if is_unchanged { tree.digest() } else { self.digest }
     }
 
     /// The state of the node at `path` after all outstanding txns. None if there is no such node.
     pub fn get(&self, tree: &Tree, path: &str) -> Option<NodeState> {
-        if let Some(entry) = self.entries.get(path) {
-            return entry.state.clone();
+        if let Some(change) = self.newest_change(path) {
+            return change.state.clone();
         }
         let id = tree.find(path)?;
         Some(NodeState {
@@ -109,7 +185,12 @@ impl Outstanding {
 
     /// Returns true if an outstanding txn changes the node.
     pub fn has(&self, path: &str) -> bool {
-        self.entries.contains_key(path)
+        self.newest_change(path).is_some()
+    }
+
+    fn newest_change(&self, path: &str) -> Option<&Change> {
+        let number = self.newest.find(self.hasher.hash_one(path), |number| self.changes.path(*number) == path)?;
+        Some(self.changes.get(*number))
     }
 
     /// Records the state in which txn `zxid` leaves a node with new data. `state` is based on a result of
@@ -141,80 +222,84 @@ impl Outstanding {
     }
 
     fn put(&mut self, zxid: Zxid, path: &str, state: Option<NodeState>) {
-        let path: Arc<str> = path.into();
-        let before = self.replace(&path, Some(Entry { zxid, state }));
-        match &mut self.undo {
-            Some(undo) => undo.entries.push((path, before)),
-            None => self.order.push_back((zxid, path)),
+        let (hash, number) = (self.hasher.hash_one(path), self.changes.end());
+        self.changes.push(zxid, path, hash, state);
+        let changes = &self.changes;
+        self.owned.extend(changes.owner(number).map(|owner| (owner, number)));
+        match self.newest.entry(hash, |other| changes.path(*other) == path, |other| changes.get(*other).hash) {
+            Entry::Vacant(entry) => _ = entry.insert(number),
+            Entry::Occupied(mut entry) => {
+                let older = std::mem::replace(entry.get_mut(), number);
+                self.superseded.extend(self.undo.as_ref().map(|_| (number, older)));
+                self.disown(older);
+            }
         }
+    }
+
+    fn disown(&mut self, number: usize) {
+        if let Some(owner) = self.changes.owner(number) {
+            self.owned.remove(&(owner, number));
+        }
+    }
+
+    /// If this is the newest change of its node, makes the change `older` the newest one, or leaves the node without one.
+    fn withdraw(&mut self, number: usize, older: Option<usize>) {
+        let Ok(mut entry) = self.newest.find_entry(self.changes.get(number).hash, |other| *other == number) else {
+            return;
+        };
+        match older {
+            Some(older) => {
+                *entry.get_mut() = older;
+                self.owned.extend(self.changes.owner(older).map(|owner| (owner, older)));
+            }
+            None => _ = entry.remove(),
+        }
+        self.disown(number);
     }
 
     /// Begins a multi. [`Outstanding::end`] can undo all changes from here on.
     pub fn begin(&mut self, tree: &Tree) {
         assert!(self.undo.is_none(), "multis do not nest");
         self.digest = self.digest(tree);
-        self.undo = Some(Undo { entries: Vec::new(), digest: self.digest });
+        self.undo = Some(Undo { first: self.changes.end(), digest: self.digest });
     }
 
     /// Ends the multi with this `zxid`. If `keep` is false, undoes all changes since [`Outstanding::begin`].
     pub fn end(&mut self, zxid: Zxid, keep: bool) {
         let undo = self.undo.take().expect("`begin` was called before");
-        if keep {
-            self.order.extend(undo.entries.into_iter().map(|(path, _)| (zxid, path)));
-        } else {
-            for (path, before) in undo.entries.into_iter().rev() {
-                self.replace(&path, before);
+        if !keep {
+            for number in (undo.first..self.changes.end()).rev() {
+                assert!(self.changes.get(number).zxid == zxid, "only the changes of this multi are undone");
+                let older = self.superseded.pop_if(|(newer, _)| *newer == number).map(|(_, older)| older);
+                self.withdraw(number, older);
+                self.changes.pop_newest();
             }
             self.digest = undo.digest;
         }
+        self.superseded.clear();
     }
 
     /// Drops the states of all txns up to `zxid`, which are now in the tree.
     pub fn applied(&mut self, zxid: Zxid) {
-        while let Some((by, _)) = self.order.front()
-            && *by <= zxid
-        {
-            let (by, path) = self.order.pop_front().expect("the queue has a front");
-            if self.entries.get(&path).is_some_and(|entry| entry.zxid == by) {
-                self.replace(&path, None);
-            }
+        while self.changes.queue.front().is_some_and(|oldest| oldest.zxid <= zxid) {
+            self.withdraw(self.changes.first, None);
+            self.changes.pop_oldest();
         }
-        assert!(!self.order.is_empty() || self.entries.is_empty(), "no entries remain when no txn is outstanding");
+        if self.changes.queue.is_empty() {
+            assert!(self.newest.is_empty(), "no node has a change when no txn is outstanding");
+            self.changes.queue.shrink_to(KEPT.0);
+            self.changes.paths.shrink_to(KEPT.1);
+        }
     }
 
     /// The paths of the session's ephemeral nodes after all outstanding txns, sorted.
     pub fn ephemerals(&self, tree: &Tree, session: SessionId) -> Vec<String> {
         let unchanged = |path: &String| !self.has(path);
         let mut paths: Vec<String> = tree.ephemerals(session).into_iter().filter(unchanged).collect();
-        paths.extend(self.owned.get(&session).into_iter().flatten().map(|path| path.to_string()));
+        let owned = self.owned.range((session, 0)..=(session, usize::MAX));
+        paths.extend(owned.map(|(_, number)| self.changes.path(*number).to_owned()));
         paths.sort();
         paths
-    }
-
-    /// Sets the entry at `path`, or removes it if `entry` is None. Returns the previous entry.
-    fn replace(&mut self, path: &Arc<str>, entry: Option<Entry>) -> Option<Entry> {
-        let owner = |entry: &Option<Entry>| {
-            let state = entry.as_ref().and_then(|entry| entry.state.as_ref());
-            state.map(|state| state.stat.owner).filter(|owner| owner.is_session())
-        };
-        let now = owner(&entry);
-        let before = match entry {
-            Some(entry) => self.entries.insert(path.clone(), entry),
-            None => self.entries.remove(path),
-        };
-        let then = owner(&before);
-        if now != then {
-            if let Some(paths) = then.and_then(|owner| self.owned.get_mut(&owner)) {
-                paths.remove(path);
-            }
-            if let Some(owner) = then.filter(|owner| self.owned[owner].is_empty()) {
-                self.owned.remove(&owner);
-            }
-            if let Some(owner) = now {
-                self.owned.entry(owner).or_default().insert(path.clone());
-            }
-        }
-        before
     }
 }
 
@@ -224,7 +309,7 @@ mod tests {
 
     fn state(version: i32) -> NodeState {
         let stat = StatPersisted { version, ..StatPersisted::new(Zxid(1), 0, SessionId(5)) };
-        NodeState::new(AclList::OPEN.encoded(), stat)
+        NodeState::new(AclList::OPEN.encoded().into(), stat)
     }
 
     fn version(outstanding: &Outstanding, tree: &Tree, path: &str) -> Option<i32> {
@@ -264,6 +349,6 @@ mod tests {
         outstanding.applied(Zxid(2));
         assert_eq!(version(&outstanding, &tree, "/a"), Some(3));
         outstanding.applied(Zxid(3));
-        assert!(outstanding.entries.is_empty() && outstanding.owned.is_empty());
+        assert!(outstanding.newest.is_empty() && outstanding.owned.is_empty());
     }
 }

@@ -172,7 +172,7 @@ impl Sequencer {
                 Err(error) => Err(error),
             },
             Ok(Request::Multi(request)) => {
-                let parts = self.multi(tree, context, request);
+                let parts = self.multi(tree, context, request, body.len());
                 return then(self, Txn::Multi(SubTxns::from_encoded(request.len() as u32, &parts)));
             }
             Ok(Request::CloseSession) => {
@@ -292,8 +292,9 @@ impl Sequencer {
             Lifetime::Ttl => SessionId::ttl(ttl_ms).expect("`mode` checked the TTL"),
         };
         let stat = StatPersisted::new(context.zxid, context.time_ms, owner);
+        let shared_acl = if *parent.acl == *acl { parent.acl.clone() } else { (&*acl).into() };
         self.outstanding.set_stat(tree, context.zxid, parent_path, parent, &before);
-        self.outstanding.set_data(tree, context.zxid, &path, NodeState::new(&acl, stat), request.data);
+        self.outstanding.set_data(tree, context.zxid, &path, NodeState::new(shared_acl, stat), request.data);
         Ok(CheckedCreate { path, data: request.data, acl, op, lifetime, ttl_ms, parent_cversion })
     }
 
@@ -381,8 +382,15 @@ impl Sequencer {
 
     /// Returns the encoded parts of a multi. If one part fails, every part becomes an error: code 0 before the
     /// failed part, its own code for the failed part, and RuntimeInconsistency after it.
-    fn multi(&mut self, tree: &Tree, context: TxnContext<'_>, request: MultiRequest<'_>) -> Vec<u8> {
-        let mut parts = Vec::new();
+    fn multi(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        request: MultiRequest<'_>,
+        request_bytes: usize,
+    ) -> Vec<u8> {
+        // A part of the txn is at most a few bytes longer than that of the request, unless its ACL is expanded.
+        let mut parts = Vec::with_capacity(request_bytes + 16 * request.len());
         let mut failed = None;
         self.outstanding.begin(tree);
         for (index, op) in request.iter().enumerate() {
