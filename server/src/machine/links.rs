@@ -40,7 +40,8 @@ pub(super) const LINKS_MAX: usize = 1024;
 pub(super) enum FlushProgress {
     Nothing,
     Some,
-    All,
+    /// Everything, which makes this many bytes since the link was opened.
+    All(u64),
 }
 
 /// A connection to another member.
@@ -286,7 +287,7 @@ impl<S: Read + Write> Links<S> {
         }
         match &link.outbound {
             outbound if outbound.sent == before => FlushProgress::Nothing,
-            outbound if outbound.is_empty() && !outbound.failed_before_start => FlushProgress::All,
+            outbound if outbound.is_empty() && !outbound.failed_before_start => FlushProgress::All(outbound.sent),
             _ => FlushProgress::Some,
         }
     }

@@ -37,7 +37,8 @@ impl<S: Read + Write> Peers<S> {
     pub(super) fn flush(&mut self, replica: &mut Replica, now: Now, link: LinkId) {
         match self.links.flush(link) {
             FlushProgress::Nothing => {}
-            taken => replica.sent(now.uptime, link, taken == FlushProgress::All),
+            FlushProgress::Some => replica.sent(now.uptime, link, None),
+            FlushProgress::All(bytes) => replica.sent(now.uptime, link, Some(bytes)),
         }
         if self.links.has_streamed(link) {
             replica.streamed(now.uptime, link);

@@ -11,6 +11,7 @@ use super::banner::{self, Described, TreeSize};
 use super::host::dedicated;
 use super::host::logging;
 use super::host::pinning::Pinning;
+use super::host::progress::ProgressTimer;
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
 use super::security;
@@ -133,21 +134,17 @@ const NARRATE_EVERY: Duration = Duration::from_secs(1);
 
 /// Logs which snapshot is read, and the progress of a long restore.
 fn narrate() -> impl FnMut(Progress<'_>) {
-    let mut last_report = Instant::now();
+    let mut timer = ProgressTimer::start(NARRATE_EVERY);
     move |progress| match progress {
         Progress::Snapshot(path, ReadProgress { bytes: 0, .. }) => {
+            timer = ProgressTimer::start(NARRATE_EVERY);
             tracing::info!("Reading snapshot {}", path.display())
         }
-        _ if last_report.elapsed() < NARRATE_EVERY => {}
-        progress => {
-            last_report = Instant::now();
-            match progress {
-                Progress::Snapshot(_, ReadProgress { bytes, of, nodes }) => {
-                    tracing::info!("read {} of {} MiB of the snapshot so far, {nodes} nodes", bytes >> 20, of >> 20);
-                }
-                Progress::Replayed(records) => tracing::info!("replayed {records} transactions of the log so far"),
-            }
+        _ if !timer.is_due() => {}
+        Progress::Snapshot(_, ReadProgress { bytes, of, nodes }) => {
+            tracing::info!("read {nodes} nodes of the snapshot so far: {}", timer.describe(bytes, of));
         }
+        Progress::Replayed(records) => tracing::info!("replayed {records} transactions of the log so far"),
     }
 }
 

@@ -8,8 +8,8 @@
 //! because a quorum of the others may have working disks, or if its disk was much slower than theirs for that long.
 //!
 //! A learner that is being synchronized is not late as long as it reads what it is sent. When everything is
-//! sent, it has `initLimit` plus `syncLimit` to make it durable. This time doubles after each attempt that
-//! was too slow. A synchronized learner answers nothing until the epoch is established, so until then it is never late.
+//! sent, it has `initLimit` plus `syncLimit` to make it durable, and more in proportion to its size. This time doubles after each
+//! attempt that was too slow. A synchronized learner answers nothing until the epoch is established, so until then it is never late.
 //! The leader waits for its first quorum as long as a voter makes progress.
 //!
 //! **Not here**: when transactions are committed ([`Leadership`]), requests of clients ([`super::clients`]).
@@ -32,6 +32,8 @@ use std::time::Duration;
 const LATE_MAX: usize = 64;
 /// The time for a slow learner is doubled at most this many times.
 const TRIES_MAX: u32 = 6;
+/// A learner reads nothing while it writes a received snapshot, so it gets one more second for this many bytes that it was sent.
+const WRITTEN_BYTES_PER_S: u64 = 32 << 20;
 
 pub(super) struct LeaderState {
     pub(super) leadership: Leadership,
@@ -159,14 +161,17 @@ impl LeaderState {
     /// Restarts the time-out of a learner that is being synchronized, because it has read some of what it was
     /// sent. After it has read everything, this has no effect: later pings and proposals that fit into its
     /// socket buffer prove nothing.
-    pub(super) fn sent(&mut self, link: LinkId, now: Duration, is_all: bool) {
+    pub(super) fn sent(&mut self, link: LinkId, now: Duration, total: Option<u64>) {
         if let Some(sid) = self.leadership.synchronizing(link)
             && let Some(watched) = self.links.get_mut(&link)
             && !watched.has_taken_all
         {
-            watched.has_taken_all = is_all && self.leadership.is_sent_all(link);
+            let total = total.filter(|_| self.leadership.is_sent_all(link));
+            watched.has_taken_all = total.is_some();
+            let writing = Duration::from_secs(total.unwrap_or(0) / WRITTEN_BYTES_PER_S);
             let tries = self.late.get(&sid).copied().unwrap_or_default();
-            watched.silent_until = watched.silent_until.max(now + self.beginning * (1 << tries));
+            watched.silent_until = watched.silent_until.max(now + (self.beginning + writing) * (1 << tries));
+            self.first_quorum = self.first_quorum.max(self.beginning + writing);
             self.progress(link, now);
         }
     }

@@ -312,10 +312,11 @@ impl Replica {
         }
     }
 
-    /// The other side of a link has read some of the data that was waiting for it, or all of it (`is_all`).
-    pub fn sent(&mut self, now: Duration, link: LinkId, is_all: bool) {
+    /// The other side of a link has read some of the data that was waiting for it. If it has read all of it, `total` has the
+    /// bytes that it has read since the link was opened.
+    pub fn sent(&mut self, now: Duration, link: LinkId, total: Option<u64>) {
         if let Role::Leading(leading) = &mut self.role {
-            leading.sent(link, now, is_all);
+            leading.sent(link, now, total);
         }
     }
 

@@ -1,11 +1,12 @@
 //! What the server needs from the operating system apart from its disks and connections: threads, CPU affinity, file descriptors,
-//! name resolution, the environment, and stderr.
+//! name resolution, the environment, stderr, and a clock for progress messages.
 
 pub(super) mod dedicated;
 mod log_writer;
 pub mod logging;
 pub mod manuals;
 pub(super) mod pinning;
+pub(super) mod progress;
 pub(super) mod resolver;
 pub mod usage;
 

@@ -17,6 +17,7 @@ use crate::consensus::log_range::LogRange;
 use crate::consensus::sync::Sync;
 use crate::consensus::transfer::{SnapshotEncoder, TransferError, read_log_range};
 use crate::machine::StreamPiece;
+use crate::process::host::progress::ProgressTimer;
 use crate::process::shared::Shared;
 use corral_proto::peer::Packet;
 use corral_proto::{Jute, Zxid};
@@ -31,6 +32,8 @@ const PIECE: usize = 256 << 10;
 const NODES: usize = 64;
 /// Interval at which the thread checks whether the tree has reached the requested zxid.
 const WAIT: Duration = Duration::from_millis(2);
+/// Interval between two progress messages of a snapshot transfer.
+const NARRATE_EVERY: Duration = Duration::from_secs(5);
 
 /// Sends the tree as it is at `zxid` or a little later. Stops early if the link is gone or the server stops.
 pub(crate) fn send_tree(shared: &Shared, zxid: Zxid, pieces: &Sender<StreamPiece>, wanted: &Weak<()>) {
@@ -43,10 +46,15 @@ pub(crate) fn send_tree(shared: &Shared, zxid: Zxid, pieces: &Sender<StreamPiece
     }
     let mut piece = Vec::with_capacity(2 * PIECE);
     let mut departure = SnapshotEncoder::new(&tree.read(), zxid, &mut piece);
-    let mut more = true;
+    let (mut more, mut sent, mut timer) = (true, 0, ProgressTimer::start(NARRATE_EVERY));
     while more {
         while more && piece.len() < PIECE {
             more = departure.step(&tree.read(), NODES, PIECE, &mut piece);
+        }
+        sent += piece.len() as u64;
+        if timer.is_due() {
+            let total = tree.read().snapshot_bytes();
+            tracing::info!("sending the snapshot of {zxid} to a learner: {}", timer.describe(sent, total));
         }
         if shared.stopping() || pieces.send(StreamPiece::Bytes(std::mem::take(&mut piece).into())).is_err() {
             return;

@@ -530,28 +530,35 @@ fn a_large_write_that_is_shed_fails_in_its_place() {
 fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_attempt() {
     let (mut leader, _) = hostile::leads(4);
     let limit = Duration::from_millis(15 * TICK_MS);
-    let joins = |leader: &mut TestMember, silent: Duration| {
+    let joins = |leader: &mut TestMember, bytes: u64, silent: Duration| {
         let link = leader.connected();
         for message in [hostile::info(3), hostile::promise(Zxid::new(1, 0))] {
             leader.on_message(link, message);
         }
         for _ in 0..10 {
             leader.pass_with_followers(limit - Duration::from_millis(TICK_MS));
-            leader.replica.sent(leader.now, link, false);
+            leader.replica.sent(leader.now, link, None);
             assert!(leader.is_connected(link), "it reads what it is sent");
         }
         leader.replica.streamed(leader.now, link);
         // Data that fits into the socket buffer after that, such as pings, does not prove that the learner is
         // alive.
-        leader.replica.sent(leader.now, link, true);
+        leader.replica.sent(leader.now, link, Some(bytes));
         for part in [silent / 2, silent - silent / 2] {
-            leader.replica.sent(leader.now, link, true);
+            leader.replica.sent(leader.now, link, Some(bytes));
             leader.pass_with_followers(part);
         }
         leader.is_connected(link)
     };
-    assert!(!joins(&mut leader, limit + Duration::from_millis(TICK_MS)));
-    assert!(joins(&mut leader, limit + Duration::from_millis(TICK_MS)), "the next attempt may take twice as long");
+    assert!(!joins(&mut leader, 1000, limit + Duration::from_millis(TICK_MS)));
+    assert!(
+        joins(&mut leader, 1000, limit + Duration::from_millis(TICK_MS)),
+        "the next attempt may take twice as long"
+    );
+    for (seconds, stays) in [(9, true), (11, false)] {
+        let silent = limit + Duration::from_secs(seconds);
+        assert_eq!(joins(&mut hostile::leads(4).0, 320 << 20, silent), stays, "a large snapshot takes longer to write");
+    }
 }
 
 /// `leader.maxTimeToWaitForEpoch`. A voter that has just started is in an earlier round. It says nothing about the
