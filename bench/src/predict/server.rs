@@ -283,6 +283,7 @@ fn member_options(
             rate_limit: 0,
         },
         snapshot_after: (RELEASE_AFTER, 0),
+        snapshots_follow_size: false,
         scrub: ScrubOptions::default(),
         snapshot_size_factor: None,
         slow_sync: Duration::MAX,

@@ -2,7 +2,8 @@
 //! ensemble do not all take one at the same time.
 //!
 //! The rule is Apache's (`SyncRequestProcessor.shouldSnapshot`): after more than `snapCount/2 + r`
-//! transactions, with a random `r` below `snapCount/2`, or by the same rule for bytes of log. A failed snapshot
+//! transactions, with a random `r` below `snapCount/2`, or by the same rule for bytes of log. That would snapshot a large tree
+//! without a pause, so the rule for transactions can also wait for an amount of log ([`Schedule::wait_for_log`]). A failed snapshot
 //! is retried after a pause that doubles each time. The usual cause, a full disk, also makes the log grow.
 //!
 //! **Not here**: whether a snapshot is still running. If the next one is due by then, it starts right
@@ -24,6 +25,8 @@ pub struct Schedule {
     random: SmallRng,
     count_due: u64,
     bytes_due: u64,
+    /// The rule for transactions applies only once the log has this many bytes.
+    bytes_min: u64,
     count: u64,
     bytes: u64,
     /// Failures since the last successful snapshot.
@@ -42,6 +45,7 @@ impl Schedule {
             random,
             count_due: 0,
             bytes_due: 0,
+            bytes_min: 0,
             count: 0,
             bytes: 0,
             failures: 0,
@@ -49,6 +53,12 @@ impl Schedule {
         };
         schedule.restart();
         schedule
+    }
+
+    /// Lets the number of transactions make a snapshot due only once the log has grown by a random half to all of `snapshot_bytes`.
+    /// The cost of snapshots is then proportional to that of the log, for a tree of any size.
+    pub fn wait_for_log(&mut self, snapshot_bytes: u64) {
+        self.bytes_min = self.random.random_range(snapshot_bytes / 2..=snapshot_bytes);
     }
 
     /// Counts logged transactions and their bytes.
@@ -61,7 +71,10 @@ impl Schedule {
     pub fn is_due(&self, now: Duration) -> bool {
         match self.retry_at {
             Some(at) => at <= now,
-            None => self.count > self.count_due || (self.bytes_max > 0 && self.bytes > self.bytes_due),
+            None => {
+                let has_count = self.count > self.count_due && self.bytes >= self.bytes_min;
+                has_count || (self.bytes_max > 0 && self.bytes > self.bytes_due)
+            }
         }
     }
 
@@ -133,6 +146,24 @@ mod tests {
         assert!(!schedule.is_due(NOW));
         schedule.logged(1, 501);
         assert!(schedule.is_due(NOW));
+    }
+
+    #[test]
+    fn a_large_tree_waits_for_half_to_all_of_its_size_but_not_beyond_the_limit_in_bytes() {
+        let interval = |snapshot_bytes, limit, seed| {
+            let mut schedule = Schedule::new(100, limit, seed);
+            schedule.wait_for_log(snapshot_bytes);
+            let is_due_after = |_: &u64| {
+                schedule.logged(1, 10);
+                schedule.is_due(NOW)
+            };
+            (1..).find(is_due_after).unwrap()
+        };
+        for (snapshot_bytes, limit, txns) in [(100, 0, 51..=100), (10_000, 0, 500..=1000), (10_000, 4000, 201..=401)] {
+            let intervals: Vec<u64> = (0..50).map(|seed| interval(snapshot_bytes, limit, seed)).collect();
+            assert!(intervals.iter().all(|interval| txns.contains(interval)), "{intervals:?}");
+            assert!(intervals.iter().any(|interval| *interval != intervals[0]), "they differ: {intervals:?}");
+        }
     }
 
     #[test]

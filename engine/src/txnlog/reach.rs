@@ -12,7 +12,7 @@ use corral_proto::Zxid;
 use std::collections::VecDeque;
 
 /// Upper bound in bytes for what a learner is sent of the log.
-pub const REACH_MAX: u64 = 256 << 20;
+pub const REACH_MAX: u64 = 4 << 30;
 
 /// Bytes between two notes in the same segment.
 const STEP: u64 = 64 << 10;
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn the_notes_are_bounded() {
         let mut reach = Reach::default();
-        (0..20_000).for_each(|zxid| reach.add(Zxid(zxid), 1, STEP));
+        (0..100_000).for_each(|zxid| reach.add(Zxid(zxid), 1, STEP));
         assert_eq!(reach.notes.len() as u64, REACH_MAX / STEP);
     }
 }

@@ -303,7 +303,7 @@ pub const KEYS: &[Key] = &[
         "how a log write is made durable; none is unsafe"),
     supported("log.measure", Kind::Bool, "true",
         "with log.sync=auto, benchmarks a new log's disk for about a second and picks a clearly fastest mode"),
-    supported("snapshot.compression", Kind::OneOf(&["none", "zstd", "lz4"]), "none", "compression of snapshots"),
+    supported("snapshot.compression", Kind::OneOf(&["none", "zstd", "lz4"]), "zstd", "compression of snapshots"),
     supported("snapshot.rateLimitMiB", Kind::Int(0, 1 << 20), "64",
         "maximum rate of snapshot writes, in MiB per second; 0 is unlimited"),
     supported("scrub.intervalSeconds", COUNT, "86400",
@@ -384,7 +384,8 @@ pub const KEYS: &[Key] = &[
         "milliseconds after which a log sync is reported as slow"),
     supported("datadir.autocreate", Kind::Bool, "true", "creates missing data directories"),
     supported("snapCount", Kind::Int(0, i32::MAX as i64), "100000",
-        "maximum number of transactions between snapshots; the actual number is random, at least half of this"),
+        "maximum number of transactions between snapshots; the actual number is random, at least half of this; if \
+         it is not set, a large tree waits longer"),
     supported("snapSizeLimitInKb", Kind::Int(i32::MIN as i64, i32::MAX as i64), "4194304",
         "like snapCount, in KiB of log; 0 or less is unlimited; the default is at most 1/8 of the log's volume"),
     ignored("txnLogSizeLimitInKb", INT, "a log segment never grows beyond preAllocSize"),

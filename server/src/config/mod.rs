@@ -310,6 +310,8 @@ pub struct LogConfig {
 pub struct SnapshotConfig {
     /// Take a snapshot after at most this many txns.
     pub count: u64,
+    /// `count` is only the default, so it also waits until the log has about the size of the last snapshot.
+    pub follows_size: bool,
     /// Take a snapshot after at most this many bytes of log, including padding. 0 means no such limit.
     pub log_bytes: VolumeShare,
     /// The compression of snapshots.

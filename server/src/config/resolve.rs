@@ -134,6 +134,7 @@ pub(super) fn resolve(
     }
     let snapshots = SnapshotConfig {
         count: given.int::<u64>("snapCount").max(SNAP_COUNT_MIN),
+        follows_size: given.get("snapCount").is_none(),
         log_bytes: share(&given, "snapSizeLimitInKb", 8),
         compression: compression(&given)?,
         rate_limit: given.int::<u64>("snapshot.rateLimitMiB") << 20,
@@ -490,7 +491,8 @@ clientPort=2181
             with(&format!("{BASE}{text}"), overrides).map(|(config, _)| config.snapshots.compression)
         };
         for (text, overrides, expected) in [
-            ("snapshot.compression.method=gz", &[][..], Compression::Zstd),
+            ("", &[][..], Compression::Zstd),
+            ("snapshot.compression.method=gz", &[], Compression::Zstd),
             ("snapshot.compression.method=snappy", &[], Compression::Lz4),
             ("snapshot.compression.method=", &[], Compression::None),
             ("snapshot.compression.method=gz\nsnapshot.compression=zstd", &[], Compression::Zstd),
@@ -641,6 +643,7 @@ clientPort=2181
         assert_eq!([retain("-1"), retain("0"), retain("1"), retain("90m")], [None, None, Some(3), Some(3)]);
         assert_eq!((ok("maxClientCnxns=-1").max_client_cnxns, ok("snapCount=1").snapshots.count), (None, 2));
         assert_eq!(warnings("snapCount=1"), ["snapCount is corrected to 2, the minimum"]);
+        assert_eq!(["", "snapCount=100000"].map(|text| ok(text).snapshots.follows_size), [true, false]);
     }
 
     #[test]

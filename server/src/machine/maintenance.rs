@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// Ticks between two notes of the log's end: 90 s by default.
 const NOTE_EVERY: u32 = 30;
+/// Upper bound in bytes for the log that replaces a snapshot, if there is no snapshot to compare it with.
+const REACH_DEFAULT: u64 = 256 << 20;
 
 /// What the member knows about its snapshots, and what it did last.
 pub(super) struct Maintenance {
@@ -29,6 +31,8 @@ pub(super) struct Maintenance {
     /// The newest snapshot, by the transaction in its name, and its size in bytes.
     pub(super) newest: Option<Zxid>,
     pub(super) newest_bytes: Option<u64>,
+    /// About its size without compression, which is what a learner would be sent. 0 if there is no snapshot.
+    uncompressed_bytes: u64,
     /// The newest transaction for which a note of the log's end was requested, and the time of the next note.
     noted: (Zxid, Duration),
     /// What the schedule knows of the log.
@@ -44,6 +48,7 @@ impl Maintenance {
             schedule,
             newest: None,
             newest_bytes: None,
+            uncompressed_bytes: 0,
             noted: (Zxid::ZERO, Duration::ZERO),
             counted: LogCounters::default(),
             snapshots: Histogram::default(),
@@ -82,7 +87,17 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         maintenance.schedule.restart();
         maintenance.schedule.logged(0, bytes);
         maintenance.counted = LogCounters::default();
+        self.note_snapshot_size();
         Ok(())
+    }
+
+    /// Takes the size of the tree as that of the newest snapshot, which was just written or loaded.
+    fn note_snapshot_size(&mut self) {
+        let bytes = self.maintenance.newest.map_or(0, |_| self.exchange.tree.read().snapshot_bytes());
+        self.maintenance.uncompressed_bytes = bytes;
+        if self.options.snapshots_follow_size {
+            self.maintenance.schedule.wait_for_log(bytes);
+        }
     }
 
     /// Takes a snapshot in the next turn, or after the one that is running.
@@ -133,6 +148,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 maintenance.snapshots.time(took);
                 self.scrubbing.snapshot_taken();
                 self.retention.snapshot_taken(release_log_upto);
+                self.note_snapshot_size();
             }
             SnapshotOutcome::Failed(error) => {
                 Probe::SnapshotFailed.hit();
@@ -182,16 +198,16 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if self.scrubbing.is_repairing() {
             return None;
         }
-        let limit = reach_max(self.options.snapshot_size_factor?, self.maintenance.newest_bytes);
+        let limit = reach_max(self.options.snapshot_size_factor?, self.maintenance.uncompressed_bytes);
         self.log().oldest_start_within(limit)
     }
 }
 
 /// Upper bound in bytes for the range of the log that replaces a snapshot: `factor` times the size of the
-/// newest snapshot, at most [`REACH_MAX`]. As with Apache, a result of 0 means no limit of its own.
-fn reach_max(factor: f64, snapshot_bytes: Option<u64>) -> u64 {
-    match (factor * snapshot_bytes.unwrap_or(0) as f64) as u64 {
-        0 => REACH_MAX,
+/// newest snapshot, at most [`REACH_MAX`]. As with Apache, a result of 0 does not mean that no log is sent.
+fn reach_max(factor: f64, snapshot_bytes: u64) -> u64 {
+    match (factor * snapshot_bytes as f64) as u64 {
+        0 => REACH_DEFAULT,
         limit => limit.min(REACH_MAX),
     }
 }
@@ -202,7 +218,7 @@ mod tests {
 
     #[test]
     fn the_log_limit_for_a_learner_follows_the_snapshot_size() {
-        assert_eq!(reach_max(0.5, Some(1000)), 500);
-        assert_eq!([reach_max(0.33, None), reach_max(0.0, Some(1000)), reach_max(1.0, Some(1 << 40))], [REACH_MAX; 3]);
+        assert_eq!([reach_max(0.5, 1000), reach_max(0.5, 2 << 30), reach_max(1.0, 1 << 40)], [500, 1 << 30, REACH_MAX]);
+        assert_eq!([reach_max(0.33, 0), reach_max(0.0, 1000)], [REACH_DEFAULT; 2]);
     }
 }

@@ -57,10 +57,12 @@ pub struct MemberOptions {
     pub snapshots: SnapshotOptions,
     /// Upper bounds for the transactions and the log bytes between two snapshots.
     pub snapshot_after: (u64, u64),
+    /// The bound for transactions also waits for a log of about the snapshot's size ([`Schedule::wait_for_log`]).
+    pub snapshots_follow_size: bool,
     /// When the files of the history are checked.
     pub scrub: ScrubOptions,
     /// A learner is sent a range of the log instead of a snapshot if that range is at most this fraction of
-    /// the newest snapshot's size. `None`: the on-disk log is never sent.
+    /// the newest snapshot's uncompressed size. `None`: the on-disk log is never sent.
     pub snapshot_size_factor: Option<f64>,
     /// A log write that takes at least this long is counted as slow and logged as a warning.
     pub slow_sync: Duration,

@@ -26,6 +26,7 @@
 //! | `snapshot` | one snapshot at a time, and the log's high-water mark | the tree (under its lock, a few nodes at a time) |
 //! | `scrub` | hard links named `damaged-…`, which preserve corrupt files for analysis | log and snapshots on the disk |
 //! | `dir-monitor` | metadata files, such as `corral-identity`, if another program deletes them | the directories, once a second |
+//! | `heap-trim` | nothing; it returns free heap memory to the kernel after the tree has shrunk | |
 //! | `transfer` | a snapshot or log range for one learner | the tree (like `snapshot`), or the log on the disk |
 //! | `tls-N` | TLS client connections, until their handshake completes | |
 //! | `login-N` | the results of SASL steps with Kerberos, which block on file I/O | |

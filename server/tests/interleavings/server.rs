@@ -231,6 +231,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
         log: log.clone(),
         snapshots,
         snapshot_after: (u64::MAX, 0),
+        snapshots_follow_size: false,
         scrub: ScrubOptions::default(),
         snapshot_size_factor: None,
         slow_sync: Duration::MAX,

@@ -3,6 +3,7 @@
 //!
 //! **Not here**: when this I/O happens ([`crate::machine`]).
 
+use super::heap_trimmer::HeapTrimmer;
 use crate::budget::Bounds;
 use crate::clients::worker::Worker;
 use crate::config::{Config, Members};
@@ -86,6 +87,7 @@ pub(crate) struct ThreadEnvironment {
 pub(crate) struct CoreZeroIo {
     jobs: HistoryThreads,
     directory_monitor: DirectoryMonitor,
+    heap_trimmer: HeapTrimmer,
     peer_sockets: Option<PeerSockets>,
     /// Held as long as the server runs.
     _locks: Vec<File>,
@@ -113,6 +115,7 @@ impl CoreZeroIo {
         let Store { history, locks, .. } = store;
         let jobs = HistoryThreads::start(shared, options.snapshots.clone())?;
         let directory_monitor = DirectoryMonitor::start(shared, &history)?;
+        let heap_trimmer = HeapTrimmer::start(shared)?;
         let log = open_log(shared, &options.log, &recovered)?;
         let now = shared.now();
         let mut newest_txns = CommittedLog::keeping(config.commit_log_count, Bounds::PRODUCTION.recent_txns);
@@ -136,12 +139,13 @@ impl CoreZeroIo {
         };
         let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
         member.found_damage(damage);
-        Ok((member, CoreZeroIo { jobs, directory_monitor, peer_sockets, _locks: locks }))
+        Ok((member, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
     }
 
-    /// Starts a check of the directories, on a thread of its own.
-    pub(crate) fn start_directory_check(&mut self, member: &Member<Device, PeerSocket>, now: Now) {
+    /// Starts the periodic work of other threads: a check of the directories, and a trim of the heap if one is due.
+    pub(crate) fn start_housekeeping(&mut self, member: &Member<Device, PeerSocket>, now: Now) {
         self.directory_monitor.start_check(member.history(), member.log().segment_numbers(), now.uptime);
+        self.heap_trimmer.step();
     }
 
     /// Returns true if a check of the directories has ended.
@@ -214,6 +218,7 @@ fn member_options(config: &Config, store: &Store, activity: &Arc<SideActivity>, 
             rate_limit: snapshots.rate_limit,
         },
         snapshot_after: (snapshots.count, store.snapshot_after_bytes),
+        snapshots_follow_size: snapshots.follows_size,
         scrub: ScrubOptions { every: config.scrub.every, deletes: snapshots.retain.is_some() },
         snapshot_size_factor: config.snapshot_size_factor,
         slow_sync: Duration::from_millis(log.slow_sync_ms),

@@ -398,7 +398,7 @@ impl Core {
     fn housekeeping_step(&mut self, now: Now) {
         self.next_housekeeping = now.uptime + self.housekeeping;
         if let Some((member, core_zero_io)) = self.machine.member.as_ref().zip(self.environment.core_zero_io.as_mut()) {
-            core_zero_io.start_directory_check(member, now);
+            core_zero_io.start_housekeeping(member, now);
         }
         self.environment.conns.close_late(&mut self.machine.clients.worker, now);
         self.machine.clients.worker.free_spare_buffers();

@@ -3,4 +3,5 @@
 mod busy_poll;
 pub(super) mod environment;
 pub(super) mod event_loop;
+mod heap_trimmer;
 mod lists;

@@ -322,6 +322,7 @@ impl SimulatedMember {
             log: log_options.clone(),
             snapshots: snapshots.clone(),
             snapshot_after: (snapshot_after, 0),
+            snapshots_follow_size: false,
             scrub: ScrubOptions { every: Some([2, 20][self.random.random_range(0..2)] * TICK), deletes: true },
             snapshot_size_factor,
             slow_sync: Duration::MAX,
@@ -456,12 +457,11 @@ impl SimulatedMember {
 
 fn open(options: &LogOptions, sim_disk: &SimulatedDisk, recovered: &Recovered) -> (Log<SimulatedDisk>, SegmentMaker) {
     let (supply, maker) = SegmentAllocator::new(options.segment_bytes, recovered.next_segment);
-    let mut log = Log::with_allocator(options, sim_disk.clone(), recovered, supply);
+    // Some of a member's processes have a group commit delay.
+    let group_commit_delay = Duration::from_micros(if recovered.next_segment % 2 == 1 { 200 } else { 0 });
+    let options = LogOptions { group_commit_delay, ..options.clone() };
+    let mut log = Log::with_allocator(&options, sim_disk.clone(), recovered, supply);
     log.group.set_chunk_bytes(CHUNK);
-    // In some lives, writes wait for each other as if the host of a virtual machine took processor time away.
-    if recovered.next_segment % 2 == 1 {
-        log.group.keep_apart(Duration::from_micros(400));
-    }
     (log, maker)
 }
 
