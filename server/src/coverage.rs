@@ -69,6 +69,10 @@ corral_engine::probes! {
     LearnerLogLimit,
     /// A member has released log that was covered when it opened the log.
     LogReleasedAtStartup,
+    /// A worker has interrupted a pipeline of reads to let writes proceed.
+    ReaderYields,
+    /// A write has invalidated a result of a multiRead in progress.
+    MultiReadInvalidated,
 }
 
 /// The name of every probe of the engine and the server, with its hits in this thread since the last call.

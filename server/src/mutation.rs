@@ -76,6 +76,7 @@ mutations! {
     TransfersWaitForATimer,
     SessionsExpireDuringShutdown,
     ShutdownLeavesALogGap,
+    SlicedReadsIgnoreChanges,
 }
 
 impl Mutation {

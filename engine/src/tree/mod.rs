@@ -103,6 +103,7 @@ pub struct Tree {
     placeholders: usize,
     digests: DigestHistory,
     quotas: Quotas,
+    acl_changes: u64,
 }
 
 impl Tree {
@@ -124,6 +125,7 @@ impl Tree {
             placeholders: 0,
             digests: DigestHistory::default(),
             quotas: Quotas::new(),
+            acl_changes: 0,
         };
         let data = Some(&b""[..]);
         for path in BUILT_IN {
@@ -295,6 +297,24 @@ impl Tree {
             count += 1;
         }
         count
+    }
+
+    /// Like [`Tree::children`], but gives up and returns `None` as soon as it has appended more than `bytes_max`.
+    pub fn children_within(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
+        let (start, mut count) = (raw.len(), 0);
+        for child in self.nodes.children(id) {
+            put_string(raw, self.nodes.name(child));
+            if raw.len() - start > bytes_max {
+                return None;
+            }
+            count += 1;
+        }
+        Some(count)
+    }
+
+    /// How often a transaction has set an access control list. No [`Change`] reports that, because it triggers no watch.
+    pub fn acl_changes(&self) -> u64 {
+        self.acl_changes
     }
 
     /// Number of nodes below the node, at any depth.
@@ -505,6 +525,7 @@ impl Tree {
     fn set_acl(&mut self, path: &str, acl: AclList<'_>, version: i32) -> Applied {
         let Some(id) = self.find(path) else { return Applied::Nothing };
         self.change_acl(id, acl);
+        self.acl_changes += 1;
         self.nodes.update(id, path, |node| node.aversion = version);
         Applied::Stat(self.stat(id))
     }

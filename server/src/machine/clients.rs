@@ -174,6 +174,7 @@ mod tests {
     use super::*;
     use crate::budget::{Bounds, LargeRequests};
     use crate::clients::delivery::Item;
+    use crate::clients::worker::Port;
     use crate::machine::Host;
     use crate::requests::acl::AccessOptions;
     use corral_proto::{ConnectRequest, Jute, OpCode, RequestHeader, Xid, Zxid};
@@ -229,6 +230,24 @@ mod tests {
         exchange.session_inbox.pop();
         clients.hand_over_activity(false);
         assert!(!clients.owes_activity);
+    }
+
+    #[test]
+    fn a_reader_yields_as_soon_as_a_writer_waits_for_the_lock() {
+        let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
+        let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
+        std::thread::scope(|scope| {
+            clients.with_queue(now, |_, _, port| {
+                assert!(!port.should_yield());
+                scope.spawn(|| drop(exchange.tree.write()));
+                // This fails as soon as the writer has queued for the lock.
+                while exchange.tree.try_read().is_some() {
+                    std::thread::yield_now();
+                }
+                assert!(port.should_yield());
+            });
+        });
+        assert!(!clients.with_queue(now, |_, _, port| port.should_yield()));
     }
 
     /// Regression: while `core-0` hung in a write, the other cores served the old tree without a limit.

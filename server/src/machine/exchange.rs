@@ -38,6 +38,11 @@ pub trait Host: Send + Sync {
     fn uptime(&self) -> Duration;
     /// Wakes a core that sleeps or is about to sleep.
     fn wake(&self, core: usize);
+    /// Returns true to make a reader yield although no write waits. A host that runs one core at a time has no lock contention,
+    /// and injects it here.
+    fn injects_contention(&self) -> bool {
+        false
+    }
 }
 
 /// The tree and the queues between the cores.
@@ -87,6 +92,14 @@ impl CoreExchange {
     /// The number of cores.
     pub fn cores(&self) -> usize {
         self.queues.len()
+    }
+
+    /// Returns true if `core-0` waits for the tree's write lock. The caller holds the read lock.
+    ///
+    /// A writer marks the lock as exclusive before it waits for the readers, which also keeps new readers out. Readers that it has
+    /// blocked cannot starve, because the lock is handed over to them at least once in a millisecond (eventual fairness).
+    pub(super) fn has_waiting_writer(&self) -> bool {
+        self.tree.is_locked_exclusive()
     }
 
     /// Returns true if the on-disk log has everything that the tree had applied up to `upto`. A zxid with

@@ -240,7 +240,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             }
             let later = environment.now();
             member.complete(later, environment)?;
-            // The worker needs the list of tree changes only if it has watches or large getChildren replies in progress. The result
+            // The worker needs the list of tree changes only if it has watches or long reads in progress. The result
             // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
             let local_deliveries = member.apply(clients.worker.wants_changes(), later, environment);
             member.publish_lease();
@@ -275,6 +275,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         environment.flush(&mut self.clients.worker, now);
         if has_long_work {
             self.with_tree(now, |worker, tree, _| worker.run_long_work_slice(tree, now.uptime));
+            self.clients.worker.finish_long_read(now.uptime);
             environment.flush(&mut self.clients.worker, now);
         }
         self.continue_shutdown(now, environment);

@@ -119,6 +119,9 @@ const DECODES_TIMED: u32 = 4;
 /// one is still recognised as wrong.
 const PASSWORD_BYTES: usize = 17;
 
+/// How long `core-0` answers the reads of one run before it returns to its event loop, where writes may be waiting.
+const READ_RUN_MAX: Duration = Duration::from_micros(500);
+
 /// One of the two ways to the replica.
 pub(super) enum Route<'a> {
     Direct(DirectPort<'a>),
@@ -134,6 +137,7 @@ pub struct ReplicaPort<'a> {
     exchange: &'a CoreExchange,
     stages: &'a mut Stages,
     route: Route<'a>,
+    began: Duration,
     /// When the newest write of this run was handed over, or when the run began.
     mark: Duration,
     /// Frames received since `mark`.
@@ -145,7 +149,8 @@ pub struct ReplicaPort<'a> {
 impl<'a> ReplicaPort<'a> {
     /// Starts a run now.
     pub(super) fn new(exchange: &'a CoreExchange, stages: &'a mut Stages, route: Route<'a>) -> ReplicaPort<'a> {
-        ReplicaPort { exchange, stages, route, mark: exchange.host.uptime(), frames: 0, writes: 0 }
+        let began = exchange.host.uptime();
+        ReplicaPort { exchange, stages, route, began, mark: began, frames: 0, writes: 0 }
     }
 
     /// When the newest write of this run was handed over, or when the run began.
@@ -172,6 +177,14 @@ impl Port for ReplicaPort<'_> {
             Route::Direct(_) => true,
             Route::Queue { sessions, .. } => !sessions.is_full(),
         }
+    }
+
+    fn should_yield(&self) -> bool {
+        let delays_writes = match &self.route {
+            Route::Direct(_) => self.exchange.host.uptime().saturating_sub(self.began) >= READ_RUN_MAX,
+            Route::Queue { .. } => self.exchange.has_waiting_writer(),
+        };
+        delays_writes || self.exchange.host.injects_contention()
     }
 
     fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>) {

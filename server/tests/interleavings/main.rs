@@ -27,7 +27,7 @@ use corral_server::{admin, budget, clients, consensus, coverage, mutation, repli
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
 use loom::thread;
-use server::serve;
+use server::{serve, serve_contended};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -52,11 +52,14 @@ const fn finds(finds: &'static str, name: &'static str, scenario: fn(), bug: fn(
     Case { name, scenario, bug, finds: Some(finds) }
 }
 
-static CASES: [Case; 12] = [
+static CASES: [Case; 15] = [
     holds("a_thread_with_a_message_does_not_sleep", messages),
     holds("events_come_first_and_multis_are_whole", one_multi),
     holds("requests_are_not_lost_when_the_replica_has_no_room", many_requests),
     holds("deliveries_are_not_lost_when_a_core_has_no_room", many_deliveries),
+    holds("events_come_first_when_readers_yield", yielding_reads),
+    holds("a_multi_read_in_slices_is_atomic", || sliced_multi_read(2)),
+    finds("R4: ", "slices_that_ignore_changes", || sliced_multi_read(3), || turn_on(SlicedReadsIgnoreChanges)),
     finds("deadlock", "wake_ups_without_fences", messages, || FENCES_ARE_MISSING.set(true)),
     finds("R1: ", "reads_that_overtake_writes", many_requests, || turn_on(ReadsOvertakeWrites)),
     finds("R3: ", "reads_before_deliveries", one_multi, || turn_on(CoresReadBeforeTheyAreTold)),
@@ -155,6 +158,16 @@ fn one_multi() {
 /// The same without a multi.
 fn two_writes() {
     explore(Some(3), || serve(&[&[&[Set("/left")]], &[&[Set("/right")], &[GetAll]]]));
+}
+
+/// Reads that waited behind a write release the lock one by one, while another core changes the node that they watch.
+fn yielding_reads() {
+    explore(Some(2), || serve_contended(&[&[&[Set("/left")]], &[&[Set("/right"), Watch("/left"), Get("/left")]]]));
+}
+
+/// A multi can be applied between the slices of a multiRead.
+fn sliced_multi_read(preemptions: usize) {
+    explore(Some(preemptions), || serve_contended(&[&[&[SetAll]], &[&[GetAll]]]));
 }
 
 /// Two cores have more requests than the replica has room for.

@@ -25,7 +25,7 @@ use corral_net::split_frames;
 use corral_proto::peer::Notification;
 use corral_proto::{ServerId, SessionId, Zxid};
 use corral_server::budget::{Bounds, LargeRequests};
-use corral_server::clients::worker::{Worker, WorkerOptions};
+use corral_server::clients::worker::{SliceLimits, Worker, WorkerOptions};
 use corral_server::consensus::Ensemble;
 use corral_server::consensus::committed_log::CommittedLog;
 use corral_server::consensus::election::{ElectionTimeouts, Newcomer};
@@ -60,6 +60,8 @@ struct Shared {
     sleepers: Vec<(Poll, WakeUp)>,
     /// The number of cores whose clients still wait for something.
     busy: AtomicUsize,
+    /// Readers yield after every node.
+    is_contended: bool,
 }
 
 impl Host for Arc<Shared> {
@@ -69,6 +71,10 @@ impl Host for Arc<Shared> {
 
     fn wake(&self, core: usize) {
         self.sleepers[core].1.wake();
+    }
+
+    fn injects_contention(&self) -> bool {
+        self.is_contended
     }
 }
 
@@ -85,18 +91,31 @@ struct Clients(Vec<Client>);
 
 /// Runs a server until all clients have what they wait for.
 pub(crate) fn serve(plan: Plan) {
+    run(plan, false);
+}
+
+/// The same with readers that release the tree's lock after every node.
+pub(crate) fn serve_contended(plan: Plan) {
+    run(plan, true);
+}
+
+fn run(plan: Plan, is_contended: bool) {
     let dir = tempfile::tempdir_in(".").expect("there is room for a small log");
     let sleeper = |_| {
         let poll = Poll::default();
         let wake_up = WakeUp::new(&poll, Token).expect("it cannot fail");
         (poll, wake_up)
     };
-    let shared = Shared { sleepers: (0..plan.len()).map(sleeper).collect(), busy: AtomicUsize::new(plan.len()) };
+    let shared =
+        Shared { sleepers: (0..plan.len()).map(sleeper).collect(), busy: AtomicUsize::new(plan.len()), is_contended };
     let shared = Arc::new(shared);
     let exchange = Arc::new(CoreExchange::new(Box::new(shared.clone()), Tree::new(1), plan.len()));
     let mut member = Some(member(&exchange, dir.path()));
     let core = |index: usize| {
         let mut machine = Machine::new(exchange.clone(), worker_options(index), member.take(), TICK);
+        if is_contended {
+            machine.clients.worker.set_slice_limits(SliceLimits::MIN);
+        }
         let clients = plan[index].iter().map(|_| {
             machine.clients.worker.open(IpAddr::V4(Ipv4Addr::LOCALHOST));
             Client::new()

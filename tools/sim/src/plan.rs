@@ -291,7 +291,7 @@ impl Plan {
     pub fn new(seed: u64, size: Size) -> Plan {
         let random = &mut SmallRng::seed_from_u64(seed ^ 0x706c_616e);
         let ms = Duration::from_millis;
-        let mut settings = Settings::draw(random);
+        let mut settings = Settings::draw(seed, random);
         // An enabled kind is listed several times if it is to be frequent.
         let mut kinds: Vec<Draw> = Vec::new();
         for (percent, draw) in KINDS {

@@ -43,6 +43,8 @@ pub struct Settings {
     pub client_moves: u32,
     /// After a reconnect, clients repeat the writes that were not answered.
     pub client_retries: bool,
+    /// Members have up to eight cores, and their readers often yield and execute long reads one node at a time.
+    pub is_contended: bool,
 }
 
 impl Settings {
@@ -75,10 +77,11 @@ impl Settings {
         client_timeout: Duration::from_millis(60),
         client_moves: 200,
         client_retries: false,
+        is_contended: false,
     };
 
     /// Draws the settings of a run. Large values cost processor time, so few runs have them.
-    pub(super) fn draw(random: &mut SmallRng) -> Settings {
+    pub(super) fn draw(seed: u64, random: &mut SmallRng) -> Settings {
         let value_max = pick(random, &[0, 0, 0, 0, 0, 0, 1 << 10, 1 << 10, 6 << 10, 40 << 10]);
         let bounds = match random.random_range(0..4) {
             0 => Bounds::PRODUCTION,
@@ -101,6 +104,7 @@ impl Settings {
             client_timeout: Duration::from_millis(pick(random, &[15, 60, 400])),
             client_moves: pick(random, &[40, 200, 1000]),
             client_retries: random.random(),
+            is_contended: matches!(seed % 8, 0 | 7),
         }
     }
 

@@ -32,6 +32,7 @@ impl Worker {
             self.left.push(session);
         }
         self.long_lists.close(slot);
+        self.long_reads.close(slot);
     }
 
     /// Removes some watches of closed connections: a step for each connection.

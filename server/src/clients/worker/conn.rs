@@ -72,7 +72,7 @@ pub(super) enum PendingRequest {
         /// Whether it can go to the replica before earlier requests are answered.
         kind: RequestKind,
     },
-    /// A step of the client's login runs elsewhere, or a long list is made for it. There is no request before it, and those
+    /// A step of the client's login runs elsewhere, or a long read is executed for it. There is no request before it, and those
     /// behind it wait.
     Aside {
         /// The client's number for the request.

@@ -133,6 +133,7 @@ impl Worker {
 
     fn notify(&mut self, change: &Change) {
         self.long_lists.note(change);
+        self.long_reads.note(change);
         let notified = self.watches.fire(change);
         self.figures.record_notified(change.kind, notified.len());
         for slot in notified {

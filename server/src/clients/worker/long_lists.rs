@@ -5,8 +5,8 @@
 //! **Invariants**: a worker makes one list at a time, and the connections take turns; the requests behind a list wait for it; so do
 //! the events of later changes, because a client must know of a watch before it fires.
 //!
-//! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists and those in a multiRead
-//! ([`super::reads`]).
+//! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists ([`super::reads`]), and
+//! those in a multiRead ([`super::multi_read`]).
 
 use super::Worker;
 use super::conn::Phase;
@@ -18,17 +18,14 @@ use corral_engine::tree::Change;
 use corral_engine::tree::child_list::{ChildList, Progress};
 use corral_net::{end_frame, put_frame};
 use corral_proto::acl::perms;
-use corral_proto::request::WatcherType;
+use corral_proto::request::{PathWatch, WatcherType};
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Request, Stat, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Stat, Xid, Zxid};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The children that are listed in one step. That takes about 0.1 ms.
-const STEP: u32 = 4096;
-
 /// A request for a long list.
-pub(super) struct ListRequest {
+struct ListRequest {
     xid: Xid,
     op: OpCode,
     path: String,
@@ -53,8 +50,6 @@ struct Listing {
 
 /// The long lists of one worker.
 pub(super) struct LongLists {
-    /// A list is long if it has more children than this.
-    pub(super) step: u32,
     waiting: BTreeMap<u32, ListRequest>,
     /// The slot at which the search for the next request begins.
     next_slot: u32,
@@ -63,22 +58,16 @@ pub(super) struct LongLists {
 
 impl LongLists {
     pub(super) fn new() -> LongLists {
-        LongLists { step: STEP, waiting: BTreeMap::new(), next_slot: 0, listing: None }
+        LongLists { waiting: BTreeMap::new(), next_slot: 0, listing: None }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.listing.is_none() && self.waiting.is_empty()
     }
 
-    /// `None` unless the request is for a long list.
-    pub(super) fn recognize(&self, tree: &Tree, xid: Xid, request: &Request<'_>) -> Option<ListRequest> {
-        let (Request::GetChildren(read) | Request::GetChildren2(read)) = request else { return None };
-        let is_long = tree.num_children(tree.find(read.path)?) as u32 > self.step;
-        is_long.then(|| ListRequest { xid, op: request.op(), path: read.path.to_owned(), watch: read.watch })
-    }
-
     /// Lets the request of a connection wait for its turn.
-    pub(super) fn push(&mut self, slot: u32, request: ListRequest) {
+    pub(super) fn push(&mut self, slot: u32, xid: Xid, op: OpCode, read: PathWatch<'_>) {
+        let request = ListRequest { xid, op, path: read.path.to_owned(), watch: read.watch };
         assert!(self.waiting.insert(slot, request).is_none(), "nothing passes a long list");
     }
 
@@ -113,7 +102,7 @@ impl Worker {
         let Some(mut listing) = self.long_lists.listing.take().or_else(|| self.begin_listing(tree, now)) else {
             return;
         };
-        let progress = listing.children.step(tree, self.long_lists.step, &mut listing.frame);
+        let progress = listing.children.step(tree, self.slice.children, &mut listing.frame);
         let is_too_long = listing.frame.len() - listing.names_at > CHILDREN_BYTES_MAX;
         if progress == Progress::Partial && !is_too_long {
             self.long_lists.listing = Some(listing);

@@ -3,25 +3,42 @@
 //!
 //! **Invariant**: no request passes one of its connection that is set aside.
 //!
-//! **Not here**: the work itself ([`super::long_lists`], [`super::closing`], [`super::login`]).
+//! **Not here**: the work itself ([`super::long_lists`], [`super::long_reads`], [`super::closing`], [`super::login`]).
 
 use super::Worker;
 use super::conn::{PendingRequest, Phase};
+use super::ephemerals::EphemeralScan;
 use super::incoming::Incoming;
+use super::long_reads::Query;
+use super::multi_read::MultiRead;
 use corral_engine::Tree;
-use corral_proto::Xid;
+use corral_proto::{Request, Xid};
 use std::time::Duration;
 
 impl Worker {
     /// Returns true if [`Worker::run_long_work_slice`] has work.
     pub fn has_long_work(&self) -> bool {
-        !self.long_lists.is_empty() || !self.closed_with_watches.is_empty()
+        !self.long_lists.is_empty() || !self.long_reads.is_empty() || !self.closed_with_watches.is_empty()
     }
 
-    /// Takes one step of it. Requests that waited for it continue with the next [`Worker::retry`].
+    /// Takes one step of it. Call [`Worker::finish_long_read`] afterwards. Requests that waited for it continue with the next
+    /// [`Worker::retry`].
     pub fn run_long_work_slice(&mut self, tree: &Tree, now: Duration) {
         self.go_on_closing();
         self.go_on_listing(tree, now);
+        self.continue_long_read(tree);
+    }
+
+    /// Queues a read that exceeds one slice.
+    pub(super) fn defer_read(&mut self, slot: u32, xid: Xid, read: Request<'_>) {
+        match read {
+            Request::GetChildren(list) | Request::GetChildren2(list) => {
+                self.long_lists.push(slot, xid, read.op(), list)
+            }
+            Request::MultiRead(multi) => self.long_reads.push(slot, Query::Multi(Box::new(MultiRead::new(&multi)))),
+            Request::GetEphemerals(prefix) => self.long_reads.push(slot, Query::Ephemerals(EphemeralScan::new(prefix))),
+            _ => unreachable!("{:?} always fits into a slice", read.op()),
+        }
     }
 
     /// Lets the other requests of a connection wait for this one, whose turn it is, until [`Worker::end_aside`].

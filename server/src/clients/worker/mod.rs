@@ -24,16 +24,20 @@ mod admission;
 mod closing;
 mod conn;
 mod deliver;
+mod ephemerals;
 mod figures;
 mod handshake;
 mod incoming;
 mod login;
 mod long_lists;
+mod long_reads;
 mod long_work;
+mod multi_read;
 mod output;
 mod queue;
 mod reads;
 mod shutdown;
+mod slices;
 mod timeouts;
 
 pub use conn::{ConnCounters, Latencies, UnsentReplies};
@@ -41,6 +45,7 @@ pub use figures::{WorkerCounters, WorkerFigures};
 pub use login::{LoginOptions, LoginStep, LoginStepDone};
 pub use queue::ByteQueue;
 pub use reads::{View, answer_plain_read};
+pub use slices::SliceLimits;
 
 use crate::budget::{Bounds, Budget, BudgetState, LargeRequests};
 use crate::clients::watch::Watches;
@@ -56,8 +61,10 @@ use corral_proto::response::Response;
 use corral_proto::{ErrorCode, JuteError, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
 use incoming::Incoming;
 use long_lists::LongLists;
+use long_reads::LongReads;
 use queue::SpareBuffers;
 use slab::Slab;
+use slices::LOOKUP_COST;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -97,6 +104,10 @@ pub trait Port {
     fn has_room_to_renew(&self) -> bool {
         self.has_room()
     }
+    /// Returns true if the worker should stop reading for now, because it delays writes.
+    fn should_yield(&self) -> bool {
+        false
+    }
     /// Sends a write to the replica. The caller has checked for room.
     fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>);
     /// Asks for a new session. The caller has checked for room.
@@ -112,6 +123,10 @@ pub struct Worker {
     generations: u32,
     watches: Watches,
     long_lists: LongLists,
+    long_reads: LongReads,
+    slice: SliceLimits,
+    /// The work of the reads since the worker last asked whether it should yield ([`slices`]).
+    read_work: usize,
     /// Slots of connections that are gone, and whose watches are still being removed.
     closed_with_watches: Vec<u32>,
     unanswered: Unanswered,
@@ -157,6 +172,9 @@ impl Worker {
             generations: 0,
             watches,
             long_lists: LongLists::new(),
+            long_reads: LongReads::default(),
+            slice: SliceLimits::PRODUCTION,
+            read_work: 0,
             closed_with_watches: Vec::new(),
             unanswered,
             sent: 0,
@@ -207,7 +225,8 @@ impl Worker {
         (self.sent >= self.options.outstanding_max || self.sent_bytes.is_full()) && !conn.waiting.is_empty()
     }
 
-    /// Handles the next frame of a connection. Breaks if the worker wants no more frames of it for now.
+    /// Handles the next frame of a connection. Breaks if the worker wants no more frames of it for now, or if it yields. In the
+    /// second case [`Worker::wants_more`] stays true, and the caller continues after it has released the tree's lock.
     pub fn frame(
         &mut self,
         tree: &Tree,
@@ -227,7 +246,11 @@ impl Worker {
             Phase::Queued | Phase::Opening { .. } | Phase::Closing => {}
         }
         self.figures.waits += u64::from(self.is_crowded(&self.conns[slot as usize]));
-        if self.wants_more(slot) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if self.wants_more(slot) && !self.should_yield(port) {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     }
 
     fn request(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
@@ -348,16 +371,23 @@ impl Worker {
                 let zxid = tree.last_applied();
                 let xid = if op == OpCode::Ping { Xid::PING } else { xid };
                 let outcome = Request::decode(op, body).map_err(|_| ErrorCode::MarshallingError);
-                if let Some(list) = outcome.as_ref().ok().and_then(|read| self.long_lists.recognize(tree, xid, read)) {
-                    self.long_lists.push(slot, list);
-                    return self.set_aside(slot, request, since);
-                }
                 let conn = &mut self.conns[slot as usize];
                 let Phase::Open(session) = conn.phase else { return };
                 let view = View { tree, access: &self.options.access, who: &conn.identities, session };
+                let before = conn.out.rest().len();
                 let out = (&mut conn.out, &mut self.spare_buffers);
-                reads::answer(&view, &mut self.watches, slot, outcome, xid, zxid, out);
-                self.count_answer(now, since, slot, op, xid, zxid);
+                let is_answered = reads::answer((&view, self.slice), &mut self.watches, slot, outcome, xid, zxid, out);
+                match outcome {
+                    Ok(read) if !is_answered => {
+                        self.read_work += self.slice.bytes;
+                        self.defer_read(slot, xid, read);
+                        self.set_aside(slot, request, since);
+                    }
+                    _ => {
+                        self.read_work += LOOKUP_COST + body.len() + conn.out.rest().len() - before;
+                        self.count_answer(now, since, slot, op, xid, zxid);
+                    }
+                }
             }
         }
     }
@@ -415,27 +445,30 @@ impl Worker {
         self.unanswered.add(frame.len());
     }
 
-    /// Continues with held requests as far as possible.
-    fn advance(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) {
+    /// Continues with held requests as far as possible. Breaks if the worker yields.
+    fn advance(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) -> ControlFlow<()> {
         if matches!(self.conns[slot as usize].phase, Phase::Queued) {
-            return self.shake_hands_again(tree, port, now, slot);
+            self.shake_hands_again(tree, port, now, slot);
+            return ControlFlow::Continue(());
         }
         loop {
             let conn = &mut self.conns[slot as usize];
             conn.waits_to_be_read = conn.has_unread_replies();
-            let Some(at) = conn.next_to_go(tree) else { return };
+            let Some(at) = conn.next_to_go(tree) else { return ControlFlow::Continue(()) };
             let PendingRequest::Held { since, bytes, kind, .. } = conn.waiting[at] else {
                 unreachable!("sent requests are in front")
             };
             if kind.needs_room() && !port.has_room() {
-                return self.stalled.push(slot);
+                self.stalled.push(slot);
+                return ControlFlow::Continue(());
             }
             if conn.sent > 0 {
                 self.send(tree, port, since, slot, at, None);
                 continue;
             }
             if kind == RequestKind::Unreadable {
-                return self.hang_up(slot);
+                self.hang_up(slot);
+                return ControlFlow::Continue(());
             }
             let mut frames = std::mem::take(&mut conn.frames);
             let held = conn.waiting.pop_front().expect("it was looked at above");
@@ -445,6 +478,9 @@ impl Worker {
             frames.advance_and_shrink(4 + bytes);
             let before = std::mem::replace(&mut self.conns[slot as usize].frames, frames);
             assert!(before.rest().is_empty(), "a held request that continues is not held again");
+            if self.should_yield(port) {
+                return ControlFlow::Break(());
+            }
         }
     }
 
@@ -454,22 +490,27 @@ impl Worker {
     }
 
     /// Continues with held requests: those for which the replica had no room, and those that waited for a
-    /// reply or for the client to read.
+    /// reply or for the client to read. If the worker yields, [`Worker::has_ready`] stays true.
     pub fn retry(&mut self, tree: &Tree, port: &mut impl Port, now: Duration) {
         let mut slots = std::mem::take(&mut self.stalled);
         slots.append(&mut self.stalled_renewals);
         slots.append(&mut self.ready);
-        for slot in slots {
+        for (at, &slot) in slots.iter().enumerate() {
             if self.conns.contains(slot as usize) {
-                self.advance(tree, port, now, slot);
+                let flow = self.advance(tree, port, now, slot);
                 self.dirty.push(slot);
+                if flow.is_break() {
+                    // The connections that had no turn go first next time.
+                    self.ready.extend(&slots[at + 1..]);
+                    return self.ready.push(slot);
+                }
             }
         }
     }
 
     /// Returns true if the worker must be told of the changes of the tree.
     pub fn wants_changes(&self) -> bool {
-        !self.watches.is_empty() || !self.long_lists.is_empty()
+        !self.watches.is_empty() || !self.long_lists.is_empty() || !self.long_reads.is_empty()
     }
 
     /// Returns true if [`Worker::retry`] has any work.

@@ -1,10 +1,11 @@
 //! Requests that are answered from the tree, without the replica: reads, pings, and requests for watches.
 //!
-//! **Not here**: the order of requests. The worker decides when a request is answered. Long lists of children are made in steps
-//! ([`super::long_lists`]).
+//! **Not here**: the order of requests. The worker decides when a request is answered. A read that exceeds one slice is only
+//! recognized here, and executed as long work ([`super::long_work`]).
 
 use super::incoming::Incoming;
 use super::queue::{ByteQueue, SpareBuffers};
+use super::slices::{LOOKUP_COST, SliceLimits};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::mutation::{self, Mutation};
 use crate::requests::acl::{self, AccessOptions};
@@ -21,14 +22,14 @@ use corral_proto::{
     AclList, Decoder, ErrorCode, EventType, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, WatcherEvent, Xid,
     Zxid,
 };
-use std::collections::VecDeque;
 
-/// Upper bound in bytes for the names in one list of children or ephemeral nodes. (Java clients accept
+/// Upper bound in bytes for the names in one list of children. (Java clients accept
 /// replies of 1 MiB, unless `jute.maxbuffer` is set.)
 pub(super) const CHILDREN_BYTES_MAX: usize = 64 << 20;
-/// Upper bound in bytes for the data and names in the reply to one multiRead. A small request can name the
-/// same large node thousands of times.
-const MULTI_READ_BYTES_MAX: usize = 16 << 20;
+/// Upper bound in bytes for the names in a list that is made in one slice.
+const SHORT_LIST_BYTES_MAX: usize = 1 << 20;
+/// The result of a valid read that exceeds its limits.
+const TOO_LONG: ErrorCode = ErrorCode::MarshallingError;
 
 /// Upper bounds for the reply to a read that goes along with a write ([`has_small_reply`]): bytes of data or
 /// names, and the number of children.
@@ -48,6 +49,12 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
+    /// The session's ephemeral nodes after `cursor`, in a stable order. All of them come after the root.
+    pub(super) fn ephemerals_after(&self, cursor: NodeId) -> impl Iterator<Item = NodeId> {
+        let all = self.tree.ephemerals_after(Some((self.session, cursor)));
+        all.take_while(|(owner, _)| *owner == self.session).map(|(_, id)| id)
+    }
+
     fn allows(&self, id: NodeId, wanted: i32) -> bool {
         self.access.allows(self.who, self.tree.acl(id), wanted)
     }
@@ -73,13 +80,8 @@ pub(super) fn has_small_reply(tree: &Tree, op: OpCode, body: &[u8]) -> bool {
     if op == OpCode::Exists || op == OpCode::GetData && tree.longest_data() <= bytes_max {
         return true;
     }
-    let has_short_names = |id| {
-        let mut names = Vec::new();
-        tree.stat(id).num_children <= children_max && {
-            tree.children(id, &mut names);
-            names.len() <= bytes_max
-        }
-    };
+    let has_short_names =
+        |id| tree.num_children(id) <= children_max && tree.children_within(id, bytes_max, &mut Vec::new()).is_some();
     match Request::decode(op, body) {
         Ok(Request::GetData(read)) => {
             tree.find(read.path).is_none_or(|id| tree.stat(id).data_length as usize <= bytes_max)
@@ -98,38 +100,40 @@ pub fn answer_plain_read(view: &View<'_>, frame: &[u8], out: &mut Vec<u8>) -> (X
     let mut made = Vec::new();
     let response = Request::decode(op, request.body())
         .map_err(|_| ErrorCode::MarshallingError)
-        .and_then(|request| execute_read(view, request, &mut made));
+        .and_then(|request| execute_read(view, None, request, &mut made));
     put_frame(out, |out| encode(&response, request.xid, view.tree.last_applied(), out));
     (request.xid, op)
 }
 
-/// Answers one request into `out`.
+/// Answers one request into `out`. Returns false, and has no effect, if the request exceeds one slice.
 pub(super) fn answer(
-    view: &View<'_>,
+    (view, limits): (&View<'_>, SliceLimits),
     watches: &mut Watches,
     slot: u32,
     request: Result<Request<'_>, ErrorCode>,
     xid: Xid,
     zxid: Zxid,
     (out, spare_buffers): (&mut ByteQueue, &mut SpareBuffers),
-) {
+) -> bool {
     let mut made = Vec::new();
     let response = match request {
         Ok(Request::SetWatches(request) | Request::SetWatches2(request)) => {
             set_watches(view, watches, slot, &request, out);
             Ok(Response::Empty)
         }
-        Ok(Request::MultiRead(request)) => read_all(view, &request, &mut made).map(Response::Multi),
-        Ok(request) => read(view, watches, slot, request, &mut made),
+        Ok(Request::MultiRead(request)) => read_all(view, limits, &request, &mut made).map(Response::Multi),
+        Ok(request) => read(view, limits, watches, slot, request, &mut made),
         Err(error) => Err(error),
     };
     let bytes = match &response {
+        Err(TOO_LONG) if request.is_ok() => return false,
         Ok(Response::Data(Some(data), _)) => data.len(),
         Ok(Response::Children(names) | Response::ChildrenStat(names, _)) => names.encoded_len(),
         _ => 0,
     };
     spare_buffers.lend(out, bytes);
     out.put_frame(|out| encode(&response, xid, zxid, out));
+    true
 }
 
 fn encode(response: &Result<Response<'_>, ErrorCode>, xid: Xid, zxid: Zxid, out: &mut Vec<u8>) {
@@ -144,6 +148,7 @@ fn encode(response: &Result<Response<'_>, ErrorCode>, xid: Xid, zxid: Zxid, out:
 /// Answers a read and registers its watch, or handles a request for watches.
 fn read<'a>(
     view: &View<'a>,
+    limits: SliceLimits,
     watches: &mut Watches,
     slot: u32,
     request: Request<'a>,
@@ -169,7 +174,7 @@ fn read<'a>(
         _ => None,
     };
     let may_wait = matches!(request, Request::Exists(_));
-    let response = execute_read(view, request, made);
+    let response = execute_read(view, Some(limits), request, made);
     // Only `exists` can watch a node that does not exist.
     if let Some((kind, path)) = watch
         && (response.is_ok() || may_wait && matches!(response, Err(ErrorCode::NoNode)))
@@ -180,8 +185,13 @@ fn read<'a>(
 }
 
 /// Answers a request without regard to watches. `made` holds the parts of the reply that the tree does not
-/// store in encoded form.
-fn execute_read<'a>(view: &View<'a>, request: Request<'a>, made: &'a mut Vec<u8>) -> Result<Response<'a>, ErrorCode> {
+/// store in encoded form. `limits` is `None` for a piggybacked read, which cannot be executed in slices.
+fn execute_read<'a>(
+    view: &View<'a>,
+    limits: Option<SliceLimits>,
+    request: Request<'a>,
+    made: &'a mut Vec<u8>,
+) -> Result<Response<'a>, ErrorCode> {
     let tree = view.tree;
     match request {
         Request::Ping => Ok(Response::Empty),
@@ -212,11 +222,11 @@ fn execute_read<'a>(view: &View<'a>, request: Request<'a>, made: &'a mut Vec<u8>
         }
         Request::GetChildren(read) | Request::GetChildren2(read) => {
             let id = view.readable(read.path, perms::READ)?;
-            let count = tree.children(id, made);
-            if made.len() > CHILDREN_BYTES_MAX {
-                return Err(ErrorCode::MarshallingError);
-            }
-            let children = StrList::from_encoded(count, made);
+            let count = match limits {
+                Some(limits) => short_list(tree, id, limits, made),
+                None => tree.children_within(id, CHILDREN_BYTES_MAX, made),
+            };
+            let children = StrList::from_encoded(count.ok_or(TOO_LONG)?, made);
             Ok(match request {
                 Request::GetChildren(_) => Response::Children(children),
                 _ => Response::ChildrenStat(children, tree.stat(id)),
@@ -227,67 +237,74 @@ fn execute_read<'a>(view: &View<'a>, request: Request<'a>, made: &'a mut Vec<u8>
             Ok(Response::Number(i32::try_from(tree.descendant_count(id)).unwrap_or(i32::MAX)))
         }
         Request::GetEphemerals(prefix) => {
-            // Java's `trim` removes all characters up to the space.
-            let trimmed = |prefix: &str| prefix.trim_matches(|c| c <= ' ').to_owned();
-            let prefix = prefix.filter(|prefix| !matches!(&*trimmed(prefix), "" | "/")).unwrap_or_default();
-            let mut paths = tree.ephemerals(view.session);
-            paths.retain(|path| path.starts_with(prefix));
-            paths.iter().for_each(|path| put_string(made, path));
-            if made.len() > CHILDREN_BYTES_MAX {
-                return Err(ErrorCode::MarshallingError);
+            let (prefix, mut count, mut work) = (ephemerals_prefix(prefix), 0, 0);
+            for path in view.ephemerals_after(NodeId::ROOT).map(|id| tree.path(id)) {
+                work += LOOKUP_COST + path.len();
+                if limits.is_some_and(|limits| work > limits.bytes) {
+                    return Err(TOO_LONG);
+                }
+                if path.starts_with(prefix) {
+                    put_string(made, &path);
+                    count += 1;
+                }
             }
-            Ok(Response::Children(StrList::from_encoded(paths.len() as u32, made)))
+            Ok(Response::Children(StrList::from_encoded(count, made)))
         }
         request => unreachable!("{:?} is not answered from the tree", request.op()),
     }
 }
 
-/// Answers all reads of a multiRead from the same state of the tree. (With Apache, other writes may come
-/// between them.) A request for more than [`MULTI_READ_BYTES_MAX`] is refused as a whole, as soon as the
-/// limit is passed.
+/// The prefix of the paths that a getEphemerals request asks for.
+pub(super) fn ephemerals_prefix(requested: Option<&str>) -> &str {
+    // Java's `trim` removes all characters up to the space.
+    requested.filter(|prefix| !matches!(prefix.trim_matches(|c| c <= ' '), "" | "/")).unwrap_or_default()
+}
+
+/// Appends the encoded names of a node's children, and returns their number. `None` if they exceed one slice.
+pub(super) fn short_list(tree: &Tree, id: NodeId, limits: SliceLimits, names: &mut Vec<u8>) -> Option<u32> {
+    if tree.num_children(id) as u32 > limits.children {
+        return None;
+    }
+    tree.children_within(id, SHORT_LIST_BYTES_MAX, names)
+}
+
+/// Answers all reads of a multiRead from the same state of the tree, unless they exceed one slice. (With Apache, other writes may
+/// come between them.)
 fn read_all<'a>(
     view: &View<'a>,
+    limits: SliceLimits,
     request: &MultiReadRequest<'_>,
     names: &'a mut Vec<u8>,
 ) -> Result<Vec<MultiResult<'a>>, ErrorCode> {
     let tree = view.tree;
-    let mut lists = VecDeque::new();
-    let mut bytes = 0;
+    let (mut results, mut lists) = (Vec::new(), Vec::new());
+    let mut work = LOOKUP_COST * request.iter().take(limits.bytes / LOOKUP_COST + 1).count();
     for op in request.iter() {
-        match op {
-            ReadOp::GetChildren(path) => {
-                if let Ok(id) = view.readable(path, perms::READ) {
-                    let start = names.len();
-                    let count = tree.children(id, names);
-                    lists.push_back((count, start..names.len()));
-                    bytes += names.len() - start;
-                }
-            }
-            ReadOp::GetData(path) => {
-                let data = view.readable(path, perms::READ).map(|id| tree.data(id));
-                bytes += data.ok().flatten().map_or(0, <[u8]>::len);
-            }
+        if work + names.len() > limits.bytes {
+            return Err(TOO_LONG);
         }
-        if bytes > MULTI_READ_BYTES_MAX {
-            return Err(ErrorCode::MarshallingError);
-        }
+        let (ReadOp::GetData(path) | ReadOp::GetChildren(path)) = op;
+        results.push(match (op, view.readable(path, perms::READ)) {
+            (_, Err(error)) => MultiResult::Error(Some(error)),
+            (ReadOp::GetData(_), Ok(id)) => {
+                let data = tree.data(id);
+                work += data.map_or(0, <[u8]>::len);
+                MultiResult::Data { data, stat: tree.stat(id) }
+            }
+            (ReadOp::GetChildren(_), Ok(id)) => {
+                let start = names.len();
+                let count = short_list(tree, id, limits, names).ok_or(TOO_LONG)?;
+                lists.push((results.len(), count, start..names.len()));
+                MultiResult::Children(StrList::EMPTY)
+            }
+        });
     }
+    // The results can refer to the names only after the last one was appended.
     let names: &[u8] = names;
-    let one = |op: ReadOp<'_>| match op {
-        ReadOp::GetData(path) => {
-            let id = view.readable(path, perms::READ)?;
-            Ok(MultiResult::Data { data: tree.data(id), stat: tree.stat(id) })
-        }
-        ReadOp::GetChildren(path) => {
-            view.readable(path, perms::READ)?;
-            let (count, range) = lists.pop_front().expect("the first pass found the same nodes");
-            Ok(MultiResult::Children(StrList::from_encoded(count, &names[range])))
-        }
-    };
-    let results = request.iter().map(one);
-    let results =
-        results.map(|result: Result<_, ErrorCode>| result.unwrap_or_else(|error| MultiResult::Error(Some(error))));
-    Ok(results.collect())
+    for (index, count, range) in lists {
+        results[index] = MultiResult::Children(StrList::from_encoded(count, &names[range]));
+    }
+    Ok(results)
 }
 
 /// Registers the watches that a client had on its former connection, and sends the events that it missed. The

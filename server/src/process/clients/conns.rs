@@ -260,7 +260,10 @@ impl Conns {
         }
         let mut chunk = 0..0;
         let mut ended = false;
-        if socket.frames.kept().len() < 4 + self.shared.config.frame_bytes_max as usize && socket.readable {
+        let kept = socket.frames.kept().len();
+        // A worker that yields leaves complete frames behind. Reading further ahead would only make their buffer grow.
+        let has_backlog = kept >= SCRATCH && socket.frames.incoming().is_some_and(|len| kept >= 4 + len);
+        if kept < 4 + self.shared.config.frame_bytes_max as usize && !has_backlog && socket.readable {
             match socket.read(&mut self.scratch) {
                 Got::Bytes(start, len) => chunk = start..start + len,
                 Got::Nothing => {}

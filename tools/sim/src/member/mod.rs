@@ -39,7 +39,7 @@ use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
 use corral_server::budget::LargeRequests;
-use corral_server::clients::worker::WorkerOptions;
+use corral_server::clients::worker::{SliceLimits, WorkerOptions};
 use corral_server::consensus::Ensemble;
 use corral_server::consensus::committed_log::CommittedLog as Newest;
 use corral_server::consensus::election::{ElectionTimeouts, Newcomer};
@@ -299,7 +299,7 @@ impl SimulatedMember {
         let is_alone = ensemble.is_alone(self.id);
         let snapshot_dir = history.layout().snapshot_dir();
         let (log, maker) = open(&log_options, &self.sim_disk, &recovered);
-        let Settings { bounds, committed_log, snapshot_after, snapshot_size_factor, .. } = self.settings;
+        let Settings { bounds, committed_log, snapshot_after, snapshot_size_factor, is_contended, .. } = self.settings;
         let mut newest_txns = Newest::keeping(committed_log, bounds.recent_txns);
         newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
         let (accepted, current) = epochs.as_ref().map_or_else(Default::default, |own| (own.accepted(), own.current()));
@@ -307,9 +307,10 @@ impl SimulatedMember {
         self.is_lost &= is_lost || current == 0 || tree.difference().is_some();
         let member_epochs = MemberEpochs { accepted, current, last: recovered.last };
         let cores = self.random.random_range(1..=3);
+        let cores = if is_contended { 1 << cores } else { cores };
         let replica = self.replica_options(ensemble, is_lost, cores);
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
-        let wake_ups = Arc::new(WakeUps::default());
+        let wake_ups = Arc::new(WakeUps::new(is_contended));
         let exchange = Arc::new(CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores));
         let snapshots = SnapshotOptions {
             files: log_options.files.clone(),
@@ -345,7 +346,10 @@ impl SimulatedMember {
             login: None,
         };
         let machines = (0..cores).map(|core| Machine::new(exchange.clone(), worker(core), voter.take(), TICK));
-        let machines = machines.collect();
+        let mut machines: Vec<_> = machines.collect();
+        if is_contended {
+            machines.iter_mut().for_each(|machine| machine.clients.worker.set_slice_limits(SliceLimits::MIN));
+        }
         let rate = 1.0 + self.random.random_range(-0.05..0.05);
         self.applied = 0;
         self.life = Some(Box::new(Life {

@@ -108,9 +108,15 @@ pub(in super::super) enum TransferSource {
 pub(in super::super) struct WakeUps {
     uptime_ns: AtomicU64,
     woken: AtomicU64,
+    /// With injected lock contention, how often a reader has asked whether it should yield.
+    yield_checks: Option<AtomicU64>,
 }
 
 impl WakeUps {
+    pub(super) fn new(is_contended: bool) -> WakeUps {
+        WakeUps { yield_checks: is_contended.then(AtomicU64::default), ..WakeUps::default() }
+    }
+
     pub(in super::super) fn set(&self, uptime: Duration) {
         self.uptime_ns.store(uptime.as_nanos() as u64, Ordering::Relaxed);
     }
@@ -137,6 +143,10 @@ impl Host for Shared {
 
     fn wake(&self, core: usize) {
         self.0.wake(core);
+    }
+
+    fn injects_contention(&self) -> bool {
+        self.0.yield_checks.as_ref().is_some_and(|checks| checks.fetch_add(1, Ordering::Relaxed) % 3 == 0)
     }
 }
 

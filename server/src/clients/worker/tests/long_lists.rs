@@ -5,7 +5,7 @@ use super::*;
 /// `/p` has the children `a` to `e`, and the last zxid is 6.
 fn five_children() -> Rig {
     let mut rig = Rig::new();
-    rig.worker.long_lists.step = 2;
+    rig.worker.slice.children = 2;
     ["/p", "/p/a", "/p/b", "/p/c", "/p/d", "/p/e"].into_iter().for_each(|path| rig.elsewhere(create(path)));
     rig
 }
@@ -34,7 +34,7 @@ fn a_long_list_has_the_same_bytes_as_a_short_one() {
     for request in [Request::GetChildren(read), Request::GetChildren2(read)] {
         let [in_steps, at_once] = [2, 5].map(|step| {
             let mut rig = five_children();
-            rig.worker.long_lists.step = step;
+            rig.worker.slice.children = step;
             let a = rig.connect();
             rig.ask(a, 1, get("/p"));
             rig.ask(a, 2, request);

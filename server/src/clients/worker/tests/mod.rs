@@ -38,6 +38,7 @@ mod access;
 mod limits;
 mod login;
 mod long_lists;
+mod long_reads;
 mod order;
 mod properties;
 mod protocol;
@@ -62,6 +63,8 @@ struct Sent {
 #[derive(Default)]
 struct Script {
     room: usize,
+    /// A write waits for the tree's lock.
+    is_contended: bool,
     writes: VecDeque<Sent>,
     opened: Vec<(ConnId, i32)>,
     renewed: Vec<(ConnId, SessionId, Vec<u8>, i32)>,
@@ -70,6 +73,10 @@ struct Script {
 impl Port for Script {
     fn has_room(&self) -> bool {
         self.writes.len() < self.room
+    }
+
+    fn should_yield(&self) -> bool {
+        self.is_contended
     }
 
     fn write(&mut self, _tree: &Tree, request: &WriteRequest<'_>) {
@@ -292,7 +299,7 @@ impl Rig {
     fn raw(&mut self, slot: u32, frame: &[u8]) -> bool {
         self.hand_over();
         let flow = self.worker.frame(&self.tree, &mut self.port, self.now, slot, frame);
-        assert_eq!(flow.is_continue(), self.worker.wants_more(slot));
+        assert!(flow.is_continue() == self.worker.wants_more(slot) || flow.is_break() && self.port.is_contended);
         flow.is_continue()
     }
 
@@ -391,10 +398,11 @@ impl Rig {
         self.worker.retry(&self.tree, &mut self.port, self.now);
     }
 
-    /// One step of a long list, as in a turn of the core.
+    /// One slice of long work, as in a turn of the core.
     fn list_some(&mut self) {
         self.hand_over();
         self.worker.run_long_work_slice(&self.tree, self.now);
+        self.worker.finish_long_read(self.now);
     }
 
     /// Runs until no request is left.
@@ -403,7 +411,7 @@ impl Rig {
         loop {
             self.list_some();
             self.retry();
-            if !self.apply() && !self.worker.has_long_work() {
+            if !self.apply() && !self.worker.has_long_work() && !self.worker.has_ready() {
                 return;
             }
         }

@@ -94,10 +94,11 @@ proptest! {
     #[test]
     fn any_order_of_steps_keeps_the_promises_to_clients(
         steps in prop::collection::vec(step(), 1..120), outstanding_max in prop_oneof![Just(1000usize), 1..8usize],
-        children_of_x in prop_oneof![Just(0), 1..4],
+        children_of_x in prop_oneof![Just(0), 1..4], is_contended in any::<bool>(),
     ) {
         let mut rig = Rig::with_outstanding_max(outstanding_max);
-        rig.worker.long_lists.step = 1;
+        rig.worker.set_slice_limits(SliceLimits::MIN);
+        rig.port.is_contended = is_contended;
         let shared = ["/x", "/x/y", "/z"];
         rig.elsewhere(create("/x"));
         (0..children_of_x).for_each(|number| rig.elsewhere(create(&format!("/x/{number}"))));

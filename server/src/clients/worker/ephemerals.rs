@@ -1,0 +1,92 @@
+//! A getEphemerals request that is executed in slices, while transactions are applied in between.
+//!
+//! A cursor visits the session's ephemeral nodes once. Deleted nodes are removed from the result, and each slice checks the owner of
+//! the nodes that were created since the previous one. The reply is therefore a snapshot of the tree at the last slice.
+//!
+//! **Invariants**: the caller passes in every change before the next slice; every slice advances the cursor.
+//!
+//! **Not here**: a request that fits into one slice ([`super::reads`]), scheduling and the reply ([`super::long_reads`]).
+
+use super::reads::{View, ephemerals_prefix};
+use super::slices::{LOOKUP_COST, SliceLimits};
+use corral_engine::tree::child_list::Progress;
+use corral_engine::tree::{Change, NodeId};
+use corral_proto::jute::{put_string, string_len};
+use corral_proto::{ErrorCode, EventType};
+use std::collections::BTreeSet;
+
+/// Upper bound in bytes for the paths in the reply. A client with more can ask for them by prefix.
+const BYTES_MAX: usize = 64 << 20;
+
+/// A getEphemerals request in progress.
+pub(super) struct EphemeralScan {
+    prefix: String,
+    /// The last node that was visited.
+    cursor: NodeId,
+    paths: BTreeSet<Box<str>>,
+    /// The encoded size of `paths`.
+    bytes: usize,
+    /// The nodes with the prefix that were created since the previous slice, by any session.
+    created: Vec<Box<str>>,
+}
+
+impl EphemeralScan {
+    pub(super) fn new(prefix: Option<&str>) -> EphemeralScan {
+        let prefix = ephemerals_prefix(prefix).to_owned();
+        EphemeralScan { prefix, cursor: NodeId::ROOT, paths: BTreeSet::new(), bytes: 0, created: Vec::new() }
+    }
+
+    /// Takes note of a change of the tree.
+    pub(super) fn note(&mut self, change: &Change) {
+        if change.kind == EventType::NodeCreated && change.path.starts_with(&self.prefix) {
+            self.created.push(change.path.clone());
+        } else if change.kind == EventType::NodeDeleted && self.paths.remove(&change.path) {
+            self.bytes -= string_len(&change.path);
+        }
+    }
+
+    /// Executes one slice.
+    ///
+    /// # Errors
+    /// The reply would exceed [`BYTES_MAX`].
+    pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
+        let tree = view.tree;
+        for path in std::mem::take(&mut self.created) {
+            if tree.find(&path).is_some_and(|id| tree.stat(id).ephemeral_owner == view.session) {
+                self.add(path);
+            }
+        }
+        let (mut work, mut progress) = (0, Progress::Complete);
+        for id in view.ephemerals_after(self.cursor) {
+            if work >= limits.bytes {
+                progress = Progress::Partial;
+                break;
+            }
+            let path = tree.path(id);
+            work += LOOKUP_COST + path.len();
+            self.cursor = id;
+            if path.starts_with(&self.prefix) {
+                self.add(path.into());
+            }
+        }
+        if self.bytes > BYTES_MAX { Err(ErrorCode::MarshallingError) } else { Ok(progress) }
+    }
+
+    fn add(&mut self, path: Box<str>) {
+        let bytes = string_len(&path);
+        if self.paths.insert(path) {
+            self.bytes += bytes;
+        }
+    }
+
+    /// The number of bytes that [`EphemeralScan::encode`] appends.
+    pub(super) fn encoded_len(&self) -> usize {
+        size_of::<i32>() + self.bytes
+    }
+
+    /// Appends the body of the reply to a complete request.
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend((self.paths.len() as i32).to_be_bytes());
+        self.paths.iter().for_each(|path| put_string(out, path));
+    }
+}

@@ -1,0 +1,115 @@
+//! Schedules the multiRead and getEphemerals requests that exceed one slice, and sends their replies.
+//!
+//! Such a reply reflects the tree at its last slice. The events of earlier changes are sent as usual, and so precede it (R3).
+//!
+//! **Invariants**: a worker executes one such request at a time, in the order of arrival; the requests behind it on its connection
+//! wait; no delivery comes between its last slice and its reply.
+//!
+//! **Not here**: the slices ([`super::multi_read`], [`super::ephemerals`]), getChildren ([`super::long_lists`]).
+
+use super::Worker;
+use super::conn::Phase;
+use super::ephemerals::EphemeralScan;
+use super::multi_read::MultiRead;
+use super::reads::View;
+use corral_engine::Tree;
+use corral_engine::tree::Change;
+use corral_engine::tree::child_list::Progress;
+use corral_proto::response::Response;
+use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Zxid};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// What a long read asks for, and its result so far.
+pub(super) enum Query {
+    Multi(Box<MultiRead>),
+    Ephemerals(EphemeralScan),
+}
+
+struct LongRead {
+    slot: u32,
+    query: Query,
+    /// How its last slice ended, and the zxid of the tree at that time.
+    outcome: Option<(Result<Progress, ErrorCode>, Zxid)>,
+}
+
+/// The long reads of one worker. Only the first one has begun.
+#[derive(Default)]
+pub(super) struct LongReads {
+    queue: VecDeque<LongRead>,
+}
+
+impl LongReads {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Queues the request of a connection.
+    pub(super) fn push(&mut self, slot: u32, query: Query) {
+        self.queue.push_back(LongRead { slot, query, outcome: None });
+    }
+
+    /// Drops the request of a connection that is gone.
+    pub(super) fn close(&mut self, slot: u32) {
+        self.queue.retain(|read| read.slot != slot);
+    }
+
+    /// Takes note of a change of the tree.
+    pub(super) fn note(&mut self, change: &Change) {
+        match self.queue.front_mut().map(|read| &mut read.query) {
+            Some(Query::Multi(multi)) => multi.note(change),
+            Some(Query::Ephemerals(scan)) => scan.note(change),
+            None => {}
+        }
+    }
+}
+
+impl Worker {
+    /// Executes one slice of the first long read, if there is one.
+    pub(super) fn continue_long_read(&mut self, tree: &Tree) {
+        let Some(read) = self.long_reads.queue.front_mut() else { return };
+        let conn = &self.conns[read.slot as usize];
+        let progress = match conn.phase {
+            Phase::Open(session) => {
+                let view = View { tree, access: &self.options.access, who: &conn.identities, session };
+                match &mut read.query {
+                    Query::Multi(multi) => multi.step(&view, self.slice),
+                    Query::Ephemerals(scan) => scan.step(&view, self.slice),
+                }
+            }
+            _ => Ok(Progress::Lost),
+        };
+        read.outcome = (progress != Ok(Progress::Partial)).then(|| (progress, tree.last_applied()));
+    }
+
+    /// Encodes the reply to a read that [`Worker::run_long_work_slice`] has completed. Call it after releasing the tree's lock,
+    /// and before the next [`Worker::deliver`].
+    pub fn finish_long_read(&mut self, now: Duration) {
+        let finished = self.long_reads.queue.pop_front_if(|read| read.outcome.is_some());
+        let Some(LongRead { slot, query, outcome: Some((progress, zxid)) }) = finished else { return };
+        let Some((xid, since)) = self.end_aside(slot) else { return };
+        let (op, bytes) = match &query {
+            Query::Multi(multi) => (OpCode::MultiRead, multi.encoded_len()),
+            Query::Ephemerals(scan) => (OpCode::GetEphemerals, scan.encoded_len()),
+        };
+        match progress {
+            Ok(Progress::Complete) => {
+                let out = &mut self.conns[slot as usize].out;
+                self.spare_buffers.lend(out, bytes);
+                out.put_frame(|out| {
+                    ReplyHeader { xid, zxid, error: 0 }.encode(out);
+                    out.reserve(bytes);
+                    match &query {
+                        Query::Multi(multi) => multi.encode(out),
+                        Query::Ephemerals(scan) => scan.encode(out),
+                    }
+                });
+                self.count_answer(now, since, slot, op, xid, zxid);
+            }
+            Ok(_) => self.hang_up(slot),
+            Err(error) => {
+                self.answer(now, since, slot, op, ReplyHeader { xid, zxid, error: error.code() }, &Response::Empty);
+            }
+        }
+    }
+}

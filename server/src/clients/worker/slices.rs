@@ -1,0 +1,49 @@
+//! Limits how much a worker reads while it holds the tree's lock, so that reads do not add to the tail latency of writes.
+//!
+//! Work is measured in bytes of replies, plus a fixed cost for each node that is looked up. A worker that answers a pipeline of
+//! reads asks its [`Port`] after each quantum of work whether it should yield. A single read that exceeds a slice becomes long work
+//! ([`super::long_work`]).
+//!
+//! **Invariant**: a worker completes a quantum of work between two yields, so a continuous stream of writes cannot starve it.
+//!
+//! **Not here**: how a waiting write is detected ([`crate::machine`]).
+
+use super::{Port, Worker};
+use crate::coverage::Probe;
+
+/// The work of looking up a node, in bytes of a reply that take about as long to produce.
+pub(super) const LOOKUP_COST: usize = 256;
+/// The number of quanta in a slice.
+const QUANTA: usize = 4;
+
+/// The size of one slice of a long read. A read that fits into a slice is answered at once.
+#[derive(Clone, Copy, Debug)]
+pub struct SliceLimits {
+    /// The children of a getChildren reply. At least 1.
+    pub children: u32,
+    /// The work of a multiRead or getEphemerals, in bytes. At least 1.
+    pub bytes: usize,
+}
+
+impl SliceLimits {
+    /// The limits of a production server.
+    pub const PRODUCTION: SliceLimits = SliceLimits { children: 4096, bytes: 32 << 10 };
+    /// One node in each slice, with which small test workloads reach every path.
+    pub const MIN: SliceLimits = SliceLimits { children: 1, bytes: 1 };
+}
+
+impl Worker {
+    /// Replaces [`SliceLimits::PRODUCTION`].
+    pub fn set_slice_limits(&mut self, limits: SliceLimits) {
+        self.slice = limits;
+    }
+
+    /// Returns true if the caller must release the tree's lock before it answers another read.
+    pub(super) fn should_yield(&mut self, port: &impl Port) -> bool {
+        if self.read_work <= self.slice.bytes / QUANTA {
+            return false;
+        }
+        self.read_work = 0;
+        Probe::ReaderYields.hit_if(port.should_yield())
+    }
+}

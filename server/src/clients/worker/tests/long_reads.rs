@@ -1,0 +1,157 @@
+//! Readers that yield the tree's lock, and multiRead and getEphemerals requests that are executed in slices.
+
+use super::*;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+fn rig_with(paths: &[&str], limits: SliceLimits) -> Rig {
+    let mut rig = Rig::new();
+    rig.worker.set_slice_limits(limits);
+    paths.iter().for_each(|path| rig.elsewhere(create(path)));
+    rig
+}
+
+fn ask_multi(rig: &mut Rig, slot: u32, ops: &[ReadOp<'_>]) {
+    let mut raw = Vec::new();
+    ops.iter().for_each(|op| op.encode_into(&mut raw));
+    rig.ask(slot, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
+}
+
+/// Runs slices until the long work is done, with `writes` between them. Returns the number of slices.
+fn run_slices(rig: &mut Rig, mut writes: impl FnMut(&mut Rig)) -> usize {
+    for slices in 1..10_000 {
+        rig.list_some();
+        if !rig.worker.has_long_work() {
+            return slices;
+        }
+        writes(rig);
+    }
+    panic!("the read starves");
+}
+
+#[test]
+fn a_pipeline_of_reads_yields_only_to_a_waiting_write_and_only_after_a_quantum() {
+    let mut rig = rig_with(&["/a"], SliceLimits::PRODUCTION);
+    let a = rig.connect();
+    assert!((0..200).all(|xid| rig.ask(a, xid, get("/a"))));
+    rig.port.is_contended = true;
+    let mut reads_until_yield = || (1..200).find(|xid| !rig.ask(a, *xid, get("/a"))).expect("it yields");
+    reads_until_yield();
+    assert!((10..50).contains(&reads_until_yield()));
+    assert!(rig.worker.wants_more(a));
+}
+
+#[test]
+fn held_reads_yield_in_turn_and_see_events_before_newer_state() {
+    let mut rig = rig_with(&["/a"], SliceLimits::MIN);
+    let (a, b) = (rig.connect(), rig.connect());
+    for slot in [a, b] {
+        rig.ask(slot, 1, set("/missing"));
+        rig.ask(slot, 2, watch("/a"));
+        rig.ask(slot, 3, get("/a"));
+    }
+    rig.port.is_contended = true;
+    while rig.apply() {}
+    rig.hand_over();
+    assert_eq!(rig.received(a), ["1: NoNode @2", "2: ok new v0 @3"]);
+    rig.elsewhere(set("/a"));
+    rig.hand_over();
+    assert_eq!(rig.received(b), ["1: NoNode @3", "2: ok set v1 @4"]);
+    rig.settle();
+    assert_eq!(rig.received(a), ["NodeDataChanged /a @4", "3: ok set v1 @4"]);
+    assert_eq!(rig.received(b), ["3: ok set v1 @4"]);
+}
+
+#[test]
+fn a_sliced_multi_read_follows_the_events_of_its_state_and_precedes_later_requests() {
+    let mut rig = rig_with(&["/a", "/b"], SliceLimits::MIN);
+    let a = rig.connect();
+    rig.ask(a, 0, watch("/a"));
+    ask_multi(&mut rig, a, &[ReadOp::GetData("/a"), ReadOp::GetData("/b")]);
+    rig.ask(a, 2, delete("/b"));
+    rig.list_some();
+    [set("/a"), set("/b")].into_iter().for_each(|write| rig.elsewhere(write));
+    rig.settle();
+    assert_eq!(rig.received(a), ["0: ok new v0 @2", "NodeDataChanged /a @3", "1: ok set v1 set v1 @4", "2: ok @5"]);
+    assert!(!rig.worker.wants_changes());
+}
+
+#[test]
+fn a_sliced_multi_read_equals_an_unsliced_one_at_its_last_slice_whatever_is_written() {
+    const STATS: &str = "/zookeeper/quota/p/zookeeper_stats";
+    const QUOTA: [&str; 3] = ["/zookeeper/quota/p", "/zookeeper/quota/p/zookeeper_limits", STATS];
+    const PATHS: [&str; 9] = ["/p", "/p/a", "/p/b", "/p/c", "/q", "/q/a", "/", "", STATS];
+    for seed in 0..300 {
+        let mut random = SmallRng::seed_from_u64(seed);
+        let mut rig = rig_with(&[&PATHS[..5], &QUOTA[..]].concat(), SliceLimits::MIN);
+        let a = rig.connect();
+        let op = |_| {
+            let path = PATHS[random.random_range(0..PATHS.len())];
+            if random.random() { ReadOp::GetData(path) } else { ReadOp::GetChildren(path) }
+        };
+        let ops: Vec<ReadOp<'_>> = (0..12).map(op).collect();
+        ask_multi(&mut rig, a, &ops);
+        let slices = run_slices(&mut rig, |rig| {
+            for _ in 0..random.random_range(0..=seed % 5) {
+                let path = PATHS[random.random_range(0..6)];
+                let acl = if random.random() { AclList::OPEN } else { AclList::READ_ONLY };
+                rig.elsewhere(match random.random_range(0..10) {
+                    0..3 => create(path),
+                    3..6 => delete(path),
+                    6..9 => set(path),
+                    _ => Request::SetAcl(SetAclRequest { path, acl, version: -1 }),
+                });
+            }
+        });
+        let sliced = rig.bytes(a);
+        rig.worker.set_slice_limits(SliceLimits::PRODUCTION);
+        ask_multi(&mut rig, a, &ops);
+        assert!(slices > 1 && sliced == rig.bytes(a), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_sliced_multi_read_completes_although_every_slice_is_invalidated() {
+    let mut rig = rig_with(&["/p"], SliceLimits { children: 1, bytes: 256 });
+    (0..100).for_each(|number| rig.elsewhere(create(&format!("/p/{number}"))));
+    let a = rig.connect();
+    ask_multi(&mut rig, a, &[ReadOp::GetChildren("/p"), ReadOp::GetData("/p")]);
+    let slices =
+        run_slices(&mut rig, |rig| [create("/p/x"), delete("/p/x")].into_iter().for_each(|it| rig.elsewhere(it)));
+    assert!((2..30).contains(&slices), "{slices}");
+    assert!(rig.received(a)[0].starts_with("1: ok [99 98 "));
+}
+
+#[test]
+fn sliced_ephemerals_are_those_of_the_last_slice() {
+    let mut rig = rig_with(&[], SliceLimits::MIN);
+    let a = rig.connect();
+    let own = SessionId(rig.sessions);
+    let create_ephemeral = |rig: &mut Rig, session, path: &str| {
+        let request = Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags: 1 });
+        rig.carry_out((session, &Identities::NOBODY), Xid(1), request.op(), &request.to_vec());
+    };
+    ["/e1", "/e2", "/e3", "/e4", "/other"].into_iter().for_each(|path| create_ephemeral(&mut rig, own, path));
+    rig.ask(a, 1, Request::GetEphemerals(Some("/e")));
+    (0..2).for_each(|_| rig.list_some());
+    [delete("/e4"), delete("/e2"), delete("/e1")].into_iter().for_each(|write| rig.elsewhere(write));
+    create_ephemeral(&mut rig, own, "/e5");
+    create_ephemeral(&mut rig, SOMEBODY, "/e1");
+    rig.settle();
+    assert_eq!(rig.received(a), ["1: ok [/e3 /e5] @10"]);
+}
+
+#[test]
+fn a_connection_that_ends_gets_no_reply_to_its_long_read() {
+    let mut rig = rig_with(&["/a"], SliceLimits::MIN);
+    let [closed, closing, open] = [(); 3].map(|()| rig.connect());
+    [closed, closing, open].into_iter().for_each(|slot| ask_multi(&mut rig, slot, &[ReadOp::GetData("/a"); 2]));
+    rig.list_some();
+    rig.close(closed);
+    rig.worker.hang_up(closing);
+    let next = rig.connect();
+    rig.settle();
+    assert!(rig.bytes(next).is_empty() && rig.bytes(closing).is_empty());
+    assert_eq!(rig.received(open), ["1: ok new v0 new v0 @1"]);
+    assert_eq!(rig.worker.outstanding(), 0);
+}
