@@ -73,6 +73,8 @@ corral_engine::probes! {
     ReaderYields,
     /// A write has invalidated a result of a multiRead in progress.
     MultiReadInvalidated,
+    /// A core with watches was not sent changes, because the watch filter had no match for it.
+    ChangesFilteredOut,
 }
 
 /// The name of every probe of the engine and the server, with its hits in this thread since the last call.

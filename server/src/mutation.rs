@@ -77,6 +77,7 @@ mutations! {
     SessionsExpireDuringShutdown,
     ShutdownLeavesALogGap,
     SlicedReadsIgnoreChanges,
+    FiltersIgnoreRecursiveWatches,
 }
 
 impl Mutation {

@@ -188,6 +188,10 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             let settings = Settings { is_contended: true, ..Settings::PLAIN };
             Plan { settings, ..in_rounds(seed, Size { clients: 30, ..SIZE }, 0, |_| Vec::new()) }
         }
+        Mutation::FiltersIgnoreRecursiveWatches => {
+            let settings = Settings { is_contended: true, ..Settings::PLAIN };
+            Plan { settings, ..in_rounds(seed, SIZE, 0, |_| Vec::new()) }
+        }
         Mutation::HistoryIsAcknowledgedBeforeItIsDurable => in_rounds(seed, SIZE, 100, |count| {
             let chain = vec![crash(Step::Proposed, Restart::FollowersLast), crash(Step::Serves, Restart::LeaderLast)];
             vec![(Kind::SlowDisk(member(count)), 100), (Kind::Aimed(chain), 20)]

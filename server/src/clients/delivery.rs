@@ -18,7 +18,7 @@ use std::time::Duration;
 /// The results of one step for one worker.
 #[derive(Debug, Default)]
 pub struct Delivery {
-    /// The changes of the tree, if this worker has any watches.
+    /// The changes of the tree, if one of them may concern a watch or a long read of this worker.
     pub changes: Option<Arc<[Change]>>,
     /// Messages for connections of this worker, in order.
     pub items: Vec<Item>,

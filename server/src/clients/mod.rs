@@ -5,5 +5,6 @@
 
 pub mod delivery;
 pub mod watch;
+pub mod watch_filter;
 mod watch_index;
 pub mod worker;

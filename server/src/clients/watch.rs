@@ -11,11 +11,13 @@
 //! watch a path, an index finds the watcher of each.
 //!
 //! **Invariants**: a connection gets at most one event per change, even if several of its watches match; a
-//! closed connection leaves nothing behind.
+//! closed connection leaves nothing behind; the filter, if there is one, has an entry for each kind of watch on each path, and one
+//! for each recursive watch.
 //!
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.
 
+use super::watch_filter::{FilterEntries, Scope};
 use super::watch_index::WatchIndex;
 use crate::mutation::{self, Mutation};
 use corral_engine::tree::{Change, path};
@@ -35,6 +37,15 @@ pub enum WatchKind {
     Data,
     /// The node's list of children changes, or the node is deleted.
     Child,
+}
+
+impl WatchKind {
+    fn scope(self) -> Scope {
+        match self {
+            WatchKind::Data => Scope::Data,
+            WatchKind::Child => Scope::Children,
+        }
+    }
 }
 
 /// How long a watch stays, and how far it reaches. The values are bits, so a set of modes is their sum.
@@ -113,6 +124,7 @@ pub struct Watches {
     recursive: usize,
     /// Length in bytes of the longest path that ever had a recursive watch. Longer ancestors need no search either.
     longest_recursive: usize,
+    filter: Option<FilterEntries>,
 }
 
 impl Watches {
@@ -128,7 +140,14 @@ impl Watches {
             count: 0,
             recursive: 0,
             longest_recursive: 0,
+            filter: None,
         }
+    }
+
+    /// Enters all watches into a filter. There must be none yet.
+    pub(super) fn publish_to(&mut self, filter: FilterEntries) {
+        assert!(self.is_empty(), "the filter would miss the existing watches");
+        self.filter = Some(filter);
     }
 
     /// Connection `slot` watches for the next change of this kind at `path`.
@@ -172,6 +191,8 @@ impl Watches {
                         self.enter(older_here);
                     }
                     self.enter(number);
+                } else if let Some(filter) = &mut self.filter {
+                    filter.insert(kind.scope(), path);
                 }
                 if older != NONE {
                     self.watchers[older as usize].newer = number;
@@ -180,7 +201,7 @@ impl Watches {
                 0
             }
         };
-        self.count_change(before, before | mode);
+        self.count_change(watched, before, before | mode);
     }
 
     fn find(&self, path: &str) -> Option<Number> {
@@ -225,10 +246,18 @@ impl Watches {
         std::iter::successors(one(first), move |(_, watcher)| one(watcher.older_here))
     }
 
-    fn count_change(&mut self, before: u8, after: u8) {
+    /// Accounts for a change of the modes of one watcher of a path.
+    fn count_change(&mut self, watched: Number, before: u8, after: u8) {
         let recursive = |modes: u8| usize::from(modes & WatchMode::Recursive as u8 != 0);
         self.count = self.count + after.count_ones() as usize - before.count_ones() as usize;
         self.recursive = self.recursive + recursive(after) - recursive(before);
+        if let Some(filter) = &mut self.filter {
+            match (recursive(before), recursive(after)) {
+                (0, 1) => filter.insert(Scope::Subtree, &self.watched[watched as usize].path),
+                (1, 0) => filter.remove(Scope::Subtree, &self.watched[watched as usize].path),
+                _ => {}
+            }
+        }
     }
 
     /// The number of slots for watches. A watch keeps its slot.
@@ -301,8 +330,8 @@ impl Watches {
         let watcher = &mut self.watchers[number as usize];
         let had = watcher.modes;
         watcher.modes &= !modes;
-        let has = watcher.modes;
-        self.count_change(had, has);
+        let (watched, has) = (watcher.watched, watcher.modes);
+        self.count_change(watched, had, has);
         if has == 0 {
             self.unlink(number);
         }
@@ -326,6 +355,8 @@ impl Watches {
             if left.older_here == NONE {
                 self.strike(newest, left.key());
             }
+        } else if let Some(filter) = &mut self.filter {
+            filter.remove(kind.scope(), &self.watched[watched as usize].path);
         }
         if older != NONE {
             self.watchers[older as usize].newer = newer;

@@ -10,6 +10,7 @@ use super::exchange::{CoreExchange, ReplicaRequest, RequestBatch};
 use super::port::{DirectPort, ReplicaPort, Route};
 use crate::budget::BudgetState;
 use crate::clients::delivery::Delivery;
+use crate::clients::watch_filter::FilterEntries;
 use crate::clients::worker::{Worker, WorkerOptions};
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
@@ -31,6 +32,8 @@ pub struct Clients {
     owes_activity: bool,
     /// The end of the last lease that has run out here.
     ended_lease: Duration,
+    /// What [`Clients::publish_watching`] has published last.
+    published: (bool, bool),
     /// The worker that handles the clients' connections.
     pub worker: Worker,
     /// The times that writes spent in the stages before the log and after the tree.
@@ -41,9 +44,23 @@ impl Clients {
     pub(super) fn new(exchange: Arc<CoreExchange>, options: WorkerOptions) -> Clients {
         let core = usize::from(options.core);
         let [request_batch, session_batch] = [(); 2].map(|()| RequestBatch::new(options.bounds.request_batch));
-        let (worker, stages) = (Worker::new(options), Stages::default());
-        let ended_lease = Duration::ZERO;
-        Clients { core, exchange, request_batch, session_batch, owes_activity: false, ended_lease, worker, stages }
+        let (mut worker, stages) = (Worker::new(options), Stages::default());
+        // The worker of `core-0` gets its changes without a wake-up, so a filter would save nothing.
+        if let Some(filter) = exchange.watch_filter.clone().filter(|_| core != 0) {
+            worker.publish_watches_to(FilterEntries::new(filter, core));
+        }
+        let (ended_lease, published) = (Duration::ZERO, (false, false));
+        Clients {
+            core,
+            exchange,
+            request_batch,
+            session_batch,
+            owes_activity: false,
+            ended_lease,
+            published,
+            worker,
+            stages,
+        }
     }
 
     /// Runs `work` on the replica's own core. The tree does not change while `work` runs. The worker already
@@ -56,9 +73,7 @@ impl Clients {
         self.check_lease(direct.now.uptime);
         let tree = self.exchange.tree.read();
         let mut port = ReplicaPort::new(&self.exchange, &mut self.stages, Route::Direct(direct));
-        let result = work(&mut self.worker, &tree, &mut port);
-        self.publish_watching();
-        result
+        work(&mut self.worker, &tree, &mut port)
     }
 
     /// Runs `work` on a core without the replica. The worker first gets all queued deliveries. The tree does
@@ -88,7 +103,7 @@ impl Clients {
         if !is_notified_first {
             catch_up(&mut self.worker, &mut port);
         }
-        self.publish_watching();
+        self.published = self.publish_watching();
         drop(tree);
         self.hand_over();
         result
@@ -120,8 +135,16 @@ impl Clients {
         }
     }
 
-    fn publish_watching(&self) {
-        self.exchange.queues[self.core].watching.store(self.worker.wants_changes(), Ordering::Relaxed);
+    /// Tells `core-0` whether the worker wants changes, and whether it wants all of them. Returns these two flags.
+    fn publish_watching(&self) -> (bool, bool) {
+        let flags @ (watching, unfiltered) = (self.worker.wants_changes(), self.worker.wants_all_changes());
+        // A store in every run would take the cache line away from `core-0`.
+        if flags != self.published {
+            let queues = &self.exchange.queues[self.core];
+            queues.watching.store(watching, Ordering::Relaxed);
+            queues.unfiltered.store(unfiltered, Ordering::Relaxed);
+        }
+        flags
     }
 
     /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if collected

@@ -16,6 +16,7 @@
 
 use crate::budget::{Budget, BudgetState};
 use crate::clients::delivery::Delivery;
+use crate::clients::watch_filter::{self, WatchFilter};
 use crate::mutation::{self, Mutation};
 use crate::requests::WriteRequest;
 use crate::requests::identity::Identities;
@@ -24,6 +25,7 @@ use crate::sync::{ArrayQueue, AtomicBool, AtomicI64, Ordering, RwLock};
 use corral_engine::Tree;
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Request batches that may wait for the replica, per core. A batch that finds the queue full grows until
@@ -63,6 +65,8 @@ pub struct CoreExchange {
     /// Set while the replica waits for some core to take its deliveries.
     pub(super) apply_waits: AtomicBool,
     pub(super) queues: Vec<CoreQueues>,
+    /// The paths that the cores other than `core-0` watch. Without a filter, a core with watches gets all changes.
+    pub(super) watch_filter: Option<Arc<WatchFilter>>,
 }
 
 /// The way from `core-0` to one core.
@@ -70,12 +74,18 @@ pub(super) struct CoreQueues {
     pub(super) deliveries: ArrayQueue<Delivery>,
     /// Whether this core's worker wants the changes of the tree. Written while the tree's lock is held.
     pub(super) watching: AtomicBool,
+    /// Whether it wants them regardless of the watch filter. Written while the tree's lock is held.
+    pub(super) unfiltered: AtomicBool,
 }
 
 impl CoreExchange {
     /// Makes the shared state for this many cores.
     pub fn new(host: Box<dyn Host>, tree: Tree, cores: usize) -> CoreExchange {
-        let of_core = || CoreQueues { deliveries: ArrayQueue::new(DELIVERIES), watching: AtomicBool::new(false) };
+        let of_core = || CoreQueues {
+            deliveries: ArrayQueue::new(DELIVERIES),
+            watching: AtomicBool::new(false),
+            unfiltered: AtomicBool::new(false),
+        };
         CoreExchange {
             host,
             durable: AtomicI64::new(tree.last_applied().0),
@@ -86,7 +96,14 @@ impl CoreExchange {
             inbox_waits: AtomicBool::new(false),
             apply_waits: AtomicBool::new(false),
             queues: (0..cores).map(|_| of_core()).collect(),
+            watch_filter: (cores > 1).then(|| Arc::new(WatchFilter::new(cores, watch_filter::BUCKETS))),
         }
+    }
+
+    /// Replaces the watch filter by one with this number of buckets, or removes it.
+    pub fn with_watch_filter(self, buckets: Option<usize>) -> CoreExchange {
+        let watch_filter = buckets.map(|buckets| Arc::new(WatchFilter::new(self.cores(), buckets)));
+        CoreExchange { watch_filter, ..self }
     }
 
     /// The number of cores.

@@ -22,6 +22,7 @@ use super::scrubbing::{ScrubOptions, Scrubbing};
 use super::{CoreEnvironment, TurnEvent};
 use crate::budget::{Bounds, BudgetState};
 use crate::clients::delivery::Delivery;
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
 use crate::stages::Timeline;
@@ -339,10 +340,16 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
             let changes: Option<Arc<[Change]>> = (!changes.is_empty()).then(|| changes.into());
             let tree = (!mutation::is_on(Mutation::TheTreeIsFreeBeforeCoresAreTold)).then_some(tree);
-            let mut notified = Vec::new();
+            let (mut notified, mut matching) = (Vec::new(), None);
+            let mut passes_filter = |core: usize, changes: &[Change]| {
+                let Some(filter) = exchange.watch_filter.as_ref().filter(|_| core != 0) else { return true };
+                let passes = matching.get_or_insert_with(|| filter.matching_cores(changes)).contains(core)
+                    || exchange.queues[core].unfiltered.load(Ordering::Relaxed);
+                !Probe::ChangesFilteredOut.hit_if(!passes)
+            };
             for core in 0..exchange.cores() {
                 let slowest = self.timeline.take_slowest(core);
-                let changes = changes.as_ref().filter(|_| watched(core));
+                let changes = changes.as_ref().filter(|changes| watched(core) && passes_filter(core, changes));
                 if changes.is_none() && !self.replica.has_delivery(core) {
                     continue;
                 }

@@ -52,12 +52,13 @@ const fn finds(finds: &'static str, name: &'static str, scenario: fn(), bug: fn(
     Case { name, scenario, bug, finds: Some(finds) }
 }
 
-static CASES: [Case; 15] = [
+static CASES: [Case; 16] = [
     holds("a_thread_with_a_message_does_not_sleep", messages),
     holds("events_come_first_and_multis_are_whole", one_multi),
     holds("requests_are_not_lost_when_the_replica_has_no_room", many_requests),
     holds("deliveries_are_not_lost_when_a_core_has_no_room", many_deliveries),
     holds("events_come_first_when_readers_yield", yielding_reads),
+    holds("the_watch_filter_loses_no_event", filtered_watch),
     holds("a_multi_read_in_slices_is_atomic", || sliced_multi_read(2)),
     finds("R4: ", "slices_that_ignore_changes", || sliced_multi_read(3), || turn_on(SlicedReadsIgnoreChanges)),
     finds("deadlock", "wake_ups_without_fences", messages, || FENCES_ARE_MISSING.set(true)),
@@ -163,6 +164,13 @@ fn two_writes() {
 /// Reads that waited behind a write release the lock one by one, while another core changes the node that they watch.
 fn yielding_reads() {
     explore(Some(2), || serve_contended(&[&[&[Set("/left")]], &[&[Set("/right"), Watch("/left"), Get("/left")]]]));
+}
+
+/// A core that the filter excludes from a change adds a watch for it, before or after the change is applied.
+fn filtered_watch() {
+    explore(Some(2), || {
+        serve(&[&[&[Set("/left"), Set("/right")]], &[&[Watch("/right"), Watch("/left"), Get("/left")]]])
+    });
 }
 
 /// A multi can be applied between the slices of a multiRead.

@@ -43,7 +43,7 @@ pub struct Settings {
     pub client_moves: u32,
     /// After a reconnect, clients repeat the writes that were not answered.
     pub client_retries: bool,
-    /// Members have up to eight cores, and their readers often yield and execute long reads one node at a time.
+    /// Members have up to eight cores with a watch filter, and their readers often yield and execute long reads one node at a time.
     pub is_contended: bool,
 }
 

@@ -49,6 +49,7 @@ pub use slices::SliceLimits;
 
 use crate::budget::{Bounds, Budget, BudgetState, LargeRequests};
 use crate::clients::watch::Watches;
+use crate::clients::watch_filter::FilterEntries;
 use crate::mutation::{self, Mutation};
 use crate::requests::acl::AccessOptions;
 use crate::requests::audit::{AuditedRequest, is_audited};
@@ -510,7 +511,17 @@ impl Worker {
 
     /// Returns true if the worker must be told of the changes of the tree.
     pub fn wants_changes(&self) -> bool {
-        !self.watches.is_empty() || !self.long_lists.is_empty() || !self.long_reads.is_empty()
+        !self.watches.is_empty() || self.wants_all_changes()
+    }
+
+    /// Returns true if it also needs the changes that fire none of its watches, because a long read is in progress.
+    pub fn wants_all_changes(&self) -> bool {
+        !self.long_lists.is_empty() || !self.long_reads.is_empty()
+    }
+
+    /// Enters the watches of this worker into a filter. Call it before the first request.
+    pub fn publish_watches_to(&mut self, filter: FilterEntries) {
+        self.watches.publish_to(filter);
     }
 
     /// Returns true if [`Worker::retry`] has any work.

@@ -66,6 +66,8 @@ pub(super) const TICK: Duration = Duration::from_millis(50);
 pub(super) const KEEP: usize = 2;
 /// The size of the log's memory chunks. Those of production would hide all that small bounds let through.
 pub(super) const CHUNK: usize = 16 << 10;
+/// The watch filter is so small that the few paths of a run share buckets.
+const FILTER_BUCKETS: usize = 32;
 const PIECE_MAX: usize = 1 << 20;
 const REAPING: ReaperOptions =
     ReaperOptions { every: Duration::from_millis(30), min_pause: Duration::from_millis(1), unused_ms: Some(50) };
@@ -311,7 +313,8 @@ impl SimulatedMember {
         let replica = self.replica_options(ensemble, is_lost, cores);
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
         let wake_ups = Arc::new(WakeUps::new(is_contended));
-        let exchange = Arc::new(CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores));
+        let exchange = CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores);
+        let exchange = Arc::new(exchange.with_watch_filter(is_contended.then_some(FILTER_BUCKETS)));
         let snapshots = SnapshotOptions {
             files: log_options.files.clone(),
             dir: snapshot_dir,

@@ -1,0 +1,266 @@
+//! A counting Bloom filter of the paths that each core watches, so that a write wakes only the cores that may have to send an event.
+//!
+//! The bits are shared and bit-sliced: a bucket has one bit for each core, side by side, so one lookup answers for 64 cores. Each core
+//! keeps its counters to itself, and clears a bit when its counter returns to zero. Counters never saturate, so the false positive
+//! rate depends only on the watches that exist now. A false positive costs a needless wake-up.
+//!
+//! **Invariant**: there are no false negatives. A core adds entries only under the tree's read lock, and `core-0` looks changes up
+//! under the write lock, which orders the two. An entry may be removed at any time.
+//!
+//! **Not here**: which watches really fire ([`super::watch`]), and who is woken ([`crate::machine`]).
+
+use crate::mutation::{self, Mutation};
+use corral_engine::tree::Change;
+use corral_proto::EventType;
+use foldhash::quality::FixedState;
+use smallvec::{SmallVec, smallvec};
+use std::collections::BTreeMap;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+/// The buckets of a production server. With 10,000 watched paths on a core, the calculated false positive rate is 1 %.
+pub const BUCKETS: usize = 1 << 17;
+/// The buckets of one entry, and the bits of its hash that choose each.
+const PROBES: usize = 3;
+const PROBE_BITS: usize = 21;
+/// A recursive watch on a longer path is entered for its deepest ancestor within this length. That bounds the ancestors that are
+/// hashed for a change.
+const SUBTREE_PATH_MAX: usize = 256;
+
+/// The changes that an entry stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// The creation, data and deletion of a node.
+    Data,
+    /// The list of children and the deletion of a node.
+    Children,
+    /// The creation, data and deletion of all descendants of a node.
+    Subtree,
+}
+
+/// The shared bits of all cores.
+pub struct WatchFilter {
+    words: Box<[AtomicU64]>,
+    buckets: usize,
+    /// The bits of a bucket: the number of cores, rounded up to a power of two.
+    stride: usize,
+    /// The number of [`Scope::Subtree`] entries. Without any, the ancestors of a changed node need no lookup.
+    subtrees: AtomicUsize,
+}
+
+/// The result of a lookup: one bit for each core.
+pub struct CoreSet(SmallVec<[u64; 1]>);
+
+impl CoreSet {
+    /// Returns true if the core may have a matching watch.
+    pub fn contains(&self, core: usize) -> bool {
+        self.0[core / 64] & (1 << (core % 64)) != 0
+    }
+}
+
+impl WatchFilter {
+    /// An empty filter. `buckets` must be a power of two.
+    pub fn new(cores: usize, buckets: usize) -> WatchFilter {
+        assert!(buckets.is_power_of_two() && buckets <= 1 << PROBE_BITS, "a part of the hash chooses the bucket");
+        let stride = cores.next_power_of_two();
+        let words = (0..(buckets * stride).div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
+        WatchFilter { words, buckets, stride, subtrees: AtomicUsize::new(0) }
+    }
+
+    /// The cores that may have a watch that one of these changes fires.
+    pub fn matching_cores(&self, changes: &[Change]) -> CoreSet {
+        let mut cores = CoreSet(smallvec![0; self.stride.div_ceil(64)]);
+        let has_subtrees = self.subtrees.load(Relaxed) > 0 && !mutation::is_on(Mutation::FiltersIgnoreRecursiveWatches);
+        for change in changes {
+            let path = change.path.as_bytes();
+            if matches!(change.kind, EventType::NodeChildrenChanged | EventType::NodeDeleted) {
+                self.look_up(Scope::Children, path, &mut cores);
+            }
+            if change.kind != EventType::NodeChildrenChanged {
+                self.look_up(Scope::Data, path, &mut cores);
+                if has_subtrees {
+                    short_ancestors(path).for_each(|ancestor| self.look_up(Scope::Subtree, ancestor, &mut cores));
+                }
+            }
+        }
+        cores
+    }
+
+    /// Adds the cores that may have this entry.
+    fn look_up(&self, scope: Scope, path: &[u8], cores: &mut CoreSet) {
+        let buckets = self.buckets_of(scope, path);
+        for (group, found) in cores.0.iter_mut().enumerate() {
+            let bits = |bucket: usize| {
+                let (word, shift) = self.locate(bucket, 64 * group);
+                word.load(Relaxed) >> shift
+            };
+            *found |= buckets.into_iter().fold(u64::MAX, |all, bucket| all & bits(bucket));
+        }
+    }
+
+    /// The hash needs no secret seed, because a client that provokes collisions only causes false positives.
+    fn buckets_of(&self, scope: Scope, path: &[u8]) -> [usize; PROBES] {
+        let hash = FixedState::with_seed(0).hash_one((scope as u8, path));
+        std::array::from_fn(|probe| (hash >> (probe * PROBE_BITS)) as usize & (self.buckets - 1))
+    }
+
+    /// The word with a core's bit of a bucket, and the position of the bit in it.
+    fn locate(&self, bucket: usize, core: usize) -> (&AtomicU64, usize) {
+        let bit = bucket * self.stride + core;
+        (&self.words[bit / 64], bit % 64)
+    }
+}
+
+/// The ancestors of a node whose paths have at most [`SUBTREE_PATH_MAX`] bytes, beginning with the root.
+fn short_ancestors(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let ends = (0..path.len().min(SUBTREE_PATH_MAX + 1)).filter(move |at| path[*at] == b'/');
+    ends.map(move |end| &path[..end.max(1)])
+}
+
+/// One core's entries in the filter.
+pub struct FilterEntries {
+    filter: Arc<WatchFilter>,
+    core: usize,
+    /// The number of entries in each bucket. It is allocated for the first entry.
+    counters: Vec<u8>,
+    /// For each bucket whose counter is at its maximum, the entries beyond that.
+    overflow: BTreeMap<usize, usize>,
+}
+
+impl FilterEntries {
+    /// The entries of a core that has none yet.
+    pub fn new(filter: Arc<WatchFilter>, core: usize) -> FilterEntries {
+        FilterEntries { filter, core, counters: Vec::new(), overflow: BTreeMap::new() }
+    }
+
+    fn buckets_of(&self, scope: Scope, path: &str) -> [usize; PROBES] {
+        let path = path.as_bytes();
+        let is_cut = scope == Scope::Subtree && path.len() > SUBTREE_PATH_MAX;
+        self.filter.buckets_of(scope, if is_cut { short_ancestors(path).last().unwrap_or(path) } else { path })
+    }
+
+    /// Adds an entry. The caller holds the tree's lock.
+    pub(super) fn insert(&mut self, scope: Scope, path: &str) {
+        if self.counters.is_empty() {
+            self.counters = vec![0; self.filter.buckets];
+        }
+        if scope == Scope::Subtree {
+            self.filter.subtrees.fetch_add(1, Relaxed);
+        }
+        for bucket in self.buckets_of(scope, path) {
+            match self.counters[bucket].checked_add(1) {
+                Some(count) => self.counters[bucket] = count,
+                None => *self.overflow.entry(bucket).or_default() += 1,
+            }
+            if self.counters[bucket] == 1 {
+                let (word, shift) = self.filter.locate(bucket, self.core);
+                word.fetch_or(1 << shift, Relaxed);
+            }
+        }
+    }
+
+    /// Removes an entry that was added.
+    pub(super) fn remove(&mut self, scope: Scope, path: &str) {
+        if scope == Scope::Subtree {
+            self.filter.subtrees.fetch_sub(1, Relaxed);
+        }
+        for bucket in self.buckets_of(scope, path) {
+            match self.overflow.get_mut(&bucket) {
+                Some(1) => _ = self.overflow.remove(&bucket),
+                Some(excess) => *excess -= 1,
+                None => self.counters[bucket] -= 1,
+            }
+            if self.counters[bucket] == 0 {
+                let (word, shift) = self.filter.locate(bucket, self.core);
+                word.fetch_and(!(1 << shift), Relaxed);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::watch::{WatchKind, Watches};
+    use corral_engine::tree::child_list::Position;
+    use corral_proto::Zxid;
+    use corral_proto::request::WatcherType;
+    use rand::rngs::SmallRng;
+    use rand::seq::IndexedRandom;
+    use rand::{Rng, SeedableRng};
+
+    fn change(kind: EventType, path: &str) -> [Change; 1] {
+        [Change { zxid: Zxid(1), kind, path: path.into(), acl: Arc::new([]), position: Position::ROOT }]
+    }
+
+    fn watches_of(filter: &Arc<WatchFilter>, core: usize) -> Watches {
+        let mut watches = Watches::new(1);
+        watches.publish_to(FilterEntries::new(filter.clone(), core));
+        watches
+    }
+
+    fn is_clear(filter: &WatchFilter) -> bool {
+        filter.words.iter().all(|word| word.load(Relaxed) == 0) && filter.subtrees.load(Relaxed) == 0
+    }
+
+    #[test]
+    fn every_core_with_an_event_matches_and_removed_watches_leave_no_bits() {
+        use EventType::*;
+        let long = [SUBTREE_PATH_MAX, SUBTREE_PATH_MAX + 1].map(|len| format!("/a/{}", "n".repeat(len - 3)));
+        let below = long.each_ref().map(|path| format!("{path}/x"));
+        let paths = ["/", "/a", "/a/b", "/ab", "/a/b/c", &long[0], &long[1], &below[0], &below[1]];
+        let mut random = SmallRng::seed_from_u64(1);
+        for (cores, buckets) in [(3, 1), (3, 1024), (64, 1024), (130, 64)] {
+            let filter = Arc::new(WatchFilter::new(cores, buckets));
+            let mut all = [0, cores / 2, cores - 1].map(|core| (core, watches_of(&filter, core)));
+            for _ in 0..10_000 {
+                let (core, watches) = &mut all[random.random_range(0..3)];
+                let (path, slot) = (*paths.choose(&mut random).unwrap(), random.random_range(0..2));
+                match random.random_range(0..16) {
+                    0 => watches.add(WatchKind::Data, path, slot),
+                    1 => watches.add(WatchKind::Child, path, slot),
+                    2 => watches.add_persistent(path, slot),
+                    3 => watches.add_recursive(path, slot),
+                    4 => _ = watches.remove(slot, path, WatcherType::Recursive),
+                    5 => _ = watches.close(slot, usize::MAX),
+                    _ => {
+                        let kinds = [NodeCreated, NodeDeleted, NodeDataChanged, NodeChildrenChanged];
+                        let changes = change(*kinds.choose(&mut random).unwrap(), path);
+                        let matches = filter.matching_cores(&changes).contains(*core);
+                        assert!(watches.fire(&changes[0]).is_empty() || matches, "{changes:?}");
+                    }
+                }
+            }
+            for (_, watches) in &mut all {
+                (0..2).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
+            }
+            assert!(is_clear(&filter));
+        }
+    }
+
+    #[test]
+    fn unrelated_changes_rarely_match() {
+        let filter = Arc::new(WatchFilter::new(4, BUCKETS));
+        let mut watches = watches_of(&filter, 2);
+        (0..10_000).for_each(|number| watches.add(WatchKind::Data, &format!("/watched/{number}"), 1));
+        watches.add_recursive("/watched", 1);
+        let matches = |core: usize| {
+            let changes = (0..10_000).map(|number| change(EventType::NodeDataChanged, &format!("/other/{number}")));
+            changes.filter(|changes| filter.matching_cores(changes).contains(core)).count()
+        };
+        assert!(matches(2) < 400 && matches(1) == 0 && matches(3) == 0, "{}", matches(2));
+    }
+
+    #[test]
+    fn a_counter_that_has_overflowed_returns_to_zero() {
+        let filter = Arc::new(WatchFilter::new(2, 1));
+        let mut entries = FilterEntries::new(filter.clone(), 1);
+        (0..1000).for_each(|_| entries.insert(Scope::Data, "/a"));
+        for _ in 0..1000 {
+            assert!(filter.matching_cores(&change(EventType::NodeCreated, "/a")).contains(1));
+            entries.remove(Scope::Data, "/a");
+        }
+        assert!(is_clear(&filter) && entries.overflow.is_empty());
+    }
+}
