@@ -389,8 +389,7 @@ impl Core {
             sent_bytes: self.environment.conns.sent_bytes(),
             replica: member.map(Member::report),
         };
-        self.shared.reports.publish(self.index, wanted, report);
-        self.shared.wake_all();
+        self.shared.publish_report(self.index, wanted, report);
         wanted
     }
 

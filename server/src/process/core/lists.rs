@@ -76,8 +76,7 @@ impl ListingBuilder {
         let rest = shared.side_activity.note(SideWork::LongReply, || self.step(part, shared, machine, conns));
         self.parts.extend(rest);
         if !self.is_begun() {
-            shared.reports.publish_lists(core, self.requests, &std::mem::take(&mut self.lists));
-            shared.wake_all();
+            shared.publish_lists(core, self.requests, &std::mem::take(&mut self.lists));
         }
     }
 

@@ -128,6 +128,11 @@ impl Shared {
 
     pub(super) fn wake_all(&self) {
         self.exchange.wake_all();
+        self.wake_requesting_threads();
+    }
+
+    /// Wakes the threads other than cores that may wait for reports.
+    fn wake_requesting_threads(&self) {
         self.reports.wake();
         self.http.iter().for_each(|http| http.wake());
     }

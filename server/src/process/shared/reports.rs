@@ -2,7 +2,7 @@
 //! Listings take several turns and are published later.
 //!
 //! **Invariants**: one report answers all earlier requests. Listings belong to the request that asked for them, and are kept only
-//! until it has read them.
+//! until it has read them. Only the core that answers a request last wakes the requesters.
 //!
 //! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it ([`crate::process::core::event_loop`], [`crate::process::core::lists`]).
 
@@ -11,6 +11,7 @@ use crate::admin::report::{CoreLists, CoreReport, Extra, ServerReport};
 use crate::process::host::{descriptors_max, open_descriptors};
 use crate::replica::Now;
 use parking_lot::{Condvar, Mutex};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -30,6 +31,22 @@ struct Requests {
     /// For each [`Extra`], the number of the last request that asked for it.
     extras: [u64; Extra::COUNT],
     with_lists: Vec<(u64, Weak<Lists>)>,
+    /// For each core, the number of the last request that it has answered.
+    answered: Vec<u64>,
+    /// The cores that wait for reports themselves, each with the number of its newest request.
+    waiting_cores: BTreeMap<usize, u64>,
+}
+
+impl Requests {
+    /// Records an answer. If it was the last one for some request, returns the cores that wait for reports.
+    fn answer(&mut self, core: usize, upto: u64) -> Option<Vec<usize>> {
+        let before = self.answered.iter().copied().min();
+        self.answered[core] = upto;
+        let complete = self.answered.iter().copied().min().filter(|after| Some(*after) > before)?;
+        let waiting = self.waiting_cores.keys().copied().collect();
+        self.waiting_cores.retain(|_, number| *number > complete);
+        Some(waiting)
+    }
 }
 
 /// Those of each core, once it has made them.
@@ -44,7 +61,8 @@ pub(crate) struct Wanted {
 impl Reports {
     pub(crate) fn new(cores: usize) -> Reports {
         let newest = (0..cores).map(|_| Mutex::default()).collect();
-        Reports { wanted: AtomicU64::new(0), requests: Mutex::default(), newest, published: Condvar::new() }
+        let requests = Mutex::new(Requests { answered: vec![0; cores], ..Requests::default() });
+        Reports { wanted: AtomicU64::new(0), requests, newest, published: Condvar::new() }
     }
 
     /// The number of the newest request.
@@ -63,9 +81,10 @@ impl Reports {
         self.published.notify_all();
     }
 
-    fn want(&self, extras: &[Extra]) -> Wanted {
+    fn want(&self, extras: &[Extra], by_core: Option<usize>) -> Wanted {
         let mut requests = self.requests.lock();
         let number = self.wanted() + 1;
+        requests.waiting_cores.extend(by_core.map(|core| (core, number)));
         extras.iter().for_each(|extra| requests.extras[*extra as usize] = number);
         let has_lists = extras.iter().any(|extra| extra.is_list());
         let lists = has_lists.then(|| Arc::new(Mutex::new(vec![None; self.newest.len()])));
@@ -75,18 +94,23 @@ impl Reports {
         Wanted { number, lists }
     }
 
-    /// Answers the requests up to number `upto`, except for their lists.
-    pub(crate) fn publish(&self, core: usize, upto: u64, report: CoreReport) {
+    /// Answers the requests up to number `upto`, except for their lists. See [`Requests::answer`] for the result.
+    fn publish(&self, core: usize, upto: u64, report: CoreReport) -> Option<Vec<usize>> {
         *self.newest[core].lock() = (upto, report);
+        self.requests.lock().answer(core, upto)
     }
 
-    /// Gives a core's lists to the requests after number `before`, up to `upto`, that have none of it yet.
-    pub(crate) fn publish_lists(&self, core: usize, (before, upto): (u64, u64), made: &CoreLists) {
-        let requests = self.requests.lock();
+    /// Gives a core's lists to the requests after number `before`, up to `upto`, that have none of it yet. Returns true if one of
+    /// these requests has the lists of all cores now.
+    fn publish_lists(&self, core: usize, (before, upto): (u64, u64), made: &CoreLists) -> bool {
+        let (requests, mut is_last) = (self.requests.lock(), false);
         let answered = requests.with_lists.iter().filter(|(number, _)| (before + 1..=upto).contains(number));
         for lists in answered.filter_map(|(_, lists)| lists.upgrade()) {
-            lists.lock()[core].get_or_insert_with(|| made.clone());
+            let mut lists = lists.lock();
+            lists[core].get_or_insert_with(|| made.clone());
+            is_last |= lists.iter().all(Option::is_some);
         }
+        is_last
     }
 
     fn are_there(&self, wanted: &Wanted) -> bool {
@@ -105,9 +129,31 @@ impl Reports {
 impl Shared {
     /// Requests reports from all cores, and `extras` with them.
     pub(crate) fn want_reports(&self, extras: &[Extra]) -> Wanted {
-        let wanted = self.reports.want(extras);
-        self.wake_all();
+        let wanted = self.reports.want(extras, None);
+        self.exchange.wake_all();
         wanted
+    }
+
+    /// The same for a core, which is woken when all have answered. It must not ask for lists.
+    pub(crate) fn want_reports_on(&self, core: usize, extras: &[Extra]) -> Wanted {
+        let wanted = self.reports.want(extras, Some(core));
+        self.exchange.wake_all();
+        wanted
+    }
+
+    /// Publishes a core's report for the requests up to number `upto`.
+    pub(crate) fn publish_report(&self, core: usize, upto: u64, report: CoreReport) {
+        if let Some(waiting_cores) = self.reports.publish(core, upto, report) {
+            waiting_cores.into_iter().for_each(|core| self.cores[core].wake_up.wake());
+            self.wake_requesting_threads();
+        }
+    }
+
+    /// Publishes a core's lists for the requests after the first number, up to the second.
+    pub(crate) fn publish_lists(&self, core: usize, requests: (u64, u64), made: &CoreLists) {
+        if self.reports.publish_lists(core, requests, made) {
+            self.wake_requesting_threads();
+        }
     }
 
     /// Returns true if all cores have answered.
@@ -132,6 +178,7 @@ impl Shared {
         }
         let upto = report.0;
         drop(report);
+        self.reports.requests.lock().answer(0, upto);
         self.reports.publish_lists(0, (0, upto), &CoreLists::default());
         self.wake_all();
     }
@@ -158,21 +205,33 @@ mod tests {
     use super::*;
     use corral_proto::SessionId;
 
+    #[test]
+    fn only_the_last_answer_to_a_request_wakes_the_requesters() {
+        let reports = Reports::new(3);
+        let publish = |core, wanted: &Wanted| reports.publish(core, wanted.number, CoreReport::default());
+        let first = reports.want(&[], Some(2));
+        assert_eq!([publish(2, &first), publish(0, &first)], [None, None]);
+        let second = reports.want(&[], Some(0));
+        assert_eq!(publish(1, &second), Some(vec![0, 2]));
+        assert!(reports.are_there(&first) && !reports.are_there(&second));
+        assert_eq!([publish(0, &second), publish(2, &second)], [None, Some(vec![0])]);
+    }
+
     /// Regression: while one core made a long list, health checks replaced the list of the other one.
     #[test]
     fn lists_stay_until_they_are_read_and_no_longer() {
         let reports = Reports::new(2);
         let watched = Arc::new(vec![(SessionId::NONE, "/a".into())]);
         let lists = || CoreLists { watched: watched.clone(), ..CoreLists::default() };
-        let wanted = reports.want(&[Extra::Watches]);
-        reports.publish_lists(0, (0, 1), &lists());
+        let wanted = reports.want(&[Extra::Watches], None);
+        assert!(!reports.publish_lists(0, (0, 1), &lists()));
         for _ in 1..100 {
-            let health_check = reports.want(&[]);
-            (0..2).for_each(|core| reports.publish(core, health_check.number, CoreReport::default()));
+            let health_check = reports.want(&[], None);
+            (0..2).for_each(|core| _ = reports.publish(core, health_check.number, CoreReport::default()));
             assert!(reports.are_there(&health_check), "it does not wait for a list");
         }
         assert!(!reports.are_there(&wanted));
-        reports.publish_lists(1, (0, 100), &lists());
+        assert!(reports.publish_lists(1, (0, 100), &lists()));
         assert!(reports.are_there(&wanted));
         assert_eq!(reports.read(&wanted).iter().map(|core| core.lists.watched.len()).collect::<Vec<_>>(), [1, 1]);
         drop(wanted);

@@ -37,7 +37,7 @@ impl WordReply {
     /// Begins the reply. `core` is woken when it is ready.
     pub(crate) fn begin(shared: &Shared, core: usize, word: &'static str) -> WordReply {
         if SHORT.contains(&word) {
-            return WordReply::Short(word, shared.want_reports(Extra::of(word)));
+            return WordReply::Short(word, shared.want_reports_on(core, Extra::of(word)));
         }
         let question = Arc::new(Question { word, core, text: Mutex::default() });
         let lane = if Extra::of(word).iter().any(|extra| extra.is_list()) { Lane::Lists } else { Lane::Figures };
