@@ -137,6 +137,7 @@ impl Server {
                 wake_up: Arc::new(wake_up),
                 handed_over: ArrayQueue::new(HANDED_OVER),
                 conns: AtomicUsize::new(0),
+                utilization: AtomicUsize::new(0),
                 logins: SegQueue::new(),
                 shedding: ArrayQueue::new(1),
             });

@@ -330,7 +330,7 @@ impl TlsAcceptor {
     /// Passes clients on to the cores.
     fn leave(&mut self, shared: &Shared) {
         while let Some(arrival) = self.leaving.pop() {
-            let home = shared.choose_core(None);
+            let home = shared.choose_core();
             let handed_over = shared.cores[home].handed_over.push(arrival);
             shared.cores[home].wake_up.wake();
             if let Err(arrival) = handed_over {

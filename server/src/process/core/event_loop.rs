@@ -22,12 +22,14 @@ use crate::machine::{Machine, Member, half_tick};
 use crate::process::clients::conns::CoreMachine;
 use crate::process::clients::conns::{Conns, ring_of};
 use crate::process::shared::arrivals::Arrival;
+use crate::process::shared::placement::UtilizationMeter;
 use crate::process::shared::{LINKS, LISTENER, Shared, WAKE_UP};
 use crate::replica::Now;
 use corral_engine::disk::ring::SocketEvent;
 use corral_net::listener::Listener;
 use mio::{Events, Interest, Poll, Token};
 use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::time::{ClockId, clock_gettime};
 use std::io::ErrorKind;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -54,6 +56,7 @@ pub(crate) struct Core {
     /// The interval between calls of [`Core::housekeeping_step`].
     housekeeping: Duration,
     next_housekeeping: Duration,
+    utilization: UtilizationMeter,
     /// This core is counted in [`Shared::finished`].
     is_finished: bool,
     busy_poll: BusyPoll,
@@ -121,6 +124,7 @@ impl Core {
             reported: None,
             lists: ListingBuilder::default(),
             next_housekeeping: Duration::ZERO,
+            utilization: UtilizationMeter::default(),
             is_finished: false,
             next_yield_at: Duration::ZERO,
             refused: 0,
@@ -321,8 +325,7 @@ impl Core {
             match listener.accept() {
                 Ok((_, remote)) if self.shared.is_full(remote) => self.refused += 1,
                 Ok((stream, remote)) => {
-                    let (arrival, target_core) =
-                        (Arrival::plain(stream, remote), self.shared.choose_core(Some(self.index)));
+                    let (arrival, target_core) = (Arrival::plain(stream, remote), self.shared.choose_core());
                     let passed_on = match target_core == self.index {
                         true => Err(arrival),
                         false => self.shared.cores[target_core].handed_over.push(arrival),
@@ -393,10 +396,14 @@ impl Core {
         wanted
     }
 
-    /// Runs the periodic work: starts a background health check of the data directories, closes connections that have missed a
-    /// deadline, frees spare buffers, and retries accepting clients and learners for whom there was no free descriptor.
+    /// Runs the periodic work: samples the CPU utilization, starts a background health check of the data directories, closes
+    /// connections that have missed a deadline, frees spare buffers, and retries accepting clients and learners for whom there was
+    /// no free descriptor.
     fn housekeeping_step(&mut self, now: Now) {
         self.next_housekeeping = now.uptime + self.housekeeping;
+        let cpu_time = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+        let utilization = self.utilization.sample(now.uptime, cpu_time);
+        self.shared.cores[self.index].utilization.store(utilization, Ordering::Relaxed);
         if let Some((member, core_zero_io)) = self.machine.member.as_ref().zip(self.environment.core_zero_io.as_mut()) {
             core_zero_io.start_directory_check(member, now);
         }

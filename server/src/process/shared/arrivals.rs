@@ -4,7 +4,8 @@
 //!
 //! **Not here**: accepting ([`crate::process::core::event_loop`], [`crate::process::clients::tls_acceptor`]).
 
-use super::{CoreHandle, Shared, placement};
+use super::placement::{self, CoreLoad};
+use super::{CoreHandle, Shared};
 use crate::config::Config;
 use crate::process::host::{KEPT_DESCRIPTORS, descriptors_max};
 use crate::requests::identity::Identities;
@@ -35,9 +36,9 @@ impl Arrival {
 impl Shared {
     /// Returns true if the server must refuse a new connection, because it has too many.
     pub(crate) fn is_full(&self, remote: SocketAddr) -> bool {
-        let taken = |core: &CoreHandle| core.conns.load(Ordering::Relaxed) + core.handed_over.len();
         let handshaking = self.tls.as_ref().map_or(0, |tls| tls.figures.in_progress.load(Ordering::Relaxed));
-        let is_full = (self.cores.iter().map(taken).sum::<usize>() + handshaking) as u64 >= self.conns_max.0;
+        let is_full =
+            (self.cores.iter().map(CoreHandle::assigned).sum::<usize>() + handshaking) as u64 >= self.conns_max.0;
         if is_full {
             let (max, by) = self.conns_max;
             tracing::warn!("Too many connections - max is {max} ({by}); {remote} is refused");
@@ -68,12 +69,20 @@ impl Shared {
         }
     }
 
-    /// Chooses the core for a connection that `accepting` has accepted. `None`: a thread without clients.
-    pub(crate) fn choose_core(&self, accepting: Option<usize>) -> usize {
-        let count = |core: usize| self.cores[core].conns.load(Ordering::Relaxed);
-        let own_core = self.config.host.replica_own_core;
-        let least_busy = || (usize::from(own_core)..self.cores.len()).min_by_key(|core| count(*core)).unwrap_or(0);
-        placement::home(accepting.unwrap_or_else(least_busy), own_core, count)
+    /// Chooses the core for a new connection.
+    pub(crate) fn choose_core(&self) -> usize {
+        let load = |core: &CoreHandle| CoreLoad {
+            conns: core.assigned(),
+            utilization: core.utilization.load(Ordering::Relaxed),
+        };
+        placement::choose(&self.cores.iter().map(load).collect::<Vec<_>>(), self.config.host.replica_own_core)
+    }
+}
+
+impl CoreHandle {
+    /// The core's connections, including those that it has not adopted yet.
+    fn assigned(&self) -> usize {
+        self.conns.load(Ordering::Relaxed) + self.handed_over.len()
     }
 }
 

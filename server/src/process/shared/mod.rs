@@ -5,7 +5,7 @@
 pub(super) mod arrivals;
 pub(super) mod background;
 pub(super) mod login_threads;
-mod placement;
+pub(super) mod placement;
 pub(super) mod reports;
 pub(super) mod shedding;
 pub(super) mod side_activity;
@@ -91,6 +91,8 @@ pub(super) struct CoreHandle {
     pub(super) handed_over: ArrayQueue<Arrival>,
     /// Client connections on this core.
     pub(super) conns: AtomicUsize,
+    /// The CPU utilization of its thread in percent, during the last half tick.
+    pub(super) utilization: AtomicUsize,
     /// Steps of its clients' logins that a thread has done.
     pub(super) logins: SegQueue<LoginStepDone>,
     /// An order to close connections that the core has not taken yet.
