@@ -36,8 +36,8 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-/// Upper bound of a reply's length, in bytes. The server has no upper bound for replies, and the names of a
-/// million children take some 20 MB. Memory grows only with the bytes received.
+/// Upper bound of a reply's length, in bytes. It is below the length that a TLS alert seems to have. A [`Connection`] applies it
+/// only until it is ready, because a list of children can take up to 2 GiB. Memory grows only with the bytes received.
 const REPLY_LIMIT: usize = 1 << 28;
 
 /// Why a connection cannot be used any more, or why one request failed (only [`ClientError::Refused`]). Each
@@ -385,6 +385,9 @@ impl Connection {
         });
         if let Err(error) = fed {
             return Err(invalid_length(*address, error));
+        }
+        if matches!(phase, Phase::Ready) {
+            frames.remove_limit();
         }
         failed.map_or(Ok(size), Err)
     }

@@ -38,6 +38,11 @@ impl Frames {
         Frames { limit, kept: Vec::new() }
     }
 
+    /// Accepts frames of any valid length from now on.
+    pub(crate) fn remove_limit(&mut self) {
+        self.limit = i32::MAX as usize;
+    }
+
     /// The buffered bytes.
     pub fn kept(&self) -> &[u8] {
         &self.kept

@@ -3,7 +3,8 @@
 //! Such a list is made in steps, one in each turn of the core. It still shows one state of the tree: that of its first step.
 //!
 //! **Invariants**: a worker makes one list at a time, and the connections take turns; the requests behind a list wait for it; so do
-//! the events of later changes, because a client must know of a watch before it fires.
+//! the events of later changes, because a client must know of a watch before it fires; a worker has at most one unsent reply
+//! above [`OVERSIZED`], and another list pauses at that size until the client has read it or has timed out.
 //!
 //! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists ([`super::reads`]), and
 //! those in a multiRead ([`super::multi_read`]).
@@ -11,7 +12,7 @@
 use super::Worker;
 use super::conn::Phase;
 use super::queue::ByteQueue;
-use super::reads::{CHILDREN_BYTES_MAX, View};
+use super::reads::View;
 use crate::clients::watch::WatchKind;
 use corral_engine::Tree;
 use corral_engine::tree::Change;
@@ -23,6 +24,11 @@ use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Stat, Xid, Zxid};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// A reply with more bytes than this is oversized.
+const OVERSIZED: usize = 64 << 20;
+/// Upper bound in bytes for a reply without its stat. The protocol encodes the length of a frame as a signed 32-bit number.
+const FRAME_MAX: usize = i32::MAX as usize - Stat::LEN;
 
 /// A request for a long list.
 struct ListRequest {
@@ -41,9 +47,8 @@ struct Listing {
     children: ChildList,
     /// The path, if the request has set a watch that the connection did not have.
     new_watch: Option<String>,
-    /// The reply as far as it is made, and where the names begin in it.
+    /// The reply as far as it is made.
     frame: Vec<u8>,
-    names_at: usize,
     /// The events for the connection since the list began.
     events: ByteQueue,
 }
@@ -54,15 +59,37 @@ pub(super) struct LongLists {
     /// The slot at which the search for the next request begins.
     next_slot: u32,
     listing: Option<Listing>,
+    /// The connection whose output holds an oversized reply.
+    oversized: Option<u32>,
+    /// [`OVERSIZED`] and [`FRAME_MAX`], which tests lower.
+    pub(super) size_limits: (usize, usize),
 }
 
 impl LongLists {
     pub(super) fn new() -> LongLists {
-        LongLists { waiting: BTreeMap::new(), next_slot: 0, listing: None }
+        LongLists {
+            waiting: BTreeMap::new(),
+            next_slot: 0,
+            listing: None,
+            oversized: None,
+            size_limits: (OVERSIZED, FRAME_MAX),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.listing.is_none() && self.waiting.is_empty()
+    }
+
+    /// Returns true if a step can be taken now.
+    pub(super) fn has_work(&self) -> bool {
+        let is_oversized = self.listing.as_ref().is_some_and(|listing| listing.frame.len() > self.size_limits.0);
+        let is_paused = is_oversized && self.oversized.is_some();
+        !self.is_empty() && !is_paused
+    }
+
+    /// The connection has read its replies, or is gone. Returns true if one of them was oversized.
+    pub(super) fn release(&mut self, slot: u32) -> bool {
+        self.oversized.take_if(|holder| *holder == slot).is_some()
     }
 
     /// Lets the request of a connection wait for its turn.
@@ -80,6 +107,7 @@ impl LongLists {
     /// Forgets the list of a connection that is gone.
     pub(super) fn close(&mut self, slot: u32) {
         self.waiting.remove(&slot);
+        self.release(slot);
         self.listing.take_if(|listing| listing.slot == slot);
     }
 
@@ -99,12 +127,17 @@ impl LongLists {
 impl Worker {
     /// Takes one step of a long list, if there is one.
     pub(super) fn go_on_listing(&mut self, tree: &Tree, now: Duration) {
+        if !self.long_lists.has_work() {
+            return;
+        }
         let Some(mut listing) = self.long_lists.listing.take().or_else(|| self.begin_listing(tree, now)) else {
             return;
         };
         let progress = listing.children.step(tree, self.slice.children, &mut listing.frame);
-        let is_too_long = listing.frame.len() - listing.names_at > CHILDREN_BYTES_MAX;
-        if progress == Progress::Partial && !is_too_long {
+        let (oversized, frame_max) = self.long_lists.size_limits;
+        let (is_oversized, is_too_long) = (listing.frame.len() > oversized, listing.frame.len() > frame_max);
+        let must_pause = progress == Progress::Complete && is_oversized && self.long_lists.oversized.is_some();
+        if (progress == Progress::Partial || must_pause) && !is_too_long {
             self.long_lists.listing = Some(listing);
             return;
         }
@@ -122,6 +155,9 @@ impl Worker {
                 stat.encode(&mut frame);
             }
             end_frame(&mut frame);
+            if is_oversized {
+                self.long_lists.oversized = Some(slot);
+            }
             self.conns[slot as usize].out.append(frame);
             self.count_answer(now, since, slot, op, xid, zxid);
         }
@@ -153,6 +189,6 @@ impl Worker {
             frame.extend(stat.num_children.to_be_bytes());
         });
         let (children, events) = (ChildList::new(tree, id), ByteQueue::default());
-        Some(Listing { slot, op, zxid, stat, children, new_watch, names_at: frame.len(), frame, events })
+        Some(Listing { slot, op, zxid, stat, children, new_watch, frame, events })
     }
 }

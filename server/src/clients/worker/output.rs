@@ -74,6 +74,9 @@ impl Worker {
     pub fn sent(&mut self, slot: u32) {
         let conn = &mut self.conns[slot as usize];
         self.spare_buffers.take_from(&mut conn.out);
+        if !conn.has_unread_replies() && self.long_lists.release(slot) {
+            conn.out.shrink();
+        }
         // No more bytes of events can be unread than bytes in all.
         let unread = conn.out.rest().len() + self.long_lists.events_of(slot).map_or(0, |events| events.rest().len());
         let read = conn.events.held().saturating_sub(unread);

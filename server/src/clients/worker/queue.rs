@@ -69,6 +69,11 @@ impl ByteQueue {
         self.take_large_buffer();
     }
 
+    /// Frees the memory of the bytes that were removed.
+    pub(super) fn shrink(&mut self) {
+        *self = ByteQueue { bytes: self.rest().to_vec(), gone: 0 };
+    }
+
     fn take_large_buffer(&mut self) -> Option<Vec<u8>> {
         (self.bytes.is_empty() && self.bytes.capacity() > KEEP).then(|| std::mem::take(&mut self.bytes))
     }

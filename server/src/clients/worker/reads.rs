@@ -23,9 +23,9 @@ use corral_proto::{
     Zxid,
 };
 
-/// Upper bound in bytes for the names in one list of children. (Java clients accept
-/// replies of 1 MiB, unless `jute.maxbuffer` is set.)
-pub(super) const CHILDREN_BYTES_MAX: usize = 64 << 20;
+/// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the writes in flight can
+/// add more.
+const PIGGYBACKED_BYTES_MAX: usize = 64 << 20;
 /// Upper bound in bytes for the names in a list that is made in one slice.
 const SHORT_LIST_BYTES_MAX: usize = 1 << 20;
 /// The result of a valid read that exceeds its limits.
@@ -224,7 +224,7 @@ fn execute_read<'a>(
             let id = view.readable(read.path, perms::READ)?;
             let count = match limits {
                 Some(limits) => short_list(tree, id, limits, made),
-                None => tree.children_within(id, CHILDREN_BYTES_MAX, made),
+                None => tree.children_within(id, PIGGYBACKED_BYTES_MAX, made),
             };
             let children = StrList::from_encoded(count.ok_or(TOO_LONG)?, made);
             Ok(match request {

@@ -94,16 +94,47 @@ fn events_behind_a_list_count_as_unread() {
 }
 
 #[test]
-fn a_list_above_the_limit_is_refused_and_changes_no_watch() {
+fn a_list_above_the_largest_frame_is_refused_and_changes_no_watch() {
     let mut rig = five_children();
-    (0..65).for_each(|number| rig.elsewhere(create(&format!("/p/{number}{}", "n".repeat(1 << 20)))));
+    rig.worker.long_lists.size_limits = (30, 40);
     let (a, b) = (rig.connect(), rig.connect());
     rig.hand_over();
     rig.worker.watches.add(WatchKind::Child, "/p", b);
     [a, b].into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
     rig.settle();
     for (slot, has_watch) in [(a, false), (b, true)] {
-        assert_eq!(rig.received(slot), ["1: MarshallingError @71"]);
+        assert_eq!(rig.received(slot), ["1: MarshallingError @6"]);
         assert_eq!(rig.worker.watches.has(slot, "/p", corral_proto::request::WatcherType::Children), has_watch);
     }
+}
+
+/// Regression: a list of more than 64 MiB was refused, so nobody could delete the node.
+#[test]
+fn few_children_with_very_long_names_are_listed_in_steps() {
+    let mut rig = Rig::new();
+    rig.elsewhere(create("/p"));
+    (10..75).for_each(|number| rig.elsewhere(create(&format!("/p/{number}{}", "n".repeat(1 << 20)))));
+    let a = rig.connect();
+    rig.ask(a, 1, children("/p"));
+    assert!(rig.worker.has_long_work());
+    rig.settle();
+    assert_eq!(rig.bytes(a).len(), 4 + ReplyHeader::LEN + 4 + 65 * (4 + 2 + (1 << 20)));
+}
+
+#[test]
+fn an_oversized_list_waits_until_the_previous_one_is_read_or_its_client_is_gone() {
+    let mut rig = five_children();
+    rig.worker.long_lists.size_limits.0 = 30;
+    let [a, b, c] = [(); 3].map(|()| rig.connect());
+    [a, b, c].into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
+    rig.settle();
+    assert_eq!(rig.worker.outstanding(), 2);
+    rig.elsewhere(delete("/p/a"));
+    rig.hand_over();
+    assert_eq!(rig.received(a), ["1: ok [a b c d e] @6", "NodeChildrenChanged /p @7"]);
+    rig.settle();
+    assert_eq!(rig.worker.outstanding(), 1);
+    rig.close(b);
+    rig.settle();
+    assert_eq!(rig.received(c), ["1: ok [b c d e] @7"]);
 }
