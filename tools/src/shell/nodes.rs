@@ -14,6 +14,9 @@ use serde_json::{Value, json};
 
 /// How many nodes `deleteall` deletes in one transaction.
 const BATCH: usize = 1000;
+/// Upper bound in bytes for the deletions in one transaction, unless it has only one. It is well below the default of
+/// `jute.maxbuffer`, because a server closes the connection after a larger request.
+const BATCH_BYTES: usize = 128 << 10;
 
 /// The commands of this module.
 pub const COMMANDS: &[Command] = &[
@@ -188,14 +191,18 @@ fn delete(remote: &Remote, arguments: &Arguments, _: &Output) -> Result<(), Erro
 
 fn delete_all(remote: &Remote, arguments: &Arguments, _: &Output) -> Result<(), Error> {
     let batch = arguments.number("b")?.unwrap_or(BATCH).max(1);
-    let mut paths = Vec::new();
-    remote.walk(&arguments.words[0], false, |path| {
+    let (mut paths, mut bytes) = (Vec::new(), 0);
+    remote.walk_children_first(&arguments.words[0], |path| {
+        let size = remote.deletion_bytes(path);
+        if !paths.is_empty() && (paths.len() == batch || bytes + size > BATCH_BYTES) {
+            remote.delete_together(&std::mem::take(&mut paths))?;
+            bytes = 0;
+        }
         paths.push(path.to_owned());
+        bytes += size;
         Ok(())
     })?;
-    // Children come behind their parents in the list, and must be deleted first.
-    paths.reverse();
-    paths.chunks(batch).try_for_each(|paths| remote.delete_together(paths))
+    remote.delete_together(&paths)
 }
 
 fn count(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {

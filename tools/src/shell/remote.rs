@@ -112,6 +112,33 @@ impl Remote {
         Ok(())
     }
 
+    /// Visits a node and all nodes below it in post-order, so `visit` may delete them. Only the lists of children along the current
+    /// path are in memory.
+    pub fn walk_children_first(
+        &self,
+        path: &str,
+        mut visit: impl FnMut(&str) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        // For each node along `path`: the length of its own path, and its children that are still to be visited.
+        let mut levels = vec![(path.len(), self.children(path, false)?.0)];
+        let mut path = path.to_owned();
+        while let Some((len, names)) = levels.last_mut() {
+            path.truncate(*len);
+            let Some(name) = names.pop() else {
+                visit(&path)?;
+                levels.pop();
+                continue;
+            };
+            path = child(&path, &name);
+            match self.children(&path, false) {
+                // It was deleted in the meantime.
+                Err(error) if error.is(ErrorCode::NoNode) => {}
+                other => levels.push((path.len(), other?.0)),
+            }
+        }
+        Ok(())
+    }
+
     /// Creates a node and returns its path. For `flags` see [`corral_proto::CreateMode::from_flags`].
     pub fn create(
         &self,
@@ -145,8 +172,19 @@ impl Remote {
         self.ask(path, |path| Request::Delete(PathVersion { path, version })).map(drop)
     }
 
+    /// The bytes that a node adds to the request of [`Remote::delete_together`].
+    pub fn deletion_bytes(&self, path: &str) -> usize {
+        // The header of the operation, the length of the path, and the version.
+        const OVERHEAD: usize = 9 + 4 + 4;
+        OVERHEAD + self.root.len() + path.len()
+    }
+
     /// Deletes all these nodes in one transaction, or none of them.
     pub fn delete_together(&self, paths: &[String]) -> Result<(), Error> {
+        // A plain deletion is smaller than the request that created the node, so it is accepted whatever the length of the path.
+        if let [path] = paths {
+            return self.delete(path, -1);
+        }
         let mut encoded = Vec::new();
         for path in paths {
             MultiOp::Delete(PathVersion { path: &self.full(path)?, version: -1 }).encode_into(&mut encoded);

@@ -30,6 +30,7 @@ pub(crate) fn tests() -> Vec<Test> {
         }),
         test("one_shot_commands_have_exit_codes", None, one_shot::commands_have_exit_codes),
         test("data_arrives_unchanged", None, one_shot::data_arrives_unchanged),
+        test("deleteall_deletes_a_tree_with_long_paths", None, one_shot::deleteall_deletes_a_tree_with_long_paths),
         test("json_is_one_value_per_line", None, one_shot::json_is_one_value_per_line),
         test("a_root_is_in_front_of_all_paths", None, one_shot::a_root_is_in_front_of_all_paths),
         test("a_session_survives_a_restart_of_its_server", None, reconnect::a_session_survives_a_restart_of_its_server),

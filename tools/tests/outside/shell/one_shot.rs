@@ -67,6 +67,21 @@ pub(crate) fn data_arrives_unchanged() {
     });
 }
 
+/// Regression: a batch was limited only by its number of nodes, so it exceeded `jute.maxbuffer`.
+pub(crate) fn deleteall_deletes_a_tree_with_long_paths() {
+    with_server(|server| {
+        let parent = format!("/top/{}", "n".repeat(60_000));
+        for path in ["/top", "/top/leaf", &parent] {
+            on(server, &["create", path]);
+        }
+        for number in 0..20 {
+            on(server, &["create", &format!("{parent}/{number}")]);
+        }
+        on(server, &["deleteall", "/top"]);
+        assert_eq!(on(server, &["ls", "/"]), "[zookeeper]\n");
+    });
+}
+
 pub(crate) fn json_is_one_value_per_line() {
     with_server(|server| {
         let ask = |words: &[&str]| -> Vec<Value> {
