@@ -17,6 +17,7 @@
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.
 
+use super::chunked_slab::ChunkedSlab;
 use super::watch_filter::{FilterEntries, Scope};
 use super::watch_index::WatchIndex;
 use crate::mutation::{self, Mutation};
@@ -24,7 +25,6 @@ use corral_engine::tree::{Change, path};
 use corral_proto::EventType;
 use corral_proto::request::WatcherType;
 use foldhash::fast::FixedState;
-use slab::Slab;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
@@ -110,8 +110,8 @@ pub struct DataWatch<'a> {
 
 /// The watches of one core's connections. A connection is identified by its slot.
 pub struct Watches {
-    watched: Slab<Watched>,
-    watchers: Slab<Watcher>,
+    watched: ChunkedSlab<Watched>,
+    watchers: ChunkedSlab<Watcher>,
     /// Finds a watcher by the hash of its key. It has those of all paths with several watchers of one kind.
     by_key: WatchIndex,
     /// Finds a path by its hash.
@@ -131,8 +131,8 @@ impl Watches {
     /// No watches yet. The seed keeps clients from choosing paths whose hashes collide.
     pub fn new(seed: u64) -> Watches {
         Watches {
-            watched: Slab::new(),
-            watchers: Slab::new(),
+            watched: ChunkedSlab::new(),
+            watchers: ChunkedSlab::new(),
             by_key: WatchIndex::new(),
             index: WatchIndex::new(),
             hasher: FixedState::with_seed(seed),

@@ -110,11 +110,15 @@ impl ListingBuilder {
             Part::Watches { from } => {
                 let some = watches.of_data(from..from + STEP);
                 let some = some.filter_map(|watch| Some((worker.describe(watch.slot).0?.0, watch.path.into())));
-                Arc::make_mut(&mut self.lists.watched).extend(some);
+                let watched = Arc::make_mut(&mut self.lists.watched);
+                // Doubling a long list would stall the core.
+                watched.reserve(if from == 0 { watches.len() } else { 0 });
+                watched.extend(some);
                 next(from, watches.slots()).map(|from| Part::Watches { from })
             }
             Part::WatchSummary { from, mut slots } => {
                 let summary = Arc::make_mut(&mut self.lists.watch_summary);
+                summary.paths.reserve(if from == 0 { watches.len() } else { 0 });
                 for watch in watches.of_data(from..from + STEP) {
                     summary.conns += usize::from(slots.insert(watch.slot));
                     summary.paths.push(FixedState::with_seed(0).hash_one(watch.path));
