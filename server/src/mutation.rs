@@ -76,6 +76,8 @@ mutations! {
     TransfersWaitForATimer,
     SessionsExpireDuringShutdown,
     ShutdownLeavesALogGap,
+    SlicedReadsIgnoreChanges,
+    FiltersIgnoreRecursiveWatches,
 }
 
 impl Mutation {
