@@ -291,20 +291,12 @@ impl Tree {
 
     /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number.
     pub fn children(&self, id: NodeId, raw: &mut Vec<u8>) -> u32 {
-        self.nodes.put_children(id, raw)
+        self.children_within(id, usize::MAX, raw).expect("there is no limit")
     }
 
-    /// Like [`Tree::children`], but gives up and returns `None` as soon as it has appended more than `bytes_max`.
+    /// Like [`Tree::children`], but gives up and returns `None` as soon as it finds that the names take more than `bytes_max`.
     pub fn children_within(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
-        let (start, mut count) = (raw.len(), 0);
-        for child in self.nodes.children(id) {
-            put_string(raw, self.nodes.name(child));
-            if raw.len() - start > bytes_max {
-                return None;
-            }
-            count += 1;
-        }
-        Some(count)
+        self.nodes.put_children(id, bytes_max, raw)
     }
 
     /// How often a transaction has set an access control list. No [`Change`] reports that, because it triggers no watch.

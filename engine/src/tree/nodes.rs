@@ -96,20 +96,27 @@ impl Nodes {
         std::iter::successors(exists(self.rare(id).first_child), move |id| exists(self.get(*id).next_sibling))
     }
 
-    /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number.
-    pub(super) fn put_children(&self, id: NodeId, raw: &mut Vec<u8>) -> u32 {
+    /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number, or `None` if they
+    /// take more than `bytes_max`.
+    pub(super) fn put_children(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
         // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets the CPU
         // overlap two of them, and it overlaps those of the names if they are copied afterwards.
         let RareFields { first_child: mut newer, last_child: mut older, num_children, .. } = self.rare(id);
-        let count = num_children as usize;
+        let (count, start) = (num_children as usize, raw.len());
+        if count > bytes_max / size_of::<i32>() {
+            return None;
+        }
         let mut names: Vec<Option<StringRef>> = vec![None; count];
         for at in 0..count.div_ceil(2) {
             let (front, back) = (self.get(newer), self.get(older));
             (names[at], names[count - 1 - at]) = (Some(front.stored), Some(back.stored));
             (newer, older) = (front.next_sibling, back.prev_sibling);
         }
-        names.into_iter().flatten().for_each(|stored| put_buffer(raw, Some(self.heap.get(stored).0)));
-        count as u32
+        let fits = names.into_iter().flatten().all(|stored| {
+            put_buffer(raw, Some(self.heap.get(stored).0));
+            raw.len() - start <= bytes_max
+        });
+        fits.then_some(count as u32)
     }
 
     /// The node with this number; `None` if it was deleted.
