@@ -7,9 +7,18 @@
 use crate::saved::{Saved, facts};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Facts that are different in every run, or that a comparison is about.
-const ALWAYS: [&str; 8] =
-    ["unix seconds", "seed", "root", "hosts", "servers 1 address", "storage dir", "client version", "client commit"];
+/// Facts that are different in every run, or that a comparison is about. Reports on different trees are refused before this.
+const ALWAYS: [&str; 9] = [
+    "tree",
+    "unix seconds",
+    "seed",
+    "root",
+    "hosts",
+    "servers 1 address",
+    "storage dir",
+    "client version",
+    "client commit",
+];
 /// The ends of such names: facts that change from minute to minute, and what a server of the benchmark gets anew.
 const ALWAYS_IN: [&str; 11] = [
     "clientPort",

@@ -172,6 +172,10 @@ impl Comparison {
         if let Some(other) = before.iter().chain(after).map(kind).find(|kind| *kind != first) {
             return Err(format!("cannot compare a report of \"{first}\" with one of \"{other}\""));
         }
+        let tree = before[0].tree();
+        if let Some(other) = before.iter().chain(after).map(Saved::tree).find(|other| *other != tree) {
+            return Err(format!("cannot compare a run on {tree} with one on {other}: repeat it on the same tree"));
+        }
         let by_round = before.len() == 1 && after.len() == 1;
         let was = subjects(before, by_round);
         let mut is: BTreeMap<String, Metrics> = subjects(after, by_round).into_iter().collect();

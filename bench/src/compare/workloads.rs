@@ -1,10 +1,11 @@
 //! `corral-bench compare --svg`: compares two servers over several workloads, as a Markdown table and a bar chart.
 //!
-//! The reports of `load` are grouped by their workload and concurrency. Within a group, each file is one repeat.
+//! The reports of `load` are grouped by their workload, concurrency and tree. Within a group, each file is one repeat.
 //!
 //! **Invariants**: the table and the chart show the same medians and ratios. Text from a report is escaped in both.
 
 use crate::load::report::Report;
+use crate::load::workload::layout::Layout;
 use crate::pages::card::{STYLE, plain};
 use crate::saved::{Figures, Saved};
 use crate::statistics::change::Change;
@@ -15,8 +16,8 @@ use maud::{PreEscaped, html};
 /// The most characters of a workload's or a server's name.
 const NAME_MAX: usize = 22;
 /// The layout of the chart, in pixels.
-const WIDTH: f64 = 720.0;
-const BARS_LEFT: f64 = 150.0;
+const WIDTH: f64 = 760.0;
+const BARS_LEFT: f64 = 190.0;
 const BAR_MAX: f64 = 360.0;
 const ROWS_TOP: f64 = 58.0;
 const ROW: f64 = 20.0;
@@ -70,11 +71,16 @@ impl<'a> Workload<'a> {
     }
 }
 
-/// A name such as `set 16x64`.
+/// A name such as `set 16x64`, or `set 8x64, deep 1M` on a deep tree of a million keys.
 fn name(report: &Report) -> String {
     let load = &report.environment.parameters;
     let arrivals = load.rate.map_or_else(|| format!("{}x{}", load.connections, load.outstanding), |it| rate(it) + "/s");
-    plain(&format!("{} {arrivals}", load.workload), NAME_MAX)
+    let name = plain(&format!("{} {arrivals}", load.workload), NAME_MAX);
+    match load.tree {
+        Layout::Flat => name,
+        Layout::Deep if load.keys.is_multiple_of(1_000_000) => format!("{name}, deep {}M", load.keys / 1_000_000),
+        Layout::Deep => format!("{name}, deep {}k", load.keys / 1_000),
+    }
 }
 
 /// The table. `names` are those of the two servers.

@@ -17,7 +17,7 @@ use super::ranking::{self, CellReport, Table};
 use super::report::{Failure, Parameters, Report};
 use super::servers::Servers;
 use super::steady::TimeSeries;
-use super::visit::{self, Round};
+use super::visit::{self, Round, Subject};
 use crate::host::Machine;
 use crate::terminal::command_line;
 use crate::terminal::output::SCHEMA;
@@ -136,15 +136,8 @@ impl Comparison {
                 *failed = why_replaced();
             }
             if failed.is_none() && !stop.load(Relaxed) {
-                match visit::measure(
-                    &with_mode(&self.cells[index], &self.sites),
-                    scene,
-                    &loads,
-                    options,
-                    round,
-                    kept,
-                    stop,
-                ) {
+                let subject = Subject { cell: &with_mode(&self.cells[index], &self.sites), scene, loads: &loads };
+                match visit::measure(subject, options, round, kept, live.filling(), stop) {
                     // What a steady run has seen until an interrupt is a result, too.
                     Ok(visit) if self.is_steady || !stop.load(Relaxed) => {
                         let results = visit.outcomes.iter().map(|outcomes| figures::Round::of(outcomes)).collect();

@@ -10,6 +10,7 @@
 
 use super::ranking::{CellReport, Row, Table};
 use super::tables::{mark, title, to_winner};
+use crate::load::progress::Progress;
 use crate::terminal::numbers::grouped;
 use crate::terminal::output::print_stderr;
 use indicatif::{HumanDuration, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
@@ -58,6 +59,11 @@ impl Live {
             true => print_stderr(&format!("measuring {what}")),
             false => self.bar.set_message(what.to_owned()),
         }
+    }
+
+    /// A progress bar for filling a tree.
+    pub(crate) fn filling(&self) -> Progress {
+        if self.is_steady { Progress::start() } else { Progress::below(&self.screen) }
     }
 
     /// Counts a visit.

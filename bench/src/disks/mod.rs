@@ -55,6 +55,7 @@ pub(crate) use report::tests::report as example;
 pub(crate) use steady::{Phase, TimeSeries};
 
 use crate::host::IS_DEBUG;
+use crate::load::workload::Mix;
 use crate::statistics::rounds::{seed, shuffled};
 use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::{Output, PageFile, print_stderr};
@@ -173,6 +174,8 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
         rounds: comparison.rounds,
         duration_s: options.duration.as_secs_f64(),
         warmup_s: options.warmup.as_secs_f64(),
+        workload: (options.workload != Mix::Set).then(|| options.workload.name().to_owned()),
+        tree: options.tree,
         value_size: options.value_size,
         seed,
     };

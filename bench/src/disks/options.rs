@@ -6,6 +6,9 @@
 
 use super::noise::Noise;
 use super::plan::{Axes, Load, Plan, Scene, Server, once};
+use crate::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE, KEYS_MAX};
+use crate::load::workload::Mix;
+use crate::load::workload::layout::Layout;
 use crate::terminal::arguments::{parse_count, parse_duration, parse_setting, parse_value_size};
 use corral_server::config;
 use corral_server::process::host_defaults;
@@ -18,6 +21,11 @@ const LOG_SYNC: [&str; 2] = ["dsync", "fdatasync"];
 const AUTO: [&str; 1] = ["auto"];
 const LOADS: [Load; 2] =
     [Load::Closed { connections: 1, outstanding: 1 }, Load::Closed { connections: 16, outstanding: 64 }];
+/// From this number of cores on, the default loads include one with [`CONNECTIONS_PER_CORE`] connections for each core.
+const MANY_CORES: usize = 8;
+const CONNECTIONS_PER_CORE: usize = 8;
+/// That load has at most this many connections, which fits into the usual limit of 1,024 open files.
+const CONNECTIONS_MAX: usize = 256;
 /// Keeps the disk busy all the time, and each write waits for it.
 const STEADY_LOAD: Load = Load::Closed { connections: 10, outstanding: 1 };
 /// The length of a steady run.
@@ -31,7 +39,7 @@ const MEASUREMENTS_MAX: usize = 1000;
 #[command(
     args_override_self = true,
     after_help = "With several directories, this command finds the fastest disk. With one or none, it finds the \
-                  best I/O mode for the log, in under three minutes. The first load is measured first, so after \
+                  best I/O mode for the log, in a few minutes. The first load is measured first, so after \
                   about 20 seconds you can press Ctrl-C and still get a result.\n\n\
                   Values may be comma-separated lists. Each combination of directories, --log-io, --log-sync and \
                   -o values is called a cell. Every round measures every cell with a new server process. The \
@@ -79,7 +87,7 @@ pub(crate) struct DisksOptions {
     pub peers: Vec<Server>,
 
     /// Loads: connections x requests in flight on each, such as 16x64, or writes per second, such as 5000/s
-    /// [default: 1x1,16x64; with --steady 10x1]
+    /// [default: 1x1,16x64, and with 8 or more cores also Nx64, where N is 8 per core and at most 256; with --steady 10x1]
     #[arg(long = "load", value_name = "LIST", value_delimiter = ',')]
     pub loads: Vec<Load>,
 
@@ -91,8 +99,33 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "M", hide = true, conflicts_with = "loads", value_parser = parse_count::<1_000_000>)]
     pub outstanding: Option<usize>,
 
-    /// Number of nodes to create before the first load
-    #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "0")]
+    /// Operations: set, multi or production, as in `corral-bench load`. The results of the production mix cover its multis; its
+    /// reads are background load
+    #[arg(long, value_enum, default_value = "set", hide_possible_values = true)]
+    pub workload: Mix,
+
+    /// Shape of the tree: flat (the loads write to 1000 hot keys beside --nodes), or deep (they use all --nodes of a tree that
+    /// resembles ClickHouse's) [default: flat; deep for the production workload]
+    // It must precede the options whose defaults depend on it.
+    #[arg(
+        long,
+        value_enum,
+        default_value = "flat",
+        default_value_if("workload", "production", "deep"),
+        hide_default_value = true,
+        hide_possible_values = true
+    )]
+    pub tree: Layout,
+
+    /// Number of nodes to create before the first load [default: 0; 1000000 on the deep tree]
+    #[arg(
+        long,
+        value_name = "LIST",
+        value_delimiter = ',',
+        default_value = "0",
+        default_value_if("tree", "deep", DEEP_KEYS),
+        hide_default_value = true
+    )]
     pub nodes: Vec<usize>,
 
     /// Background disk activity: none; writer (writes and syncs on the log disk); filler (repeatedly fills the log disk
@@ -123,8 +156,9 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration)]
     pub warmup: Duration,
 
-    /// Value size in bytes
-    #[arg(long, value_name = "BYTES", default_value = "100", value_parser = parse_value_size)]
+    /// Value size in bytes [default: 100; 47 on the deep tree]
+    #[arg(long, value_name = "BYTES", default_value = "100", default_value_if("tree", "deep", DEEP_VALUE_SIZE),
+        hide_default_value = true, value_parser = parse_value_size)]
     pub value_size: usize,
 
     /// Seed for the order of the measurements and for the written data. It is shown in the report [default: random]
@@ -179,6 +213,18 @@ impl DisksOptions {
     pub(crate) fn plan(&self) -> Result<Plan, String> {
         if self.duration.is_zero() {
             return Err("--duration must be greater than 0".into());
+        }
+        if !matches!(self.workload, Mix::Set | Mix::Multi | Mix::Production) {
+            return Err(format!(
+                "--workload {} is not available here: use set, multi or production",
+                self.workload.name()
+            ));
+        }
+        if self.workload == Mix::Production && self.tree != Layout::Deep {
+            return Err("--workload production requires --tree deep".into());
+        }
+        if self.tree == Layout::Deep && !self.nodes.iter().all(|nodes| (1..=KEYS_MAX).contains(nodes)) {
+            return Err(format!("--nodes must be from 1 to {KEYS_MAX} on the deep tree"));
         }
         let first = if let Some(Steady::Dir(dir)) = &self.steady { Some(dir) } else { None };
         let dirs: Vec<PathBuf> = first.into_iter().chain(&self.dirs).cloned().collect();
@@ -238,13 +284,19 @@ impl DisksOptions {
         if self.connections.is_none() && self.outstanding.is_none() {
             return match self.loads.as_slice() {
                 [] if self.steady.is_some() => vec![STEADY_LOAD],
-                [] => LOADS.into(),
+                [] => default_loads(host_defaults().cores),
                 loads => loads.to_vec(),
             };
         }
         let (connections, outstanding) = (self.connections.unwrap_or(16), self.outstanding.unwrap_or(64));
         vec![Load::Closed { connections: 1, outstanding: 1 }, Load::Closed { connections, outstanding }]
     }
+}
+
+/// The default loads on a host with this number of cores.
+fn default_loads(cores: usize) -> Vec<Load> {
+    let connections = (cores * CONNECTIONS_PER_CORE).min(CONNECTIONS_MAX);
+    LOADS.into_iter().chain((cores >= MANY_CORES).then_some(Load::Closed { connections, outstanding: 64 })).collect()
 }
 
 #[cfg(test)]
@@ -265,7 +317,11 @@ mod tests {
     #[test]
     fn cells_are_all_combinations_and_invalid_options_are_refused() {
         let default = plan(&[]).unwrap();
-        assert_eq!((default.cells.len(), default.scenes.len(), default.loads.len()), (6, 1, 2));
+        assert_eq!(
+            (default.cells.len(), default.scenes.len(), default.loads),
+            (6, 1, default_loads(host_defaults().cores))
+        );
+        assert_eq!(plan(&["--workload", "production"]).unwrap().scenes[0].nodes, 1_000_000);
         let many =
             ["--log-io", "pwrite", "--log-sync", "dsync,none", "-o", "log.pipelineDepth=1,2", "-o", "snapCount=9000"];
         assert_eq!(plan(&many).unwrap().cells.len(), 4);
@@ -282,11 +338,23 @@ mod tests {
             (&["-o", "log.sync=none"], "--log-sync"),
             (&["--duration", "0"], "--duration"),
             (&["--noise", "snapshots"], "--nodes"),
+            (&["--workload", "get"], "set, multi or production"),
+            (&["--workload", "production", "--tree", "flat"], "--tree deep"),
+            (&["--tree", "deep", "--nodes", "0"], "--nodes"),
         ] {
             let why = plan(arguments).unwrap_err();
             assert!(why.contains(words) && why.lines().count() == 1, "{why}");
         }
         assert!(plan(&["--load", "many"]).is_err());
+    }
+
+    #[test]
+    fn a_host_with_many_cores_gets_a_load_that_uses_them() {
+        let names = |cores| default_loads(cores).iter().map(Load::to_string).collect::<Vec<_>>().join(",");
+        assert_eq!(
+            [7, 8, 16, 192].map(names),
+            ["1x1,16x64", "1x1,16x64,64x64", "1x1,16x64,128x64", "1x1,16x64,256x64"]
+        );
     }
 
     #[test]

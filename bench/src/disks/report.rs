@@ -15,6 +15,7 @@ use super::steady::TimeSeries;
 use crate::host::Machine;
 use crate::load::report::Kind;
 use crate::load::stalls::length_needed;
+use crate::load::workload::layout::Layout;
 use crate::probe::floors::{self, DiskFloor};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -51,8 +52,23 @@ pub(crate) struct Parameters {
     pub rounds: usize,
     pub duration_s: f64,
     pub warmup_s: f64,
+    /// `None` for `set`, which is also what reports without this field measured.
+    pub workload: Option<String>,
+    pub tree: Layout,
     pub value_size: usize,
     pub seed: u64,
+}
+
+impl Parameters {
+    /// Describes the measured writes, such as `setData of 100 bytes on a flat tree`.
+    pub(crate) fn writes_in_words(&self) -> String {
+        let writes = match self.workload.as_deref() {
+            None => "setData of".to_owned(),
+            Some("multi") => "multis with values of".to_owned(),
+            Some(mix) => format!("the multis of the {mix} mix, with values of"),
+        };
+        format!("{writes} {} bytes on a {} tree", self.value_size, self.tree.name())
+    }
 }
 
 /// The result of a comparison.
@@ -330,7 +346,14 @@ pub(crate) mod tests {
             dir_reports: vec![],
             environment: Machine::inspect(),
             load_average: "0.10".into(),
-            parameters: Parameters { rounds: 8, duration_s: 1.0, warmup_s: 0.5, value_size: 100, seed: 17 },
+            parameters: Parameters {
+                rounds: 8,
+                duration_s: 1.0,
+                warmup_s: 0.5,
+                value_size: 100,
+                seed: 17,
+                ..Parameters::default()
+            },
             measurements: 40,
             disturbed: 0,
             interrupted: false,

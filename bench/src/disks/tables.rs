@@ -53,7 +53,8 @@ impl Report {
     fn put_head(&self, out: &mut String) {
         let mut line = |name: &str, text: Arguments<'_>| writeln!(out, "{name:<10} {text}").expect("a string grows");
         let (m, p) = (&self.environment, &self.parameters);
-        let (cells, size, rounds, seconds, seed) = (self.cells.len(), p.value_size, p.rounds, p.duration_s, p.seed);
+        let (cells, writes, rounds, seconds, seed) =
+            (self.cells.len(), p.writes_in_words(), p.rounds, p.duration_s, p.seed);
         let extent = match self.time_series.is_empty() {
             true => format!(
                 "{} in {}, each load {seconds} s",
@@ -62,7 +63,7 @@ impl Report {
             ),
             false => format!("{} with each cell", format_run_duration(seconds)),
         };
-        line("disks", format_args!("setData of {size} bytes; {extent}; seed {seed}"));
+        line("disks", format_args!("{writes}; {extent}; seed {seed}"));
         line(
             "machine",
             format_args!(

@@ -22,6 +22,8 @@ use crate::load;
 use crate::load::options::{LoadOptions, RunOptions};
 use crate::load::progress::Progress;
 use crate::load::report::Outcome;
+use crate::load::workload::layout::Layout;
+use crate::load::workload::{Mix, PRODUCTION_MULTIS};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -51,17 +53,25 @@ pub(crate) struct Round {
     pub segment_used: f64,
 }
 
-/// Measures `cell` in `scene` under each of `loads`. `kept` has the servers that continue from the round before.
+/// What a visit measures: `cell` in `scene`, under each of `loads`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Subject<'a> {
+    pub cell: &'a Cell,
+    pub scene: Scene,
+    pub loads: &'a [Load],
+}
+
+/// Measures a subject. `kept` has the servers that continue from the round before. `filling` shows the progress while the tree
+/// is filled.
 ///
 /// # Errors
 /// One line: why this cell cannot be measured.
 pub(crate) fn measure(
-    cell: &Cell,
-    scene: Scene,
-    loads: &[Load],
+    Subject { cell, scene, loads }: Subject<'_>,
     options: &DisksOptions,
     round: Round,
     kept: &mut Option<Servers>,
+    filling: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<Visit, String> {
     let disks = Disks::below(cell.dirs());
@@ -73,14 +83,34 @@ pub(crate) fn measure(
     let explain = |why: String| servers.last_line().map_or(why.clone(), |line| format!("{why} ({line})"));
     let progress = || if options.steady.is_some() { Progress::start() } else { Progress::hidden() };
     let run = |load: &LoadOptions| load::against(&servers.hosts, load, progress(), stop).map_err(explain);
+    // All loads share the deep tree. The flat tree only takes up memory, and each load has its own hot keys beside it.
+    let is_deep = options.tree == Layout::Deep;
+    let mut base = LoadOptions {
+        workload: options.workload,
+        value_size: options.value_size.into(),
+        measures_writes_only: true,
+        ..LoadOptions::plain()
+    };
+    if is_deep {
+        (base.tree, base.keys, base.reuse) = (Layout::Deep, scene.nodes, true);
+    }
     if is_new {
-        load::fill(&servers.hosts, scene.nodes, options.value_size, stop).map_err(explain)?;
+        let flat_nodes = if is_deep { 0 } else { scene.nodes };
+        // The line would only flicker without nodes to create.
+        let shown = if flat_nodes > 0 { &filling } else { &Progress::hidden() };
+        load::fill(&servers.hosts, flat_nodes, options.value_size, shown, stop).map_err(explain)?;
+        shown.clear();
+        if is_deep {
+            load::prepare(&servers.hosts, &base, filling, stop).map_err(explain)?;
+        }
     }
     if !is_java {
         servers.use_segment(round.segment_used, stop).map_err(explain)?;
     }
     if is_new && is_java {
-        run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..LoadOptions::plain() })?;
+        let warm_up =
+            if is_deep { base.clone() } else { LoadOptions { workload: options.workload, ..LoadOptions::plain() } };
+        run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..warm_up })?;
     }
     let mut visit = Visit { outcomes: Vec::new(), disturbed: 0 };
     for load in loads {
@@ -90,14 +120,17 @@ pub(crate) fn measure(
         let plain = LoadOptions {
             duration: options.duration,
             warmup: options.warmup,
-            value_size: options.value_size.into(),
             seed: round.seed,
             run: RunOptions { server_pid: pids.clone(), interval, ..run_options },
-            ..LoadOptions::plain()
+            ..base.clone()
         };
         let load_options = match *load {
             Load::Closed { connections, outstanding } => {
                 LoadOptions { connections, outstanding: Some(outstanding), ..plain }
+            }
+            // The rate is that of the writes.
+            Load::Open(rate) if options.workload == Mix::Production => {
+                LoadOptions { rate: Some(rate / PRODUCTION_MULTIS), ..plain }
             }
             Load::Open(rate) => LoadOptions { rate: Some(rate), ..plain },
         };

@@ -10,14 +10,20 @@
 //! killed, its session expires, and its nodes stay without a lock. The next run names them, and `--clean`
 //! removes them.
 //!
-//! **Invariants**: a lock exists before the nodes that it protects. Only nodes without a lock are removed, and
-//! only roots that a run has created.
+//! With `--reuse`, a run marks its tree once it is filled, and keeps it. A later run adopts the tree by creating the lock of the
+//! same name, which only one session can do.
+//!
+//! **Invariants**: a lock exists before the nodes that it protects. Only nodes that had no lock when the clean-up began are
+//! removed, and only roots that a run has created. A marked tree is complete: the marker is created last, and it is removed before
+//! any key, because it is a leaf directly below the run's node.
 //!
 //! **Not here**: what stands below a run's node ([`super::workload`]).
 
 #![expect(clippy::disallowed_methods, reason = "a thread keeps the lock's session alive")]
 
+use super::progress::Progress;
 use super::setup::{SESSION_TIMEOUT, SetupError, children, connect, connect_as, create, remove_tree};
+use super::workload::Workload;
 use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, ClientError, Session};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch};
@@ -32,6 +38,8 @@ use std::time::Duration;
 const OURS: &[u8] = b"corral-bench";
 const LOCK: &str = "lock-";
 const RUN: &str = "run-";
+/// The name of the marker of a reusable tree. Its data is the description of the tree.
+const REUSABLE: &str = "reusable";
 const EPHEMERAL: i32 = 1;
 /// Pause between two attempts to get the lock's session back.
 const RETRY: Duration = Duration::from_secs(1);
@@ -40,7 +48,7 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Claim {
     root: String,
-    id: String,
+    path: String,
     release: Sender<()>,
     keeper: JoinHandle<()>,
 }
@@ -49,32 +57,71 @@ impl Claim {
     /// Creates `root` if necessary, and the lock of a new run.
     pub(crate) fn stake(hosts: &[Endpoint], root: &str) -> Result<Claim, ClientError> {
         let mut client = connect(hosts, Session::new(SESSION_TIMEOUT))?;
-        let id = format!("{:x}", client.session().id.0);
-        let lock = format!("{root}/{LOCK}{id}");
+        let id = client.session().id.0;
+        let lock = format!("{root}/{LOCK}{id:x}");
         // Another run may remove the root as soon as it is empty, so it may have to be created again.
         while let Err(error) = create_root(&mut client, root).and_then(|()| create_lock(&mut client, &lock)) {
             if error.code() != Some(ErrorCode::NoNode) {
                 return Err(error);
             }
         }
+        Ok(Claim::hold(client, hosts, root, format!("{root}/{RUN}{id:x}"), lock))
+    }
+
+    /// Locks a tree below the root of `wanted` that is marked as the one it needs. Returns `None` if no such tree is free.
+    pub(crate) fn adopt(hosts: &[Endpoint], wanted: &Workload) -> Result<Option<Claim>, ClientError> {
+        let (root, description) = (wanted.root(), wanted.tree_description());
+        let mut client = connect_as(hosts, wanted.identity())?;
+        for FoundRun { path, .. } in runs(&mut client, root, false)? {
+            let lock = lock_of(&path);
+            let marker = PathWatch { path: &format!("{path}/{REUSABLE}"), watch: false };
+            let matches = client
+                .request(&Request::GetData(marker))
+                .map(|reply| matches!(reply, Response::Data(Some(data), _) if data == description.as_bytes()));
+            match matches.and_then(|matches| matches.then(|| create_lock(&mut client, &lock)).transpose()) {
+                Ok(Some(())) => return Ok(Some(Claim::hold(client, hosts, root, path, lock))),
+                Err(error) if error.code().is_none() => return Err(error),
+                // The tree is different, unmarked or another user's, or another run has just locked it.
+                _ => {}
+            }
+        }
+        client.close().map(|()| None)
+    }
+
+    /// Marks the filled tree of `workload`, so that later runs can adopt it.
+    pub(crate) fn mark_reusable(&self, hosts: &[Endpoint], workload: &Workload) -> Result<(), ClientError> {
+        let mut client = connect_as(hosts, workload.identity())?;
+        client
+            .request(&workload.create(&format!("{}/{REUSABLE}", self.path), workload.tree_description().as_bytes()))?;
+        client.close()
+    }
+
+    /// Keeps the session of `client` alive, which owns the `lock` of the run at `path`.
+    fn hold(client: BlockingClient, hosts: &[Endpoint], root: &str, path: String, lock: String) -> Claim {
         let (release, released) = mpsc::channel();
         let hosts = hosts.to_vec();
         let keeper = thread::spawn(move || keep_alive(client, &hosts, &lock, &released));
-        Ok(Claim { root: root.to_owned(), id, release, keeper })
+        Claim { root: root.to_owned(), path, release, keeper }
     }
 
-    /// The path of the run's node. It does not exist yet.
+    /// The path of the run's node. It does not exist yet, unless the tree was adopted.
     pub(crate) fn path(&self) -> String {
-        format!("{}/{RUN}{}", self.root, self.id)
+        self.path.clone()
     }
 
     /// Removes the run's nodes, unless `keep` is set, and then the lock and the root.
-    pub(crate) fn release(self, hosts: &[Endpoint], identity: Option<&str>, keep: bool) -> Result<(), SetupError> {
+    pub(crate) fn release(
+        self,
+        hosts: &[Endpoint],
+        identity: Option<&str>,
+        keep: bool,
+        progress: &Progress,
+    ) -> Result<(), SetupError> {
         // The interrupt that ended the load must not end the clean-up. A second one ends the process.
         let go_on = AtomicBool::new(false);
         let remove = || -> Result<(), SetupError> {
             let mut client = connect_as(hosts, identity)?;
-            remove_tree(&mut client, &self.path(), &go_on)?;
+            remove_tree(&mut client, &self.path, progress, &go_on)?;
             Ok(client.close()?)
         };
         let removed = if keep { Ok(()) } else { remove() };
@@ -130,7 +177,8 @@ pub(crate) fn find_leftovers(hosts: &[Endpoint], root: &str) -> Result<Vec<Found
 
 /// The lock of the run with this node.
 pub(crate) fn lock_of(run: &str) -> String {
-    run.replace(&format!("/{RUN}"), &format!("/{LOCK}"))
+    let (root, name) = run.rsplit_once('/').unwrap_or_default();
+    format!("{root}/{}", name.replacen(RUN, LOCK, 1))
 }
 
 /// The runs below `root` that have a lock, or those that have none. They are sorted by their nodes.
@@ -157,12 +205,13 @@ pub(crate) fn clean(
     hosts: &[Endpoint],
     root: &str,
     identity: Option<&str>,
+    progress: &Progress,
     stop: &AtomicBool,
     mut removed: impl FnMut(&FoundRun, u64),
 ) -> Result<(), SetupError> {
     let mut client = connect_as(hosts, identity)?;
     for run in runs(&mut client, root, false)? {
-        let nodes = remove_tree(&mut client, &run.path, stop)?;
+        let nodes = remove_tree(&mut client, &run.path, progress, stop)?;
         removed(&run, nodes);
     }
     remove_root(&mut client, root)?;

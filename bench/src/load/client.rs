@@ -3,7 +3,7 @@
 //! **Invariants**: at most `outstanding` requests are in flight, and none after a closeSession. Replies are
 //! matched to requests in order, and a reply with an unexpected xid ends the connection. Every request that was
 //! taken from the source is counted once: when it is answered, when its connection is lost, or at the end of the
-//! run.
+//! run. The exception is a background read that succeeds ([`Workload::is_background`]).
 //!
 //! **Not here**: waiting. The worker calls the client when its socket has an event, when an arrival is due,
 //! and at the time that [`Client::check_at`] returns.
@@ -141,7 +141,7 @@ impl Client {
             let Client { connection, in_flight, pending_setup_replies, source, .. } = self;
             let Some(connection) = connection else { return Ok(()) };
             let was_open = connection.is_ready();
-            let Context { clock, tally, scratch, .. } = context;
+            let Context { clock, tally, scratch, workload, .. } = context;
             let (mut now, mut out_of_order, mut refused, mut is_closed) = (0, None, None, false);
             let size = connection.receive(scratch, |header, body| {
                 // One clock read for all replies of one socket read. All of them had arrived by then.
@@ -165,6 +165,7 @@ impl Client {
                     Some(request) if request.xid == header.xid.0 => {
                         is_closed |= request.operation == Operation::Close;
                         match error_of(&request, header.error, body) {
+                            0 if workload.is_background(request.operation) => {}
                             0 => tally.answered(&request, now),
                             code if source.expects(code) => tally.expected(&request, code, now),
                             code => tally.refused(&request, code, now),

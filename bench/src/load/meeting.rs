@@ -19,6 +19,7 @@
 
 use super::claim::{self, Claim, FoundRun, lock_of};
 use super::options::LoadOptions;
+use super::progress::Progress;
 use super::report::Parameters;
 use super::setup::{SESSION_TIMEOUT, SetupError, connect, create, owner};
 use super::workload::Workload;
@@ -63,7 +64,8 @@ impl<'a> Meeting<'a> {
     ) -> Result<Meeting<'a>, String> {
         let root = format!("{}/workers", options.run.root);
         // Nobody needs what killed workers have left.
-        let claim = claim::clean(hosts, &root, None, stop, |_, _| ()).and_then(|()| Ok(Claim::stake(hosts, &root)?));
+        let claim = claim::clean(hosts, &root, None, &Progress::hidden(), stop, |_, _| ())
+            .and_then(|()| Ok(Claim::stake(hosts, &root)?));
         let claim = claim.map_err(|error| cannot(&error))?;
         let mut meeting = Meeting { hosts, client: RefCell::default(), claim, workers: Vec::new(), stop };
         let met = meeting
@@ -222,7 +224,7 @@ impl<'a> Meeting<'a> {
     pub(crate) fn leave(self) {
         let _ = self.client.take().map(BlockingClient::close);
         // What cannot be removed now, the next workers remove.
-        let _ = self.claim.release(self.hosts, None, false);
+        let _ = self.claim.release(self.hosts, None, false, &Progress::hidden());
     }
 
     fn pause(&self, time: Duration) -> Result<(), String> {

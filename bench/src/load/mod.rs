@@ -235,9 +235,11 @@ pub(crate) fn find(names: &[String], security: &ClientSecurity) -> Result<Vec<En
 fn clean(options: &LoadOptions, stop: &AtomicBool) -> Result<(), String> {
     let (root, identity) = (&options.run.root, options.auth.as_deref());
     let mut lines = String::new();
-    let cleaned = claim::clean(&reached(&options.run.hosts, &options.run)?, root, identity, stop, |run, nodes| {
+    let (hosts, progress) = (reached(&options.run.hosts, &options.run)?, Progress::start());
+    let cleaned = claim::clean(&hosts, root, identity, &progress, stop, |run, nodes| {
         lines += &format!("removed {} of {}: {nodes} nodes\n", run.path, run.owner);
     });
+    progress.clear();
     if lines.is_empty() && cleaned.is_ok() {
         lines = format!("no finished run has left nodes below {root}\n");
     }
@@ -253,10 +255,16 @@ fn without_tls(hosts: &[SocketAddr]) -> Vec<Endpoint> {
 const FILLED: &str = "/corral-bench-tree";
 
 /// Creates `nodes` nodes with values of `value_size` bytes. They stay, next to those of later loads.
-pub(crate) fn fill(hosts: &[SocketAddr], nodes: usize, value_size: usize, stop: &AtomicBool) -> Result<(), String> {
+pub(crate) fn fill(
+    hosts: &[SocketAddr],
+    nodes: usize,
+    value_size: usize,
+    progress: &Progress,
+    stop: &AtomicBool,
+) -> Result<(), String> {
     let options = LoadOptions { keys: nodes, value_size: value_size.into(), ..LoadOptions::plain() };
     let workload = Workload::new(options.shape(), FILLED);
-    create_nodes(&without_tls(hosts), &workload, 1, stop)
+    create_nodes(&without_tls(hosts), &workload, 1, progress, stop)
         .map_err(|error| format!("cannot create {nodes} nodes: {error}{}", run::hint(&options)))
 }
 
@@ -285,9 +293,27 @@ pub(crate) fn against(
     progress: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<Outcome, String> {
-    let names = hosts.iter().map(SocketAddr::to_string).collect();
-    let hosts = without_tls(hosts);
-    Run { options, hosts: &hosts, names, storage: None, embedded: true, stop, progress, meeting: None }.measure()
+    own_run(&without_tls(hosts), options, progress, stop).measure()
+}
+
+/// Fills the tree of a load with `--reuse` on such servers, so that later loads start without a delay.
+pub(crate) fn prepare(
+    hosts: &[SocketAddr],
+    options: &LoadOptions,
+    progress: Progress,
+    stop: &Arc<AtomicBool>,
+) -> Result<(), String> {
+    own_run(&without_tls(hosts), options, progress, stop).with_nodes(|_| Ok(()))
+}
+
+fn own_run<'a>(
+    hosts: &'a [Endpoint],
+    options: &'a LoadOptions,
+    progress: Progress,
+    stop: &'a Arc<AtomicBool>,
+) -> Run<'a> {
+    let names = hosts.iter().map(|host| host.address.to_string()).collect();
+    Run { options, hosts, names, storage: None, embedded: true, stop, progress, meeting: None }
 }
 
 /// Raises the limit of open files as far as the system allows. Returns the new limit.

@@ -6,6 +6,7 @@
 
 use super::plan::Arrivals;
 use super::replay::Recording;
+use super::workload::layout::Layout;
 use super::workload::values::ValueSizes;
 use super::workload::{KeyChoice, Mix, Shape};
 use crate::terminal::arguments::{parse_count, parse_duration, parse_host, parse_rate, parse_setting};
@@ -15,6 +16,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The most keys in a tree.
+pub(crate) const KEYS_MAX: usize = 100_000_000;
+/// The default number of keys and the default value size of the deep tree.
+pub(crate) const DEEP_KEYS: &str = "1000000";
+pub(crate) const DEEP_VALUE_SIZE: &str = "47";
 /// Shorter intervals would disturb the load.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Most intervals of a load with several workers.
@@ -35,16 +41,30 @@ Exit codes:
   130  interrupted; the report covers the time up to the interrupt")]
 pub(crate) struct LoadOptions {
     /// Operations: set, get, mixed (get and set), multi (several sets as one transaction), list (the children of
-    /// a node), create, sequential, ephemeral (create and delete), or watch (one connection creates nodes, and
-    /// all others get an event for each)
+    /// a node), create, sequential, ephemeral (create and delete), watch (one connection creates nodes, and
+    /// all others get an event for each), or production (20 % multi, 60 % get and 20 % list, on the deep tree)
     #[arg(long, value_enum, default_value = "set", hide_possible_values = true)]
     pub workload: Mix,
+
+    /// Shape of the tree: flat, or deep, which resembles ClickHouse's (paths of 115 bytes and eight levels, 100 keys in each
+    /// directory). On the deep tree, a multi consists of check, set, delete and create, and a list sets a watch [default: flat;
+    /// deep for the production workload]
+    // It must precede the options whose defaults depend on it.
+    #[arg(
+        long,
+        value_enum,
+        default_value = "flat",
+        default_value_if("workload", "production", "deep"),
+        hide_default_value = true,
+        hide_possible_values = true
+    )]
+    pub tree: Layout,
 
     /// Fraction of reads in the mixed workload, from 0 to 1 [default: 0.8]
     #[arg(long, value_name = "PART", value_parser = parse_ratio)]
     pub read_ratio: Option<f64>,
 
-    /// Writes in each transaction of the multi workload [default: 10]
+    /// Operations in each transaction of the multi workload [default: 10]
     #[arg(long, value_name = "N", value_parser = parse_count::<10_000>)]
     pub multi_size: Option<usize>,
 
@@ -83,14 +103,28 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
     pub warmup: Duration,
 
-    /// Value size in bytes: a number, a range, or a weighted list such as 100:9,1000-4000:1
-    #[arg(long, value_name = "BYTES", default_value = "100")]
+    /// Value size in bytes: a number, a range, or a weighted list such as 100:9,1000-4000:1 [default: 100; 47 on the deep
+    /// tree]
+    #[arg(
+        long,
+        value_name = "BYTES",
+        default_value = "100",
+        default_value_if("tree", "deep", DEEP_VALUE_SIZE),
+        hide_default_value = true
+    )]
     pub value_size: ValueSizes,
 
-    /// Number of nodes to read and write, chosen at random. They are created before the run. Workloads that
-    /// create nodes do not need them
-    #[arg(long, value_name = "N", default_value = "1000", value_parser = parse_count::<100_000_000>)]
+    /// Number of nodes to read and write, chosen at random. They are created before the run. On the flat tree, workloads
+    /// that create nodes do not need them. The deep tree is rounded up to a multiple of 1000 [default: 1000; 1000000 on the deep
+    /// tree]
+    #[arg(long, value_name = "N", default_value = "1000", default_value_if("tree", "deep", DEEP_KEYS),
+        hide_default_value = true, value_parser = parse_count::<KEYS_MAX>)]
     pub keys: usize,
+
+    /// Keep the tree for later runs, and skip the fill if an earlier run with --reuse left a tree with the same --tree, --keys,
+    /// --value-size and --auth. Remove it with --clean
+    #[arg(long, requires = "hosts")]
+    pub reuse: bool,
 
     /// How keys are chosen: uniform, or zipf, where few keys get most of the requests (exponent 0.99)
     #[arg(long, value_enum, default_value = "uniform", hide_possible_values = true)]
@@ -122,6 +156,10 @@ pub(crate) struct LoadOptions {
     /// Seed for the choice of requests and, with --arrivals poisson, for their times
     #[arg(long, value_name = "N", default_value = "1")]
     pub seed: u64,
+
+    /// Leaves successful reads out of the results.
+    #[arg(skip)]
+    pub measures_writes_only: bool,
 
     /// Replaces the generated requests.
     #[arg(skip)]
@@ -219,6 +257,12 @@ impl LoadOptions {
         if self.multi_size.is_some() && self.workload != Mix::Multi {
             return Err("--multi-size requires --workload multi".into());
         }
+        if self.workload == Mix::Production && self.tree != Layout::Deep {
+            return Err("--workload production requires --tree deep".into());
+        }
+        if self.reuse && !self.workload.needs_keys() {
+            return Err(format!("--workload {} adds nodes to the tree: run it without --reuse", self.workload.name()));
+        }
         if self.workload == Mix::Watch && self.connections < 2 {
             return Err("--workload watch needs at least two connections: one creates nodes, the others watch".into());
         }
@@ -253,7 +297,7 @@ impl LoadOptions {
         self.read_ratio.unwrap_or(0.8)
     }
 
-    /// Writes in each multi, with the default filled in.
+    /// Operations in each multi, with the default filled in.
     pub(crate) fn multi_size(&self) -> usize {
         self.multi_size.unwrap_or(10)
     }
@@ -263,12 +307,14 @@ impl LoadOptions {
         Shape {
             mix: self.workload,
             read_ratio: self.read_ratio(),
+            tree: self.tree,
             keys: self.keys,
             key_choice: self.distribution,
             values: self.value_size.clone(),
             multi_size: self.multi_size(),
             identity: self.auth.clone(),
             seed: self.seed,
+            measures_writes_only: self.measures_writes_only,
             recording: self.recording.clone(),
         }
     }
@@ -319,6 +365,25 @@ fn parse_root(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_tree_determines_the_defaults() {
+        #[derive(clap::Parser)]
+        struct Cli {
+            #[command(flatten)]
+            load: LoadOptions,
+        }
+        let tree = |line: &str| {
+            let options = <Cli as clap::Parser>::try_parse_from(line.split(' ')).unwrap().load;
+            options.check().map(|()| format!("{} {} {}", options.tree.name(), options.keys, options.value_size))
+        };
+        assert_eq!(tree("load").unwrap(), "flat 1000 100");
+        assert_eq!(tree("load --tree deep").unwrap(), "deep 1000000 47");
+        assert_eq!(tree("load --workload production").unwrap(), "deep 1000000 47");
+        assert_eq!(tree("load --tree deep --keys 5000 --value-size 9").unwrap(), "deep 5000 9");
+        assert!(tree("load --workload production --tree flat").unwrap_err().contains("requires --tree deep"));
+        assert!(tree("load --hosts h --workload create --reuse").unwrap_err().contains("without --reuse"));
+    }
 
     #[test]
     fn shares_and_paths_have_limits() {

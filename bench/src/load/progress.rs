@@ -6,7 +6,7 @@ use super::intervals::Window;
 use super::report::Moment;
 use crate::terminal::numbers::cell;
 use crate::terminal::output;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::{self, IsTerminal};
 
 /// The progress line.
@@ -23,8 +23,28 @@ impl Progress {
     pub(crate) fn start() -> Progress {
         let target =
             if io::stderr().is_terminal() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+        Progress::styled(ProgressBar::with_draw_target(None, target))
+    }
+
+    /// With a line below those of another benchmark.
+    pub(crate) fn below(screen: &MultiProgress) -> Progress {
+        Progress::styled(screen.add(ProgressBar::no_length()))
+    }
+
+    fn styled(bar: ProgressBar) -> Progress {
         let style = ProgressStyle::with_template("{prefix:>8} [{bar:24}] {wide_msg}").expect("a valid template");
-        Progress(ProgressBar::with_draw_target(None, target).with_style(style.progress_chars("=> ")))
+        Progress(bar.with_style(style.progress_chars("=> ")))
+    }
+
+    /// Restarts the bar for a phase with this number of steps.
+    pub(crate) fn expect(&self, steps: usize) {
+        self.0.set_length(steps as u64);
+        self.0.set_position(0);
+    }
+
+    /// Advances the bar by this number of steps.
+    pub(crate) fn advance(&self, steps: usize) {
+        self.0.inc(steps as u64);
     }
 
     /// Shows a phase before or after the load.
@@ -36,8 +56,7 @@ impl Progress {
 
     /// Starts the bar for a load in this window.
     pub(crate) fn takes(&self, window: Window) {
-        self.0.set_length((window.end - window.begin) / 1_000_000);
-        self.0.set_position(0);
+        self.expect(((window.end - window.begin) / 1_000_000) as usize);
         self.phase("load", String::new());
     }
 

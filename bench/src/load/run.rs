@@ -10,7 +10,7 @@
 //!
 //! **Invariants**: the load starts when all connections are open and all nodes exist. Nobody asks the servers
 //! for metrics during the window. Only the machine's counters are read ([`crate::host::origin`]). The nodes that a run
-//! created are removed at the end, also after an error, unless `--keep` is set.
+//! created are removed at the end, also after an error, unless `--keep` is set, or `--reuse` is set and the tree is complete.
 //!
 //! **Not here**: what a thread does ([`super::worker`]), how a report looks ([`crate::load::report`]).
 
@@ -27,7 +27,7 @@ use super::options::LoadOptions;
 use super::progress::Progress;
 use super::report::{Environment, Measured, Outcome, Parameters};
 use super::result;
-use super::setup::create_nodes;
+use super::setup::{SetupError, create_nodes};
 use super::time_series::TimeSeriesCollector;
 use super::worker::Job;
 use super::workload::Workload;
@@ -74,7 +74,7 @@ impl Run<'_> {
         self.with_nodes(|prepared| prepared.load(self.options))
     }
 
-    /// Creates the nodes, calls `body`, and removes the nodes.
+    /// Creates or adopts the nodes, calls `body`, and removes the nodes.
     pub(crate) fn with_nodes<T>(&self, body: impl FnOnce(&Prepared<'_>) -> Result<T, String>) -> Result<T, String> {
         let options = self.options;
         if let Some(meeting) = self.meeting.filter(|meeting| meeting.index() > 0) {
@@ -83,27 +83,41 @@ impl Run<'_> {
             return body(&Prepared { run: self, workload, machine: self.machine() });
         }
         let cannot = |error: &dyn Display| format!("cannot prepare {}: {error}{}", options.run.root, hint(options));
-        let claim = Claim::stake(self.hosts, &options.run.root).map_err(|error| cannot(&error))?;
+        let adopt = || Claim::adopt(self.hosts, &Workload::new(options.shape(), &options.run.root));
+        let adopted = options.reuse.then(adopt).transpose().map_err(|error| cannot(&error))?.flatten();
+        let is_adopted = adopted.is_some();
+        let claim =
+            adopted.map_or_else(|| Claim::stake(self.hosts, &options.run.root), Ok).map_err(|error| cannot(&error))?;
         if !self.embedded {
             self.name_leftovers();
         }
         let workload = Arc::new(Workload::new(options.shape(), &claim.path()));
-        self.progress.phase("setup", format!("creating {} nodes below {}", workload.keys(), workload.root()));
-        let done = create_nodes(self.hosts, &workload, options.connections, self.stop)
+        let filled = if is_adopted { Ok(()) } else { self.fill(&claim, &workload) };
+        let is_reusable = options.reuse && filled.is_ok();
+        let done = filled
             .map_err(|error| cannot(&error))
             .and_then(|()| self.meeting.map_or(Ok(()), |meeting| meeting.publish("nodes", workload.root())))
             .and_then(|()| body(&Prepared { run: self, workload: workload.clone(), machine: self.machine() }));
         // The whole directory of an embedded server is deleted anyway. On other servers the nodes are removed
         // after a failed run too, but the error of the run is reported first.
-        self.progress.phase("clean-up", format!("removing {}", workload.root()));
         // If only this worker was interrupted, the others still use the nodes.
         let is_used = self.meeting.is_some() && self.stop.load(Relaxed);
-        let released = claim.release(self.hosts, options.auth.as_deref(), options.run.keep || self.embedded || is_used);
+        let keep = options.run.keep || self.embedded || is_used || is_reusable;
+        let released = claim.release(self.hosts, options.auth.as_deref(), keep, &self.progress);
         if let (Ok(_), Err(error)) = (&done, released) {
             self.progress.print_above(&format!("{} could not be removed: {error}", workload.root()));
         }
         self.progress.clear();
         done
+    }
+
+    /// Creates the nodes of `workload`, and marks them for later runs if `--reuse` is set.
+    fn fill(&self, claim: &Claim, workload: &Workload) -> Result<(), SetupError> {
+        create_nodes(self.hosts, workload, self.options.connections, &self.progress, self.stop)?;
+        if self.options.reuse {
+            claim.mark_reusable(self.hosts, workload)?;
+        }
+        Ok(())
     }
 
     /// The machine, with its findings if the server's log is on it.
@@ -158,6 +172,7 @@ impl Prepared<'_> {
         let (index, workers) = meeting.map_or((0, 1), |meeting| (meeting.index(), meeting.names().count()));
         let clients = share(&(0..options.connections), index, workers);
         let threads = options.run.threads.unwrap_or(self.machine.cores / 2).clamp(1, clients.len());
+        progress.expect(1);
         progress.phase("connect", format!("{} connections", clients.len()));
         let (intervals_in, intervals) = mpsc::channel();
         let ns = |time: Duration| time.as_nanos() as u64;

@@ -8,6 +8,7 @@
 //!
 //! **Not here**: the names ([`super::workload`]), which nodes may be removed ([`super::claim`]).
 
+use super::progress::Progress;
 use super::workload::Workload;
 use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, ClientError, Session};
@@ -19,6 +20,8 @@ use std::time::Duration;
 
 const BATCH_REQUESTS: usize = 256;
 const BATCH_BYTES: usize = 128 << 10;
+/// The number of paths that are in memory while a tree is filled.
+const CHUNK: usize = 8 * BATCH_REQUESTS;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout of the sessions that create and remove nodes.
@@ -65,14 +68,19 @@ pub(crate) fn create_nodes(
     hosts: &[Endpoint],
     workload: &Workload,
     connections: usize,
+    progress: &Progress,
     stop: &AtomicBool,
 ) -> Result<(), SetupError> {
+    progress.expect(workload.keys());
+    progress.phase("setup", format!("creating {} nodes below {}", workload.keys(), workload.root()));
     let mut client = connect_as(hosts, workload.identity())?;
-    let parents: Vec<(String, &[u8])> = workload.parents(connections).collect();
-    let parent = |index: usize| workload.create(&parents[index].0, parents[index].1);
     client.request(&workload.create(workload.root(), owner().as_bytes()))?;
-    in_batches(&mut client, stop, parents.len(), parent, &[])?;
-    in_batches(&mut client, stop, workload.keys(), |key| workload.create_key(key), &[])?;
+    let mut nodes = workload.nodes(connections).peekable();
+    while nodes.peek().is_some() {
+        let chunk: Vec<(String, &[u8])> = nodes.by_ref().take(CHUNK).collect();
+        in_batches(&mut client, stop, chunk.len(), |index| workload.create(&chunk[index].0, chunk[index].1), &[])?;
+        progress.advance(chunk.len());
+    }
     Ok(client.close()?)
 }
 
@@ -89,15 +97,23 @@ pub(crate) fn write_log(
 }
 
 /// Removes a node and everything below it. Returns the number of removed nodes. Nodes that somebody else
-/// removes meanwhile are no error.
-pub(crate) fn remove_tree(client: &mut BlockingClient, path: &str, stop: &AtomicBool) -> Result<u64, SetupError> {
+/// removes meanwhile are no error. The progress bar counts the subtrees of the node.
+pub(crate) fn remove_tree(
+    client: &mut BlockingClient,
+    path: &str,
+    progress: &Progress,
+    stop: &AtomicBool,
+) -> Result<u64, SetupError> {
+    progress.phase("clean-up", format!("removing {path}"));
     let children = children(client, path)?;
     let delete = |path| Request::Delete(PathVersion { path, version: -1 });
     let gone = [ErrorCode::NotEmpty, ErrorCode::NoNode];
     let refused = in_batches(client, stop, children.len(), |index| delete(&children[index]), &gone)?;
     let mut removed = (children.len() - refused.len()) as u64;
+    progress.expect(refused.len());
     for index in refused {
-        removed += remove_tree(client, &children[index], stop)?;
+        removed += remove_tree(client, &children[index], &Progress::hidden(), stop)?;
+        progress.advance(1);
     }
     match client.request(&delete(path)) {
         Ok(_) => Ok(removed + 1),

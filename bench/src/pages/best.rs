@@ -3,6 +3,7 @@
 //! **Not here**: how it is shown, as a row ([`super::markdown`]) or as a picture ([`super::card`]).
 
 use crate::disks::{Report, Row, Table};
+use crate::load::workload::layout::Layout;
 
 /// The size of the values for all rows.
 const ROW_BYTES: usize = 100;
@@ -70,7 +71,11 @@ impl Best<'_> {
 }
 
 fn unlike_others(disks: &Report, table: &Table) -> Option<String> {
-    let (has, wanted) = match (&*table.load, disks.parameters.value_size) {
+    let parameters = &disks.parameters;
+    let (has, wanted) = match (&*table.load, parameters.value_size) {
+        _ if parameters.tree != Layout::Flat || parameters.workload.is_some() => {
+            (parameters.writes_in_words(), "setData on a flat tree".to_owned())
+        }
         ("1x1", ROW_BYTES) if table.is_noisy() => (format!("the noise {}", table.noise), "none".to_owned()),
         ("1x1", ROW_BYTES) => return None,
         ("1x1", size) => (format!("values of {size} bytes"), ROW_BYTES.to_string()),
@@ -98,5 +103,7 @@ mod tests {
         assert_eq!(unlike(&disks), "");
         disks.parameters.value_size = 65_536;
         assert_eq!(unlike(&disks), "has values of 65536 bytes and not 100, which a table row requires");
+        disks.parameters.tree = Layout::Deep;
+        assert!(unlike(&disks).contains("on a deep tree and not setData on a flat tree"));
     }
 }

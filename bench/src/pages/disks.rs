@@ -63,6 +63,7 @@ pub(crate) fn page(disks: &Report, json: &Value) -> Page {
             percentile(20.0)
         )
     }));
+    lead.remarks.push(("Workload", format!("The results are for {}.", disks.parameters.writes_in_words())));
     lead.remarks.extend((!words.is_empty()).then(|| ("Legend", format!("{}.", words.join(". ")))));
     Page {
         origin: environment::origin("disks", &disks.environment),

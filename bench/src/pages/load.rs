@@ -82,8 +82,10 @@ fn verdict(load: &Report) -> (String, Vec<String>) {
         ),
     };
     let (size, seconds, warmup) = (&p.value_size, short(load.seconds), short(p.warmup_s));
-    let mut summary =
-        vec![sentence(&format!("{pace}, for {seconds} s after {warmup} s of warm-up. The value size is {size} bytes"))];
+    let mut summary = vec![
+        sentence(&format!("{pace}, for {seconds} s after {warmup} s of warm-up. The value size is {size} bytes")),
+        format!("The workload is {}, on {}.", p.workload, p.tree_in_words()),
+    ];
     if load.errors.total > 0 {
         let kinds: Vec<String> =
             load.errors.by_kind.iter().map(|(kind, count)| format!("{count} {}", kind.replace('_', " "))).collect();

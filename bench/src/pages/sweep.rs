@@ -26,7 +26,8 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
         .broken_per_s
         .map(|rate| format!("At {} per second, the p99 exceeded the limit or the rate was not reached.", short(rate)));
     let loads = counted(sweep.points.len(), "load", "loads");
-    let summary = format!("Found with {loads} over {}.", counted(parameters.connections, "connection", "connections"));
+    let connections = counted(parameters.connections, "connection", "connections");
+    let summary = format!("Found with {loads} over {connections}, on {}.", parameters.tree_in_words());
     let warnings = [
         (
             sweep.environment.machine.build_profile == "debug",

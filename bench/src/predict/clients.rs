@@ -94,10 +94,9 @@ impl Clients {
         };
         put_frame(&mut hello, |out| request.encode(out));
         clients.iter().for_each(|client| client.requests.send(hello.clone(), &clock, &costs));
-        let parents: Vec<String> = workload.parents(clients.len()).map(|(parent, _)| parent).collect();
-        let nodes = std::iter::once(workload.create(workload.root(), &[]));
-        let nodes = nodes.chain(parents.iter().map(|parent| workload.create(parent, &[])));
-        let nodes = nodes.chain((0..workload.keys()).map(|key| workload.create_key(key)));
+        let nodes: Vec<(String, &[u8])> = workload.nodes(clients.len()).collect();
+        let nodes = nodes.iter().map(|(path, value)| workload.create(path, value));
+        let nodes = std::iter::once(workload.create(workload.root(), &[])).chain(nodes);
         let preparation = (1..).zip(nodes).map(|(xid, request)| frame(Xid(xid), &request)).collect();
         Clients {
             clock,

@@ -14,6 +14,7 @@ pub(crate) use facts::facts;
 use crate::disks;
 use crate::load::report::Report;
 use crate::load::report::sweep::SweepReport;
+use crate::load::workload::layout::Layout;
 use crate::terminal::output::SCHEMA;
 use corral_server::config::text;
 use serde::de::DeserializeOwned;
@@ -50,6 +51,17 @@ impl Saved {
     /// One line: why the file is not a report that this version can read.
     pub(crate) fn read(file: &Path) -> Result<Saved, String> {
         read_as(file, Saved::parse)
+    }
+
+    /// Describes the tree as far as it decides whether reports are comparable. The size of a flat tree is an ordinary setting, and
+    /// `disks` has a table for each size.
+    pub(crate) fn tree(&self) -> String {
+        let (layout, keys) = match &self.figures {
+            Figures::Disks(disks) => (disks.parameters.tree, 0),
+            Figures::Load(load) => (load.environment.parameters.tree, load.environment.parameters.keys),
+            Figures::Sweep(sweep) => (sweep.environment.parameters.tree, sweep.environment.parameters.keys),
+        };
+        layout.in_words(if layout == Layout::Deep { keys } else { 0 })
     }
 
     /// Reads a report from JSON. The error continues a sentence that begins with the name of the file.

@@ -2,6 +2,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "waits need a time limit")]
 
+mod deep_tree;
 mod faults;
 mod output;
 mod overhead;
@@ -30,7 +31,10 @@ fn load_at(hosts: &[SocketAddr], arguments: &str) -> Command {
     if !arguments.contains("--warmup") {
         command.args(["--warmup", "0"]);
     }
-    command.args(["--keys", "10"]).args(arguments.split(' '));
+    if !arguments.contains("--keys") {
+        command.args(["--keys", "10"]);
+    }
+    command.args(arguments.split(' '));
     command.stderr(Stdio::piped()).stdout(Stdio::piped());
     command
 }

@@ -99,6 +99,39 @@ fn workloads_are_compared_in_a_table_and_a_chart() {
 }
 
 #[test]
+fn runs_on_different_trees_are_not_compared() {
+    let dir = temp_dir();
+    let write = |(nth, (name, tree, keys)): (usize, (&str, Option<&str>, usize))| {
+        let mut report = REPORT.clone();
+        report["environment"]["unix_seconds"] = json!(nth);
+        let parameters = report["environment"]["parameters"].as_object_mut().unwrap();
+        parameters.remove("tree");
+        parameters.extend(tree.map(|tree| ("tree".to_owned(), json!(tree))));
+        parameters["keys"] = json!(keys);
+        fs::write(dir.path().join(name), report.to_string()).unwrap();
+    };
+    let (flat, deep) = (Some("flat"), Some("deep"));
+    let files = [
+        ("old", None, 1_000),
+        ("flat", flat, 1_000),
+        ("small", deep, 1_000),
+        ("a", deep, 1_000_000),
+        ("b", deep, 1_000_000),
+    ];
+    files.into_iter().enumerate().for_each(write);
+    for (arguments, expected, words) in [
+        ("old flat", 0, "same machine and settings"),
+        ("flat small", 2, "a run on a flat tree with one on a deep tree of 1,000 keys"),
+        ("small a", 2, "with one on a deep tree of 1,000,000 keys"),
+        ("--svg c.svg old a -- flat b", 0, "| get 1x1, deep 1M |"),
+        ("--svg c.svg small -- b", 2, "get 1x1, deep 1k has no valid run on one side"),
+    ] {
+        let (code, text) = compare(dir.path(), &Vec::from_iter(arguments.split(' ')));
+        assert!(code == Some(expected) && text.contains(words), "{arguments}: {text}");
+    }
+}
+
+#[test]
 fn a_condition_decides_the_exit_code() {
     let dir = temp_dir();
     let (before, after) = (four(dir.path(), "a", 1000.0), four(dir.path(), "b", 1500.0));

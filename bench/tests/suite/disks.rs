@@ -121,6 +121,30 @@ fn a_matrix_file_defines_scenes_and_cells() {
 }
 
 #[test]
+fn the_production_mix_runs_on_the_deep_tree() {
+    let dir = temp_dir();
+    let arguments = "--log-io pwrite --log-sync dsync --workload production --nodes 2000 --rounds 1 --load 100/s";
+    let (table, report) = compare(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
+    assert!(table.contains("production mix, with values of 47 bytes on a deep tree; "), "{table}");
+    assert_eq!(
+        (&report["parameters"]["tree"], &report["parameters"]["workload"]),
+        (&"deep".into(), &"production".into())
+    );
+    assert_eq!(list(&report, "tables").len(), 3);
+    for measured in list(&report, "tables") {
+        let row = &measured["rows"][0];
+        assert!(measured["nodes"] == 2000 && row["errors"] == 0 && row["writes"].as_u64() > Some(0), "{table}");
+    }
+    // The open loop sends 500 requests per second, and only the multis among them are counted.
+    assert!(report["tables"][2]["rows"][0]["ops_per_s"].as_f64().unwrap() < 300.0, "{table}");
+    fs::write(dir.path().join("deep.json"), report.to_string()).unwrap();
+    let mut page = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
+    let output = page.current_dir(dir.path()).args(["report", "deep.json", "--html", "deep.html"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(fs::read_to_string(dir.path().join("deep.html")).unwrap().contains("on a deep tree"));
+}
+
+#[test]
 fn snapshots_disturb_on_request() {
     let dir = temp_dir();
     let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "5000", "--noise", "snapshots"];

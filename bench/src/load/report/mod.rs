@@ -29,6 +29,7 @@ use crate::load::measure::{Kinds, Requests, Tally, ThreadTime};
 use crate::load::observe::Server;
 use crate::load::options::LoadOptions;
 use crate::load::replay::Facts;
+use crate::load::workload::layout::Layout;
 use crate::load::workload::{Mix, Operation, Workload};
 use crate::statistics::histogram::histogram;
 use crate::statistics::{percentiles, tenths};
@@ -123,6 +124,8 @@ pub(crate) struct Parameters {
     pub connections: usize,
     pub outstanding: usize,
     pub value_size: String,
+    #[serde(default)]
+    pub tree: Layout,
     pub keys: usize,
     pub distribution: String,
     pub multi_size: Option<usize>,
@@ -150,6 +153,7 @@ impl Parameters {
             connections: options.connections,
             outstanding: options.outstanding(),
             value_size: options.value_size.to_string(),
+            tree: options.tree,
             keys: workload.keys(),
             distribution: options.distribution.name().to_owned(),
             multi_size: (options.workload == Mix::Multi).then(|| options.multi_size()),
@@ -162,6 +166,11 @@ impl Parameters {
             server_settings: options.run.settings.clone(),
             replay: options.recording.as_ref().map(|recording| recording.facts.clone()),
         }
+    }
+
+    /// Describes the tree, such as `a deep tree of 1,000,000 keys`.
+    pub(crate) fn tree_in_words(&self) -> String {
+        if self.replay.is_some() { "the recorded tree".to_owned() } else { self.tree.in_words(self.keys) }
     }
 }
 
@@ -446,6 +455,7 @@ pub(crate) mod tests {
             connections: 4,
             outstanding: 8,
             value_size: "100".into(),
+            tree: Layout::Flat,
             keys: 1000,
             distribution: "uniform".into(),
             multi_size: None,

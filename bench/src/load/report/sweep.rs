@@ -144,7 +144,7 @@ impl SweepReport {
                  more",
             );
         }
-        line(&format!("\n{}", self.verdict()));
+        line(&format!("\nmeasured on {}\n{}", self.environment.parameters.tree_in_words(), self.verdict()));
         if self.is_short() {
             line(
                 "the runs at this rate included no segment rollover, which raises tail latency: a longer --duration \

@@ -31,12 +31,11 @@ impl Report {
         }
         let what = match (p.read_ratio, p.multi_size) {
             (Some(ratio), _) => format!("{} ({:.0} % get)", p.workload, ratio * 100.0),
-            (_, Some(size)) => format!("{} ({size} writes each)", p.workload),
+            (_, Some(size)) => format!("{} ({size} operations each)", p.workload),
             _ => p.workload.clone(),
         };
-        let choice = if p.distribution == "zipf" { ", skewed (zipf)" } else { "" };
-        let keys = if p.keys > 0 { format!(", {} keys{choice}", p.keys) } else { String::new() };
-        line("workload", &format!("{what}, values of {} bytes{keys}", p.value_size));
+        let choice = if p.distribution == "zipf" && p.keys > 0 { ", skewed (zipf)" } else { "" };
+        line("workload", &format!("{what}, values of {} bytes, on {}{choice}", p.value_size, p.tree_in_words()));
         let pace = match (p.rate, &p.arrivals) {
             (Some(asked), Some(arrivals)) => format!(
                 "open loop, {} requests/s ({arrivals}), at most {} in flight on each",
@@ -234,7 +233,7 @@ mod tests {
             "longest gap 1,998 ms",
             "client 3.25, server 21.99",
             "h:2181, standalone, started for this run",
-            "mixed (90 % get)",
+            "mixed (90 % get), values of 100 bytes, on a flat tree of 1,000 keys",
             "slowest writes us",
         ];
         for part in parts {

@@ -3,10 +3,12 @@
 //! Each connection has its own random generator. So the seed decides its requests, whichever thread it
 //! belongs to and however fast it gets replies.
 //!
-//! **Invariants**: [`RequestGenerator::next`] does not allocate. No two generators of a run create nodes with
-//! the same name.
+//! **Invariants**: [`RequestGenerator::next`] allocates only while its buffers grow. No two generators of a run create nodes
+//! with the same name. No request depends on what other connections do: versions are not compared, and a multi that deletes a
+//! key creates it again, so every key exists at all times.
 
-use super::{KEY_NAME, Mix, Operation, Workload};
+use super::layout::TABLE_KEYS;
+use super::{Mix, Operation, PRODUCTION_LISTS, PRODUCTION_MULTIS, Workload};
 use corral_proto::request::{PathVersion, PathWatch, SetDataRequest};
 use corral_proto::{MultiOp, MultiRequest, Request};
 use rand::rngs::SmallRng;
@@ -20,9 +22,10 @@ const SEQUENTIAL: i32 = 2;
 #[derive(Debug)]
 pub(crate) struct RequestGenerator {
     rng: SmallRng,
-    /// The path of the last created node, changed in place. The first `fixed` bytes stay.
+    /// The path of the last request.
     path: Vec<u8>,
-    fixed: usize,
+    /// The start of a created node's path. In the deep tree, it follows the path of a random directory.
+    stem: String,
     created: u64,
     /// The last created ephemeral node has not been deleted yet.
     exists: bool,
@@ -34,35 +37,48 @@ impl RequestGenerator {
     /// The generator of connection `index`.
     pub(crate) fn new(workload: &Workload, index: usize, seed: u64) -> RequestGenerator {
         // The seed differs between the loads of a run.
-        let path = format!("{}/{seed:x}-", workload.connection_parent(index)).into_bytes();
-        let (rng, fixed) = (SmallRng::seed_from_u64(seed.wrapping_add(index as u64)), path.len());
-        RequestGenerator { rng, path, fixed, created: 0, exists: false, multi: Vec::new() }
+        let stem = match workload.is_deep() {
+            true => format!("/{seed:x}-{index}-"),
+            false => format!("{}/{seed:x}-", workload.connection_parent(index)),
+        };
+        let rng = SmallRng::seed_from_u64(seed.wrapping_add(index as u64));
+        RequestGenerator { rng, path: Vec::new(), stem, created: 0, exists: false, multi: Vec::new() }
     }
 
     /// Returns the next request, with its operation. `intended` is the time when it was due.
     pub(crate) fn next<'a>(&'a mut self, workload: &'a Workload, intended: u64) -> (Operation, Request<'a>) {
-        let rng = &mut self.rng;
+        let RequestGenerator { rng, path, .. } = self;
         let mix = match workload.shape.mix {
             Mix::Mixed if rng.random::<f64>() < workload.shape.read_ratio => Mix::Get,
             Mix::Mixed => Mix::Set,
+            Mix::Production => match rng.random::<f64>() {
+                draw if draw < PRODUCTION_MULTIS => Mix::Multi,
+                draw if draw < PRODUCTION_MULTIS + PRODUCTION_LISTS => Mix::List,
+                _ => Mix::Get,
+            },
             mix => mix,
         };
         match mix {
             Mix::Get => {
-                let path = workload.some_key(rng);
-                (Operation::Get, Request::GetData(PathWatch { path, watch: false }))
+                workload.paths.put_key(workload.some_key(rng), path);
+                (Operation::Get, Request::GetData(PathWatch { path: text(&self.path), watch: false }))
             }
             Mix::List => {
-                let path = workload.some_key(rng);
-                let path = &path[..path.len() - KEY_NAME];
-                (Operation::List, Request::GetChildren(PathWatch { path, watch: false }))
+                workload.paths.put_directory(workload.some_key(rng), path);
+                (Operation::List, Request::GetChildren(PathWatch { path: text(&self.path), watch: workload.is_deep() }))
             }
-            Mix::Set | Mix::Mixed => (Operation::Set, Request::SetData(write(workload, rng))),
-            Mix::Multi => {
+            Mix::Set | Mix::Mixed => {
+                let key = workload.some_key(rng);
+                (Operation::Set, Request::SetData(write(workload, key, &mut self.rng, &mut self.path)))
+            }
+            Mix::Multi | Mix::Production => {
                 self.multi.clear();
-                let size = workload.shape.multi_size;
-                (0..size).for_each(|_| MultiOp::SetData(write(workload, rng)).encode_into(&mut self.multi));
-                (Operation::Multi, Request::Multi(MultiRequest::from_encoded(size, &self.multi)))
+                if workload.is_deep() {
+                    self.encode_table_update(workload)
+                } else {
+                    self.encode_sets(workload)
+                }
+                (Operation::Multi, Request::Multi(MultiRequest::from_encoded(workload.shape.multi_size, &self.multi)))
             }
             Mix::Create => self.create(workload, 0, None),
             Mix::Sequential => self.create(workload, SEQUENTIAL, None),
@@ -78,9 +94,42 @@ impl RequestGenerator {
         }
     }
 
+    /// Encodes a multi that sets keys anywhere in the tree.
+    fn encode_sets(&mut self, workload: &Workload) {
+        let RequestGenerator { rng, path, multi, .. } = self;
+        for _ in 0..workload.shape.multi_size {
+            MultiOp::SetData(write(workload, workload.some_key(rng), rng, path)).encode_into(multi);
+        }
+    }
+
+    /// Encodes a multi within one table: a check, a set, and pairs of delete and create. An odd size adds a second set, and a
+    /// size of one has only the set.
+    fn encode_table_update(&mut self, workload: &Workload) {
+        let RequestGenerator { rng, path, multi, .. } = self;
+        let (paths, size, key) = (&workload.paths, workload.shape.multi_size, workload.some_key(rng));
+        let (checks, pairs) = (usize::from(size > 1), size.saturating_sub(2) / 2);
+        if checks > 0 {
+            paths.put_directory(key, path);
+            MultiOp::Check(PathVersion { path: text(path), version: -1 }).encode_into(multi);
+        }
+        for _ in 0..size - checks - 2 * pairs {
+            MultiOp::SetData(write(workload, key, rng, path)).encode_into(multi);
+        }
+        for _ in 0..pairs {
+            paths.put_key(paths.in_same_table(key, rng.random_range(0..TABLE_KEYS)), path);
+            let path = text(path);
+            MultiOp::Delete(PathVersion { path, version: -1 }).encode_into(multi);
+            MultiOp::Create(workload.create_as(path, workload.some_value(rng), 0)).encode_into(multi);
+        }
+    }
+
     fn create<'a>(&'a mut self, workload: &'a Workload, flags: i32, due: Option<u64>) -> (Operation, Request<'a>) {
         self.created += 1;
-        self.path.truncate(self.fixed);
+        self.path.clear();
+        if workload.is_deep() {
+            workload.paths.put_directory(workload.some_key(&mut self.rng), &mut self.path);
+        }
+        self.path.extend_from_slice(self.stem.as_bytes());
         // The server appends the number of a sequential node.
         if flags != SEQUENTIAL {
             write!(self.path, "{:010}", self.created).expect("a vector grows");
@@ -89,7 +138,7 @@ impl RequestGenerator {
             write!(self.path, "-{due}").expect("a vector grows");
         }
         let value = workload.some_value(&mut self.rng);
-        (Operation::Create, workload.create_as(text(&self.path), value, flags))
+        (Operation::Create, Request::Create(workload.create_as(text(&self.path), value, flags)))
     }
 
     /// Continues on a new connection. Nobody knows whether the last requests were carried out.
@@ -103,8 +152,9 @@ pub(crate) fn due_time(path: &str) -> Option<u64> {
     path.rsplit_once('-')?.1.parse().ok()
 }
 
-fn write<'a>(workload: &'a Workload, rng: &mut SmallRng) -> SetDataRequest<'a> {
-    SetDataRequest { path: workload.some_key(rng), data: Some(workload.some_value(rng)), version: -1 }
+fn write<'a>(workload: &'a Workload, key: usize, rng: &mut SmallRng, path: &'a mut Vec<u8>) -> SetDataRequest<'a> {
+    workload.paths.put_key(key, path);
+    SetDataRequest { path: text(path), data: Some(workload.some_value(rng)), version: -1 }
 }
 
 fn text(path: &[u8]) -> &str {
@@ -114,6 +164,7 @@ fn text(path: &[u8]) -> &str {
 #[cfg(test)]
 mod tests {
     use super::super::Shape;
+    use super::super::layout::Layout;
     use super::super::tests::shape;
     use super::*;
     use std::collections::BTreeSet;
@@ -182,6 +233,48 @@ mod tests {
         assert_eq!(
             of(Mix::Watch).iter().map(|(_, path)| due_time(path)).collect::<Vec<_>>(),
             [Some(0), Some(1), Some(2)]
+        );
+    }
+
+    #[test]
+    fn a_multi_on_the_deep_tree_creates_each_key_that_it_deletes() {
+        for (multi_size, expected) in [(1, "s"), (2, "vs"), (3, "vss"), (5, "vssdc"), (10, "vsdcdcdcdc")] {
+            let workload = Workload::new(Shape { tree: Layout::Deep, multi_size, ..shape(Mix::Multi, 5_000) }, "/r");
+            let mut generator = RequestGenerator::new(&workload, 0, 1);
+            let (_, Request::Multi(multi)) = generator.next(&workload, 0) else { panic!("only multis") };
+            let mut deleted = "";
+            let letter = |operation| match operation {
+                MultiOp::Check(_) => 'v',
+                MultiOp::SetData(_) => 's',
+                MultiOp::Delete(delete) => {
+                    deleted = delete.path;
+                    'd'
+                }
+                MultiOp::Create(create) if create.path == deleted => 'c',
+                _ => '?',
+            };
+            assert_eq!(multi.iter().map(letter).collect::<String>(), expected);
+        }
+    }
+
+    #[test]
+    fn the_production_mix_has_its_shares_and_its_lists_set_watches() {
+        let workload = Workload::new(Shape { tree: Layout::Deep, ..shape(Mix::Production, 5_000) }, "/r");
+        let mut generator = RequestGenerator::new(&workload, 0, 1);
+        let mut counts = [0_usize; 3];
+        for _ in 0..10_000 {
+            match generator.next(&workload, 0) {
+                (Operation::Multi, Request::Multi(_)) => counts[0] += 1,
+                (Operation::Get, Request::GetData(get)) if !get.watch => counts[1] += 1,
+                (Operation::List, Request::GetChildren(list)) if list.watch && list.path.ends_with("/parts") => {
+                    counts[2] += 1;
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+        assert!(
+            counts.iter().zip([2_000, 6_000, 2_000]).all(|(count, share)| count.abs_diff(share) < 200),
+            "{counts:?}"
         );
     }
 

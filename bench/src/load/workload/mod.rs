@@ -1,12 +1,13 @@
 //! The requests of a load: which operation, on which node, with which value.
 //!
-//! All threads share one [`Workload`], which never changes. It has the names of the keys, and a pool of
+//! All threads share one [`Workload`], which never changes. It has the [`layout`] of the tree, and a pool of
 //! random bytes from which values are cut. The bytes are random so that compression in a disk or file system
 //! gains nothing. Each connection has its own [`generator`].
 //!
 //! **Not here**: the time of a request ([`super::plan`]), creating and removing the nodes ([`super::setup`]).
 
 pub(crate) mod generator;
+pub(crate) mod layout;
 pub(crate) mod values;
 
 use super::replay::Recording;
@@ -14,10 +15,10 @@ use clap::ValueEnum;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::CreateRequest;
 use corral_proto::{Acl, AclList, Request};
+use layout::{Layout, Paths};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use rand_distr::{Distribution, Zipf};
-use std::fmt::Write;
 use std::sync::Arc;
 use values::ValueSizes;
 
@@ -42,12 +43,18 @@ pub(crate) enum Mix {
     Ephemeral,
     /// One connection creates nodes, and all others watch for them.
     Watch,
+    /// Multis, gets, and lists with watches, on the deep tree.
+    Production,
 }
+
+/// The fractions of multis and of lists in [`Mix::Production`]. The other requests are gets.
+pub(crate) const PRODUCTION_MULTIS: f64 = 0.2;
+const PRODUCTION_LISTS: f64 = 0.2;
 
 impl Mix {
     /// True if the run needs existing nodes.
-    fn needs_keys(self) -> bool {
-        matches!(self, Mix::Set | Mix::Get | Mix::Mixed | Mix::Multi | Mix::List)
+    pub(crate) fn needs_keys(self) -> bool {
+        matches!(self, Mix::Set | Mix::Get | Mix::Mixed | Mix::Multi | Mix::List | Mix::Production)
     }
 
     /// Its name on the command line and in reports.
@@ -62,6 +69,7 @@ impl Mix {
             Mix::Sequential => "sequential",
             Mix::Ephemeral => "ephemeral",
             Mix::Watch => "watch",
+            Mix::Production => "production",
         }
     }
 }
@@ -141,10 +149,6 @@ impl Operation {
 
 /// Random bytes in the pool beyond the size of one value. The start of a value moves within this range.
 const POOL_SLACK: usize = 1 << 16;
-/// Keys with the same parent. A server can list so many children in one reply.
-const GROUP: usize = 100_000;
-/// Length of the name of a key below its parent, with the slash.
-const KEY_NAME: usize = 6;
 /// The exponent of the Zipf distribution, as in YCSB.
 const ZIPF_EXPONENT: f64 = 0.99;
 
@@ -154,14 +158,17 @@ const ZIPF_EXPONENT: f64 = 0.99;
 pub(crate) struct Shape {
     pub mix: Mix,
     pub read_ratio: f64,
+    pub tree: Layout,
     pub keys: usize,
     pub key_choice: KeyChoice,
     pub values: ValueSizes,
-    /// Writes in each transaction of [`Mix::Multi`].
+    /// Operations in each multi.
     pub multi_size: usize,
     /// `user:password` of the clients, if they authenticate. Then only they may access the nodes.
     pub identity: Option<String>,
     pub seed: u64,
+    /// Successful reads are left out of the results.
+    pub measures_writes_only: bool,
     /// Replaces all generated requests.
     pub recording: Option<Arc<Recording>>,
 }
@@ -170,9 +177,7 @@ pub(crate) struct Shape {
 #[derive(Debug)]
 pub(crate) struct Workload {
     shape: Shape,
-    root: String,
-    /// The paths of all keys, concatenated. All have the same length.
-    paths: String,
+    paths: Paths,
     zipf: Option<Zipf<f64>>,
     pool: Vec<u8>,
     /// The encoded ACL of the nodes.
@@ -181,21 +186,18 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// A workload on nodes below `root`.
-    pub(crate) fn new(mut shape: Shape, root: &str) -> Workload {
-        let mut paths = String::new();
-        shape.keys = if shape.mix.needs_keys() { shape.keys } else { 0 };
-        for key in 0..shape.keys {
-            write!(paths, "{root}/{:05}/{:05}", key / GROUP, key % GROUP).expect("a string grows");
-        }
+    pub(crate) fn new(shape: Shape, root: &str) -> Workload {
+        let has_keys = shape.mix.needs_keys() || shape.tree == Layout::Deep;
+        let paths = Paths::new(shape.tree, root, if has_keys { shape.keys } else { 0 });
         let mut pool = vec![0; shape.values.max() + POOL_SLACK];
         SmallRng::seed_from_u64(shape.seed).fill_bytes(&mut pool);
         let acl = match &shape.identity {
             None => AclList::OPEN.encoded().to_vec(),
             Some(_) => encode_acls(std::iter::once(Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") })),
         };
-        let is_zipf = shape.key_choice == KeyChoice::Zipf && shape.keys > 0;
-        let zipf = is_zipf.then(|| Zipf::new(shape.keys as f64, ZIPF_EXPONENT).expect("valid parameters"));
-        Workload { shape, root: root.to_owned(), paths, zipf, pool, acl }
+        let is_zipf = shape.key_choice == KeyChoice::Zipf && paths.keys > 0;
+        let zipf = is_zipf.then(|| Zipf::new(paths.keys as f64, ZIPF_EXPONENT).expect("valid parameters"));
+        Workload { shape, paths, zipf, pool, acl }
     }
 
     /// The recording that is played, if one is.
@@ -210,12 +212,27 @@ impl Workload {
 
     /// The parent of all nodes.
     pub(crate) fn root(&self) -> &str {
-        &self.root
+        &self.paths.root
     }
 
-    /// Number of keys; 0 if the workload creates its nodes itself.
+    /// Number of keys; 0 if the workload creates its own nodes in the flat tree.
     pub(crate) fn keys(&self) -> usize {
-        self.shape.keys
+        self.paths.keys
+    }
+
+    /// Describes the nodes that the workload needs. Workloads with the same description can use the same tree.
+    pub(crate) fn tree_description(&self) -> String {
+        let access = if self.identity().is_some() { "restricted" } else { "open" };
+        format!("{}, values of {} bytes, {access}", self.shape.tree.in_words(self.keys()), self.shape.values)
+    }
+
+    /// True if a successful reply to this operation is left out of the results.
+    pub(crate) fn is_background(&self, operation: Operation) -> bool {
+        self.shape.measures_writes_only && matches!(operation, Operation::Get | Operation::List)
+    }
+
+    fn is_deep(&self) -> bool {
+        self.shape.tree == Layout::Deep
     }
 
     /// Number of connections that send requests. The others watch.
@@ -225,13 +242,8 @@ impl Workload {
 
     /// The node that connection `index` watches, with everything below it; `None` if it sends requests instead.
     pub(crate) fn watched_by(&self, index: usize) -> Option<String> {
-        (index >= self.senders(usize::MAX)).then(|| self.connection_parent(0))
-    }
-
-    /// The request that creates key number `key` before the run.
-    pub(crate) fn create_key(&self, key: usize) -> Request<'_> {
-        let size = self.shape.values.choose(&mut SmallRng::seed_from_u64(key as u64));
-        self.create(self.key_path(key), self.value(key, size))
+        let parent = || if self.is_deep() { self.root().to_owned() } else { self.connection_parent(0) };
+        (index >= self.senders(usize::MAX)).then(parent)
     }
 
     /// A value for the request number `nth`.
@@ -239,36 +251,33 @@ impl Workload {
         &self.pool[nth % POOL_SLACK..][..size]
     }
 
-    /// The nodes that must exist before the keys, with their values: those of a recording; the parents of the
-    /// keys; or one node for each of `connections`, which creates its nodes below that. With its own node, a list
-    /// of children stays short enough to remove them.
-    pub(crate) fn parents(&self, connections: usize) -> impl Iterator<Item = (String, &[u8])> {
+    /// The nodes below the root that must exist before the load, with their values, parents first: those of a recording; the
+    /// keys and their ancestors; or one node for each of `connections`, which creates its nodes below that. With its own node,
+    /// a list of children stays short enough to remove them.
+    pub(crate) fn nodes(&self, connections: usize) -> impl Iterator<Item = (String, &[u8])> {
         let recorded = self.recording().into_iter().flat_map(|recording| recording.nodes.iter().enumerate());
-        let recorded = recorded.map(|(nth, (path, size))| (format!("{}{path}", self.root), self.value(nth, *size)));
-        let groups = (0..self.keys().div_ceil(GROUP)).map(|group| format!("{}/{group:05}", self.root));
-        let own = if self.shape.mix.needs_keys() { 0 } else { self.senders(connections) };
-        let generated = groups.chain((0..own).map(|index| self.connection_parent(index)));
-        recorded.chain(generated.map(|path| (path, &[][..])))
+        let recorded = recorded.map(|(nth, (path, size))| (format!("{}{path}", self.root()), self.value(nth, *size)));
+        let own = if self.shape.mix.needs_keys() || self.is_deep() { 0 } else { self.senders(connections) };
+        let parents = self.paths.inner_nodes().chain((0..own).map(|index| self.connection_parent(index)));
+        let keys = (0..self.keys()).map(|key| {
+            let size = self.shape.values.choose(&mut SmallRng::seed_from_u64(key as u64));
+            (self.paths.key(key), self.value(key, size))
+        });
+        recorded.chain(parents.map(|path| (path, &[][..]))).chain(keys)
     }
 
     fn connection_parent(&self, index: usize) -> String {
-        format!("{}/c{index:05}", self.root)
+        format!("{}/c{index:05}", self.root())
     }
 
-    fn key_path(&self, key: usize) -> &str {
-        let len = self.paths.len() / self.keys();
-        &self.paths[key * len..][..len]
-    }
-
-    /// The path of a key, chosen at random.
-    fn some_key(&self, rng: &mut SmallRng) -> &str {
+    /// The number of a key, chosen at random.
+    fn some_key(&self, rng: &mut SmallRng) -> usize {
         use rand::Rng;
-        let key = match &self.zipf {
+        match &self.zipf {
             None => rng.random_range(0..self.keys()),
             // The distribution begins with 1.
             Some(zipf) => (zipf.sample(rng) as usize).clamp(1, self.keys()) - 1,
-        };
-        self.key_path(key)
+        }
     }
 
     fn some_value(&self, rng: &mut SmallRng) -> &[u8] {
@@ -279,12 +288,12 @@ impl Workload {
 
     /// A request that creates a persistent node with the workload's access rights.
     pub(crate) fn create<'a>(&'a self, path: &'a str, value: &'a [u8]) -> Request<'a> {
-        self.create_as(path, value, 0)
+        Request::Create(self.create_as(path, value, 0))
     }
 
-    fn create_as<'a>(&'a self, path: &'a str, value: &'a [u8], flags: i32) -> Request<'a> {
+    fn create_as<'a>(&'a self, path: &'a str, value: &'a [u8], flags: i32) -> CreateRequest<'a> {
         let acl = AclList::from_encoded(&self.acl).expect("encoded here");
-        Request::Create(CreateRequest { path, data: Some(value), acl, flags })
+        CreateRequest { path, data: Some(value), acl, flags }
     }
 }
 
@@ -297,12 +306,14 @@ pub(crate) mod tests {
         Shape {
             mix,
             read_ratio: 0.5,
+            tree: Layout::Flat,
             keys,
             key_choice: KeyChoice::Uniform,
             values,
             multi_size: 3,
             identity: None,
             seed: 1,
+            measures_writes_only: false,
             recording: None,
         }
     }
@@ -313,8 +324,7 @@ pub(crate) mod tests {
         let mut rng = SmallRng::seed_from_u64(1);
         let mut counts = vec![0; 1000];
         for _ in 0..100_000 {
-            let key = workload.some_key(&mut rng).rsplit('/').next().unwrap().parse::<usize>().unwrap();
-            counts[key] += 1;
+            counts[workload.some_key(&mut rng)] += 1;
         }
         // The first key has 1 / sum(n^-0.99) of the requests.
         let share = 1.0 / (1..=1000).map(|n| f64::from(n).powf(-ZIPF_EXPONENT)).sum::<f64>();
@@ -325,19 +335,20 @@ pub(crate) mod tests {
     #[test]
     fn keys_have_parents_that_can_be_listed() {
         let workload = Workload::new(shape(Mix::Set, 100_001), "/r");
-        let parents =
-            |workload: &Workload, connections| workload.parents(connections).map(|(path, _)| path).collect::<Vec<_>>();
-        assert_eq!(parents(&workload, 7), ["/r/00000", "/r/00001"]);
-        assert_eq!((workload.key_path(99_999), workload.key_path(100_000)), ("/r/00000/99999", "/r/00001/00000"));
+        let nodes =
+            |workload: &Workload, connections| workload.nodes(connections).map(|(path, _)| path).collect::<Vec<_>>();
+        let all = nodes(&workload, 7);
+        assert_eq!(all[..3], ["/r/00000", "/r/00001", "/r/00000/00000"]);
+        assert_eq!(all[100_001..], ["/r/00000/99999", "/r/00001/00000"]);
         let workload = Workload::new(shape(Mix::Create, 1000), "/r");
-        assert_eq!((workload.keys(), parents(&workload, 2)), (0, vec!["/r/c00000".into(), "/r/c00001".into()]));
+        assert_eq!((workload.keys(), nodes(&workload, 2)), (0, vec!["/r/c00000".into(), "/r/c00001".into()]));
     }
 
     #[test]
     fn nodes_of_authenticated_clients_are_theirs_alone() {
         let open = Workload::new(shape(Mix::Set, 1), "/r");
         let theirs = Workload::new(Shape { identity: Some("user:secret".into()), ..shape(Mix::Set, 1) }, "/r");
-        let schemes = |workload: &Workload| match workload.create_key(0) {
+        let schemes = |workload: &Workload| match workload.create("/r/a", &[]) {
             Request::Create(create) => create.acl.iter().map(|acl| acl.scheme.unwrap_or_default().to_owned()).collect(),
             other => vec![format!("{other:?}")],
         };
