@@ -1,39 +1,32 @@
-//! Benchmark of snapshots: writes a tree of 100,000 nodes and reads it back, with each compression.
+//! Benchmark of snapshots: writes a flat and a deep tree of 100,000 leaves and reads them back, with each compression.
 //! `CORRAL_BENCH_DIR` sets the directory.
 
 #![expect(missing_docs, reason = "criterion's macro creates a function without docs")]
 #![expect(clippy::disallowed_methods, reason = "the benchmark reads an environment variable")]
 
-use corral_engine::Tree;
+mod shapes;
+
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::reader::load;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
-use corral_proto::txn::CreateTxn;
-use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use parking_lot::RwLock;
+use shapes::Shape;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
-const NODES: i64 = 100_000;
-
-fn tree() -> Tree {
-    let mut tree = Tree::new(1);
-    for n in 0..NODES {
-        let path = format!("/n{n:010}");
-        let data = Some(&[n as u8; 100][..]);
-        let create =
-            CreateTxn { path: &path, data, acl: AclList::OPEN, ephemeral: false, parent_cversion: n as i32 + 1 };
-        let header = TxnHeader { session: SessionId(7), cxid: Xid(1), zxid: Zxid(n + 1), time_ms: n };
-        tree.apply(&TxnEntry { header, txn: Txn::Create(create), digest: None }, None);
-    }
-    tree
-}
+const LEAVES: usize = 100_000;
 
 fn snapshot(c: &mut Criterion) {
-    let tree = RwLock::new(tree());
-    let mut group = c.benchmark_group("snapshot");
-    group.sample_size(10).throughput(Throughput::Elements(NODES as u64));
+    for shape in [Shape::flat(LEAVES), Shape::deep(LEAVES)] {
+        write_and_restore(c, &shape);
+    }
+}
+
+fn write_and_restore(c: &mut Criterion, shape: &Shape) {
+    let tree = RwLock::new(shape.grow().tree);
+    let mut group = c.benchmark_group(format!("{}/snapshot", shape.name));
+    group.sample_size(10).throughput(Throughput::Elements(LEAVES as u64));
     for compression in Compression::ALL {
         let dir = std::env::var("CORRAL_BENCH_DIR")
             .map_or_else(|_| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from);

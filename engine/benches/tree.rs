@@ -1,100 +1,81 @@
 //! Benchmarks of the tree: it applies txns, and serves reads while another thread applies txns. One lock
-//! protects the tree, as in a server.
+//! protects the tree, as in a server. Each runs on a flat tree of 100,000 leaves and on a deep tree of a million.
 
 #![expect(missing_docs, reason = "criterion's macro creates a function without docs")]
 
-use corral_engine::Tree;
-use corral_proto::txn::CreateTxn;
-use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+mod shapes;
+
+use corral_proto::Txn;
 use criterion::{Criterion, criterion_group, criterion_main};
 use parking_lot::RwLock;
+use shapes::{Grown, Shape};
 use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 
-const NODES: usize = 100_000;
 /// The number of txns that a server applies before it releases the lock.
 const HOLD: usize = 256;
 
-struct Grown {
-    tree: Tree,
-    zxid: i64,
-    paths: Vec<String>,
+/// Returns the path of the next leaf, in an order that no cache can predict.
+fn scattered<'a>(shape: &'a Shape, at: &mut usize) -> &'a str {
+    *at = (*at + 61_803) % shape.leaves.len();
+    &shape.leaves[*at]
 }
 
-impl Grown {
-    fn new() -> Grown {
-        let paths: Vec<String> = (0..NODES).map(|n| format!("/bench/n{n:010}")).collect();
-        let mut grown = Grown { tree: Tree::new(1), zxid: 0, paths: Vec::new() };
-        grown.create("/bench", 1);
-        paths.iter().zip(1..).for_each(|(path, nth)| grown.create(path, nth));
-        Grown { paths, ..grown }
-    }
-
-    fn apply(&mut self, txn: Txn<'_>) {
-        self.zxid += 1;
-        let header = TxnHeader { session: SessionId(7), cxid: Xid(1), zxid: Zxid(self.zxid), time_ms: self.zxid };
-        black_box(self.tree.apply(&TxnEntry { header, txn, digest: None }, None));
-    }
-
-    fn create(&mut self, path: &str, parent_cversion: i32) {
-        let data = Some(&[7; 100][..]);
-        self.apply(Txn::Create(CreateTxn { path, data, acl: AclList::OPEN, ephemeral: false, parent_cversion }));
-    }
-}
-
-/// Returns the index of the next path, in an order that no cache can predict.
-fn scattered(at: &mut usize) -> usize {
-    *at = (*at + 61_803) % NODES;
-    *at
-}
-
-fn apply(c: &mut Criterion) {
-    let mut grown = Grown::new();
-    let paths = std::mem::take(&mut grown.paths);
-    let (mut at, mut version) = (0, 0);
-    c.bench_function("apply/setData", |b| {
+fn apply(c: &mut Criterion, shape: &Shape, grown: &mut Grown) {
+    let mut group = c.benchmark_group(format!("{}/apply", shape.name));
+    let (mut at, mut version, data) = (0, 0, vec![8; shape.data_len]);
+    group.bench_function("setData", |b| {
         b.iter(|| {
             version += 1;
-            grown.apply(Txn::SetData { path: &paths[scattered(&mut at)], data: Some(&[8; 100]), version });
+            grown.apply(Txn::SetData { path: scattered(shape, &mut at), data: Some(&data), version });
         });
     });
-    c.bench_function("apply/create and delete", |b| {
+    group.bench_function("delete and create", |b| {
         b.iter(|| {
-            version += 1;
-            grown.create("/bench/another", version);
-            grown.apply(Txn::Delete { path: "/bench/another" });
+            let path = scattered(shape, &mut at);
+            grown.apply(Txn::Delete { path });
+            grown.create(path, &data);
         });
     });
 }
 
-fn read(c: &mut Criterion) {
-    let grown = Grown::new();
-    let paths = grown.paths.clone();
+fn read(c: &mut Criterion, shape: &Shape, grown: Grown) {
+    let mut group = c.benchmark_group(format!("{}/get", shape.name));
     let tree = RwLock::new(grown);
     let get = |at: &mut usize| {
         let grown = tree.read();
-        let id = grown.tree.find(&paths[scattered(at)]).expect("the node exists");
+        let id = grown.tree.find(scattered(shape, at)).expect("the node exists");
         black_box((grown.tree.data(id).map(<[u8]>::len), grown.tree.stat(id)));
     };
     let mut at = 0;
-    c.bench_function("get/alone", |b| b.iter(|| get(&mut at)));
+    group.bench_function("alone", |b| b.iter(|| get(&mut at)));
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
-            let (mut at, mut version) = (1, 0);
+            let (mut at, mut version, data) = (1, 0, vec![9; shape.data_len]);
             while !stop.load(Relaxed) {
                 let mut grown = tree.write();
                 for _ in 0..HOLD {
                     version += 1;
-                    grown.apply(Txn::SetData { path: &paths[scattered(&mut at)], data: Some(&[9; 100]), version });
+                    grown.apply(Txn::SetData { path: scattered(shape, &mut at), data: Some(&data), version });
                 }
             }
         });
-        c.bench_function("get/while another thread applies without a pause", |b| b.iter(|| get(&mut at)));
+        group.bench_function("while another thread applies without a pause", |b| b.iter(|| get(&mut at)));
         stop.store(true, Relaxed);
     });
 }
 
-criterion_group!(benches, apply, read);
+fn tree(c: &mut Criterion) {
+    for shape in [Shape::flat(100_000), Shape::deep(1_000_000)] {
+        let mut grown = shape.grow();
+        apply(c, &shape, &mut grown);
+        // Deleting and creating has rearranged that tree.
+        drop(grown);
+        read(c, &shape, shape.grow());
+    }
+}
+
+criterion_group!(benches, tree);
 criterion_main!(benches);
