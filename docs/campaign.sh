@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # usage: docs/campaign.sh JARS [DIR]
 #
-# Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds. It rewrites the table in
-# docs/measuring.md and the chart docs/campaign.svg, and takes about ten minutes. Nothing else should run meanwhile.
+# Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
+# then on a deep tree of a million keys. It rewrites the table in docs/measuring.md and the chart docs/campaign.svg, and takes about
+# 25 minutes. Nothing else should run meanwhile.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
 # be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN.
@@ -11,8 +12,9 @@ docs=$(cd "$(dirname "$0")" && pwd)
 bin=${BIN:-$docs/../target/release}
 jars=${1:?usage: docs/campaign.sh JARS [DIR]}
 rounds=5
-loads=("set 1 1" "set 16 64")
-for workload in set get mixed multi list create sequential ephemeral watch; do loads+=("$workload 16 16"); done
+flat=("set 1 1" "set 16 64")
+for workload in set get mixed multi list create sequential ephemeral watch; do flat+=("$workload 16 16"); done
+deep=("set 8 64" "multi 8 64" "get 8 64" "list 8 64" "production 8 64")
 
 fail() {
   echo "campaign.sh: $*" >&2
@@ -57,21 +59,45 @@ version=$(srvr ZooKeeper | sed -n '1s/^[^0-9]*\([0-9.]*\).*/\1/p')
 # The total and the stolen CPU time of this machine.
 cpu_ticks() { awk '/^cpu / { for (i = 2; i <= 9; i++) all += $i; print all, $9 }' /proc/stat; }
 read -r all_before stolen_before < <(cpu_ticks)
-# Round 0 warms up the JVM and is discarded.
-for round in $(seq 0 $rounds); do
-  order=(ZooKeeper Corral)
-  ((round % 2)) || order=(Corral ZooKeeper)
-  for nth in "${!loads[@]}"; do
-    read -r workload connections outstanding <<<"${loads[nth]}"
-    echo "round $round of $rounds: $workload ${connections}x$outstanding" >&2
-    for server in "${order[@]}"; do
-      # Exit code 3 is a run in which the load generator was the limit. `compare` names it and leaves it out.
-      "$bin/corral-bench" load --hosts "127.0.0.1:${port[$server]}" --workload "$workload" --connections "$connections" \
-        --outstanding "$outstanding" --warmup 500ms --duration 2s --json "$work/$server/$round-$((100 + nth)).json" \
-        >"$work/load.out" 2>&1 || [ $? = 3 ] || fail "the load failed; see $work/load.out"
+
+# Waits until both servers are idle, for a minute at most. Otherwise one server's snapshot would slow down the other's run.
+settle() {
+  local used=-10 before
+  for _ in $(seq 300); do
+    before=$used
+    used=$(for pid in "${pids[@]}"; do cat "/proc/$pid/stat"; done | awk '{ ticks += $14 + $15 } END { print ticks }') ||
+      fail "a server has exited; see $work/*/out"
+    ((used - before > 1)) || return 0
+    sleep 0.2
+  done
+}
+
+# usage: measure NUMBER OPTIONS LOAD...
+# Runs all rounds of these loads. Their reports are numbered from NUMBER, which determines the order of the rows.
+measure() {
+  local first=$1 options loads=("${@:3}")
+  read -ra options <<<"$2"
+  # Round 0 warms up the JVM and is discarded.
+  for round in $(seq 0 $rounds); do
+    order=(ZooKeeper Corral)
+    ((round % 2)) || order=(Corral ZooKeeper)
+    for nth in "${!loads[@]}"; do
+      read -r workload connections outstanding <<<"${loads[nth]}"
+      echo "round $round of $rounds: $workload ${connections}x$outstanding ${options[*]}" >&2
+      for server in "${order[@]}"; do
+        settle
+        # Exit code 3 is a run in which the load generator was the limit, and 4 one in which the server stalled for a second.
+        # `compare` names such runs and leaves them out.
+        "$bin/corral-bench" load --hosts "127.0.0.1:${port[$server]}" --workload "$workload" --connections "$connections" \
+          --outstanding "$outstanding" --warmup 500ms "${options[@]}" --json "$work/$server/$round-$((first + nth)).json" \
+          >"$work/load.out" 2>&1 || [[ $? = [34] ]] || fail "the load failed; see $work/load.out"
+      done
     done
   done
-done
+}
+measure 100 "--duration 2s" "${flat[@]}"
+# The first run on each server fills the tree, and the others reuse it.
+measure 200 "--duration 5s --tree deep --reuse" "${deep[@]}"
 read -r all stolen < <(cpu_ticks)
 
 {
@@ -79,7 +105,7 @@ read -r all stolen < <(cpu_ticks)
     "$work"/ZooKeeper/[1-9]*.json -- "$work"/Corral/[1-9]*.json
   echo
   echo "Measured on $(date -u +%F) with commit \`$(git -C "$docs" describe --always)\` and" \
-    "$(java -version 2>&1 | sed -n '1s/.*"\(.*\)".*/Java \1/p'), in $rounds rounds of 2 s."
+    "$(java -version 2>&1 | sed -n '1s/.*"\(.*\)".*/Java \1/p'), in $rounds rounds of 2 s (5 s on the deep tree)."
   echo "The machine had $(nproc) CPUs ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), Linux $(uname -r | cut -d- -f1)," \
     "$(findmnt -no FSTYPE -T "$work"), and $((100 * (stolen - stolen_before) / (all - all_before))) % CPU steal."
 } >"$work/table.md"
