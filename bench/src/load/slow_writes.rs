@@ -123,7 +123,7 @@ pub(crate) mod tests {
         let table = table(&found);
         assert_eq!(table.lines().count(), 1 + SHOWN);
         assert!(table.lines().skip(1).all(|line| line.ends_with("segment")), "{table}");
-        assert!(table.contains("3020.5") && table.lines().all(|line| line.len() == 133), "{table}");
+        assert!(table.contains("3020.5") && table.lines().all(|line| line.len() == 128), "{table}");
     }
 
     #[test]
