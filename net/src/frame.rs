@@ -64,6 +64,18 @@ impl Frames {
         chunk: &[u8],
         mut each: impl FnMut(&[u8]) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, FrameError> {
+        self.feed_with_lookahead(chunk, |frame, _| each(frame))
+    }
+
+    /// Like [`Frames::feed`], but `each` also gets the bytes that follow the frame. They are unchecked, and may end in a frame.
+    ///
+    /// # Errors
+    /// As [`Frames::feed`].
+    pub fn feed_with_lookahead(
+        &mut self,
+        chunk: &[u8],
+        mut each: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, FrameError> {
         if self.kept.is_empty() {
             let (used, flow) = split(chunk, self.limit, &mut each)?;
             self.kept.extend_from_slice(&chunk[used..]);
@@ -84,15 +96,15 @@ impl Frames {
 fn split(
     bytes: &[u8],
     limit: usize,
-    each: &mut impl FnMut(&[u8]) -> ControlFlow<()>,
+    each: &mut impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
 ) -> Result<(usize, ControlFlow<()>), FrameError> {
     let mut used = 0;
     while let Some((head, rest)) = bytes[used..].split_first_chunk::<4>() {
         let len = i32::from_be_bytes(*head);
         let size = usize::try_from(len).ok().filter(|size| *size <= limit).ok_or(FrameError { len, limit })?;
-        let Some(frame) = rest.get(..size) else { break };
+        let Some((frame, following)) = rest.split_at_checked(size) else { break };
         used += 4 + size;
-        if each(frame).is_break() {
+        if each(frame, following).is_break() {
             return Ok((used, ControlFlow::Break(())));
         }
     }

@@ -18,7 +18,7 @@ use crate::coverage::Probe;
 use crate::error::{Damage, StorageError};
 use crate::snapshot;
 use crate::snapshot::reader::{self, ReadProgress};
-use crate::tree::Tree;
+use crate::tree::{Tree, prefetch};
 use crate::txnlog::{Recovered, recover_after};
 use corral_proto::{TxnEntry, Zxid};
 use crossbeam::channel::bounded;
@@ -174,11 +174,11 @@ fn replay(log: &Path, tree: &mut Tree, mut progress: impl FnMut(u64)) -> Result<
         let mut replayed = 0;
         let mut kept: VecDeque<TxnChunk> = VecDeque::new();
         for piece in pieces {
-            let mut begin = 0;
-            for end in &piece.ends {
-                let entry = TxnEntry::decode(&piece.bytes[begin..*end]).expect("the reader has decoded it before");
-                tree.apply(&entry, None);
-                begin = *end;
+            for batch in piece.records().collect::<Vec<_>>().chunks(prefetch::BATCH) {
+                tree.prefetch_txns(batch.iter().copied());
+                for record in batch {
+                    tree.apply(&TxnEntry::decode(record).expect("the reader has decoded it before"), None);
+                }
             }
             replayed += piece.ends.len() as u64;
             progress(replayed);
@@ -205,10 +205,13 @@ struct TxnChunk {
 }
 
 impl TxnChunk {
-    fn entries(&self) -> impl Iterator<Item = (Zxid, Vec<u8>)> + '_ {
+    fn records(&self) -> impl Iterator<Item = &[u8]> {
         let begins = [0].into_iter().chain(self.ends.iter().copied());
-        begins.zip(&self.ends).map(|(begin, end)| {
-            let bytes = &self.bytes[begin..*end];
+        begins.zip(&self.ends).map(|(begin, end)| &self.bytes[begin..*end])
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (Zxid, Vec<u8>)> + '_ {
+        self.records().map(|bytes| {
             let entry = TxnEntry::decode(bytes).expect("the reader has decoded it before");
             (entry.header.zxid, bytes.to_vec())
         })

@@ -170,6 +170,14 @@ impl Heap {
         (head, (stored.tail != StringRef::NULL).then_some(tail))
     }
 
+    /// Loads both ends of a short string into the cache. Nothing waits for the result, so the misses of several calls overlap.
+    pub(super) fn prefetch(&self, stored: StringRef) {
+        if let Some((row, len)) = stored.short() {
+            let slot = self.rows[row].slot(stored.at);
+            std::hint::black_box((slot[0], slot[(OWNER + len) / 2], slot[OWNER + len - 1]));
+        }
+    }
+
     /// Stores a string of `owner`.
     pub(super) fn put(&mut self, owner: u32, head: &[u8], tail: Option<&[u8]>) -> StringRef {
         let rest = tail.unwrap_or_default();

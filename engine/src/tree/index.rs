@@ -51,8 +51,8 @@ impl Index {
         Index { parts: (0..PARTS).map(|_| HashTable::new()).collect(), hasher: FixedState::with_seed(seed) }
     }
 
-    pub(super) fn hash(&self, path: &str) -> PathHash {
-        PathHash((self.hasher.hash_one(path.as_bytes()) >> 32) as u32)
+    pub(super) fn hash(&self, path: &[u8]) -> PathHash {
+        PathHash((self.hasher.hash_one(path) >> 32) as u32)
     }
 
     /// Finds the node with this hash for which `is_it` returns true.

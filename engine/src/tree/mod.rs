@@ -23,6 +23,7 @@ mod index;
 mod node;
 mod nodes;
 pub mod path;
+pub mod prefetch;
 pub mod quota;
 mod slots;
 
@@ -245,7 +246,7 @@ impl Tree {
         if matches!(path, "" | "/") {
             return Some(NodeId::ROOT);
         }
-        self.index.find(self.index.hash(path), |id| self.nodes.is_at(id, path))
+        self.index.find(self.index.hash(path.as_bytes()), |id| self.nodes.is_at(id, path))
     }
 
     /// The node's stat as clients see it.
@@ -548,7 +549,7 @@ impl Tree {
     fn insert(&mut self, parent: NodeId, path: &str, image: &NodeImage<'_>) -> NodeId {
         let acl = self.acls.intern(image.acl);
         let id = self.nodes.insert(parent, path, image, acl);
-        self.index.insert(self.index.hash(path), id);
+        self.index.insert(self.index.hash(path.as_bytes()), id);
         self.own(id);
         id
     }
@@ -581,7 +582,7 @@ impl Tree {
     fn remove(&mut self, id: NodeId, path: &str) {
         self.disown(id);
         self.placeholders -= usize::from(self.nodes.rare(id).placeholder);
-        self.index.remove(self.index.hash(path), id);
+        self.index.remove(self.index.hash(path.as_bytes()), id);
         let acl = self.nodes.remove(id);
         self.acls.release(acl);
     }

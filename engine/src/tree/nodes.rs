@@ -100,7 +100,7 @@ impl Nodes {
     /// take more than `bytes_max`.
     pub(super) fn put_children(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
         // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets the CPU
-        // overlap two of them, and it overlaps those of the names if they are copied afterwards.
+        // overlap two of them, and those of the names.
         let RareFields { first_child: mut newer, last_child: mut older, num_children, .. } = self.rare(id);
         let (count, start) = (num_children as usize, raw.len());
         if count > bytes_max / size_of::<i32>() {
@@ -111,12 +111,39 @@ impl Nodes {
             let (front, back) = (self.get(newer), self.get(older));
             (names[at], names[count - 1 - at]) = (Some(front.stored), Some(back.stored));
             (newer, older) = (front.next_sibling, back.prev_sibling);
+            [front, back].iter().for_each(|node| self.heap.prefetch(node.stored));
         }
         let fits = names.into_iter().flatten().all(|stored| {
             put_buffer(raw, Some(self.heap.get(stored).0));
             raw.len() - start <= bytes_max
         });
         fits.then_some(count as u32)
+    }
+
+    /// Loads what [`Nodes::is_at`] and [`Nodes::stat`] read of these nodes into the cache, in one loop for each dependent step.
+    pub(super) fn prefetch(&self, ids: impl Iterator<Item = NodeId>) {
+        let nodes: Vec<_> = ids.map(|id| self.get(id)).map(|node| (node.parent, node.extra, node.stored)).collect();
+        let mut prefixes = Vec::with_capacity(nodes.len());
+        for (parent, extra, stored) in nodes {
+            self.heap.prefetch(stored);
+            if let Extra::Rare(own) = extra.unpack() {
+                std::hint::black_box(self.rare.get(own.0).map(|own| own.num_children));
+            }
+            prefixes.extend(self.rare.get(parent.0).and_then(|parent| parent.prefix));
+        }
+        prefixes.into_iter().for_each(|prefix| self.prefixes.prefetch(prefix));
+    }
+
+    /// Loads the children of these nodes into the cache. All their lists are walked side by side.
+    pub(super) fn prefetch_children(&self, ids: impl Iterator<Item = NodeId>) {
+        let ends = ids.map(|id| self.rare(id)).map(|rare| (rare.first_child, rare.last_child, rare.num_children));
+        let mut ends: Vec<_> = ends.filter(|(_, _, left)| *left > 0).collect();
+        while !ends.is_empty() {
+            ends.retain_mut(|(newer, older, left)| {
+                (*newer, *older, *left) = (self.get(*newer).next_sibling, self.get(*older).prev_sibling, *left - 2);
+                *left > 0
+            });
+        }
     }
 
     /// The node with this number; `None` if it was deleted.

@@ -225,6 +225,17 @@ impl RequestBatch {
         self.held.of("request batch")
     }
 
+    /// The operation and the body of each write that the replica has not taken yet.
+    pub(super) fn writes(&self) -> impl Iterator<Item = (OpCode, &[u8])> {
+        let mut at = self.taken;
+        self.messages.iter().filter_map(move |message| {
+            let ReplicaRequest::Write { op, body, reads, .. } = message else { return None };
+            let start = at;
+            at += body + reads;
+            Some((*op, &self.bytes[start..start + body]))
+        })
+    }
+
     pub(super) fn put(&mut self, message: ReplicaRequest) {
         self.held.hold(size_of::<ReplicaRequest>());
         self.messages.push_back(message);

@@ -7,11 +7,12 @@ use super::exchange::{CoreExchange, HandOverTiming, ReplicaRequest, RequestBatch
 use crate::clients::worker::Port;
 use crate::coverage::Probe;
 use crate::replica::{Now, Replica};
-use crate::requests::WriteRequest;
 use crate::requests::session::ConnId;
+use crate::requests::{WriteRequest, prefetch};
 use crate::stages::side_work::SideWorks;
 use crate::stages::{LoggedBatch, Stage, Stages, TimedWrite, Timeline};
 use corral_engine::Tree;
+use corral_engine::tree::prefetch::BATCH;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::SessionId;
 use std::time::Duration;
@@ -40,6 +41,10 @@ impl DirectPort<'_> {
     /// was done, and so is the result.
     pub(super) fn admit_next(&mut self, exchange: &CoreExchange, tree: &Tree, now: Duration) -> Duration {
         let current = &mut self.admission.current;
+        let left = current.messages.len();
+        if left > 1 && (current.taken == 0 || left.is_multiple_of(BATCH)) {
+            prefetch::requests(tree, current.writes().take((left - 1) % BATCH + 1));
+        }
         let Some(request) = current.messages.pop_front() else { return now };
         let (bytes, taken) = (std::mem::take(&mut current.bytes), current.taken);
         let mut rest = &bytes[taken..];

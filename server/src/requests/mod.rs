@@ -15,6 +15,7 @@ pub mod audit;
 pub mod early_check;
 pub mod identity;
 pub mod outstanding;
+pub mod prefetch;
 pub mod reaper;
 pub mod scheme;
 pub mod sequencer;

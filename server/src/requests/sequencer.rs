@@ -12,6 +12,7 @@
 //! in), the log.
 
 use super::outstanding::{NodeState, Outstanding};
+use super::prefetch;
 use crate::mutation::{self, Mutation};
 use crate::requests::acl::AccessOptions;
 use crate::requests::identity::Identities;
@@ -392,6 +393,7 @@ impl Sequencer {
         // A part of the txn is at most a few bytes longer than that of the request, unless its ACL is expanded.
         let mut parts = Vec::with_capacity(request_bytes + 16 * request.len());
         let mut failed = None;
+        prefetch::multi(tree, &request);
         self.outstanding.begin(tree);
         for (index, op) in request.iter().enumerate() {
             if let Err(error) = self.part(tree, context, op, &mut parts) {

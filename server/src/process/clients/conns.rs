@@ -20,11 +20,13 @@ use crate::process::shared::arrivals::Arrival;
 use crate::process::shared::shedding::{Candidate, Part};
 use crate::process::shared::word_replies::WordReply;
 use crate::replica::Now;
+use crate::requests::prefetch;
 use crate::stages::side_work::SideWork;
 use crate::stages::slowest::SlowestWrites;
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::disk::device::Device;
 use corral_engine::disk::ring::{Ring, RingId, SocketEvent, WatchId};
+use corral_engine::tree::prefetch::BATCH;
 use mio::{Interest, Registry, Token};
 use std::io;
 use std::ops::Range;
@@ -274,9 +276,14 @@ impl Conns {
                 }
             }
         }
+        let sequences = machine.member.as_ref().is_some_and(|member| member.replica.leadership().is_some());
         let fed = machine.with_tree(now, |worker, tree, port| {
-            let read = port.mark();
-            socket.frames.feed(&self.scratch[chunk], |frame| {
+            let (read, mut nth) = (port.mark(), 0);
+            socket.frames.feed_with_lookahead(&self.scratch[chunk], |frame, following| {
+                if nth % BATCH == 0 && !following.is_empty() && worker.has_session(slot) {
+                    prefetch::frames(tree, frame, following, sequences);
+                }
+                nth += 1;
                 port.next_frame();
                 worker.frame(tree, port, read, slot, frame)
             })

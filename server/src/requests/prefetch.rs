@@ -1,0 +1,62 @@
+//! Finds the nodes that upcoming requests will access, so that the tree can prefetch them together.
+//!
+//! **Invariant**: the requests are unchecked input. One that cannot be read is skipped here, and refused when its turn comes.
+//!
+//! **Not here**: why and how nodes are prefetched ([`corral_engine::tree::prefetch`]).
+
+use corral_engine::Tree;
+use corral_engine::tree::prefetch::{BATCH, Prefetch};
+use corral_proto::{Decoder, MultiOp, MultiRequest, OpCode, RequestHeader};
+
+/// A longer path is not prefetched, because hashing it a second time takes longer than its cache misses.
+const PATH_MAX: usize = 1024;
+
+/// Prefetches for the first [`BATCH`] requests, each given as its operation and its body.
+pub fn requests<'a>(tree: &Tree, requests: impl Iterator<Item = (OpCode, &'a [u8])>) {
+    tree.prefetch(|batch| requests.take(BATCH).for_each(|(op, body)| add(batch, op, body)));
+}
+
+/// Prefetches for a client's request `frame`, and for the next complete frames in the bytes that `follow` it, [`BATCH`] in all.
+/// Writes count only if this core `sequences` them.
+pub fn frames(tree: &Tree, frame: &[u8], follow: &[u8], sequences: bool) {
+    // A frame is encoded like a buffer.
+    let mut follow = Decoder::new(follow);
+    let frames = std::iter::once(frame).chain(std::iter::from_fn(|| follow.buffer().ok().flatten()));
+    let is_read = |op| matches!(op, OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2);
+    requests(tree, frames.take(BATCH).filter_map(request).filter(|(op, _)| sequences || is_read(*op)));
+}
+
+/// Prefetches for the operations of a multi.
+pub(super) fn multi(tree: &Tree, request: &MultiRequest<'_>) {
+    tree.prefetch(|batch| {
+        for op in request.iter().take(8 * BATCH) {
+            match op {
+                MultiOp::Create(create)
+                | MultiOp::Create2(create)
+                | MultiOp::CreateContainer(create)
+                | MultiOp::CreateTtl(create, _) => batch.node_and_parent(create.path.as_bytes()),
+                MultiOp::Delete(delete) => batch.node_and_parent(delete.path.as_bytes()),
+                MultiOp::SetData(set) => batch.node(set.path.as_bytes()),
+                MultiOp::Check(check) => batch.node(check.path.as_bytes()),
+            }
+        }
+    });
+}
+
+fn request(frame: &[u8]) -> Option<(OpCode, &[u8])> {
+    let d = &mut Decoder::new(frame);
+    Some((OpCode::from_code(RequestHeader::decode(d).ok()?.op)?, d.rest()))
+}
+
+/// The body of each of these operations begins with its path.
+fn add(batch: &mut Prefetch<'_>, op: OpCode, body: &[u8]) {
+    let Some(path) = Decoder::new(body).buffer().ok().flatten().filter(|path| path.len() <= PATH_MAX) else { return };
+    match op {
+        OpCode::Exists | OpCode::GetData | OpCode::SetData => batch.node(path),
+        OpCode::GetChildren | OpCode::GetChildren2 => batch.children(path),
+        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl | OpCode::Delete => {
+            batch.node_and_parent(path)
+        }
+        _ => {}
+    }
+}
