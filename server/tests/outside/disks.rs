@@ -404,6 +404,7 @@ fn full_disk_of_a_learner() {
     let mut ensemble = Ensemble::new(3, 0);
     // A member that was away is always sent a snapshot.
     ensemble.set("snapshotSizeFactor=-1\ncommitLogCount=1\nsnapCount=1000000\nsnapSizeLimitInKb=0");
+    ensemble.set("snapshot.compression=none");
     ensemble.set_for_member(3, &format!("dataDir={}\ndataLogDir={}", data.display(), ensemble.dir(3).display()));
     ensemble.start_all(&Implementation::Corral);
     ensemble.await_all();
