@@ -524,6 +524,19 @@ fn a_large_write_that_is_shed_fails_in_its_place() {
     );
 }
 
+/// Regression: a leader that woke up after it was replaced synchronized a new observer, which then served the stale tree.
+#[test]
+fn a_leader_that_was_paused_until_its_followers_left_gives_up_at_once() {
+    for (ticks, leads) in [(4, true), (7, false)] {
+        let (mut leader, link) = hostile::leads(4);
+        leader.now += Duration::from_millis(ticks * TICK_MS);
+        // This packet has waited in the socket during the pause.
+        leader.on_message(link, Message::about(PacketKind::Ping, Zxid(0)));
+        leader.pass(Duration::ZERO);
+        assert_eq!(leader.replica.leadership().is_some(), leads, "after {ticks} ticks");
+    }
+}
+
 /// Before the fix, a learner was given up after a fixed time although it made progress, and started again
 /// from nothing.
 #[test]
