@@ -99,7 +99,7 @@ pub(crate) const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationH
     authWriteRequest checkSession checkWatches chown cpu_set_t electionEpoch epoll_wait finalizeWait \
     generatePasswd getGlobalOutstandingLimit initConfigInZKDatabase is_read_closed isolcpus powersave proposal_latency resync \
     schedutil sd server_write_committed_time_ms setWatches setWatches2 stime totalOrderPredicate utime whoAmI \
-    max_map_count writeback";
+    max_map_count writeback QuorumPeer QuorumVerifier committedLog";
 
 /// All Rust files below `root`, sorted, without build output (`target`) and hidden directories.
 ///
