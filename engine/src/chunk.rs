@@ -90,6 +90,19 @@ impl<T> DerefMut for Chunk<T> {
     }
 }
 
+/// Starts to load the cache line of `value`. An ordinary load would stall the pipeline until the line arrives, so it is only the
+/// fallback for other architectures.
+#[inline]
+pub(crate) fn prefetch<T: Copy>(value: &T) {
+    // SAFETY: a prefetch has no effect on the program, and every x86-64 processor has SSE.
+    #[cfg(target_arch = "x86_64")]
+    unsafe {
+        std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(std::ptr::from_ref(value).cast());
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    std::hint::black_box(*value);
+}
+
 /// An anonymous mapping of [`BYTES`] bytes, aligned to its size.
 #[derive(Debug)]
 pub(crate) struct HugePage<T> {

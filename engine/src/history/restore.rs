@@ -18,7 +18,7 @@ use crate::coverage::Probe;
 use crate::error::{Damage, StorageError};
 use crate::snapshot;
 use crate::snapshot::reader::{self, ReadProgress};
-use crate::tree::{Tree, prefetch};
+use crate::tree::Tree;
 use crate::txnlog::{Recovered, recover_after};
 use corral_proto::{TxnEntry, Zxid};
 use crossbeam::channel::bounded;
@@ -174,12 +174,14 @@ fn replay(log: &Path, tree: &mut Tree, mut progress: impl FnMut(u64)) -> Result<
         let mut replayed = 0;
         let mut kept: VecDeque<TxnChunk> = VecDeque::new();
         for piece in pieces {
-            for batch in piece.records().collect::<Vec<_>>().chunks(prefetch::BATCH) {
-                tree.prefetch_txns(batch.iter().copied());
-                for record in batch {
+            let mut records = piece.records();
+            while records.len() > 0 {
+                let covered = tree.prefetch_txns(records.clone());
+                for record in records.by_ref().take(covered) {
                     tree.apply(&TxnEntry::decode(record).expect("the reader has decoded it before"), None);
                 }
             }
+            drop(records);
             replayed += piece.ends.len() as u64;
             progress(replayed);
             kept.push_back(piece);
@@ -205,9 +207,9 @@ struct TxnChunk {
 }
 
 impl TxnChunk {
-    fn records(&self) -> impl Iterator<Item = &[u8]> {
-        let begins = [0].into_iter().chain(self.ends.iter().copied());
-        begins.zip(&self.ends).map(|(begin, end)| &self.bytes[begin..*end])
+    fn records(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
+        let begin = |nth: usize| nth.checked_sub(1).map_or(0, |before| self.ends[before]);
+        self.ends.iter().enumerate().map(move |(nth, end)| &self.bytes[begin(nth)..*end])
     }
 
     fn entries(&self) -> impl Iterator<Item = (Zxid, Vec<u8>)> + '_ {

@@ -1,23 +1,26 @@
 //! Finds a node by its path, with one probe at any depth: a hash table of node numbers, without the paths.
 //!
-//! The table is split into parts that grow and shrink one at a time, so no single insert has to move the entries of a
-//! million nodes.
+//! The table uses linear probing, so a lookup usually reads one cache line, whose address follows from the hash and can be
+//! prefetched. It is split into parts that grow and shrink one at a time, so no single insert has to move the entries of a million
+//! nodes.
 //!
-//! **Invariants**: nothing depends on the order of the entries, which depends on the seed.
+//! **Invariants**: there is no empty slot between an entry and its home slot; a part that has slots has an empty one; nothing
+//! depends on the order of the entries, which depends on the seed.
 
 use super::node::NodeId;
-use foldhash::fast::FixedState;
-use hashbrown::HashTable;
+use crate::chunk::prefetch;
+use foldhash::quality::FixedState;
 use std::hash::BuildHasher;
 
-/// Number of parts, a power of two.
-const PARTS: usize = 256;
-/// A part of at most this many bytes does not shrink.
-const KEPT_BYTES: usize = 2048;
+/// The low bits of a hash select the part, and the others the home slot in it.
+const PART_BITS: u32 = 8;
+const PARTS: usize = 1 << PART_BITS;
+/// A part of at most this many slots does not shrink.
+const KEPT_SLOTS: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct Index {
-    parts: Vec<HashTable<Entry>>,
+    parts: Vec<Part>,
     hasher: FixedState,
 }
 
@@ -29,6 +32,8 @@ struct Entry {
     id: NodeId,
 }
 
+const EMPTY: Entry = Entry { hash: PathHash(0), id: NodeId::NONE };
+
 /// Hash of a node's path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PathHash(u32);
@@ -37,73 +42,151 @@ impl PathHash {
     fn part(self) -> usize {
         self.0 as usize % PARTS
     }
+}
 
-    /// Spreads the hash over the bits that a hash table uses: the lowest and the highest. First drops the bits
-    /// that select the part, because they are the same for all entries there. The table takes an entry's place
-    /// from the lowest bits, and the lowest bits of a product depend only on the lowest bits of its factors.
-    fn spread(self) -> u64 {
-        (u64::from(self.0) / PARTS as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+/// A table whose load factor is at most 3/4.
+#[derive(Debug, Default)]
+struct Part {
+    slots: Box<[Entry]>,
+    len: usize,
+}
+
+impl Part {
+    /// The slot at which the search for a hash begins.
+    fn home(&self, hash: PathHash) -> usize {
+        ((u64::from(hash.0 >> PART_BITS) * self.slots.len() as u64) >> (u32::BITS - PART_BITS)) as usize
+    }
+
+    fn next(&self, slot: usize) -> usize {
+        if slot + 1 == self.slots.len() { 0 } else { slot + 1 }
+    }
+
+    /// The first slot from the home of `hash` on that is empty, or whose entry is `wanted`.
+    fn probe(&self, hash: PathHash, wanted: impl Fn(Entry) -> bool) -> usize {
+        let mut slot = self.home(hash);
+        while self.slots.get(slot).is_some_and(|entry| entry.id != NodeId::NONE && !wanted(*entry)) {
+            slot = self.next(slot);
+        }
+        slot
+    }
+
+    /// Makes room for `len` entries in all. A part that must grow gets a load factor of at most 1/2.
+    fn reserve(&mut self, len: usize) {
+        if 4 * len > 3 * self.slots.len() {
+            self.resize((2 * (self.len + 1)).max((4 * len).div_ceil(3)));
+        }
+    }
+
+    fn resize(&mut self, slots: usize) {
+        let old = std::mem::replace(&mut self.slots, vec![EMPTY; slots].into());
+        old.iter().filter(|entry| entry.id != NodeId::NONE).for_each(|entry| self.place(*entry));
+    }
+
+    fn place(&mut self, entry: Entry) {
+        self.slots[self.probe(entry.hash, |_| false)] = entry;
+    }
+
+    /// Removes an entry, and moves later ones back, so that no search ends early at the gap.
+    fn remove(&mut self, hash: PathHash, id: NodeId) {
+        let mut gap = self.probe(hash, |entry| entry.id == id);
+        assert!(self.slots[gap].id == id, "every node is indexed");
+        let mut slot = self.next(gap);
+        while self.slots[slot].id != NodeId::NONE {
+            // Both distances wrap around in the same way, which preserves their order.
+            if slot.wrapping_sub(self.home(self.slots[slot].hash)) >= slot.wrapping_sub(gap) {
+                self.slots[gap] = self.slots[slot];
+                gap = slot;
+            }
+            slot = self.next(slot);
+        }
+        self.slots[gap] = EMPTY;
+        self.len -= 1;
+        if self.slots.len() > KEPT_SLOTS.max(8 * self.len) {
+            self.resize(KEPT_SLOTS.max(2 * self.len));
+        }
     }
 }
 
 impl Index {
     pub(super) fn new(seed: u64) -> Index {
-        Index { parts: (0..PARTS).map(|_| HashTable::new()).collect(), hasher: FixedState::with_seed(seed) }
+        Index { parts: (0..PARTS).map(|_| Part::default()).collect(), hasher: FixedState::with_seed(seed) }
     }
 
     pub(super) fn hash(&self, path: &[u8]) -> PathHash {
         PathHash((self.hasher.hash_one(path) >> 32) as u32)
     }
 
+    /// Starts to load the home slot of a hash into the cache.
+    pub(super) fn prefetch(&self, hash: PathHash) {
+        let part = &self.parts[hash.part()];
+        part.slots.get(part.home(hash)).into_iter().for_each(prefetch);
+    }
+
     /// Finds the node with this hash for which `is_it` returns true.
     pub(super) fn find(&self, hash: PathHash, is_it: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let entry = self.parts[hash.part()].find(hash.spread(), |entry| entry.hash == hash && is_it(entry.id));
-        entry.map(|entry| entry.id)
+        let part = &self.parts[hash.part()];
+        let entry = part.slots.get(part.probe(hash, |entry| entry.hash == hash && is_it(entry.id)))?;
+        (entry.id != NodeId::NONE).then_some(entry.id)
     }
 
     pub(super) fn insert(&mut self, hash: PathHash, id: NodeId) {
-        self.parts[hash.part()].insert_unique(hash.spread(), Entry { hash, id }, |entry| entry.hash.spread());
+        let part = &mut self.parts[hash.part()];
+        part.reserve(part.len + 1);
+        part.place(Entry { hash, id });
+        part.len += 1;
     }
 
     pub(super) fn remove(&mut self, hash: PathHash, id: NodeId) {
-        let part = &mut self.parts[hash.part()];
-        part.find_entry(hash.spread(), |entry| entry.id == id).expect("every node is indexed").remove();
-        let bytes = part.allocation_size();
-        if bytes > KEPT_BYTES && part.len() * size_of::<Entry>() < bytes / 16 {
-            part.shrink_to(2 * part.len(), |entry| entry.hash.spread());
-        }
+        self.parts[hash.part()].remove(hash, id);
     }
 
     /// Reserves memory for `nodes` nodes in all.
     pub(super) fn reserve(&mut self, nodes: usize) {
         // All parts get nearly the same size.
-        let each = nodes / PARTS + nodes / PARTS / 8;
-        for part in &mut self.parts {
-            part.reserve(each.saturating_sub(part.len()), |entry| entry.hash.spread());
-        }
+        self.parts.iter_mut().for_each(|part| part.reserve(nodes / PARTS + nodes / PARTS / 8));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
 
-    /// Regression test: the search for any node of a part began in the same 256th of its places.
+    /// Regression test: the search for any node of a part began in the same 256th of its slots.
     #[test]
     fn the_entries_of_a_part_are_spread_over_the_whole_part() {
-        let hashes = (0..1000u32).map(|n| PathHash(n * PARTS as u32 + 7));
-        assert!(hashes.clone().all(|hash| hash.part() == 7));
-        let slots: std::collections::BTreeSet<u64> = hashes.map(|hash| hash.spread() % 1024).collect();
-        assert!(slots.len() > 600, "{} places for 1000 nodes", slots.len());
+        let (index, mut part) = (Index::new(1), Part::default());
+        part.resize(1024);
+        let hashes = (0..).map(|number| index.hash(format!("/a/{number}").as_bytes())).filter(|hash| hash.part() == 7);
+        let homes: std::collections::BTreeSet<usize> = hashes.take(1000).map(|hash| part.home(hash)).collect();
+        assert!(homes.len() > 580, "{} slots for 1000 nodes", homes.len());
+    }
+
+    /// The hashes are few, and mostly at the two ends of one part, so runs of entries are long and wrap around.
+    #[test]
+    fn entries_are_found_while_colliding_ones_come_and_go() {
+        let (mut random, mut index, mut entries) = (SmallRng::seed_from_u64(1), Index::new(1), Vec::new());
+        for number in 0..3000 {
+            if entries.is_empty() || random.random_bool(if number % 1500 < 600 { 0.8 } else { 0.25 }) {
+                let hash = PathHash((random.random_range(-20..20i32) << random.random_range(22..27)) as u32);
+                index.insert(hash, NodeId(number));
+                entries.push((hash, NodeId(number)));
+            } else {
+                let (hash, id) = entries.swap_remove(random.random_range(0..entries.len()));
+                index.remove(hash, id);
+                assert_eq!(index.find(hash, |found| found == id), None);
+            }
+            assert!(entries.iter().all(|(hash, id)| index.find(*hash, |found| found == *id).is_some()), "{number}");
+        }
     }
 
     #[test]
     fn a_part_shrinks_with_its_entries() {
         let mut index = Index::new(1);
-        let hash = |number: u32| PathHash(number * PARTS as u32);
+        let hash = |number: u32| PathHash(number.wrapping_mul(0x9e37_79b9) << PART_BITS);
         (0..10_000).for_each(|number| index.insert(hash(number), NodeId(number)));
         (1..10_000).for_each(|number| index.remove(hash(number), NodeId(number)));
-        assert!(index.parts[0].allocation_size() <= KEPT_BYTES);
-        assert_eq!(index.find(hash(0), |_| true), Some(NodeId(0)));
+        assert_eq!((index.parts[0].slots.len(), index.find(hash(0), |_| true)), (KEPT_SLOTS, Some(NodeId(0))));
     }
 }

@@ -19,6 +19,8 @@ use super::slots::Slots;
 use corral_proto::jute::put_buffer;
 use corral_proto::{SessionId, Stat, StatPersisted, TreeDigest, Zxid};
 
+/// How much of a node's data is prefetched, in bytes.
+const DATA_PREFETCHED: usize = 128;
 const EXISTS: &str = "a node's number is used only while the node exists";
 
 #[derive(Debug, Default)]
@@ -111,7 +113,7 @@ impl Nodes {
             let (front, back) = (self.get(newer), self.get(older));
             (names[at], names[count - 1 - at]) = (Some(front.stored), Some(back.stored));
             (newer, older) = (front.next_sibling, back.prev_sibling);
-            [front, back].iter().for_each(|node| self.heap.prefetch(node.stored));
+            [front, back].iter().for_each(|node| self.heap.prefetch(node.stored, 0));
         }
         let fits = names.into_iter().flatten().all(|stored| {
             put_buffer(raw, Some(self.heap.get(stored).0));
@@ -121,17 +123,28 @@ impl Nodes {
     }
 
     /// Loads what [`Nodes::is_at`] and [`Nodes::stat`] read of these nodes into the cache, in one loop for each dependent step.
-    pub(super) fn prefetch(&self, ids: impl Iterator<Item = NodeId>) {
-        let nodes: Vec<_> = ids.map(|id| self.get(id)).map(|node| (node.parent, node.extra, node.stored)).collect();
-        let mut prefixes = Vec::with_capacity(nodes.len());
-        for (parent, extra, stored) in nodes {
-            self.heap.prefetch(stored);
-            if let Extra::Rare(own) = extra.unpack() {
-                std::hint::black_box(self.rare.get(own.0).map(|own| own.num_children));
+    pub(super) fn prefetch(&self, ids: impl Iterator<Item = NodeId> + Clone) {
+        ids.clone().for_each(|id| self.slots.prefetch(id.0));
+        let nodes = ids.map(|id| self.get(id));
+        for node in nodes.clone() {
+            self.heap.prefetch(node.stored, DATA_PREFETCHED);
+            self.rare.prefetch(node.parent.0);
+            if let Extra::Rare(own) = node.extra.unpack() {
+                self.rare.prefetch(own.0);
             }
-            prefixes.extend(self.rare.get(parent.0).and_then(|parent| parent.prefix));
         }
-        prefixes.into_iter().for_each(|prefix| self.prefixes.prefetch(prefix));
+        for parent in nodes.filter_map(|node| self.rare.get(node.parent.0)) {
+            parent.prefix.into_iter().for_each(|prefix| self.prefixes.prefetch(prefix, 0));
+            self.rare.prefetch(parent.parent.0);
+        }
+    }
+
+    /// Loads the nodes that a creation or deletion relinks: the siblings of a node, and the newest child of a parent.
+    pub(super) fn prefetch_neighbours(&self, id: NodeId) {
+        let node = self.get(id);
+        [node.next_sibling, node.prev_sibling, self.rare(id).first_child]
+            .iter()
+            .for_each(|id| self.slots.prefetch(id.0));
     }
 
     /// Loads the children of these nodes into the cache. All their lists are walked side by side.
@@ -140,7 +153,12 @@ impl Nodes {
         let mut ends: Vec<_> = ends.filter(|(_, _, left)| *left > 0).collect();
         while !ends.is_empty() {
             ends.retain_mut(|(newer, older, left)| {
-                (*newer, *older, *left) = (self.get(*newer).next_sibling, self.get(*older).prev_sibling, *left - 2);
+                let (front, back) = (self.get(*newer), self.get(*older));
+                (*newer, *older, *left) = (front.next_sibling, back.prev_sibling, *left - 2);
+                for (passed, next) in [(front, *newer), (back, *older)] {
+                    self.heap.prefetch(passed.stored, 0);
+                    self.slots.prefetch(next.0);
+                }
                 *left > 0
             });
         }

@@ -24,30 +24,39 @@ pub const BATCH: usize = 16;
 /// A batch of lookups.
 pub struct Prefetch<'a> {
     tree: &'a Tree,
-    /// The hash of each path, and whether its children will be listed.
-    lookups: Vec<(PathHash, bool)>,
+    lookups: Vec<(PathHash, Access)>,
+}
+
+/// What an operation does with a node.
+#[derive(Clone, Copy)]
+enum Access {
+    Node,
+    Links,
+    Children,
 }
 
 impl Prefetch<'_> {
     /// Adds a node that will be read or changed.
     pub fn node(&mut self, path: &[u8]) {
-        self.add(path, false);
+        self.add(path, Access::Node);
     }
 
     /// Adds a node that will be created or deleted, and its parent.
     pub fn node_and_parent(&mut self, path: &[u8]) {
-        self.node(path);
-        self.node(&path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]);
+        self.add(path, Access::Links);
+        self.add(&path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)], Access::Links);
     }
 
     /// Adds a node whose children will be listed.
     pub fn children(&mut self, path: &[u8]) {
-        self.add(path, true);
+        self.add(path, Access::Children);
     }
 
-    fn add(&mut self, path: &[u8], is_listed: bool) {
+    fn add(&mut self, path: &[u8], access: Access) {
         if self.lookups.len() < LOOKUPS_MAX {
-            self.lookups.push((self.tree.index.hash(path), is_listed));
+            let hash = self.tree.index.hash(path);
+            self.tree.index.prefetch(hash);
+            self.lookups.push((hash, access));
         }
     }
 
@@ -66,11 +75,18 @@ impl Prefetch<'_> {
     fn run(self) {
         let Tree { index, nodes, .. } = self.tree;
         // A node with the same hash is almost always the right one.
-        let find = |(hash, is_listed): (PathHash, bool)| Some((index.find(hash, |_| true)?, is_listed));
-        let found: Vec<(NodeId, bool)> = self.lookups.into_iter().filter_map(find).collect();
+        let find = |(hash, access): (PathHash, Access)| Some((index.find(hash, |_| true)?, access));
+        let found: Vec<(NodeId, Access)> = self.lookups.into_iter().filter_map(find).collect();
         nodes.prefetch(found.iter().map(|(id, _)| *id));
-        let listed = found.iter().filter(|(id, is_listed)| *is_listed && nodes.rare(*id).num_children <= CHILDREN_MAX);
-        nodes.prefetch_children(listed.map(|(id, _)| *id));
+        let mut listed = Vec::new();
+        for (id, access) in found {
+            match access {
+                Access::Links => nodes.prefetch_neighbours(id),
+                Access::Children if nodes.rare(id).num_children <= CHILDREN_MAX => listed.push(id),
+                Access::Node | Access::Children => {}
+            }
+        }
+        nodes.prefetch_children(listed.into_iter());
     }
 }
 
@@ -84,13 +100,20 @@ impl Tree {
         }
     }
 
-    /// Prefetches the nodes that the first [`BATCH`] of these encoded transactions change.
-    pub fn prefetch_txns<'a>(&self, records: impl Iterator<Item = &'a [u8]>) {
+    /// Prefetches the nodes that the first few of these encoded transactions change. Returns how many may be applied before the
+    /// next call, at least one.
+    pub fn prefetch_txns<'a>(&self, records: impl Iterator<Item = &'a [u8]>) -> usize {
+        let mut covered = BATCH;
         self.prefetch(|batch| {
-            for entry in records.take(BATCH).flat_map(TxnEntry::decode) {
+            for (count, entry) in (1..=BATCH).zip(records.flat_map(TxnEntry::decode)) {
                 batch.txn(&entry.txn);
+                if batch.lookups.len() >= 2 * BATCH {
+                    covered = count;
+                    break;
+                }
             }
         });
+        covered
     }
 }
 

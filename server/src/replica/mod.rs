@@ -59,7 +59,7 @@ use crate::requests::{READS_WITH_WRITE_BYTES_MAX, ReadsWithWrite};
 use bytes::{Bytes, BytesMut};
 use corral_engine::Tree;
 use corral_engine::histogram::Histogram;
-use corral_engine::tree::{Change, prefetch};
+use corral_engine::tree::Change;
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_net::{put_frame, split_frames};
@@ -401,12 +401,12 @@ impl Replica {
         now: Duration,
         mut changes: Option<&mut Vec<Change>>,
     ) {
-        let mut applied = 0;
-        for nth in 0..count {
+        let (mut applied, mut prefetched) = (0, 0);
+        for _ in 0..count {
             if !self.has_committed() || applied >= bytes {
                 break;
             }
-            self.prefetch(tree, nth);
+            self.prefetch(tree, &mut prefetched);
             applied += self.proposals[0].record.len();
             // A `sync` is answered in order: after the writes before it, and before those after it.
             self.answer_syncs(tree);
@@ -461,18 +461,19 @@ impl Replica {
     /// not established, these transactions may be undone later, like those that a restart finds in the log.
     pub fn catch_up(&mut self, tree: &mut Tree, upto: Zxid, now: Duration) {
         assert!(!self.serving, "no clients are served, because they would miss changes");
-        for nth in 0..self.proposals.partition_point(|proposal| proposal.zxid <= upto) {
-            self.prefetch(tree, nth);
+        let mut prefetched = 0;
+        while self.proposals.front().is_some_and(|proposal| proposal.zxid <= upto) {
+            self.prefetch(tree, &mut prefetched);
             self.apply_one(tree, now, None);
         }
     }
 
-    /// Prefetches the nodes of the next transactions before the `nth` one in a row is applied. A leader has them in its cache from
-    /// sequencing.
-    fn prefetch(&self, tree: &Tree, nth: usize) {
-        if nth.is_multiple_of(prefetch::BATCH) && !matches!(self.role, Role::Leading(_)) {
-            tree.prefetch_txns(self.proposals.iter().map(|proposal| &proposal.record[..]));
-        }
+    /// Counts one transaction off those that are `prefetched`. If there is none, prefetches the nodes of the next few.
+    fn prefetch(&self, tree: &Tree, prefetched: &mut usize) {
+        *prefetched = match *prefetched {
+            0 => tree.prefetch_txns(self.proposals.iter().map(|proposal| &proposal.record[..])) - 1,
+            left => left - 1,
+        };
     }
 
     fn apply_one(&mut self, tree: &mut Tree, now: Duration, changes: Option<&mut Vec<Change>>) {
