@@ -57,7 +57,7 @@ fn default_plan(seed: u64) -> Plan {
 
 /// Seeds that reach probes which few seeds reach. After a change of the server other seeds may reach them. The test then
 /// searches on, which takes longer, and prints them with `--nocapture`.
-const RARE: [u64; 7] = [100, 179, 218, 258, 340, 466, 749];
+const RARE: [u64; 14] = [67, 102, 114, 135, 207, 218, 258, 334, 466, 508, 535, 595, 741, 2276];
 
 #[test]
 fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
