@@ -2,7 +2,7 @@
 //! with the caller's mio poll (the load engine). [`BlockingClient`] sends a request and waits for the reply
 //! (tests, tools).
 //!
-//! Neither has a thread, a clock or retries. Both log in ([`login`]) if the endpoint says so. After an error, drop the connection and pass its [`Session`] to
+//! Neither has a thread, a clock or retries. Both log in (`login`) if the endpoint says so. After an error, drop the connection and pass its [`Session`] to
 //! the next one, on this server or another. A [`Connection`] passes on the header and the undecoded body of
 //! each reply; the caller decodes it.
 //!

@@ -5,7 +5,7 @@
 //!
 //! **Invariant**: a directory holds at most [`KEPT`] such files, and none when a log segment needs their space.
 //!
-//! **Not here**: detecting corruption ([`crate::scrub`]), and the repair (the server).
+//! **Not here**: detecting corruption ([`crate::history::scrub`]), and the repair (the server).
 
 use super::{files::Files, removal};
 use crate::error::StorageError;

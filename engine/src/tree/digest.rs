@@ -8,10 +8,10 @@
 //! instead was slower (703,000 instead of 735,000 writes/s). So is the crate crc-fast for such short inputs: 20 to 45 ns instead
 //! of 7 to 11.
 //!
-//! A leader puts its digest into each transaction. [`DigestHistory`] records where a tree's digest differs from its
+//! A leader puts its digest into each transaction. `DigestHistory` records where a tree's digest differs from its
 //! leader's. After a difference, one of the two trees does not match the transactions.
 //!
-//! **Not here**: the sum itself ([`super::nodes`]), and how a member reacts to a difference (the replica).
+//! **Not here**: the sum itself (`super::nodes`), and how a member reacts to a difference (the replica).
 
 use corral_proto::{StatPersisted, TreeDigest, Zxid};
 use crc32fast::Hasher;

@@ -380,7 +380,7 @@ impl Tree {
 
     /// Applies a committed transaction that this member sequenced itself, as the leader, so `entry.digest` is its own.
     /// A write of data takes the node's number from there, because a second checksum would be a noticeable part of the
-    /// write's cost. One write in [`CHECKED`] is counted again, as a check. Other members count every write.
+    /// write's cost. One write in `CHECKED` is counted again, as a check. Other members count every write.
     pub fn apply_own(&mut self, entry: &TxnEntry<'_>, changes: Option<&mut Vec<Change>>) -> Applied {
         let is_simple = matches!(entry.txn, Txn::SetData { .. }) && entry.header.zxid.0 % CHECKED != 0;
         self.nodes.foretell(entry.digest.filter(|_| is_simple));

@@ -7,7 +7,7 @@
 //! **Invariants**: one segment is requested at a time; a failed request is retried.
 //!
 //! **Not here**: how a segment is created ([`super::segment_factory`]), how much of it is due
-//! ([`super::preparation`]), when one is needed ([`super::log`]).
+//! (`super::preparation`), when one is needed ([`super::log`]).
 
 #![expect(clippy::disallowed_methods, reason = "the thread that prepares segments is part of the engine's I/O")]
 

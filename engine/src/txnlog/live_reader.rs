@@ -8,12 +8,12 @@
 //! of the log, or like corruption, and is an error, too.
 //!
 //! Where no batch follows, the reader says why ([`Stop`]). It scans beyond that offset for batches that were submitted
-//! when more was durable, as recovery does. But it looks only at the next [`AHEAD`] bytes of each segment, because a
+//! when more was durable, as recovery does. But it looks only at the next `AHEAD` bytes of each segment, because a
 //! log in use ends in many megabytes that are not written yet. So a caller that knows how far the log is durable must
 //! compare.
 //!
 //! **Invariants**: transactions are returned without a gap, or the reader fails; nothing is written; memory is bounded
-//! by one batch, and open files by [`OPEN_MAX`]. Kernel read-ahead is off for the segment that is still being written,
+//! by one batch, and open files by `OPEN_MAX`. Kernel read-ahead is off for the segment that is still being written,
 //! because the log writes with direct I/O.
 //!
 //! **Not here**: whether an unfinished batch may be left out ([`super::recovery`]); the users of this reader.

@@ -8,7 +8,7 @@
 //! error or at a shutdown, keeps all later ones.
 //!
 //! **Not here**: when a segment is created, and the thread that does it ([`super::allocator`]); how fast it is filled
-//! ([`super::preparation`]).
+//! (`super::preparation`).
 
 use super::format::{FIRST_BATCH, Position, SegmentHeader};
 use super::options::LogOptions;
@@ -358,7 +358,7 @@ impl SegmentFactory {
         !spares.is_empty()
     }
 
-    /// Creates a segment at once. See [`SegmentFactory::begin`].
+    /// Creates a segment at once. See `SegmentFactory::begin`.
     pub fn make(&mut self, number: u32, size: u64) -> Result<Segment, StorageError> {
         self.begin(number, size)?;
         self.advance(Share::ALL).expect("nothing is left to wait for")

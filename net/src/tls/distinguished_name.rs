@@ -4,7 +4,7 @@
 //! what a Java server writes (`X500Principal.getName()`), also where other tools write something else: the
 //! parts in reverse order, keywords for nine attributes only, and more escapes than RFC 2253 asks for.
 //!
-//! **Invariant**: [`text`] and [`is_valid`] accept any bytes and any text.
+//! **Invariant**: `text` and [`is_valid`] accept any bytes and any text.
 
 use super::der::{Element, elements};
 use std::fmt::Write;

@@ -1,6 +1,6 @@
 //! Routes the URL paths of the admin server.
 //!
-//! **Not here**: the output of the commands ([`super::commands`]), HTTP ([`super::http`]).
+//! **Not here**: the output of the commands (`super::commands`), HTTP ([`super::http`]).
 
 use super::http::Response;
 use super::report::{Extra, ServerFacts, ServerReport};

@@ -3,7 +3,7 @@
 //!
 //! The records are copied. Slices of the log's batches would keep whole batch buffers allocated.
 //!
-//! **Invariants**: there are no gaps. The history keeps at least [`KEEP`] transactions (simulations use
+//! **Invariants**: there are no gaps. The history keeps at least `KEEP` transactions (simulations use
 //! another number) once there are as many, unless they exceed the size limit ([`Bounds::recent_txns`]).
 //!
 //! **Not here**: older transactions, which are in the log on disk.

@@ -5,7 +5,7 @@
 //!    starts a newer epoch and announces it. Each learner replies with the end of its own history. The leader
 //!    disconnects a learner that is ahead of it, because then the election was wrong.
 //! 2. **Synchronization**: when a quorum has promised the epoch, the leader sends each learner what it lacks
-//!    ([`sending`]) and then `NEWLEADER`. From then on the learner also gets every new proposal.
+//!    (`sending`) and then `NEWLEADER`. From then on the learner also gets every new proposal.
 //! 3. **Broadcast**: when a quorum has acknowledged `NEWLEADER`, the leader adopts the epoch. So the epoch is established and
 //!    the leader's history is committed. The leader sends proposals to all learners. A quorum of acknowledgements commits
 //!    them, strictly in order.

@@ -1,8 +1,8 @@
 //! One core as an I/O-free state machine. A *turn* is one iteration of the core's event loop.
 //!
-//! Every core serves its own clients ([`clients`]). On `core-0` the machine also has a [`Member`], the driver of the [`Replica`].
+//! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`Member`], the driver of the [`Replica`].
 //! The replica is the pure ZAB state machine, and only emits commands. The member feeds it messages from other servers and requests
-//! from other cores, submits log batches to the disk ([`durability`]), applies committed transactions, and executes those commands.
+//! from other cores, submits log batches to the disk (`durability`), applies committed transactions, and executes those commands.
 //! A *link* is a connection between a leader and a learner, and a server's *history* is its log and snapshots.
 //!
 //! The caller passes in what arrived, runs a turn ([`Machine::turn`]), and sleeps until the next event or

@@ -2,10 +2,10 @@
 //! durability notices and the time. Its output is log records, commands, commits and replies. It opens no
 //! socket and no file, and it reads no clock and no random source.
 //!
-//! A member looks for a leader, follows one ([`following`]), or leads ([`leading`]). [`roles`] has the
+//! A member looks for a leader, follows one (`following`), or leads (`leading`). `roles` has the
 //! changes between these roles. A standalone server always leads, and its writes take the same path. Without a
-//! quorum, a member can serve reads ([`read_only`]). [`verification`] checks that the tree is what the member
-//! claims. [`figures`] has what operators ask for.
+//! quorum, a member can serve reads (`read_only`). `verification` checks that the tree is what the member
+//! claims. `figures` has what operators ask for.
 //!
 //! A write takes these steps on the leader:
 //!

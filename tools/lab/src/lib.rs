@@ -6,7 +6,7 @@
 //! - [`two_phase`] (with its [`registers`]), [`three_phase`], [`paxos`] and [`raft`] are written for readability. [`zab`] runs
 //!   the code of Corral's server.
 //! - [`simulation`] runs any of them on a simulated network and disk, and [`real`] on a real disk.
-//! - [`scenario`] defines the fault scenarios, which [`run`] executes and [`diagram`] and [`page`] draw.
+//! - [`scenario`] defines the fault scenarios, which [`mod@run`] executes and [`diagram`] and [`page`] draw.
 //! - [`count`] counts the messages and flushes of a decision. [`compare`] adds measurements on a real disk.
 //!
 //! **Not here**: production implementations of these protocols. Logs and histories are never compacted.

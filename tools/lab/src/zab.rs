@@ -7,7 +7,7 @@
 //! 4. **Broadcast**: the leader proposes, the others acknowledge what is on their disks, and a majority commits.
 //!
 //! This file only connects the server's state machines to a network and a log. They expect connections like TCP's, in
-//! order and without gaps, so it also numbers the packets of each [`Link`] and closes a link that has fallen silent.
+//! order and without gaps, so it also numbers the packets of each `Link` and closes a link that has fallen silent.
 //!
 //! Paper: Junqueira, Reed, Serafini, *Zab: High-performance broadcast for primary-backup systems*, 2011.
 //!

@@ -25,7 +25,7 @@
 //!
 //! **Invariant**: a run depends only on its plan and on the program.
 //!
-//! **Not here**: how the faults are applied ([`super::world`]).
+//! **Not here**: how the faults are applied (`super::world`).
 
 use super::aim::{self, Crash};
 use super::settings::{Settings, pick};

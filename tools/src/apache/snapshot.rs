@@ -55,7 +55,7 @@ pub fn read_alone(path: &Path, named: Option<Zxid>) -> Result<Image, StorageErro
     }
 }
 
-/// The epoch that its server had promised, if the snapshot has everything that the server had ([`write`]).
+/// The epoch that its server had promised, if the snapshot has everything that the server had ([`write()`]).
 ///
 /// # Errors
 /// [`StorageError::Io`].

@@ -7,7 +7,7 @@
 //! **Invariants**: a run reads, writes and syncs only the last segment and new ones, whatever the size of the log; nothing
 //! before the end of a segment is written again.
 //!
-//! **Not here**: which transactions are copied ([`super::source`]); the format ([`corral_engine::txnlog::format`]).
+//! **Not here**: which transactions are copied (`super::source`); the format ([`corral_engine::txnlog::format`]).
 
 use crate::failure::Failure;
 use corral_engine::StorageError;

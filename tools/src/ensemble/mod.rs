@@ -4,8 +4,8 @@
 //! All state of an ensemble on this machine is in one directory: for each member its configuration, data, server log and
 //! process id. A member counts as running if the process with that id was started with that configuration.
 //!
-//! **Not here**: a single member ([`local`], [`remote`]), the order and the waits of a rolling restart ([`roll`]), and how clients
-//! are spread over the members ([`spread`]).
+//! **Not here**: a single member (`local`, `remote`), the order and the waits of a rolling restart (`roll`), and how clients
+//! are spread over the members (`spread`).
 
 #![expect(clippy::disallowed_methods, reason = "waiting for processes needs a clock")]
 

@@ -93,7 +93,7 @@ pub(super) fn has_small_reply(tree: &Tree, op: OpCode, body: &[u8]) -> bool {
     }
 }
 
-/// Answers a request that [`has_small_reply`] from the current tree. Returns its xid and its operation.
+/// Answers a request that `has_small_reply` from the current tree. Returns its xid and its operation.
 pub fn answer_plain_read(view: &View<'_>, frame: &[u8], out: &mut Vec<u8>) -> (Xid, OpCode) {
     let request = Incoming::read(frame).expect("the worker has read the header before");
     let op = request.op.expect("it is one of the reads");

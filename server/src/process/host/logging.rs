@@ -3,7 +3,7 @@
 //! **Invariant**: messages cannot fill the disk. A call site that logs repeatedly is rate-limited to one message per second, and
 //! its next message says how many were suppressed. The audit log is not rate-limited.
 //!
-//! **Not here**: waiting for whoever reads the messages ([`super::log_writer`]), the transaction log
+//! **Not here**: waiting for whoever reads the messages (`super::log_writer`), the transaction log
 //! ([`corral_engine::txnlog`]), the contents of the audit log ([`crate::requests::audit`]).
 
 #![expect(clippy::disallowed_methods, reason = "messages have a time, and systemd describes stderr in the environment")]

@@ -6,7 +6,7 @@
 //! **Invariants**: with Kerberos, only hosts of the ensemble are accepted; a rejected member is told that it was rejected, but
 //! not why; tokens and passwords are never logged.
 //!
-//! **Not here**: the mechanisms ([`corral_net::sasl`]), when authentication takes place ([`super::handshake`]).
+//! **Not here**: the mechanisms ([`corral_net::sasl`]), when authentication takes place (`super::handshake`).
 
 use super::handshake_stream::{HandshakeStream, invalid};
 use crate::config::{Config, PeerSaslConfig};

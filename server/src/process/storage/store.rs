@@ -4,7 +4,7 @@
 //! untouched and refuses to start. Otherwise it would serve an empty tree next to that data.
 //!
 //! **Not here**: whether the log and snapshots are complete ([`corral_engine::history`]); whether the directories stay in place
-//! ([`super::directory_monitor`]).
+//! (`super::directory_monitor`).
 
 use crate::config::{Choice, Config, Members};
 use crate::process::host::spawn;

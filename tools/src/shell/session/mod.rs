@@ -2,7 +2,7 @@
 //! credentials and watches.
 //!
 //! One request is in flight at a time, and its caller waits for the reply. The caller only queues the request. A
-//! thread ([`keeper`]) does all work with the socket.
+//! thread (`keeper`) does all work with the socket.
 //!
 //! **Invariants**: a caller that waits gets a reply or an error, also when the connection is lost. The status is
 //! [`Status::Connected`] exactly while `connection` is ready.
