@@ -1,6 +1,6 @@
 //! `corral-tool backup`: copies the log and snapshots of a server, which may be running, into another directory.
 //!
-//! The first run copies the newest snapshot and the log after it: a [base](base). Later runs are incremental and append the new
+//! The first run copies the newest snapshot and the log after it: a [base]. Later runs are incremental and append the new
 //! part of the log. If the server has already deleted that part, or has truncated the transactions that the backup ends with, a
 //! new base is started. A backup can therefore have gaps between its bases. A run succeeds only if it has copied everything
 //! that was durable on the server when the run began.
