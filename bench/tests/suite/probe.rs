@@ -107,7 +107,10 @@ fn measured_hosts_and_links_give_a_prediction() {
         fs::write(dir.path().join(name), host(write_us).to_string()).unwrap();
     }
     let hosts = "predict --from a.json --from b.json --from c.json";
-    let done = bench(dir.path(), &format!("{hosts} --between link.json --load 1x1 --json out.json")).output().unwrap();
+    // No rate meets this p99, which ends the long search for the highest one at once.
+    let done = bench(dir.path(), &format!("{hosts} --between link.json --load 1x1 --p99 50us --json out.json"))
+        .output()
+        .unwrap();
     let text = String::from_utf8(done.stdout.clone()).unwrap();
     assert!(done.status.success() && text.contains("3 servers, led by a"), "{text}{}", stderr(&done));
     let report = read("out.json");
