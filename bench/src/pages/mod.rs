@@ -172,15 +172,14 @@ mod tests {
     #[test]
     fn text_from_a_report_is_never_markup() {
         for mut report in reports() {
-            // These two fields are enumerations, and a report with other text in them is refused.
-            let (benchmark, tree) = (report["benchmark"].clone(), report["parameters"]["tree"].clone());
+            // The benchmark and the tree are enumerations, and a report with other text in them is refused.
+            let benchmark = report["benchmark"].clone();
             change(&mut report, &|value| {
-                if value.is_string() {
+                if value.is_string() && value.as_str() != Some("flat") {
                     *value = json!("</style><script>alert('1')</script>\"");
                 }
             });
             report["benchmark"] = benchmark;
-            report["parameters"]["tree"] = tree;
             let page = page(&report);
             assert!(page.contains("&lt;script&gt;") && !page.contains("<script"), "{page}");
         }
