@@ -374,7 +374,9 @@ fn small_blocks() {
 fn full_data_disk() {
     let (image, log) = (Image::new("ext4", 32), temp_dir());
     let log_dir = format!("dataLogDir={}", log.path().display());
-    let server = Server::start(image.path(), &[&log_dir, "preAllocSize=64", "snapCount=100"]);
+    // A compressed snapshot of these values has a few blocks, which even a full file system may still find.
+    let settings = [&log_dir, "preAllocSize=64", "snapCount=100", "snapshot.compression=none"];
+    let server = Server::start(image.path(), &settings);
     let mut client = server.client();
     let ballast = image.fill(0);
     let payload = vec![7; 10_000];
