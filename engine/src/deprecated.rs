@@ -62,10 +62,10 @@ impl<D: Disk> Log<D> {
 }
 
 impl GroupCommit {
-    /// Sets the group commit delay, which also keeps batches that are not full at least this far apart.
+    /// Raises the group commit delay to `distance`, which also keeps batches that are not full at least this far apart.
     #[deprecated(note = "pass a delay to `GroupCommit::new`")]
     pub fn keep_apart(&mut self, distance: Duration) {
-        self.delay = distance;
+        self.delay = self.delay.max(distance);
     }
 
     /// The former name of [`GroupCommit::delay`].

@@ -32,7 +32,7 @@ pub enum SnapshotOutcome {
     },
     /// The snapshot failed with this error.
     Failed(StorageError),
-    /// The snapshot was cancelled.
+    /// The snapshot was cancelled, or the tree was tentative when it was to begin.
     BrokenOff,
 }
 

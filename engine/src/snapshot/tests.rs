@@ -183,3 +183,15 @@ fn a_snapshot_gets_its_name_after_the_log_is_durable() {
     assert!(write_when_durable(&options, &tree, 1, &cancel, stops).unwrap().is_none());
     assert_eq!(fs::read_dir(never.path()).unwrap().count(), 0, "nothing is left behind");
 }
+
+/// Regression: a job that began after its leader had stepped down named the snapshot after an uncommitted transaction.
+#[test]
+fn no_snapshot_begins_on_a_tentative_tree() {
+    let (tree, dir) = (RwLock::new(grown(10)), tempfile::tempdir_in(".").unwrap());
+    let (options, cancel) = (options(&dir, Compression::None), AtomicBool::new(false));
+    tree.write().set_tentative(true);
+    assert!(take(&options, &tree, 1, &cancel).unwrap().is_none());
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    tree.write().set_tentative(false);
+    assert!(take(&options, &tree, 1, &cancel).unwrap().is_some());
+}

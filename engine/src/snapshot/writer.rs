@@ -6,7 +6,7 @@
 //! one sync at the end has no backlog to flush in a burst.
 //!
 //! **Invariants**: a file gets its final name only after its contents are durable; a cancelled or failed
-//! snapshot leaves no file.
+//! snapshot leaves no file; no snapshot begins on a tentative tree, because the zxid in its name counts as committed.
 //!
 //! **Not here**: when a snapshot is taken ([`super::schedule`]), on which thread (the server), which snapshots
 //! are kept ([`crate::history::retention`]).
@@ -68,7 +68,7 @@ pub struct Taken {
     pub took: Duration,
 }
 
-/// Takes a snapshot of `tree`. Returns `None` if `cancel` was set before the end.
+/// Takes a snapshot of `tree`. Returns `None` if `cancel` was set before the end, or if the tree [is tentative](Tree::is_tentative).
 ///
 /// # Errors
 /// [`StorageError::Io`] and [`StorageError::Full`]; the unfinished file is deleted.
@@ -96,6 +96,9 @@ pub fn write_when_durable(
     let began = Instant::now();
     let (start, sessions) = {
         let tree = tree.read();
+        if tree.is_tentative() {
+            return Ok(None);
+        }
         (tree.last_applied(), tree.sessions().clone())
     };
     let path = options.dir.join(file_name(start));

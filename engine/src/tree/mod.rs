@@ -101,6 +101,8 @@ pub struct Tree {
     fuzzy_until: Zxid,
     /// Digest of the tree at `fuzzy_until`, if the image has one.
     at_fuzzy_end: Option<TreeDigest>,
+    /// See [`Tree::set_tentative`].
+    is_tentative: bool,
     placeholders: usize,
     digests: DigestHistory,
     quotas: Quotas,
@@ -122,6 +124,7 @@ impl Tree {
             last_applied: Zxid::ZERO,
             fuzzy_until: Zxid::ZERO,
             at_fuzzy_end: None,
+            is_tentative: false,
             placeholders: 0,
             digests: DigestHistory::default(),
             quotas: Quotas::new(),
@@ -223,6 +226,16 @@ impl Tree {
         if std::mem::replace(&mut self.digests.is_fuzzy, is_fuzzy) && !is_fuzzy {
             self.find_quotas();
         }
+    }
+
+    /// Sets whether the last applied transactions may still be undone, because they are not known to be committed.
+    pub fn set_tentative(&mut self, is_tentative: bool) {
+        self.is_tentative = is_tentative;
+    }
+
+    /// Returns what [`Tree::set_tentative`] has set.
+    pub fn is_tentative(&self) -> bool {
+        self.is_tentative
     }
 
     /// Number of transactions after which the digest differed from the leader's.

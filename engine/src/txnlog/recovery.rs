@@ -96,6 +96,23 @@ pub fn recover_after(dir: &Path, from: Zxid, mut each: impl FnMut(LogRecord<'_>)
     })
 }
 
+/// Estimates the number of transactions after `from`, for a progress message. It reads only the first batch of each segment, so it
+/// leaves out the newest segment, and the end of an epoch that shares a segment with the next epoch.
+///
+/// # Errors
+/// As [`recover_after`].
+pub fn estimate_records_after(dir: &Path, from: Zxid) -> Result<u64, StorageError> {
+    let (mut records, mut last) = (0, from);
+    for first in open_all(dir)?.firsts.into_iter().flatten() {
+        if first.prev_last > last {
+            let counted = if first.prev_last.epoch() == last.epoch() { last.counter() } else { 0 };
+            records += u64::from(first.prev_last.counter() - counted);
+            last = first.prev_last;
+        }
+    }
+    Ok(records)
+}
+
 /// Like [`recover_after`], but passes every transaction of the batches that were read, also those up to `from`,
 /// with the header of its batch.
 pub(crate) fn follow(

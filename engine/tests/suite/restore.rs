@@ -11,6 +11,7 @@ use corral_engine::history::restore::{NEWEST_BYTES, Progress, Restored, restore}
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::image::Builder;
+use corral_engine::txnlog::recovery::estimate_records_after;
 use corral_engine::{StorageError, Tree};
 use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
@@ -99,6 +100,17 @@ fn a_restore_uses_the_newest_snapshot_and_the_log_after_it_and_reports_its_progr
     assert_eq!(reports.last().map(String::as_str), Some("5"));
     assert_eq!((restored.tree.last_applied(), restored.recovered.records), (Zxid(25), 5));
     assert_eq!(restored.snapshot.unwrap().0, newest);
+}
+
+#[test]
+fn the_estimated_length_of_a_replay_lacks_at_most_one_segment() {
+    let mut store = Store::new();
+    store.write(40);
+    // A segment holds at most four of these transactions.
+    for (from, range) in [(0, 36..=40), (17, 19..=23), (40, 0..=0)] {
+        let estimate = estimate_records_after(store.log.path(), Zxid(from)).unwrap();
+        assert!(range.contains(&estimate), "{estimate} after {from}");
+    }
 }
 
 #[test]

@@ -109,6 +109,11 @@ impl Ensemble {
         self.is_voter(id) && self.voters.len() == 1 && self.observers.is_empty()
     }
 
+    /// Returns true if `id` needs no other voter for a quorum.
+    pub fn is_quorum_alone(&self, id: ServerId) -> bool {
+        self.is_quorum(|voter| voter == id)
+    }
+
     /// Returns true if `id` may lead: it votes and has a weight.
     pub fn may_lead(&self, id: ServerId) -> bool {
         self.voters.get(&id).is_some_and(|voter| voter.weight > 0)

@@ -3,11 +3,12 @@
 //! **Not here**: when a job is due ([`super::maintenance`]); the threads that do them ([`crate::process`]).
 
 use corral_engine::history::known_end::KnownEnd;
+use corral_engine::history::restore::Progress;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::history::{History, SnapshotDir};
 use corral_engine::{Damage, StorageError};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Work that goes on beside the turns.
@@ -46,6 +47,9 @@ pub enum ScrubEvent {
     Ended,
 }
 
+/// Takes the progress of a restore.
+pub type RestoreObserver = Box<dyn FnMut(Progress<'_>) + Send>;
+
 /// Whoever does the jobs of a member.
 pub trait Jobs {
     /// Begins a job. False if that is not possible now, because another one still runs.
@@ -66,6 +70,10 @@ pub trait Jobs {
     fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
         work();
         Ok(())
+    }
+    /// Returns what reports the progress of a restore from the log in this directory.
+    fn restore_observer(&self, _log_dir: &Path) -> RestoreObserver {
+        Box::new(|_| ())
     }
     /// Waits for room on a disk that is full, before the work that failed with `error` is tried again. Until then the
     /// member takes part in nothing, but the server counts as alive. False: the work must not be tried again.

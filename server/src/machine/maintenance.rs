@@ -162,7 +162,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     "no snapshot was taken: {error}; the log is kept, so nothing is lost, but it grows. Trying again in {pause} s"
                 );
             }
-            SnapshotOutcome::BrokenOff => {}
+            SnapshotOutcome::BrokenOff => {
+                self.scrubbing.snapshot_failed();
+                maintenance.schedule.hasten(now);
+            }
         }
     }
 

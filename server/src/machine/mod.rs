@@ -46,7 +46,7 @@ mod votes;
 pub use crate::replica::half_tick;
 pub use clients::Clients;
 pub use exchange::{CoreExchange, Host};
-pub use jobs::{Job, JobEvent, Jobs, ScrubEvent};
+pub use jobs::{Job, JobEvent, Jobs, RestoreObserver, ScrubEvent};
 pub use member::{Member, MemberOptions};
 pub use port::ReplicaPort;
 pub use scrubbing::ScrubOptions;

@@ -32,7 +32,7 @@ const ROOM_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from
 /// Does slow work on the history outside of this core's thread.
 fn aside<D: Disk, S, R: Send>(
     environment: &mut dyn CoreEnvironment<D, S>,
-    work: impl Fn() -> Result<R, StorageError> + Sync,
+    mut work: impl FnMut() -> Result<R, StorageError> + Send,
 ) -> Result<R, String> {
     with_room(environment, |environment| {
         let mut done = None;
@@ -118,10 +118,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, String> {
         self.free_tree(environment)?;
         let MemberOptions { snapshots, log, seed, .. } = &self.options;
+        let mut observer = environment.restore_observer(&log.dir);
         let restored = aside(environment, || {
             // A snapshot whose directory sync has failed is visible, and the log is about to continue from it.
             sync_dir(&*snapshots.files, &snapshots.dir)?;
-            restore(&snapshots.dir, &log.dir, *seed, |_| ())
+            restore(&snapshots.dir, &log.dir, *seed, &mut observer)
         })?;
         let damage = restored.damage();
         *self.exchange.tree.write() = restored.tree;

@@ -11,12 +11,12 @@ use super::banner::{self, Described, TreeSize};
 use super::host::dedicated;
 use super::host::logging;
 use super::host::pinning::Pinning;
-use super::host::progress::ProgressTimer;
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
 use super::security;
 use super::server::{Opened, Server};
 use super::storage::last_end;
+use super::storage::restore_progress;
 use super::storage::store::Store;
 use crate::admin::environment::{environment, user_name};
 use crate::admin::report::ServerFacts;
@@ -25,7 +25,6 @@ use crate::config::processors::listed;
 use crate::requests::audit::log_server;
 use corral_engine::StorageError;
 use corral_engine::history::restore::{Progress, Restored};
-use corral_engine::snapshot::reader::ReadProgress;
 use corral_net::tls::TlsError;
 use rand::{Rng, SeedableRng};
 use rustix::thread::sched_getaffinity;
@@ -83,12 +82,12 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     config.host = dedicated::claim(&config.host, &store.history.layout().log_dir());
     let seed = rand::rngs::SmallRng::from_os_rng().random();
     let before = Instant::now();
-    let (mut snapshot_read, mut narrate) = (before, narrate());
+    let (mut snapshot_read, mut log_progress) = (before, restore_progress::logger(store.history.layout().log_dir()));
     let restored = store.history.restore(seed, |progress| {
         if matches!(progress, Progress::Snapshot(..)) {
             snapshot_read = Instant::now();
         }
-        narrate(progress);
+        log_progress(progress);
     })?;
     let snapshot_read_ms = (snapshot_read - before).as_millis() as u64;
     let Restored { tree, recovered, snapshot, .. } = &restored;
@@ -127,25 +126,6 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     );
     let banner = banner::banner(&config, &server, &described, &size);
     Ok((server, banner))
-}
-
-/// Interval between two progress messages of a restore.
-const NARRATE_EVERY: Duration = Duration::from_secs(1);
-
-/// Logs which snapshot is read, and the progress of a long restore.
-fn narrate() -> impl FnMut(Progress<'_>) {
-    let mut timer = ProgressTimer::start(NARRATE_EVERY);
-    move |progress| match progress {
-        Progress::Snapshot(path, ReadProgress { bytes: 0, .. }) => {
-            timer = ProgressTimer::start(NARRATE_EVERY);
-            tracing::info!("Reading snapshot {}", path.display())
-        }
-        _ if !timer.is_due() => {}
-        Progress::Snapshot(_, ReadProgress { bytes, of, nodes }) => {
-            tracing::info!("read {nodes} nodes of the snapshot so far: {}", timer.describe(bytes, of));
-        }
-        Progress::Replayed(records) => tracing::info!("replayed {records} transactions of the log so far"),
-    }
 }
 
 fn facts(config: &Config, store: &Store) -> ServerFacts {

@@ -195,8 +195,8 @@ impl LeaderState {
     }
 
     /// Handles expired timers: sends pings, disconnects late learners, and gives up without a quorum or a
-    /// working disk. `is_quorum` says that this leader is a quorum by itself.
-    pub(super) fn tick(&mut self, now: Duration, log: LogState, is_quorum: bool, out: &mut Vec<LeaderAction>) {
+    /// working disk. `needs_followers` is false for a leader that is a quorum by itself.
+    pub(super) fn tick(&mut self, now: Duration, log: LogState, needs_followers: bool, out: &mut Vec<LeaderAction>) {
         if !self.leadership.is_established() && now >= self.established_by {
             out.push(LeaderAction::GiveUp(
                 "no quorum of followers has connected, or they made no progress for 3 * initLimit".to_owned(),
@@ -205,7 +205,7 @@ impl LeaderState {
         if now < self.next_ping_at {
             return;
         }
-        let is_deserted = self.leadership.is_established() && !is_quorum && now >= self.deserted_by();
+        let is_deserted = self.leadership.is_established() && needs_followers && now >= self.deserted_by();
         self.next_ping_at = now + self.tick / 2;
         self.beats += 1;
         let stays = mutation::is_on(Mutation::LeadersWithoutADiskStay);

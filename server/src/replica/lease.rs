@@ -78,7 +78,7 @@ impl Replica {
         match &self.role {
             _ if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) => None,
             Role::Following(following) => Some(following.lease.end()),
-            Role::Leading(leading) if !self.options.ensemble.is_quorum(|voter| voter == self.options.me) => {
+            Role::Leading(leading) if !self.options.ensemble.is_quorum_alone(self.options.me) => {
                 Some(leading.deserted_by())
             }
             _ => None,

@@ -83,6 +83,9 @@ pub fn half_tick(tick: Duration) -> Duration {
 /// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and the links.
 const WRITE_OVERHEAD: usize = 256;
 
+/// A lone transaction below this size has too few lookups for their cache misses to overlap, so it is not prefetched.
+const LONE_PREFETCH_BYTES_MIN: usize = 512;
+
 /// The time of a step. The caller reads both clocks once per step.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
@@ -420,6 +423,7 @@ impl Replica {
     pub fn serve(&mut self, tree: &mut Tree, now: Duration) {
         self.catch_up(tree, self.committed, now);
         tree.set_fuzzy(false);
+        tree.set_tentative(false);
         if !self.options.rules.digests {
             tree.stop_digests();
         }
@@ -463,6 +467,7 @@ impl Replica {
         assert!(!self.serving, "no clients are served, because they would miss changes");
         let mut prefetched = 0;
         while self.proposals.front().is_some_and(|proposal| proposal.zxid <= upto) {
+            tree.set_tentative(true);
             self.prefetch(tree, &mut prefetched);
             self.apply_one(tree, now, None);
         }
@@ -471,6 +476,7 @@ impl Replica {
     /// Counts one transaction off those that are `prefetched`. If there is none, prefetches the nodes of the next few.
     fn prefetch(&self, tree: &Tree, prefetched: &mut usize) {
         *prefetched = match *prefetched {
+            0 if self.proposals.len() == 1 && self.proposals[0].record.len() < LONE_PREFETCH_BYTES_MIN => 0,
             0 => tree.prefetch_txns(self.proposals.iter().map(|proposal| &proposal.record[..])) - 1,
             left => left - 1,
         };

@@ -147,8 +147,8 @@ impl Replica {
             Role::Leading(leading) => {
                 if !self.options.ensemble.is_alone(self.options.me) {
                     let mut actions = Vec::new();
-                    let is_quorum = self.options.ensemble.is_quorum(|voter| voter == self.options.me);
-                    leading.tick(now, self.log_state, is_quorum, &mut actions);
+                    let needs_followers = !self.options.ensemble.is_quorum_alone(self.options.me);
+                    leading.tick(now, self.log_state, needs_followers, &mut actions);
                     self.lead(now, actions);
                 }
             }

@@ -140,7 +140,7 @@ impl Replica {
     /// Returns true if another member could lead instead of this one.
     fn has_rivals(&self) -> bool {
         let (me, ensemble) = (self.options.me, &self.options.ensemble);
-        !ensemble.is_quorum(|voter| voter == me) && !mutation::is_on(Mutation::DivergedMembersLead)
+        !ensemble.is_quorum_alone(me) && !mutation::is_on(Mutation::DivergedMembersLead)
     }
 
     /// Returns true if this member may be elected.

@@ -71,7 +71,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "deleteall",
         usage: "path [-b batch size]",
-        about: "Delete a node and all nodes below it; -b: number of nodes per transaction",
+        about: "Delete a node and all nodes below it, not atomically; -b: number of nodes per transaction",
         flags: &["b:"],
         words: 1..=1,
         run: Some(delete_all),

@@ -13,7 +13,8 @@ use crate::consensus::election::Newcomer;
 use crate::consensus::leadership::LinkId;
 use crate::consensus::message::MemberEpochs;
 use crate::machine::{
-    CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, ScrubOptions, StreamPiece, TransferRequest,
+    CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, RestoreObserver, ScrubOptions, StreamPiece,
+    TransferRequest,
 };
 use crate::process::clients::conns::Conns;
 use crate::process::host::spawn;
@@ -28,6 +29,7 @@ use crate::process::storage::directory_monitor::DirectoryMonitor;
 use crate::process::storage::jobs::HistoryThreads;
 use crate::process::storage::last_end;
 use crate::process::storage::newcomer::newcomer;
+use crate::process::storage::restore_progress;
 use crate::process::storage::store::Store;
 use crate::replica::{Now, Replica, ReplicaOptions};
 use crate::requests::session;
@@ -46,6 +48,7 @@ use mio::{Interest, Registry, Token};
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -413,6 +416,10 @@ impl Jobs for ThreadEnvironment {
             }
             Ok(())
         })
+    }
+
+    fn restore_observer(&self, log_dir: &Path) -> RestoreObserver {
+        Box::new(restore_progress::logger(log_dir.to_owned()))
     }
 
     fn wait_for_room(&mut self, error: &StorageError, pause: Duration) -> bool {

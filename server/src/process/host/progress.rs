@@ -31,13 +31,21 @@ impl ProgressTimer {
     pub(crate) fn describe(&self, done_bytes: u64, total_bytes: u64) -> String {
         describe(done_bytes, total_bytes, self.began.elapsed())
     }
+
+    /// How many seconds the rest of `total` will take at the same rate.
+    pub(crate) fn seconds_left(&self, done: u64, total: u64) -> u64 {
+        seconds_left(done, total, self.began.elapsed())
+    }
 }
 
 fn describe(done_bytes: u64, total_bytes: u64, elapsed: Duration) -> String {
-    // The total may be an estimate.
-    let total_bytes = total_bytes.max(done_bytes);
-    let seconds = elapsed.as_secs_f64() * (total_bytes - done_bytes) as f64 / done_bytes.max(1) as f64;
-    format!("{} of {} MiB, about {} s left", done_bytes >> 20, total_bytes >> 20, seconds.ceil())
+    let seconds = seconds_left(done_bytes, total_bytes, elapsed);
+    format!("{} of {} MiB, about {seconds} s left", done_bytes >> 20, total_bytes.max(done_bytes) >> 20)
+}
+
+/// The total may be an estimate, and below `done`.
+fn seconds_left(done: u64, total: u64, elapsed: Duration) -> u64 {
+    (elapsed.as_secs_f64() * total.saturating_sub(done) as f64 / done.max(1) as f64).ceil() as u64
 }
 
 #[cfg(test)]

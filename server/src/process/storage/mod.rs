@@ -4,4 +4,5 @@ pub(super) mod directory_monitor;
 pub(super) mod jobs;
 pub(super) mod last_end;
 pub(super) mod newcomer;
+pub(super) mod restore_progress;
 pub mod store;

@@ -81,7 +81,7 @@ impl Store {
 fn layout(config: &Config) -> DataLayout {
     // A member that is a quorum by itself may have acknowledged writes that the others lack. Its data must not be replaced by
     // theirs.
-    let has_others = |members: &Members| !members.ensemble.is_quorum(|id| id == members.me);
+    let has_others = |members: &Members| !members.ensemble.is_quorum_alone(members.me);
     // One directory may have two names. It is locked only once.
     let is_one = real_path(&config.data_dir) == real_path(&config.log_dir);
     DataLayout {

@@ -338,7 +338,7 @@ impl World {
     }
 
     fn settle(&mut self) {
-        let began = self.now;
+        let began = self.now.max(self.network.delayed_until);
         // The tree shrinks when sessions expire, but a transfer that has begun still carries their ephemeral nodes.
         let mut sending_time = Duration::ZERO;
         let mut until = |world: &mut World, most: Duration, what: &str, is_done: &dyn Fn(&World) -> bool| {
@@ -348,7 +348,7 @@ impl World {
                 assert!(world.now < began + most, "liveness: {what} {} ms after the last fault", most.as_millis());
                 world.step();
             }
-            world.now - began
+            world.now.saturating_sub(began)
         };
         let leader = until(self, LEADER, "nobody leads", &|world| world.members.iter().any(SimulatedMember::leads));
         let members = until(self, MEMBERS, "a member does not serve", &World::is_complete);

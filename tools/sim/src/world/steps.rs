@@ -215,11 +215,24 @@ impl World {
             return self.crash_if_due(id.member);
         }
         let SimulatedMember { life, sim_disk, .. } = &mut self.members[id.member];
-        assert!(matches!(ended, SnapshotOutcome::Taken { .. }) || sim_disk.is_full(), "the disk has no fault");
-        let applied = tree.read().last_applied();
+        let what = match &ended {
+            SnapshotOutcome::Taken { start, .. } => {
+                let committed = self.history.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+                assert!(
+                    start.counter() == 0 || *start <= committed,
+                    "R5: a snapshot begins at the uncommitted {start}"
+                );
+                format!("takes a snapshot of {start}")
+            }
+            SnapshotOutcome::BrokenOff => "postpones a snapshot, because its tree is tentative".to_owned(),
+            SnapshotOutcome::Failed(error) => {
+                assert!(sim_disk.is_full(), "the disk has no fault: {error}");
+                "has no room for a snapshot".to_owned()
+            }
+        };
         life.as_mut().expect("it lives").process.job_events.push_back(JobEvent::Snapshot(ended));
         self.check_log_space(id.member);
-        self.trace(Some(id.member), || format!("takes a snapshot of {applied}"));
+        self.trace(Some(id.member), || what);
         self.prompt(id);
         self.shut_down_after_snapshot(id.member);
     }
