@@ -116,6 +116,9 @@ pub(super) struct DigestHistory {
     differences: u64,
     /// The tree may hold parts of transactions that are yet to be applied, up to an unknown one.
     pub(super) is_fuzzy: bool,
+    /// The tree is from an image, and has not had the leader's digest since. The file of an image that a leader has sent does not say
+    /// how far it is fuzzy, so the differences before the first agreement do not count once that has come.
+    pub(super) is_unconfirmed: bool,
 }
 
 impl DigestHistory {
@@ -131,6 +134,13 @@ impl DigestHistory {
             self.differences += u64::from(is_other);
             let first = self.difference.unwrap_or(Difference { zxid, here, leaders });
             self.difference = is_other.then_some(first);
+        }
+    }
+
+    /// Records that the tree has the digest that the leader has logged with the last transaction.
+    pub(super) fn confirm(&mut self) {
+        if std::mem::take(&mut self.is_unconfirmed) {
+            self.differences = 0;
         }
     }
 

@@ -47,6 +47,12 @@ impl Tree {
         NodeImage { data: self.nodes.data(id), acl: self.acl(id), stat: self.nodes.persisted(id) }
     }
 
+    /// The newest zxid in the stat of any node. It takes a pass over all nodes.
+    pub fn newest_zxid(&self) -> Zxid {
+        let stats = self.nodes.ids_within(0, u32::MAX).map(|id| self.nodes.persisted(id));
+        stats.map(|stat| stat.mzxid.max(stat.pzxid)).max().unwrap_or(Zxid::ZERO)
+    }
+
     /// Checks that the replay has completed a fuzzy image. Only then may the tree be served.
     ///
     /// # Errors
@@ -219,6 +225,7 @@ impl Builder {
         self.tree.last_applied = start;
         self.tree.fuzzy_until = end;
         self.tree.at_fuzzy_end = digest;
+        self.tree.digests.is_unconfirmed = start == end;
         self.tree.find_quotas();
         self.tree.compare(None);
         self.tree

@@ -110,7 +110,7 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Creates the tree of a server that has never seen a transaction. The seed prevents clients from choosing
+    /// Creates the tree of a server that has never seen a transaction. The seed makes it hard for clients to choose
     /// names with colliding hashes. It has no other effect.
     pub fn new(seed: u64) -> Tree {
         let mut tree = Tree {
@@ -411,6 +411,9 @@ impl Tree {
         }
         let images = self.at_fuzzy_end.take().filter(|_| self.last_applied == self.fuzzy_until);
         self.digests.is(self.last_applied, self.digest(), leaders.or(images));
+        if leaders == Some(self.digest()) {
+            self.digests.confirm();
+        }
     }
 
     fn apply_one(&mut self, header: &TxnHeader, txn: &Txn<'_>, changes: &mut Option<&mut Vec<Change>>) -> Applied {

@@ -245,7 +245,8 @@ impl Sequencer {
     fn unlink(&mut self, tree: &Tree, zxid: Zxid, path: &str, mut parent: NodeState) {
         let before = parent.stat;
         parent.num_children -= 1;
-        parent.stat.pzxid = zxid;
+        // The tree does the same. A fuzzy snapshot that was imported without its log can have a pzxid from the future.
+        parent.stat.pzxid = zxid.max(before.pzxid);
         self.outstanding.set_stat(tree, zxid, path, parent, &before);
     }
 

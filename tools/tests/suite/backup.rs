@@ -6,6 +6,8 @@ use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::{DataLayout, from_backup, restore, set_aside};
+use corral_engine::snapshot::writer::{SnapshotOptions, take};
+use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::{LiveLogReader, Log, LogOptions, recover_after, segment};
 use corral_engine::{Damage, Tree, snapshot};
@@ -320,6 +322,43 @@ fn a_leaders_snapshot_is_copied_only_when_it_is_whole() {
         tool(&[what], &[&data, &new]).expect_success();
         fs::remove_dir_all(&new).unwrap();
     }
+}
+
+/// Regression: a point inside the fuzzy range of a leader's snapshot gave a state that never existed, and a replay of that range
+/// counted as digest mismatches.
+#[test]
+fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatches() {
+    let dir = tempdir();
+    let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
+    let base = backup.join("base-000001-0000000000000001");
+    let (snapshots, log) = (base.join("corral-snapshots"), base.join("corral-log"));
+    [&snapshots, &log].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+    let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid(1)).unwrap();
+    let (mut leader, mut image) = (Tree::new(1), Builder::new(1));
+    // A change of an ACL leaves no zxid in the tree, so only the digests show that the image has transaction 4.
+    for (zxid, path, version) in [(1, "/", 1), (2, "/", 2), (3, "/", 3), (4, "/zookeeper", 1), (5, "/", 4)] {
+        let header = TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(zxid), time_ms: 0 };
+        let entry = TxnEntry { header, txn: Txn::SetAcl { path, acl: AclList::OPEN, version }, digest: None };
+        leader.apply(&entry, None);
+        if zxid > 1 {
+            writer.append(&TxnEntry { digest: Some(leader.digest()), ..entry }).unwrap();
+        }
+        if zxid == 1 || zxid == 4 {
+            image.node(path, &leader.image(leader.find(path).unwrap())).unwrap();
+        }
+    }
+    writer.finish().unwrap();
+    let options = SnapshotOptions { files: real(), dir: snapshots, compression: Default::default(), rate_limit: 0 };
+    take(&options, &image.finish_fuzzy(Zxid(1)).into(), 0, &AtomicBool::new(false)).unwrap();
+
+    for zxid in ["1", "3"] {
+        let run = tool(&["restore", "--zxid", zxid], &[&backup, &new]);
+        assert!(run.expect_exit(1).contains("the backup begins with transaction 0x4"), "{run:?}");
+    }
+    let run = tool(&["restore", "--zxid", "4"], &[&backup, &new]);
+    assert!(run.code == Some(0) && run.err.is_empty(), "{run:?}");
+    let tree = restored(&base);
+    assert_eq!((tree.digest(), tree.differences()), (leader.digest(), 0));
 }
 
 /// Regression: the tools refused a history with which a server starts.

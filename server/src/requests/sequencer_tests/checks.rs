@@ -420,3 +420,16 @@ fn writes_over_a_hard_quota_fail_if_quotas_are_enforced() {
         lenient.apply();
     }
 }
+
+/// Regression: the predicted digest had the deletion's zxid as the parent's pzxid, so the leader aborted when it applied it.
+#[test]
+fn a_deletion_below_a_pzxid_from_the_future_has_the_predicted_digest() {
+    let (mut rig, mut builder) = (Rig::new(), corral_engine::tree::image::Builder::new(1));
+    let stat = corral_proto::StatPersisted::new(Zxid(1000), 0, SessionId::NONE);
+    let image = corral_engine::tree::image::NodeImage { data: None, acl: AclList::OPEN, stat };
+    ["/p", "/p/c"].into_iter().for_each(|path| builder.node(path, &image).unwrap());
+    rig.tree = builder.finish(Zxid::ZERO, Zxid::ZERO, None);
+    assert_eq!(rig.ask(delete("/p/c", -1)), "delete /p/c");
+    rig.apply();
+    assert_eq!((rig.stat("/p").pzxid, rig.tree.difference()), (Zxid(1000), None));
+}
