@@ -4,7 +4,7 @@
 //!
 //! **Invariants**: a worker makes one list at a time, and the connections take turns; the requests behind a list wait for it; so do
 //! the events of later changes, because a client must know of a watch before it fires; a worker has at most one unsent reply
-//! above [`OVERSIZED`], and another list pauses at that size until the client has read it or has timed out.
+//! above [`OVERSIZED`], and another list that reaches that size starts again once the client has read it or has timed out.
 //!
 //! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists ([`super::reads`]), and
 //! those in a multiRead ([`super::multi_read`]).
@@ -36,19 +36,22 @@ struct ListRequest {
     op: OpCode,
     path: String,
     watch: bool,
+    /// An earlier attempt has shown that the reply is oversized.
+    is_oversized: bool,
 }
 
 /// The list that is being made.
 struct Listing {
     slot: u32,
-    op: OpCode,
+    request: ListRequest,
     zxid: Zxid,
     stat: Stat,
     children: ChildList,
-    /// The path, if the request has set a watch that the connection did not have.
-    new_watch: Option<String>,
-    /// The reply as far as it is made.
+    /// The request has set a watch that the connection did not have.
+    has_new_watch: bool,
+    /// The reply as far as it is made, behind `headroom` bytes for the connection's unsent output ([`ByteQueue::append`]).
     frame: Vec<u8>,
+    headroom: usize,
     /// The events for the connection since the list began.
     events: ByteQueue,
 }
@@ -56,6 +59,8 @@ struct Listing {
 /// The long lists of one worker.
 pub(super) struct LongLists {
     waiting: BTreeMap<u32, ListRequest>,
+    /// The requests with oversized replies that wait for `oversized` to be released.
+    blocked: BTreeMap<u32, ListRequest>,
     /// The slot at which the search for the next request begins.
     next_slot: u32,
     listing: Option<Listing>,
@@ -69,6 +74,7 @@ impl LongLists {
     pub(super) fn new() -> LongLists {
         LongLists {
             waiting: BTreeMap::new(),
+            blocked: BTreeMap::new(),
             next_slot: 0,
             listing: None,
             oversized: None,
@@ -76,25 +82,28 @@ impl LongLists {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Returns true if no step can be taken now.
+    pub(super) fn is_idle(&self) -> bool {
         self.listing.is_none() && self.waiting.is_empty()
     }
 
-    /// Returns true if a step can be taken now.
-    pub(super) fn has_work(&self) -> bool {
-        let is_oversized = self.listing.as_ref().is_some_and(|listing| listing.frame.len() > self.size_limits.0);
-        let is_paused = is_oversized && self.oversized.is_some();
-        !self.is_empty() && !is_paused
+    /// Returns true if a request waits for another connection to read its oversized reply.
+    pub(super) fn has_blocked(&self) -> bool {
+        !self.blocked.is_empty()
     }
 
     /// The connection has read its replies, or is gone. Returns true if one of them was oversized.
     pub(super) fn release(&mut self, slot: u32) -> bool {
-        self.oversized.take_if(|holder| *holder == slot).is_some()
+        let is_holder = self.oversized.take_if(|holder| *holder == slot).is_some();
+        if is_holder {
+            self.waiting.append(&mut self.blocked);
+        }
+        is_holder
     }
 
     /// Lets the request of a connection wait for its turn.
     pub(super) fn push(&mut self, slot: u32, xid: Xid, op: OpCode, read: PathWatch<'_>) {
-        let request = ListRequest { xid, op, path: read.path.to_owned(), watch: read.watch };
+        let request = ListRequest { xid, op, path: read.path.to_owned(), watch: read.watch, is_oversized: false };
         assert!(self.waiting.insert(slot, request).is_none(), "nothing passes a long list");
     }
 
@@ -107,6 +116,7 @@ impl LongLists {
     /// Forgets the list of a connection that is gone.
     pub(super) fn close(&mut self, slot: u32) {
         self.waiting.remove(&slot);
+        self.blocked.remove(&slot);
         self.release(slot);
         self.listing.take_if(|listing| listing.slot == slot);
     }
@@ -127,53 +137,66 @@ impl LongLists {
 impl Worker {
     /// Takes one step of a long list, if there is one.
     pub(super) fn go_on_listing(&mut self, tree: &Tree, now: Duration) {
-        if !self.long_lists.has_work() {
-            return;
-        }
         let Some(mut listing) = self.long_lists.listing.take().or_else(|| self.begin_listing(tree, now)) else {
             return;
         };
         let progress = listing.children.step(tree, self.slice.children, &mut listing.frame);
-        let (oversized, frame_max) = self.long_lists.size_limits;
-        let (is_oversized, is_too_long) = (listing.frame.len() > oversized, listing.frame.len() > frame_max);
-        let must_pause = progress == Progress::Complete && is_oversized && self.long_lists.oversized.is_some();
-        if (progress == Progress::Partial || must_pause) && !is_too_long {
+        let ((oversized, frame_max), bytes) = (self.long_lists.size_limits, listing.frame.len() - listing.headroom);
+        let (is_oversized, is_too_long) = (bytes > oversized, bytes > frame_max);
+        let is_blocked = is_oversized && self.long_lists.oversized.is_some();
+        if progress == Progress::Partial && !is_too_long && !is_blocked {
             self.long_lists.listing = Some(listing);
             return;
         }
-        let Listing { slot, op, zxid, stat, new_watch, mut frame, events, .. } = listing;
+        let Listing { slot, request, zxid, stat, has_new_watch, mut frame, headroom, events, .. } = listing;
+        if has_new_watch && (is_too_long || is_blocked) {
+            self.watches.remove(slot, &request.path, WatcherType::Children);
+        }
+        if is_blocked {
+            // The other lists of this worker must not wait for the slow reader.
+            self.long_lists.blocked.insert(slot, ListRequest { is_oversized, ..request });
+            if matches!(self.conns[slot as usize].phase, Phase::Open(_)) {
+                self.conns[slot as usize].out.extend(events.rest());
+                self.dirty.push(slot);
+            }
+            return;
+        }
         let Some((xid, since)) = self.end_aside(slot) else { return };
         if progress == Progress::Lost {
             return self.hang_up(slot);
         }
         if is_too_long {
-            new_watch.inspect(|path| _ = self.watches.remove(slot, path, WatcherType::Children));
             let header = ReplyHeader { xid, zxid, error: ErrorCode::MarshallingError.code() };
-            self.answer(now, since, slot, op, header, &Response::Empty);
+            self.answer(now, since, slot, request.op, header, &Response::Empty);
         } else {
-            if op == OpCode::GetChildren2 {
+            if request.op == OpCode::GetChildren2 {
                 stat.encode(&mut frame);
             }
-            end_frame(&mut frame);
+            end_frame(&mut frame[headroom..]);
             if is_oversized {
                 self.long_lists.oversized = Some(slot);
             }
-            self.conns[slot as usize].out.append(frame);
-            self.count_answer(now, since, slot, op, xid, zxid);
+            self.conns[slot as usize].out.append(frame, headroom);
+            self.count_answer(now, since, slot, request.op, xid, zxid);
         }
         self.conns[slot as usize].out.extend(events.rest());
     }
 
-    /// Begins the list whose turn it is. `None` if its request needs none any more.
+    /// Begins the list whose turn it is. `None` if there is none, or if its request is blocked or needs no list any more.
     fn begin_listing(&mut self, tree: &Tree, now: Duration) -> Option<Listing> {
-        let (slot, ListRequest { xid, op, path, watch }) = self.long_lists.pop()?;
+        let (slot, request) = self.long_lists.pop()?;
+        if request.is_oversized && self.long_lists.oversized.is_some() {
+            self.long_lists.blocked.insert(slot, request);
+            return None;
+        }
+        let ListRequest { xid, op, ref path, watch, .. } = request;
         let (conn, zxid) = (&self.conns[slot as usize], tree.last_applied());
         let Phase::Open(session) = conn.phase else {
             self.end_aside(slot);
             return None;
         };
         let view = View { tree, access: &self.options.access, who: &conn.identities, session };
-        let id = match view.readable(&path, perms::READ) {
+        let id = match view.readable(path, perms::READ) {
             Ok(id) => id,
             Err(error) => {
                 let (_, since) = self.end_aside(slot)?;
@@ -181,14 +204,17 @@ impl Worker {
                 return None;
             }
         };
-        let new_watch = (watch && !self.watches.has(slot, &path, WatcherType::Children)).then_some(path);
-        new_watch.iter().for_each(|path| self.watches.add(WatchKind::Child, path, slot));
-        let (stat, mut frame) = (tree.stat(id), Vec::new());
+        let has_new_watch = watch && !self.watches.has(slot, path, WatcherType::Children);
+        if has_new_watch {
+            self.watches.add(WatchKind::Child, path, slot);
+        }
+        let (stat, headroom) = (tree.stat(id), conn.out.rest().len());
+        let mut frame = vec![0; headroom];
         put_frame(&mut frame, |frame| {
             ReplyHeader { xid, zxid, error: 0 }.encode(frame);
             frame.extend(stat.num_children.to_be_bytes());
         });
         let (children, events) = (ChildList::new(tree, id), ByteQueue::default());
-        Some(Listing { slot, op, zxid, stat, children, new_watch, frame, events })
+        Some(Listing { slot, request, zxid, stat, children, has_new_watch, frame, headroom, events })
     }
 }

@@ -516,7 +516,7 @@ impl Worker {
 
     /// Returns true if it also needs the changes that fire none of its watches, because a long read is in progress.
     pub fn wants_all_changes(&self) -> bool {
-        !self.long_lists.is_empty() || !self.long_reads.is_empty()
+        !self.long_lists.is_idle() || self.long_lists.has_blocked() || !self.long_reads.is_empty()
     }
 
     /// Enters the watches of this worker into a filter. Call it before the first request.

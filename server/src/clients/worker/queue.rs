@@ -19,6 +19,9 @@ pub struct ByteQueue {
 const KEEP: usize = 64 << 10;
 /// Larger buffers are not shared. A client that does not read a short reply would keep one in memory.
 const SHARED_MAX: usize = 4 << 20;
+/// Moving more bytes to the front would stall writes, because the caller holds the tree's lock. A queue with so many is not given more
+/// replies, so it shrinks.
+const MOVED_MAX: usize = 8 << 20;
 
 impl ByteQueue {
     /// Appends a frame with this body.
@@ -33,17 +36,17 @@ impl ByteQueue {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The same, without a copy if the queue is empty.
-    pub(super) fn append(&mut self, bytes: Vec<u8>) {
-        match self.bytes.is_empty() {
-            true => self.bytes = bytes,
-            false => self.extend(&bytes),
-        }
+    /// Appends `bytes` except for the first `headroom`, without copying them: the bytes in the queue are moved into the headroom
+    /// instead, if they fit.
+    pub(super) fn append(&mut self, mut bytes: Vec<u8>, headroom: usize) {
+        let Some(gone) = headroom.checked_sub(self.rest().len()) else { return self.extend(&bytes[headroom..]) };
+        bytes[gone..headroom].copy_from_slice(self.rest());
+        *self = ByteQueue { bytes, gone };
     }
 
     /// A queue may never become empty, so the place of its removed bytes is used again.
     fn make_room(&mut self) {
-        if self.gone >= KEEP && self.gone * 2 >= self.bytes.len() {
+        if self.gone >= KEEP && self.rest().len() <= self.gone.min(MOVED_MAX) {
             self.bytes.drain(..self.gone);
             self.gone = 0;
         }

@@ -1,7 +1,7 @@
 //! Decides whose silence counts: when a connection times out, and which sessions stay alive without a request.
 //!
-//! **Invariants**: no timeout runs against a client while the server does not read its connection for reasons of its own; a
-//! connection whose client has closed its side times out even if its requests never complete.
+//! **Invariants**: no timeout runs against a client while the server does not read its connection for reasons of its own, or
+//! while the client makes progress with a long reply; a connection whose client has closed its side times out even if its requests never complete.
 //!
 //! **Not here**: closing sockets ([`crate::process`]), the expiry of sessions ([`crate::replica`]).
 
@@ -15,6 +15,14 @@ impl Worker {
         let open = self.conns.iter().filter(|(_, conn)| matches!(conn.phase, Phase::Open(_)));
         let paused = open.filter(|(slot, conn)| !self.wants_more(*slot as u32) && !conn.has_unread_replies());
         paused.map(|(slot, _)| slot).collect()
+    }
+
+    /// The socket has taken output. If so much remains that the connection is not read, this stands for the client's pings.
+    pub fn client_reads(&mut self, slot: u32, now: Duration) {
+        let conn = &mut self.conns[slot as usize];
+        if conn.has_unread_replies() && conn.record_activity(now) {
+            self.returned.extend(conn.session.map(|(session, _)| session));
+        }
     }
 
     /// When a connection times out unless it makes progress. `None` while its client waits for the server.

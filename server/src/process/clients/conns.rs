@@ -343,17 +343,16 @@ impl Conns {
             rest if rest.len() < LONG_REPLY => socket.write(rest),
             rest => self.shared.side_activity.note(SideWork::LongReply, || socket.write(rest)),
         };
-        match written {
-            Ok((n, takes_more)) => {
-                out.advance(n);
-                self.sent_bytes += n as u64;
-                if takes_more {
-                    self.dirty.push(slot);
-                }
-            }
-            Err(_) => return self.close(worker, slot),
+        let Ok((n, takes_more)) = written else { return self.close(worker, slot) };
+        out.advance(n);
+        self.sent_bytes += n as u64;
+        if takes_more {
+            self.dirty.push(slot);
         }
         let unsent = !out.rest().is_empty();
+        if unsent && n > 0 {
+            worker.client_reads(slot, now.uptime);
+        }
         if closing && unsent {
             // A client that does not read its last bytes must not keep the connection open.
             socket.close_by.get_or_insert(now.uptime + LAST_WORDS);

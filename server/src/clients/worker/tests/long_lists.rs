@@ -138,3 +138,35 @@ fn an_oversized_list_waits_until_the_previous_one_is_read_or_its_client_is_gone(
     rig.settle();
     assert_eq!(rig.received(c), ["1: ok [b c d e] @7"]);
 }
+
+/// Regression: a list that waited for a slow reader kept the worker from making any other.
+#[test]
+fn a_list_that_is_not_oversized_passes_one_that_waits() {
+    let mut rig = five_children();
+    ["/q", "/q/a", "/q/b", "/q/c"].into_iter().for_each(|path| rig.elsewhere(create(path)));
+    rig.worker.long_lists.size_limits.0 = 40;
+    let [a, b, c] = [(); 3].map(|()| rig.connect());
+    [(a, "/p"), (b, "/p"), (c, "/q")].into_iter().for_each(|(slot, path)| _ = rig.ask(slot, 1, children(path)));
+    rig.settle();
+    assert_eq!((rig.received(b), rig.received(c)), (vec![], vec!["1: ok [a b c] @10".to_owned()]));
+    rig.elsewhere(delete("/p/a"));
+    rig.hand_over();
+    assert_eq!(rig.received(b), NOTHING, "the client has no watch before its reply");
+    rig.close(a);
+    rig.settle();
+    assert_eq!(rig.received(b), ["1: ok [b c d e] @11"]);
+}
+
+/// Regression: behind unsent output, a finished list was copied under the tree's lock.
+#[test]
+fn a_list_follows_the_output_that_is_still_unsent() {
+    let mut rig = five_children();
+    let a = rig.connect();
+    rig.ask(a, 1, get("/p/a"));
+    rig.ask(a, 2, children("/p"));
+    rig.list_some();
+    let mut bytes = rig.some_bytes(a, 7);
+    rig.settle();
+    bytes.extend(rig.bytes(a));
+    assert_eq!(rig.read(a, &bytes), ["1: ok new v0 @6", "2: ok [a b c d e] @6"]);
+}

@@ -32,6 +32,19 @@ fn a_session_is_not_active_while_its_client_does_not_read_its_replies() {
     assert_eq!(rig.worker.take_active_sessions(), []);
 }
 
+/// Regression: the session expired during a long reply, because its pings were not read.
+#[test]
+fn a_session_is_active_while_its_client_makes_progress_with_a_long_reply() {
+    let mut rig = Rig::new();
+    let a = rig.connect();
+    rig.worker.output(a).unwrap().0.extend(&vec![0; 2 * Bounds::PRODUCTION.replies]);
+    rig.now += 10 * TIMEOUT;
+    rig.some_bytes(a, 1000);
+    rig.worker.client_reads(a, rig.now);
+    assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
+    assert_eq!(timeouts(&rig, a), [Some(rig.now + TIMEOUT + HANDSHAKE_TIMEOUT); 2]);
+}
+
 /// Regression: on a full disk, each client that gave up left a connection behind.
 #[test]
 fn a_waiting_handshake_times_out_only_after_its_client_has_closed() {
