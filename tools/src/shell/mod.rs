@@ -16,6 +16,7 @@ pub mod output;
 pub mod quota;
 pub mod remote;
 pub mod session;
+mod subtree;
 mod terminal;
 pub mod watching;
 pub mod words;

@@ -5,6 +5,7 @@ use super::command::Command;
 use super::error::Error;
 use super::output::{Output, StatLines, stat_json, with_stat};
 use super::remote::Remote;
+use super::subtree;
 use super::words::Arguments;
 use crate::notation::Data;
 use base64::Engine;
@@ -14,9 +15,6 @@ use serde_json::{Value, json};
 
 /// How many nodes `deleteall` deletes in one transaction.
 const BATCH: usize = 1000;
-/// Upper bound in bytes for the deletions in one transaction, unless it has only one. It is well below the default of
-/// `jute.maxbuffer`, because a server closes the connection after a larger request.
-const BATCH_BYTES: usize = 128 << 10;
 
 /// The commands of this module.
 pub const COMMANDS: &[Command] = &[
@@ -191,18 +189,7 @@ fn delete(remote: &Remote, arguments: &Arguments, _: &Output) -> Result<(), Erro
 
 fn delete_all(remote: &Remote, arguments: &Arguments, _: &Output) -> Result<(), Error> {
     let batch = arguments.number("b")?.unwrap_or(BATCH).max(1);
-    let (mut paths, mut bytes) = (Vec::new(), 0);
-    remote.walk_children_first(&arguments.words[0], |path| {
-        let size = remote.deletion_bytes(path);
-        if !paths.is_empty() && (paths.len() == batch || bytes + size > BATCH_BYTES) {
-            remote.delete_together(&std::mem::take(&mut paths))?;
-            bytes = 0;
-        }
-        paths.push(path.to_owned());
-        bytes += size;
-        Ok(())
-    })?;
-    remote.delete_together(&paths)
+    subtree::delete(remote, &arguments.words[0], batch)
 }
 
 fn count(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {

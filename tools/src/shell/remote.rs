@@ -112,33 +112,6 @@ impl Remote {
         Ok(())
     }
 
-    /// Visits a node and all nodes below it in post-order, so `visit` may delete them. Only the lists of children along the current
-    /// path are in memory.
-    pub fn walk_children_first(
-        &self,
-        path: &str,
-        mut visit: impl FnMut(&str) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        // For each node along `path`: the length of its own path, and its children that are still to be visited.
-        let mut levels = vec![(path.len(), self.children(path, false)?.0)];
-        let mut path = path.to_owned();
-        while let Some((len, names)) = levels.last_mut() {
-            path.truncate(*len);
-            let Some(name) = names.pop() else {
-                visit(&path)?;
-                levels.pop();
-                continue;
-            };
-            path = child(&path, &name);
-            match self.children(&path, false) {
-                // It was deleted in the meantime.
-                Err(error) if error.is(ErrorCode::NoNode) => {}
-                other => levels.push((path.len(), other?.0)),
-            }
-        }
-        Ok(())
-    }
-
     /// Creates a node and returns its path. For `flags` see [`corral_proto::CreateMode::from_flags`].
     pub fn create(
         &self,

@@ -77,6 +77,8 @@ pub(crate) fn deleteall_deletes_a_tree_with_long_paths() {
         for number in 0..20 {
             on(server, &["create", &format!("{parent}/{number}")]);
         }
+        // The last children that are visited are presumed to be leaves.
+        on(server, &["create", &format!("{parent}/0/below")]);
         on(server, &["deleteall", "/top"]);
         assert_eq!(on(server, &["ls", "/"]), "[zookeeper]\n");
     });
