@@ -38,6 +38,8 @@ const INVENTORIES_MAX: usize = 300;
 const SETTINGS: &str = "forceSync=no\nsnapCount=100000000\nsyncLimit=120\nextendedTypesEnabled=true\n\
     enforceQuota=true\nznode.container.checkIntervalMs=2000000000\n";
 const ENFORCED_AUTHENTICATION: &str = "enforce.auth.enabled=true\nenforce.auth.schemes=digest\n";
+/// No client is on `core-0`, so every watch goes through the watch filter. Apache's servers ignore these keys.
+const MANY_CORES: &str = "coreThreads=8\nreplica.ownCore=true\n";
 
 /// What a trial compares with an ensemble of Apache's servers only.
 #[derive(Clone, Copy)]
@@ -50,14 +52,22 @@ struct Scene {
     part: u64,
     /// Only clients with credentials are served.
     enforces_authentication: bool,
+    has_many_cores: bool,
 }
 
-const ALONE: Scene =
-    Scene { name: "alone", release: Release::V3_9, are_ours: &[true], part: 1, enforces_authentication: false };
-const SCENES: [Scene; 6] = [
+const ALONE: Scene = Scene {
+    name: "alone",
+    release: Release::V3_9,
+    are_ours: &[true],
+    part: 1,
+    enforces_authentication: false,
+    has_many_cores: false,
+};
+const SCENES: [Scene; 7] = [
     ALONE,
     Scene { name: "alone_like_3_8", release: Release::V3_8, part: 5, ..ALONE },
     Scene { name: "with_enforced_authentication", part: 10, enforces_authentication: true, ..ALONE },
+    Scene { name: "on_eight_cores", part: 6, has_many_cores: true, ..ALONE },
     Scene { name: "ensemble", are_ours: &[true, true, true], part: 10, ..ALONE },
     Scene { name: "under_apaches_leader", are_ours: &[true, true, false], part: 20, ..ALONE },
     Scene { name: "over_apaches_followers", are_ours: &[false, false, true], part: 20, ..ALONE },
@@ -118,6 +128,9 @@ fn start(apache: &Implementation, scene: Scene) -> [Ensemble; 2] {
             })
             .expect("there are many addresses");
         ensemble.set(SETTINGS);
+        if scene.has_many_cores {
+            ensemble.set(MANY_CORES);
+        }
         if count > 1 {
             ensemble.start_each(&kinds);
             return ensemble;
