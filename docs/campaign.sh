@@ -3,7 +3,7 @@
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
 # then on a deep tree of a million keys. It rewrites the table in docs/measuring.md and the chart docs/campaign.svg, and takes about
-# 25 minutes. Nothing else should run meanwhile.
+# 20 minutes. Nothing else should run meanwhile.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
 # be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN.
