@@ -1,7 +1,8 @@
 //! Decides whose silence counts: when a connection times out, and which sessions stay alive without a request.
 //!
 //! **Invariants**: no timeout runs against a client while the server does not read its connection for reasons of its own, or
-//! while the client makes progress with a long reply; a connection whose client has closed its side times out even if its requests never complete.
+//! while the client makes progress with a long reply; a connection whose client has closed its side times out even if its requests
+//! never complete.
 //!
 //! **Not here**: closing sockets ([`crate::process`]), the expiry of sessions ([`crate::replica`]).
 
