@@ -46,7 +46,7 @@ pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms
     make_dir(&*options.files, &room)?;
     // No clients are served meanwhile, so no rate limit is needed.
     let waiting = SnapshotOptions { dir: room, rate_limit: 0, ..options.clone() };
-    take(&waiting, tree, wall_ms, &AtomicBool::new(false))?;
+    take(&waiting, tree, wall_ms, &AtomicBool::new(false))?.expect("a tree that has just arrived is not tentative");
     finish(&*options.files, &options.dir, log).map(drop)
 }
 

@@ -221,8 +221,9 @@ impl Tree {
     }
 
     /// Sets whether the tree may hold parts of transactions that are yet to be applied. While it may, its
-    /// digest is not compared. Clearing the flag recounts the quotas.
+    /// digest is not compared. Clearing the flag recounts the quotas, and makes the count of differences final.
     pub fn set_fuzzy(&mut self, is_fuzzy: bool) {
+        self.digests.is_unconfirmed &= is_fuzzy;
         if std::mem::replace(&mut self.digests.is_fuzzy, is_fuzzy) && !is_fuzzy {
             self.find_quotas();
         }

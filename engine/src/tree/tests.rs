@@ -291,3 +291,17 @@ proptest! {
         prop_assert_eq!(tree.ephemeral_count(), model.values().filter(|(_, ephemeral)| *ephemeral).count());
     }
 }
+
+/// Regression: a server's first own write always has the expected digest, and it erased the differences that the replay had found.
+#[test]
+fn differences_stay_counted_once_the_tree_is_served() {
+    let mut tree = super::image::Builder::new(1).finish(Zxid::ZERO, Zxid::ZERO, None);
+    let open = |zxid, digest| {
+        let header = TxnHeader { session: SessionId(zxid), cxid: corral_proto::Xid(0), zxid: Zxid(zxid), time_ms: 0 };
+        TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 1000 }, digest: Some(digest) }
+    };
+    tree.apply(&open(1, TreeDigest(7)), None);
+    tree.set_fuzzy(false);
+    tree.apply_own(&open(2, tree.digest()), None);
+    assert_eq!(tree.differences(), 1);
+}

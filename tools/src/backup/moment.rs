@@ -14,7 +14,6 @@
 use super::base::Base;
 use crate::failure::Failure;
 use crate::time::format_ms;
-use corral_engine::snapshot::format::Footer;
 use corral_engine::snapshot::reader::load;
 use corral_engine::txnlog::{LiveLogReader, recover_after, segment};
 use corral_engine::{StorageError, Tree};
@@ -168,8 +167,12 @@ impl Scan {
         let (tree, first, taken_ms) = match base.snapshot()? {
             Some(path) => {
                 let (tree, summary) = load(&path, 0, |_| ())?;
-                let Footer { start, end, .. } = summary.footer;
-                let (tree, first) = if start == end { first_exact_state(base, &path, tree)? } else { (tree, end) };
+                // A leader's snapshot is fuzzy, but the learner that has stored it did not know how far. The stats show that. A
+                // snapshot that was imported without its log may have later zxids than the log ever reaches.
+                let first = match tree.newest_zxid() {
+                    newest if newest > summary.footer.end && newest <= last(base)? => newest,
+                    _ => summary.footer.end,
+                };
                 (tree, first, Some(summary.header.wall_ms))
             }
             None => (Tree::new(0), Zxid::ZERO, None),
@@ -198,30 +201,6 @@ impl Scan {
         let first = (first, first_ms.or(taken_ms).unwrap_or_default());
         Ok(Scan { tree, first, last: recovered.last, passes })
     }
-}
-
-/// Finds the first zxid at which a snapshot whose footer claims no fuzzy range is exact, and returns it with the snapshot's tree.
-///
-/// A leader's snapshot is fuzzy, but the learner that stores it does not know how far. The range ends no earlier than the newest zxid
-/// in the tree, and no earlier than the first transaction after which the tree has the logged digest, if it differed before.
-fn first_exact_state(base: &Base, snapshot: &Path, mut tree: Tree) -> Result<(Tree, Zxid), Failure> {
-    let (start, mut first) = (tree.last_applied(), tree.newest_zxid());
-    let mut has_agreed = false;
-    let recovered = recover_after(&base.log(), start, |record| {
-        if !has_agreed {
-            let has_differed = tree.difference().is_some();
-            tree.apply(&record.entry, None);
-            has_agreed = record.entry.digest == Some(tree.digest());
-            if has_agreed && has_differed {
-                first = first.max(record.entry.header.zxid);
-            }
-        }
-    })?;
-    if tree.last_applied() > start {
-        drop(tree);
-        tree = load(snapshot, 0, |_| ())?.0;
-    }
-    Ok((tree, first.min(recovered.last).max(start)))
 }
 
 /// The transactions after which the clock passed a moment. There is one, unless the clock went back.

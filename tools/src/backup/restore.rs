@@ -69,7 +69,10 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     done?;
     server.tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
     if let Some(difference) = server.tree.difference() {
-        notes(&format!("{difference}: some data was corrupted before or after it was copied"));
+        notes(&format!(
+            "{difference}: some data was corrupted before or after it was copied, or the backup begins with a leader's \
+             snapshot that has later changes; try a later transaction"
+        ));
     }
     let tree = server.finish(None, None)?;
     let (nodes, sessions) = (counted(tree.len() as u64, "node"), counted(tree.sessions().len() as u64, "session"));

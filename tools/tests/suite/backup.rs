@@ -335,10 +335,10 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
     [&snapshots, &log].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
     let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid(1)).unwrap();
     let (mut leader, mut image) = (Tree::new(1), Builder::new(1));
-    // A change of an ACL leaves no zxid in the tree, so only the digests show that the image has transaction 4.
+    // The image has transaction 4, but not 2 and 3.
     for (zxid, path, version) in [(1, "/", 1), (2, "/", 2), (3, "/", 3), (4, "/zookeeper", 1), (5, "/", 4)] {
         let header = TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(zxid), time_ms: 0 };
-        let entry = TxnEntry { header, txn: Txn::SetAcl { path, acl: AclList::OPEN, version }, digest: None };
+        let entry = TxnEntry { header, txn: Txn::SetData { path, data: None, version }, digest: None };
         leader.apply(&entry, None);
         if zxid > 1 {
             writer.append(&TxnEntry { digest: Some(leader.digest()), ..entry }).unwrap();

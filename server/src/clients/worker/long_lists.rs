@@ -17,11 +17,11 @@ use crate::clients::watch::WatchKind;
 use corral_engine::Tree;
 use corral_engine::tree::Change;
 use corral_engine::tree::child_list::{ChildList, Progress};
-use corral_net::{end_frame, put_frame};
+use corral_net::{end_frame, put_frame, split_frames};
 use corral_proto::acl::perms;
 use corral_proto::request::{PathWatch, WatcherType};
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Stat, Xid, Zxid};
+use corral_proto::{ErrorCode, EventType, Jute, OpCode, ReplyHeader, Stat, WatcherEvent, Xid, Zxid};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -97,6 +97,7 @@ impl LongLists {
         let is_holder = self.oversized.take_if(|holder| *holder == slot).is_some();
         if is_holder {
             self.waiting.append(&mut self.blocked);
+            self.next_slot = slot + 1;
         }
         is_holder
     }
@@ -154,11 +155,8 @@ impl Worker {
         }
         if is_blocked {
             // The other lists of this worker must not wait for the slow reader.
+            self.release_events(slot, &events, has_new_watch.then_some(&request.path));
             self.long_lists.blocked.insert(slot, ListRequest { is_oversized, ..request });
-            if matches!(self.conns[slot as usize].phase, Phase::Open(_)) {
-                self.conns[slot as usize].out.extend(events.rest());
-                self.dirty.push(slot);
-            }
             return;
         }
         let Some((xid, since)) = self.end_aside(slot) else { return };
@@ -180,6 +178,20 @@ impl Worker {
             self.count_answer(now, since, slot, request.op, xid, zxid);
         }
         self.conns[slot as usize].out.extend(events.rest());
+    }
+
+    /// Sends the events that waited behind an abandoned list, except for that of the child watch which the list had set on `watched`.
+    fn release_events(&mut self, slot: u32, events: &ByteQueue, watched: Option<&str>) {
+        let watched = watched.filter(|path| !self.watches.has(slot, path, WatcherType::Persistent));
+        let own = watched.map(|path| WatcherEvent { kind: EventType::NodeChildrenChanged, path }.to_vec());
+        let conn = &mut self.conns[slot as usize];
+        if matches!(conn.phase, Phase::Open(_)) {
+            for event in split_frames(events.rest()).filter(|event| own.as_deref() != Some(&event[ReplyHeader::LEN..]))
+            {
+                conn.out.put_frame(|out| out.extend_from_slice(event));
+            }
+            self.dirty.push(slot);
+        }
     }
 
     /// Begins the list whose turn it is. `None` if there is none, or if its request is blocked or needs no list any more.

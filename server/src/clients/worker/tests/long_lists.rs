@@ -170,3 +170,19 @@ fn a_list_follows_the_output_that_is_still_unsent() {
     bytes.extend(rig.bytes(a));
     assert_eq!(rig.read(a, &bytes), ["1: ok new v0 @6", "2: ok [a b c d e] @6"]);
 }
+
+/// Regression: the watch of the abandoned attempt fired before the reply, and a pipelining reader kept its turn forever.
+#[test]
+fn a_list_that_had_to_wait_is_next_and_has_no_event_before_it() {
+    let mut rig = five_children();
+    rig.worker.long_lists.size_limits.0 = 40;
+    let (a, b) = (rig.connect(), rig.connect());
+    [(a, 1), (a, 2), (b, 1)].into_iter().for_each(|(slot, xid)| _ = rig.ask(slot, xid, children("/p")));
+    (0..4).for_each(|_| rig.list_some());
+    rig.elsewhere(create("/p/f"));
+    rig.settle();
+    assert_eq!(rig.received(b), NOTHING);
+    assert_eq!(rig.received(a), ["1: ok [a b c d e] @6", "NodeChildrenChanged /p @7"]);
+    rig.settle();
+    assert_eq!(rig.received(b), ["1: ok [a b c d e f] @7"]);
+}
