@@ -49,7 +49,7 @@ impl Bounds {
         events: 4 << 20,
         writes: 64 << 20,
         request_batch: 256 << 10,
-        recent_txns: 64 << 20,
+        recent_txns: corral_zab::committed_log::BYTES_MAX,
         learner: 128 << 20,
         backlog: 64 << 20,
     };

@@ -3,38 +3,6 @@
 //! **Not here**: the report of unreached probes (the simulator).
 
 corral_engine::probes! {
-    /// A learner was sent transactions from memory.
-    SyncByDiff,
-    /// A learner was told to truncate its log.
-    SyncByTrunc,
-    /// A learner was sent a snapshot.
-    SyncBySnap,
-    /// A learner was sent a range of the on-disk log.
-    SyncFromLog,
-    /// A learner was sent a further range of the log after a snapshot or a range.
-    SyncContinuedFromLog,
-    /// A learner has waited for the leader's own disk before its next range.
-    SyncPaused,
-    /// The log did not have the range that a learner needed.
-    SyncLogLacksRange,
-    /// An observer has waited because too many learners were synchronizing.
-    SyncThrottled,
-    /// A leader has refused a learner with a newer history.
-    LearnerAhead,
-    /// A leader has stepped down for a voter that had promised a later epoch.
-    LaterEpochPromised,
-    /// A leader has lost its quorum before its epoch was established.
-    QuorumLostDuringSync,
-    /// A leader has stepped down because its disk completed no write.
-    LeaderDiskStalled,
-    /// A leader has stepped down because its disk was slower than the quorum's.
-    LeaderDiskTooSlow,
-    /// A leader has dropped a learner that was silent or did not acknowledge.
-    LearnerTimedOut,
-    /// An epoch has used all its zxids.
-    EpochExhausted,
-    /// A member with a full log has stopped voting.
-    FullLogStopsVoting,
     /// A member has set its history aside for a leader's snapshot.
     HistoryGivenUp,
     /// A change of the history or the epochs has waited for free space.
@@ -59,10 +27,6 @@ corral_engine::probes! {
     ForwardedWriteWaitsForAdmission,
     /// A link was closed because too much committed data waited for it.
     SlowLearnerDropped,
-    /// A learner has left its leader because it could not apply what had arrived.
-    LeaseExpired,
-    /// A learner with a slow link has stopped serving until it has caught up.
-    StaleLearnerKeepsItsLink,
     /// A leader has kept log that its snapshots cover, for a learner.
     LogKeptForLearner,
     /// A learner was dropped because too much log was kept for it.
@@ -77,7 +41,7 @@ corral_engine::probes! {
     ChangesFilteredOut,
 }
 
-/// The name of every probe of the engine and the server, with its hits in this thread since the last call.
+/// The name of every probe of the engine, the protocol and the server, with its hits in this thread since the last call.
 pub fn take_hits() -> Vec<(&'static str, u64)> {
-    [corral_engine::coverage::Probe::take_hits(), Probe::take_hits()].concat()
+    [corral_engine::coverage::Probe::take_hits(), corral_zab::coverage::Probe::take_hits(), Probe::take_hits()].concat()
 }

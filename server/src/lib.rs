@@ -5,7 +5,7 @@
 //! documentation, and may change in any release.
 //!
 //! Each module imports only from those listed above it:
-//! - `consensus`: leader election, atomic broadcast (ZAB), and the synchronization of learners;
+//! - `transfer`: the snapshots and log ranges that a leader sends to a learner; the protocol itself is in [`corral_zab`];
 //! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
 //! - `clients`: client connections, the order of their requests, and their watches;
 //! - `replica`: one member of the ensemble: it votes, orders, logs, applies and replies;
@@ -25,7 +25,14 @@ pub mod mutation;
 mod sync;
 
 #[doc(hidden)]
-pub mod consensus;
+pub mod transfer;
+
+/// The former paths of [`corral_zab`] and `transfer`.
+#[doc(hidden)]
+pub mod consensus {
+    pub use crate::transfer;
+    pub use corral_zab::*;
+}
 
 #[doc(hidden)]
 pub mod requests;

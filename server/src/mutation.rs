@@ -7,77 +7,99 @@
 //! **Not here**: the checks that find the bugs (the simulator, and `tests/interleavings`).
 
 macro_rules! mutations {
-    ($($name:ident,)*) => {
+    (zab: [$($zab:ident,)*] engine: [$($engine:ident,)*] server: [$($name:ident,)*]) => {
         /// A deliberate bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[allow(missing_docs, reason = "the names describe the bugs")]
         pub enum Mutation {
-            $($name,)*
+            $($zab,)* $($engine,)* $($name,)*
         }
 
         impl Mutation {
             /// All mutations.
-            pub const ALL: &[Mutation] = &[$(Mutation::$name),*];
+            pub const ALL: &[Mutation] = &[$(Mutation::$zab,)* $(Mutation::$engine,)* $(Mutation::$name,)*];
+
+            /// The protocol's name for this mutation, if the bug is in the protocol.
+            pub fn in_zab(self) -> Option<corral_zab::mutation::Mutation> {
+                match self {
+                    $(Mutation::$zab => Some(corral_zab::mutation::Mutation::$zab),)*
+                    _ => None,
+                }
+            }
+
+            /// The engine's name for this mutation, if the bug is in the engine.
+            pub fn in_engine(self) -> Option<corral_engine::mutation::Mutation> {
+                match self {
+                    $(Mutation::$engine => Some(corral_engine::mutation::Mutation::$engine),)*
+                    _ => None,
+                }
+            }
         }
     };
 }
 
 mutations! {
-    ProposalsAreAcknowledgedBeforeTheyAreDurable,
-    HistoryIsAcknowledgedBeforeItIsDurable,
-    CommitsNeedNoQuorum,
-    EpochsAreEstablishedWithoutAQuorum,
-    EpochsAreUsedAgain,
-    AcceptedEpochIsNotStored,
-    CurrentEpochIsNotStored,
-    TruncationIsSkipped,
-    EveryoneGetsADiff,
-    HistoriesAreIgnored,
-    VotesIgnoreHistories,
-    AcknowledgementsOutliveTheirLink,
-    CommitsAreAppliedBeforeTheyAreDurable,
-    ClientsFromTheFutureAreServed,
-    EventsFollowAnswers,
-    SessionsHaveManyOwners,
-    ReadsOvertakeWrites,
-    LostHistoriesVote,
-    NewcomersElectEachOther,
-    WipedMembersCount,
-    SyncsAreAnsweredAtOnce,
-    PendingWorkWaitsForATimer,
-    CoresReadBeforeTheyAreTold,
-    MissedEventsAreForgotten,
-    PersistentWatchesFireOnce,
-    RecursiveWatchesStayAtTheTop,
-    LeadersWithoutADiskStay,
-    ReadsSeeTheWriteBehindThem,
-    BoundsAreIgnored,
-    NothingIsReaped,
-    RefusedRequestsAreDropped,
-    NobodyAsksForRoom,
-    TheTreeIsFreeBeforeCoresAreTold,
-    ReadOnlySessionsStay,
-    DamagedFilesStay,
-    DamagedLogsAreDeletedWithoutASnapshot,
-    RequestsKeepTheirClientsNumbers,
-    LostVotesAreNotSentAgain,
-    ActivityIsLostOnTheWay,
-    SessionsEndEarly,
-    ClosingTakesTheNodesOfOthers,
-    TruncationNeedsNoProof,
-    DivergedMembersLead,
-    RecoveryKeepsTheOldTree,
-    SlowLearnersPinTheLog,
-    BurstsCloseLinks,
-    StaleLearnersServe,
-    RetriedWritesPileUp,
-    JoiningLearnersHoldProposals,
-    PaddingIsNotCharged,
-    TransfersWaitForATimer,
-    SessionsExpireDuringShutdown,
-    ShutdownLeavesALogGap,
-    SlicedReadsIgnoreChanges,
-    FiltersIgnoreRecursiveWatches,
+    zab: [
+        ProposalsAreAcknowledgedBeforeTheyAreDurable,
+        HistoryIsAcknowledgedBeforeItIsDurable,
+        CommitsNeedNoQuorum,
+        EpochsAreEstablishedWithoutAQuorum,
+        EpochsAreUsedAgain,
+        AcceptedEpochIsNotStored,
+        CurrentEpochIsNotStored,
+        TruncationIsSkipped,
+        EveryoneGetsADiff,
+        HistoriesAreIgnored,
+        VotesIgnoreHistories,
+        AcknowledgementsOutliveTheirLink,
+        CommitsAreAppliedBeforeTheyAreDurable,
+        LostHistoriesVote,
+        NewcomersElectEachOther,
+        WipedMembersCount,
+        LeadersWithoutADiskStay,
+        DivergedMembersLead,
+        StaleLearnersServe,
+        JoiningLearnersHoldProposals,
+    ]
+    engine: [
+        TruncationNeedsNoProof,
+        PaddingIsNotCharged,
+        ShutdownLeavesALogGap,
+    ]
+    server: [
+        ClientsFromTheFutureAreServed,
+        EventsFollowAnswers,
+        SessionsHaveManyOwners,
+        ReadsOvertakeWrites,
+        SyncsAreAnsweredAtOnce,
+        PendingWorkWaitsForATimer,
+        CoresReadBeforeTheyAreTold,
+        MissedEventsAreForgotten,
+        PersistentWatchesFireOnce,
+        RecursiveWatchesStayAtTheTop,
+        ReadsSeeTheWriteBehindThem,
+        BoundsAreIgnored,
+        NothingIsReaped,
+        RefusedRequestsAreDropped,
+        NobodyAsksForRoom,
+        TheTreeIsFreeBeforeCoresAreTold,
+        ReadOnlySessionsStay,
+        DamagedFilesStay,
+        DamagedLogsAreDeletedWithoutASnapshot,
+        RequestsKeepTheirClientsNumbers,
+        LostVotesAreNotSentAgain,
+        ActivityIsLostOnTheWay,
+        SessionsEndEarly,
+        ClosingTakesTheNodesOfOthers,
+        RecoveryKeepsTheOldTree,
+        SlowLearnersPinTheLog,
+        BurstsCloseLinks,
+        RetriedWritesPileUp,
+        TransfersWaitForATimer,
+        SessionsExpireDuringShutdown,
+        SlicedReadsIgnoreChanges,
+        FiltersIgnoreRecursiveWatches,
+    ]
 }
 
 impl Mutation {
@@ -85,17 +107,6 @@ impl Mutation {
     /// these have a test of their own (`tests/interleavings`).
     pub const BETWEEN_CORES: [Mutation; 3] =
         [Mutation::RefusedRequestsAreDropped, Mutation::NobodyAsksForRoom, Mutation::TheTreeIsFreeBeforeCoresAreTold];
-
-    /// The engine's name for this mutation, if the bug is in the engine.
-    pub fn in_engine(self) -> Option<corral_engine::mutation::Mutation> {
-        use corral_engine::mutation::Mutation as Engine;
-        match self {
-            Mutation::TruncationNeedsNoProof => Some(Engine::TruncationNeedsNoProof),
-            Mutation::PaddingIsNotCharged => Some(Engine::PaddingIsNotCharged),
-            Mutation::ShutdownLeavesALogGap => Some(Engine::ShutdownLeavesALogGap),
-            _ => None,
-        }
-    }
 }
 
 /// Returns true if `mutation` is on in this thread.
@@ -120,6 +131,7 @@ mod switch {
     /// Turns on one mutation in this thread, or turns it off with `None`.
     pub fn set(mutation: Option<Mutation>) {
         corral_engine::mutation::set(mutation.and_then(Mutation::in_engine));
+        corral_zab::mutation::set(mutation.and_then(Mutation::in_zab));
         ON.set(mutation);
     }
 

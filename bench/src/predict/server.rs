@@ -28,17 +28,17 @@ use corral_proto::{ServerId, SessionId, Zxid};
 use corral_server::budget::{Bounds, LargeRequests};
 use corral_server::clients::worker::{Worker, WorkerOptions};
 use corral_server::config::{self, Config, Defaults};
-use corral_server::consensus::Ensemble;
-use corral_server::consensus::committed_log::CommittedLog;
-use corral_server::consensus::leadership::LinkId;
-use corral_server::consensus::message::MemberEpochs;
-use corral_server::consensus::transfer::SnapshotEncoder;
 use corral_server::machine::{
     CoreEnvironment, CoreExchange, Job, JobEvent, Jobs, Machine, Member, MemberOptions, PeerEvent, ScrubOptions,
     StreamPiece, TransferRequest, TurnEvent,
 };
 use corral_server::process::replica_options;
 use corral_server::replica::{Now, Replica, ReplicaOptions};
+use corral_server::transfer::SnapshotEncoder;
+use corral_zab::LinkId;
+use corral_zab::committed_log::CommittedLog;
+use corral_zab::message::MemberEpochs;
+use corral_zab::{Ensemble, Membership, PeerOptions, PeerPort};
 use crossbeam::channel::Sender;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -135,11 +135,12 @@ impl Server {
         let clock = Clock::default();
         let mut tree = Tree::new(seed);
         let now = now(&clock);
+        let defaults = replica_options(&config, false, now, seed, 1);
         let replica = ReplicaOptions {
-            me,
-            ensemble: ensemble.clone(),
+            peer: PeerOptions { me, is_standalone: ensemble.is_alone(me), ..defaults.peer },
+            membership: Membership::of(ensemble),
             first_session: SessionId(me.0 << 56 | 1),
-            ..replica_options(&config, false, now, seed, 1)
+            ..defaults
         };
         let member_epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
         let replica = Replica::new(replica, member_epochs, CommittedLog::new(), &mut tree, now.uptime);
@@ -340,13 +341,17 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
         self.votes.push((to, notification));
     }
 
-    fn dial(&mut self, leader: ServerId) -> bool {
+    fn dial(&mut self, leader: ServerId, _: PeerPort) -> bool {
         self.dials.push(leader);
         true
     }
 
-    fn listen(&mut self, open: bool) -> Result<(), String> {
-        self.is_listening = open;
+    fn store_membership(&mut self, _: &Membership) -> Result<(), StorageError> {
+        unreachable!("the members of a prediction never change")
+    }
+
+    fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String> {
+        self.is_listening = port.is_some();
         Ok(())
     }
 

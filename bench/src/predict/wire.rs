@@ -6,8 +6,8 @@
 //! **Not here**: who runs next ([`super::world`]).
 
 use crate::probe::{Link, WakeUp};
-use corral_server::consensus::leadership::LinkId;
 use corral_server::machine::Host;
+use corral_zab::LinkId;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use std::cell::{Cell, RefCell};

@@ -16,8 +16,8 @@ use crate::load::plan::{Arrivals, Plan, Schedule};
 use crate::load::workload::Workload;
 use corral_proto::ServerId;
 use corral_proto::peer::PeerState;
-use corral_server::consensus::Ensemble;
 use corral_server::machine::PeerEvent;
+use corral_zab::Ensemble;
 use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -127,7 +127,7 @@ impl World<'_> {
         let at = outside.clock.now() + travel;
         let index_of = |server: ServerId| server.0 as usize - 1;
         for (to, vote) in votes {
-            let event = PeerEvent::Vote(ServerId(from as i64 + 1), vote);
+            let event = PeerEvent::Vote(ServerId(from as i64 + 1), vote, None);
             self.servers[index_of(to)].outside.peer_events.push_back((at, event));
         }
         for leader in dials {

@@ -262,6 +262,11 @@ impl History {
         std::mem::take(&mut self.unfinished)
     }
 
+    /// Returns true if the data was restored from a backup and has not been served since.
+    pub fn is_from_backup(&self) -> bool {
+        self.from_backup.is_some()
+    }
+
     /// Returns the last zxid of the backup if the data was restored from one and has not been served since, and deletes the marker
     /// file `corral-restored`. The marker only serves to warn the operator if synchronization with a leader has changed the
     /// restored data.

@@ -46,7 +46,8 @@ use std::sync::Arc;
 /// The nodes that every tree has. They cannot be deleted.
 pub const BUILT_IN: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG];
 /// The node that lists the members of the ensemble.
-const CONFIG: &str = "/zookeeper/config";
+/// The node in which clients read the members of the ensemble.
+pub const CONFIG: &str = "/zookeeper/config";
 
 /// What a node takes in a snapshot beside its path and its data, in bytes.
 const RECORD_OVERHEAD: u64 = 73;
@@ -165,9 +166,19 @@ impl Tree {
     /// Writes the members of the ensemble into `/zookeeper/config`. This is not a transaction: each member
     /// writes what it was started with (Apache's `initConfigInZKDatabase`).
     pub fn set_config(&mut self, members: &str) {
+        self.set_config_at(members, self.config().1);
+    }
+
+    /// The same for a configuration with a version, which becomes the node's `mzxid`.
+    pub fn set_config_at(&mut self, members: &str, version: Zxid) {
         let id = self.find(CONFIG).expect("a tree has its built-in nodes");
-        let (data, stat) = (Some(members.as_bytes()), self.nodes.persisted(id));
-        self.nodes.set(id, CONFIG, data, -1, (stat.mzxid, stat.mtime));
+        self.nodes.set(id, CONFIG, Some(members.as_bytes()), -1, (version, self.nodes.persisted(id).mtime));
+    }
+
+    /// The data of `/zookeeper/config`, and its `mzxid`.
+    pub fn config(&self) -> (&[u8], Zxid) {
+        let id = self.find(CONFIG).expect("a tree has its built-in nodes");
+        (self.data(id).unwrap_or_default(), self.nodes.persisted(id).mzxid)
     }
 
     /// Number of nodes, including the built-in ones.

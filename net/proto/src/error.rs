@@ -10,6 +10,8 @@ pub enum ErrorCode {
     MarshallingError = -5,
     Unimplemented = -6,
     BadArguments = -8,
+    NewConfigNoQuorum = -13,
+    ReconfigInProgress = -14,
     NoNode = -101,
     NoAuth = -102,
     BadVersion = -103,
@@ -21,6 +23,7 @@ pub enum ErrorCode {
     AuthFailed = -115,
     SessionMoved = -118,
     NotReadOnly = -119,
+    EphemeralOnLocalSession = -120,
     NoWatcher = -121,
     ReconfigDisabled = -123,
     SessionClosedRequireSaslAuth = -124,
@@ -30,7 +33,7 @@ pub enum ErrorCode {
 
 impl ErrorCode {
     /// All error codes.
-    pub const ALL: [ErrorCode; 20] = [
+    pub const ALL: [ErrorCode; 23] = [
         ErrorCode::RuntimeInconsistency,
         ErrorCode::MarshallingError,
         ErrorCode::Unimplemented,
@@ -51,6 +54,9 @@ impl ErrorCode {
         ErrorCode::QuotaExceeded,
         ErrorCode::ThrottledOp,
         ErrorCode::SessionClosedRequireSaslAuth,
+        ErrorCode::NewConfigNoQuorum,
+        ErrorCode::ReconfigInProgress,
+        ErrorCode::EphemeralOnLocalSession,
     ];
 
     /// The number on the wire.
@@ -70,6 +76,9 @@ impl ErrorCode {
             ErrorCode::MarshallingError => "MarshallingError",
             ErrorCode::Unimplemented => "Unimplemented",
             ErrorCode::BadArguments => "BadArguments",
+            ErrorCode::NewConfigNoQuorum => "NewConfigNoQuorum",
+            ErrorCode::ReconfigInProgress => "ReconfigInProgress",
+            ErrorCode::EphemeralOnLocalSession => "EphemeralOnLocalSession",
             ErrorCode::NoNode => "NoNode",
             ErrorCode::NoAuth => "NoAuth",
             ErrorCode::BadVersion => "BadVersion",

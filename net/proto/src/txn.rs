@@ -30,6 +30,15 @@ pub struct TxnHeader {
 impl TxnHeader {
     /// Encoded size in bytes, including the type of the body.
     pub const LEN: usize = 32;
+
+    /// Decodes only the header of an encoded transaction.
+    ///
+    /// # Errors
+    /// The record is too short.
+    pub fn peek(record: &[u8]) -> Result<TxnHeader, JuteError> {
+        let mut d = Decoder::new(record);
+        Ok(TxnHeader { session: SessionId(d.long()?), cxid: Xid(d.int()?), zxid: Zxid(d.long()?), time_ms: d.long()? })
+    }
 }
 
 /// The change that a txn makes. The leader has already decided everything: sequential names have their

@@ -9,10 +9,10 @@ use super::report::{ConnReport, Extra, READ_ONLY, ReplicaReport, ServerFacts, Se
 use super::words::{NOT_SERVING, TRACE_MASK, watched};
 use crate::stages::{Stage, TimedWrite, slowest};
 use corral_proto::{OpCode, ServerId, TreeDigest, Zxid};
+use corral_zab::server_spec::{Endpoint, ServerSpec};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::time::Duration;
 
 /// The names of the commands, each with its short names. The first short name is the four-letter word that
@@ -328,13 +328,13 @@ fn server_stats(mode: &str, report: &ServerReport, replica: &ReplicaReport) -> F
 
 fn voting_view(facts: &ServerFacts) -> Value {
     let Some(members) = &facts.members else { return json!({}) };
-    let voters = members.all.iter().filter(|(_, member)| !member.is_observer);
-    let voter = |(id, member): (&ServerId, &crate::config::MemberAddress)| {
+    let voters = members.membership.committed().servers().iter().filter(|(_, member)| !member.is_observer);
+    let voter = |(id, member): (&ServerId, &ServerSpec)| {
         let own = facts.client_address.filter(|_| *id == members.me).map(|address| address.to_string());
-        let client = listed_client(&members.config_text, id).map(str::to_owned).or(own);
+        let client = member.client.as_ref().map(Endpoint::to_string).or(own);
         let view = json!({
-            "server_addresses": [member.quorum_address()],
-            "election_addresses": [member.election_address()],
+            "server_addresses": addresses(member.quorum_endpoints()),
+            "election_addresses": addresses(member.election_endpoints()),
             "client_address": client.unwrap_or_default(),
             "learner_type": "participant",
         });
@@ -343,39 +343,24 @@ fn voting_view(facts: &ServerFacts) -> Value {
     voters.map(voter).collect()
 }
 
-/// Where a member serves clients, if its line in the text of the ensemble says so.
-fn listed_client(ensemble: &str, id: impl Display) -> Option<&str> {
-    let key = format!("server.{id}=");
-    ensemble.lines().find_map(|line| Some(line.strip_prefix(&key)?.split_once(';')?.1))
+fn addresses(endpoints: Vec<Endpoint>) -> Vec<String> {
+    endpoints.iter().map(Endpoint::to_string).collect()
 }
 
 fn zabstate(facts: &ServerFacts, replica: &ReplicaReport) -> Fields {
     let (Some(members), Some(_)) = (&facts.members, replica.mode()) else {
         return fields([("voting", false.into()), ("zabstate", replica.phase.into())]);
     };
-    let me = &members.all[&members.me];
     fields([
         ("myid", members.me.0.into()),
         ("is_leader", (replica.leader == Some(members.me)).into()),
-        ("quorum_address", json!({"all_addresses": [me.quorum_address()]})),
-        ("election_address", json!({"all_addresses": [me.election_address()]})),
+        ("quorum_address", json!({"all_addresses": addresses(members.own.quorum_endpoints())})),
+        ("election_address", json!({"all_addresses": addresses(members.own.election_endpoints())})),
         ("client_address", facts.client_address.map(|address| address.to_string()).into()),
-        ("voting", (!me.is_observer).into()),
+        ("voting", members.ensemble.is_voter(members.me).into()),
         ("last_zxid", replica.zxid.to_string().into()),
         ("zab_epoch", replica.zxid.epoch().into()),
         ("zab_counter", replica.zxid.counter().into()),
         ("zabstate", replica.phase.into()),
     ])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn clients_find_a_member_where_its_line_says() {
-        let text = "server.1=a:1:2:participant;0.0.0.0:2181\nserver.11=b:1:2:participant\nversion=0";
-        let found = [1, 11, 2].map(|id| listed_client(text, id));
-        assert_eq!(found, [Some("0.0.0.0:2181"), None, None]);
-    }
 }

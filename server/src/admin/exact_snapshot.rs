@@ -10,9 +10,9 @@
 //!
 //! **Not here**: the walk, the log and the files ([`crate::process`]).
 //!
-//! [`SnapshotEncoder`]: crate::consensus::transfer::SnapshotEncoder
+//! [`SnapshotEncoder`]: crate::transfer::SnapshotEncoder
 
-use crate::consensus::transfer::restore_node;
+use crate::transfer::restore_node;
 use corral_engine::Tree;
 use corral_engine::tree::digest::number;
 use corral_engine::tree::image::Builder;
@@ -216,7 +216,7 @@ impl Copy<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::transfer::{SnapshotDecoder, SnapshotEncoder};
+    use crate::transfer::{SnapshotDecoder, SnapshotEncoder};
     use corral_proto::jute::{StrList, put_string};
     use corral_proto::request::PathVersion;
     use corral_proto::txn::CreateTxn;

@@ -278,7 +278,7 @@ pub struct ConnReport {
     pub outstanding: usize,
 }
 
-/// Facts that do not change while the server runs.
+/// Facts that change only with a reconfiguration.
 #[derive(Clone, Debug, Default)]
 pub struct ServerFacts {
     /// The effective configuration, as `conf` prints it in `key=value` lines. `conf` adds the sizes of the
@@ -314,6 +314,22 @@ pub struct ServerFacts {
     pub environment: Vec<(&'static str, String)>,
     /// What the host grants of the settings for it.
     pub host: HostConfig,
+}
+
+impl ServerFacts {
+    /// Changes a line of `conf`.
+    pub fn set_conf(&mut self, key: &str, value: impl ToString) {
+        self.conf.iter_mut().filter(|(known, _)| *known == key).for_each(|(_, old)| *old = value.to_string());
+    }
+
+    /// The members are others now.
+    pub fn set_members(&mut self, members: &Members) {
+        let own = members.own_address();
+        self.set_conf("electionPort", own.election_port);
+        self.set_conf("quorumPort", own.quorum_port);
+        self.set_conf("peerType", u8::from(own.is_observer));
+        self.members = Some(members.clone());
+    }
 }
 
 /// The report of the whole server.

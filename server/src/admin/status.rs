@@ -495,14 +495,11 @@ mod tests {
     #[test]
     fn missing_voters_are_named() {
         use crate::admin::report::LearnerReport;
-        use crate::config::{MemberAddress, Members};
-        let member = |id: i64| {
-            let (host, quorum_port, election_port) = ("h".to_owned(), 1, 2);
-            (ServerId(id), MemberAddress { host, quorum_port, election_port, is_observer: id == 5 })
-        };
-        let ensemble = crate::consensus::Ensemble::of_equals((1..=4).map(ServerId)).into();
-        let members =
-            Members { me: ServerId(1), all: (1..=5).map(member).collect(), ensemble, config_text: String::new() };
+        let text: String =
+            (1..=5).map(|id| format!("server.{id}=h:1:2{}\n", if id == 5 { ":observer" } else { "" })).collect();
+        let membership = corral_zab::Membership::new(corral_zab::Configuration::parse(&text).unwrap().into(), None);
+        let own = membership.server(ServerId(1)).unwrap().clone();
+        let members = crate::config::Members::new(ServerId(1), membership, own);
         let facts = ServerFacts { members: Some(members), ..ServerFacts::default() };
         let warning_for = |following: &[i64]| {
             let learner = |id: &i64| LearnerReport {

@@ -70,6 +70,11 @@ impl Setting {
         matches!(self.origin, Origin::File { .. })
     }
 
+    /// Its first line in its file.
+    pub(super) fn line(&self) -> Option<usize> {
+        if let Origin::File { line, .. } = self.origin { Some(line) } else { None }
+    }
+
     /// The value as operators may read it: without passwords and their hashes.
     pub fn shown(&self) -> &str {
         let key = self.key.to_ascii_lowercase();

@@ -240,7 +240,7 @@ const GONE: &str = "queued requests of a disconnected client are dropped; thrott
 const LIGHT: &str = "an observer in leader election puts negligible load on the voters";
 const NODELAY: &str = "TCP_NODELAY is always on";
 const CLIENTS: &str = "a client setting that some server configurations contain";
-pub(super) const LONE: &str = "an ensemble with a single server is not supported yet";
+const ALL_DIALLED: &str = "all addresses are dialled at once, and the first connection is used";
 const CONTENT: &str = "the format of a store is detected from its content";
 /// Apache's providers of authentication that are always there.
 const PROVIDERS: &str = "org.apache.zookeeper.server.auth.";
@@ -354,9 +354,9 @@ pub const KEYS: &[Key] = &[
     supported("quorumListenOnAllIPs", Kind::Bool, "false",
         "accepts connections from other members on all addresses, not only on the listed one"),
     supported("dynamicConfigFile", Kind::Path, "(none)",
-        "separate file with the server, group and weight lines; it is read at startup"),
+        "separate file with the server, group and weight lines; a reconfiguration writes a new one and points this key to it"),
     supported("standaloneEnabled", Kind::Bool, "true",
-        "no effect with two or more participants; a single participant runs standalone, and false is an error"),
+        "a single participant runs standalone; if false, it is an ensemble of one, which can grow"),
     only("electionAlg", INT, "3", "only algorithm 3, fast leader election, is supported"),
     supported("secureClientPort", Kind::Int(0, 65_535), "(none)",
         "TCP port for TLS clients; 0 is any free port; if it is set, clientPort is optional"),
@@ -364,7 +364,9 @@ pub const KEYS: &[Key] = &[
     ensemble_only("version", Kind::Text),
     supported("connectToLearnerMasterLimit", Kind::Int(0, 1 << 20), "0",
         "ticks in which a learner must connect to its leader; 0 is initLimit"),
-    ensemble_only("reconfigEnabled", Kind::Bool), ensemble_only("observerMasterPort", INT),
+    supported("reconfigEnabled", Kind::Bool, "false", "allows reconfig, which changes the members at run time; set it on all members"),
+    supported("observerMasterPort", Kind::Int(0, 65_535), "0",
+        "port on which followers serve observers in place of the leader; the same on all members; 0 is off"),
     supported("syncEnabled", Kind::Bool, "true", "if false, an observer does not wait for disk syncs"),
     supported("observer.syncEnabled", Kind::Bool, "true", "the same as syncEnabled"),
     ensemble_only("oraclePath", Kind::Text),
@@ -372,7 +374,10 @@ pub const KEYS: &[Key] = &[
         "number of snapshots to keep, with the log that the oldest of them needs; at least 3"),
     supported("autopurge.purgeInterval", Kind::Interval, "1",
         "0 keeps all snapshots and the whole log; any positive interval purges after each new snapshot"),
-    not_yet("localSessionsEnabled", Kind::Bool), not_yet("localSessionsUpgradingEnabled", Kind::Bool),
+    supported("localSessionsEnabled", Kind::Bool, "false",
+        "in an ensemble, a new session is known only to its server and costs no write; the same on all members"),
+    supported("localSessionsUpgradingEnabled", Kind::Bool, "false",
+        "a local session becomes global with its first ephemeral node; if false, such a node is refused"),
     java("quorum.cnxn.threads.size"),
 
     // Storage. A segment of 64 KiB has room for a few batches. A segment above 16 GiB would take minutes to
@@ -491,8 +496,10 @@ pub const KEYS: &[Key] = &[
     ignored("leaderConnectDelayDuringRetryMs", INT, "retries use a short, increasing backoff"),
     ignored("leader.ackLoggingFrequency", INT, "quorum latency is measured for every write"),
     ignored("observer.reconnectDelayMs", INT, LIGHT), ignored("observer.election.DelayMs", INT, LIGHT),
-    ensemble_only("observerMaster.sizeLimit", INT), ensemble_only("multiAddress.enabled", Kind::Bool),
-    ensemble_only("multiAddress.reachabilityCheckTimeoutMs", INT), ensemble_only("multiAddress.reachabilityCheckEnabled", Kind::Bool),
+    ignored("observerMaster.sizeLimit", INT, "an observer master also sends from its log"),
+    supported("multiAddress.enabled", Kind::Bool, "false", "a server line may have several addresses, joined by a vertical bar"),
+    ignored("multiAddress.reachabilityCheckTimeoutMs", INT, ALL_DIALLED),
+    ignored("multiAddress.reachabilityCheckEnabled", Kind::Bool, ALL_DIALLED),
     ignored("leader.nodelay", Kind::Bool, NODELAY), ignored("follower.nodelay", Kind::Bool, NODELAY),
     java("leader.closeSocketAsync"), java("learner.closeSocketAsync"), java("learner.asyncSending"),
     java("forward_learner_requests_to_commit_processor_disabled"), java("follower.skipLearnerRequestToNextProcessor"),

@@ -10,7 +10,7 @@
 //!
 //! **Invariants**: a [`Config`] is complete and consistent, and no other code reads the keys; a
 //! [`ConfigError`] is displayed on one line with the place, the key, the problem and the allowed values; the
-//! only I/O is reading the file, the one that `dynamicConfigFile` names, the scripts with Java's flags, and `myid`.
+//! only I/O is reading the file, those with the members, the scripts with Java's flags, and `myid`.
 //!
 //! **Not here**: creating directories, resolving host names, the choice behind `auto`, the syntax of the
 //! command line. Every configuration error ends the process with exit code 2, as in ZooKeeper.
@@ -28,6 +28,8 @@ mod java_settings;
 pub mod keys;
 mod limits;
 mod loading;
+mod members;
+mod membership_files;
 #[cfg(test)]
 mod ordinary_files_tests;
 mod peer_sasl;
@@ -44,14 +46,14 @@ mod tls;
 pub use file::{Origin, Setting, parse};
 pub use host::HostConfig;
 pub use loading::{check, check_in, check_settings, check_settings_in, load, load_in};
+pub use members::{MemberAddress, Members};
+pub use membership_files::MembershipFiles;
 pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};
 pub use sasl::{JaasFile, SaslConfig};
 pub use tls::TlsConfig;
 
-use crate::consensus::Ensemble;
-use crate::consensus::election::ElectionTimeouts;
-use crate::consensus::leadership::SyncLimits;
+use crate::replica::LocalSessions;
 use crate::requests::acl::AccessOptions;
 use crate::requests::reaper::ReaperOptions;
 use crate::requests::sequencer::SequencerOptions;
@@ -60,6 +62,9 @@ use corral_engine::disk::{BlockSize, LogIo, LogSync};
 use corral_engine::snapshot::format::Compression;
 use corral_net::tls::Hosts;
 use corral_proto::ServerId;
+use corral_zab::election::ElectionTimeouts;
+use corral_zab::leadership::SyncLimits;
+use corral_zab::reconfig::ReconfigRules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -84,6 +89,12 @@ pub struct Config {
     pub server_id: ServerId,
     /// The ensemble. `None` for a standalone server.
     pub members: Option<Members>,
+    /// Which reconfigurations are allowed. `None` means that the members never change.
+    pub reconfig: Option<ReconfigRules>,
+    /// The port on which followers accept observers. `None` means that observers connect to the leader.
+    pub observer_master_port: Option<u16>,
+    /// Whether new sessions are local.
+    pub local_sessions: LocalSessions,
     /// Ticks in which a learner must synchronize with its leader.
     pub init_limit: u32,
     /// Ticks in which a learner must connect to its leader.
@@ -213,54 +224,6 @@ pub struct HttpConfig {
     pub https: Https,
     /// The shortest time between two snapshots that operators request. `None`: they get none.
     pub snapshot_interval: Option<Duration>,
-}
-
-/// The ensemble, from the view of one member.
-#[derive(Clone, Debug)]
-pub struct Members {
-    /// The server id of this member.
-    pub me: ServerId,
-    /// The addresses of all members, including this one.
-    pub all: BTreeMap<ServerId, MemberAddress>,
-    /// The voters, their weights and groups, and the observers.
-    pub ensemble: Arc<Ensemble>,
-    /// The same configuration as text, as members send it to each other.
-    pub config_text: String,
-}
-
-/// The address of a member for the other members.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberAddress {
-    /// Host name or address, IPv6 without brackets.
-    pub host: String,
-    /// Port on which the leader accepts learners.
-    pub quorum_port: u16,
-    /// Port for votes.
-    pub election_port: u16,
-    /// Whether it is an observer, and does not vote.
-    pub is_observer: bool,
-}
-
-impl MemberAddress {
-    /// Host and election port, IPv6 in brackets.
-    pub fn election_address(&self) -> String {
-        self.with_port(self.election_port)
-    }
-
-    /// Host and quorum port, IPv6 in brackets.
-    pub fn quorum_address(&self) -> String {
-        self.with_port(self.quorum_port)
-    }
-
-    fn with_port(&self, port: u16) -> String {
-        let host = &self.host;
-        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-    }
-
-    fn collides_with(&self, other: &MemberAddress) -> bool {
-        let ports = [other.quorum_port, other.election_port];
-        self.host == other.host && [self.quorum_port, self.election_port].iter().any(|port| ports.contains(port))
-    }
 }
 
 /// A size on the log's volume: the configured one, or a default that is reduced on a small volume.

@@ -103,7 +103,7 @@ pub(super) fn peer_tls(
 fn member_hosts(members: &Members) -> MemberHosts {
     let others: Vec<String> =
         members.all.iter().filter(|(id, _)| **id != members.me).map(|(_, it)| it.host.clone()).collect();
-    let own = &members.all[&members.me].host;
+    let own = &members.own_address().host;
     let are_names = others.iter().all(|other| other.parse::<IpAddr>().is_err());
     let is_only_local = own.parse().is_ok_and(|address: IpAddr| address.is_unspecified() || are_names)
         || is_loopback(own) && !others.iter().all(|other| is_loopback(other));

@@ -1,52 +1,113 @@
 //! Parses the `server.N=…` lines: the members of the ensemble and their addresses, which of them this server
 //! is, and where it serves clients (its own line may contain the client address).
 //!
-//! A configuration that lists a single server is valid and means standalone, as with Apache. Some deployments
+//! A configuration that lists a single server is valid and means standalone, as with Apache, unless `standaloneEnabled` is false. Some deployments
 //! write such a line also for a single server, and the official container image sets the client port only
 //! there.
 //!
-//! **Invariants**: a member of an ensemble knows its own server id, and its own line is in the configuration.
+//! **Invariants**: a member of an ensemble knows its own server id, and has a line. That is in the configuration, unless a
+//! reconfiguration has left it out ([`super::membership_files`]).
 //!
-//! **Not here**: resolving host names, the definition of a quorum ([`crate::consensus::ensemble`]).
+//! **Not here**: resolving host names, the definition of a quorum ([`corral_zab::ensemble`]).
 
 use super::effective::{EffectiveSettings, bad, missing};
 use super::file::{Origin, Setting};
-use super::{ConfigError, MemberAddress, Members, keys};
-use crate::consensus::Ensemble;
-use crate::consensus::ensemble::Voter;
-use corral_proto::ServerId;
+use super::membership_files::{self, read_configuration, read_optional};
+use super::{ConfigError, Members};
+use corral_proto::{ServerId, Zxid};
+use corral_zab::configuration::parse_version;
+use corral_zab::server_spec::{Endpoint, ServerSpec};
+use corral_zab::{Configuration, Membership};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::io;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The settings that may be in the file of members.
-const OWN: [&str; 3] = ["server.", "group.", "weight."];
+/// Returns true for the keys that may be in a file of members.
+pub(super) fn is_member_key(key: &str) -> bool {
+    ["server.", "group.", "weight."].iter().any(|start| key.starts_with(start))
+}
 
-/// Adds the settings of the file that `dynamicConfigFile` names. Apache's server moves the members there by itself.
-pub(super) fn with_own_file(
+/// Where the members come from, apart from the settings.
+pub(super) struct Stored {
+    /// The version of the committed configuration.
+    version: Zxid,
+    /// The files that may have a pending configuration.
+    pending: Vec<PathBuf>,
+    /// The line that this server had before a reconfiguration left it out.
+    own_line: Option<Setting>,
+    /// See [`Members::rewritable_file`].
+    rewritable_file: Option<PathBuf>,
+}
+
+/// Adds the members from the file that `dynamicConfigFile` names, or replaces them by newer ones from the data directory.
+pub(super) fn with_stored_members(
     mut settings: Vec<Setting>,
+    file: Option<&Path>,
+    data_dir: &Path,
     read: impl Fn(&Path) -> io::Result<String>,
-) -> Result<Vec<Setting>, ConfigError> {
-    let is_member = |setting: &Setting| OWN.iter().any(|start| setting.key.starts_with(start));
-    let Some(named) = settings.iter().rfind(|setting| setting.key == "dynamicConfigFile") else { return Ok(settings) };
-    let path = Path::new(&named.value);
-    if let Some(twice) = settings.iter().find(|setting| is_member(setting) && setting.is_from_file()) {
-        let wrong = format!("the members are defined in a separate file, {}", path.display());
-        return Err(bad(twice, wrong, "all members there, or here without dynamicConfigFile"));
+    warnings: &mut Vec<String>,
+) -> Result<(Vec<Setting>, Stored), ConfigError> {
+    let is_member = |setting: &Setting| is_member_key(&setting.key);
+    let is_overridden =
+        settings.iter().any(|it| !it.is_from_file() && (is_member(it) || it.key == "dynamicConfigFile"));
+    let (mut version, mut members) = (Zxid::ZERO, Vec::new());
+    if let Some(named) = settings.iter().rfind(|setting| setting.key == "dynamicConfigFile") {
+        let path = Path::new(&named.value);
+        if let Some(twice) = settings.iter().find(|setting| is_member(setting) && setting.is_from_file()) {
+            let wrong = format!("the members are defined in a separate file, {}", path.display());
+            return Err(bad(twice, wrong, "all members there, or here without dynamicConfigFile"));
+        }
+        members =
+            member_settings(path, &read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?)?;
+        version = named.value.rsplit_once('.').and_then(|(_, end)| parse_version(end)).unwrap_or_default();
     }
-    let text = read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?;
-    let mut own = super::parse(path, &text)?;
-    // Its name says the version.
-    own.retain(|setting| setting.key != "version");
-    if let Some(other) = own.iter().find(|setting| !is_member(setting)) {
-        return Err(bad(other, "this file may only define members".to_owned(), "server.N, group.N and weight.N"));
+    let dir = data_dir.join(membership_files::DIR);
+    let rewritable_file = file.filter(|_| !is_overridden).map(Path::to_owned);
+    let pending =
+        file.map(membership_files::pending_beside).into_iter().chain([dir.join(membership_files::PENDING)]).collect();
+    let mut stored = Stored { version, pending, own_line: None, rewritable_file };
+    if members.is_empty() && !settings.iter().any(is_member) {
+        return Ok((settings, stored));
     }
+    let path = dir.join(membership_files::COMMITTED);
+    if let Some(kept) = read_configuration(&path, &read)?.filter(|kept| kept.version() >= version) {
+        warnings.push(format!(
+            "the members are those in {}, because a reconfiguration could not rewrite the configuration file; delete {} to use \
+             the configured ones",
+            path.display(),
+            dir.display()
+        ));
+        settings.retain(|setting| !is_member(setting));
+        members = member_settings(&path, &kept.to_string())?;
+        stored = Stored {
+            version: kept.version(),
+            pending: vec![dir.join(membership_files::PENDING)],
+            own_line: None,
+            rewritable_file: None,
+        };
+    }
+    let path = dir.join(membership_files::OWN_LINE);
+    stored.own_line = read_optional(&path, &read)?
+        .map(|text| member_settings(&path, &text))
+        .transpose()?
+        .and_then(|mut lines| lines.pop());
     let end_of_files = settings.iter().take_while(|setting| setting.is_from_file()).count();
-    settings.splice(end_of_files..end_of_files, own);
-    Ok(settings)
+    settings.splice(end_of_files..end_of_files, members);
+    Ok((settings, stored))
+}
+
+/// The settings in a file of members, without the version.
+fn member_settings(path: &Path, text: &str) -> Result<Vec<Setting>, ConfigError> {
+    let mut members = super::parse(path, text)?;
+    members.retain(|setting| setting.key != "version");
+    match members.iter().find(|setting| !is_member_key(&setting.key)) {
+        Some(other) => {
+            Err(bad(other, "this file may only define members".to_owned(), "server.N, group.N and weight.N"))
+        }
+        None => Ok(members),
+    }
 }
 
 /// Returns true if only this machine can be reached under the name or address.
@@ -54,25 +115,26 @@ pub(super) fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// The version of the list of members: the end of the name that Apache's server gives to their file, or 0.
-fn version(given: &EffectiveSettings) -> i64 {
-    let name = given.get("dynamicConfigFile").and_then(|setting| setting.value.rsplit_once('.'));
-    name.and_then(|(_, end)| i64::from_str_radix(end, 16).ok()).unwrap_or(0)
-}
-
-/// A server's line: `host:quorumPort:electionPort[:role][;[clientHost:]clientPort[;[clientHost:]port]]`. The last port is
-/// for clients with TLS.
+/// A server's line.
+#[derive(Clone)]
 pub(super) struct ServerLine<'a> {
     /// The server id.
     pub(super) id: ServerId,
     pub(super) setting: &'a Setting,
-    address: MemberAddress,
-    /// Whether the line has more than one address.
-    has_more: bool,
-    /// The client port and optional client address, if the line has them.
-    client: Option<(Option<String>, u16)>,
-    /// The port for clients with TLS and its optional address, if the line has them.
-    pub(super) secure: Option<(Option<String>, u16)>,
+    spec: ServerSpec,
+    /// A reconfiguration has written it, so it overrides the client ports in the other settings.
+    pub(super) is_reconfigured: bool,
+}
+
+impl ServerLine<'_> {
+    /// The port for clients with TLS and its address, if the line has them.
+    pub(super) fn secure(&self) -> Option<(Option<String>, u16)> {
+        self.spec.secure_client.as_ref().map(host_and_port)
+    }
+}
+
+fn host_and_port(endpoint: &Endpoint) -> (Option<String>, u16) {
+    ((endpoint.host != "0.0.0.0").then(|| endpoint.host.clone()), endpoint.port)
 }
 
 /// All listed servers, ordered by server id.
@@ -86,30 +148,9 @@ fn member(setting: &Setting) -> Result<ServerLine<'_>, ConfigError> {
     let Some(id) = server_id(&setting.key["server.".len()..]) else {
         return Err(bad(setting, "is not a server number".into(), "server. and a whole number of at least 0"));
     };
-    let (peer, client) = match setting.value.split_once(';') {
-        Some((peer, client)) => (peer, Some(client)),
-        None => (setting.value.as_str(), None),
-    };
-    let (client, tls) = match client.and_then(|both| both.split_once(';')) {
-        Some((client, tls)) => (Some(client), Some(tls)),
-        None => (client, None),
-    };
-    // As with Apache, nothing behind a semicolon is the same as no semicolon.
-    let [client, tls] = [client, tls].map(|part| part.filter(|part| !part.is_empty()).map(host_and_port));
-    let addresses: Option<Vec<MemberAddress>> = peer.split('|').map(address).collect();
-    match (addresses, &client) {
-        _ if matches!(tls, Some(None)) => {
-            Err(bad(setting, format!("{:?} is not a valid server line", setting.value), "a port after the second ;"))
-        }
-        (None, _) | (_, Some(None)) => {
-            let allowed = "host:port:port[:participant|:observer][;[host:]port]";
-            Err(bad(setting, format!("{:?} is not a valid server line", setting.value), allowed))
-        }
-        (Some(mut addresses), _) => {
-            let has_more = addresses.len() > 1;
-            let (client, secure) = (client.flatten(), tls.flatten());
-            Ok(ServerLine { id, setting, address: addresses.swap_remove(0), has_more, client, secure })
-        }
+    match ServerSpec::parse(&setting.value) {
+        Some(spec) => Ok(ServerLine { id, setting, spec, is_reconfigured: false }),
+        None => Err(bad(setting, format!("{:?} is not a valid server line", setting.value), ServerSpec::SYNTAX)),
     }
 }
 
@@ -119,90 +160,77 @@ fn server_id(text: &str) -> Option<ServerId> {
     text.parse::<i64>().ok().filter(|id| (0..i64::MAX).contains(id)).map(ServerId)
 }
 
-/// Parses `host:port:port[:role]`.
-fn address(text: &str) -> Option<MemberAddress> {
-    let end = if text.starts_with('[') { text.find(']')? + 1 } else { text.find(':')? };
-    let mut rest = text[end..].strip_prefix(':')?.split(':');
-    let mut port = || rest.next()?.parse::<u16>().ok().filter(|port| *port > 0);
-    let (quorum_port, election_port) = (port()?, port()?);
-    let is_observer = match rest.next().map(str::to_ascii_lowercase).as_deref() {
-        None | Some("participant") => false,
-        Some("observer") => true,
-        Some(_) => return None,
-    };
-    let host = strip_brackets(&text[..end])?;
-    rest.next().is_none().then_some(MemberAddress { host, quorum_port, election_port, is_observer })
-}
-
-/// The server id in `myid`. `None` if the file does not exist, which is valid for a standalone server.
-fn my_id(path: &Path, text: io::Result<String>, listed: &[ServerLine<'_>]) -> Result<Option<ServerId>, ConfigError> {
-    let text = match text {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(ConfigError::Read { path: path.into(), source }),
-    };
+/// The line of the server whose id is in `myid`. `None` if the file does not exist, which is valid for a standalone server.
+pub(super) fn own_line<'a>(
+    listed: &[ServerLine<'a>],
+    stored: &'a Stored,
+    data_dir: &Path,
+    read: impl Fn(&Path) -> io::Result<String>,
+) -> Result<Option<ServerLine<'a>>, ConfigError> {
+    let path = data_dir.join("myid");
+    let Some(text) = (if listed.is_empty() { None } else { read_optional(&path, read)? }) else { return Ok(None) };
     let value = text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
-    let numbers: Vec<String> = listed.iter().map(|member| member.id.to_string()).collect();
-    let wrong = match server_id(value) {
-        Some(id) if listed.iter().any(|member| member.id == id) => return Ok(Some(id)),
-        Some(id) => format!("server {id} is not in the list of servers"),
-        None => format!("{value:?} is not a server number"),
+    let Some(id) = server_id(value) else {
+        return Err(wrong_id(path, format!("{value:?} is not a server number"), listed));
     };
-    let origin = Origin::File { path: path.into(), line: 1 };
-    Err(ConfigError::BadValue { origin, key: "myid".into(), wrong, allowed: numbers.join(", ") })
+    let remembered = stored.own_line.as_ref().filter(|_| stored.version > Zxid::ZERO).map(member).transpose()?;
+    let own = listed.iter().cloned().chain(remembered).find(|line| line.id == id);
+    let own = own.ok_or_else(|| wrong_id(path, format!("server {id} is not in the list of servers"), listed))?;
+    Ok(Some(ServerLine { is_reconfigured: stored.version > Zxid::ZERO && stored.rewritable_file.is_none(), ..own }))
 }
 
-/// Which of the `listed` servers this is, and the ensemble. The ensemble is `None` for a standalone server.
-/// `read` reads `<dataDir>/myid`.
+fn wrong_id(path: PathBuf, wrong: String, listed: &[ServerLine<'_>]) -> ConfigError {
+    let numbers: Vec<String> = listed.iter().map(|member| member.id.to_string()).collect();
+    ConfigError::BadValue {
+        origin: Origin::File { path, line: 1 },
+        key: "myid".into(),
+        wrong,
+        allowed: numbers.join(", "),
+    }
+}
+
+/// The ensemble of the `listed` servers, in which this one has the line `own`. `None` for a standalone server.
 pub(super) fn members(
     given: &EffectiveSettings,
-    listed: &[ServerLine<'_>],
+    (listed, own): (&[ServerLine<'_>], Option<&ServerLine<'_>>),
+    stored: &Stored,
     data_dir: &Path,
     read: impl Fn(&Path) -> io::Result<String>,
     warnings: &mut Vec<String>,
-) -> Result<(Option<ServerId>, Option<Members>), ConfigError> {
-    let path = data_dir.join("myid");
-    let me = match listed {
-        [] => None,
-        listed => my_id(&path, read(&path), listed)?,
-    };
-    let voters = listed.iter().filter(|member| !member.address.is_observer).count();
-    if let Some(alone) = given.get("standaloneEnabled").filter(|_| voters < 2 && !given.flag("standaloneEnabled")) {
-        let (origin, key) = (alone.origin.clone(), alone.key.clone());
-        return Err(ConfigError::Refused { origin, key, reason: keys::LONE, allowed: Some("true") });
+) -> Result<Option<Members>, ConfigError> {
+    let voters = listed.iter().filter(|member| !member.spec.is_observer).count();
+    if let Some(setting) = given.get("standaloneEnabled").filter(|_| voters == 0 && !given.flag("standaloneEnabled")) {
+        return Err(bad(setting, "there is no participant".to_owned(), "true, or a line server.N for this server"));
     }
-    let Some(last) = listed.last() else { return Ok((None, None)) };
-    if voters < 2 {
-        if let Some(observer) = listed.iter().find(|member| member.address.is_observer) {
+    let Some(last) = listed.last() else { return Ok(None) };
+    // A member that has shrunk to one voter stays a member, whatever its own setting says. Otherwise it would split off.
+    let is_reconfigurable = given.flag("reconfigEnabled");
+    let is_established = is_reconfigurable && stored.version > Zxid::ZERO && voters > 0;
+    if voters < 2 && given.flag("standaloneEnabled") && !is_established {
+        if let Some(observer) = listed.iter().find(|member| member.spec.is_observer) {
             let wrong = "an observer needs an ensemble".to_owned();
-            return Err(bad(observer.setting, wrong, "only with at least two participants"));
+            return Err(bad(
+                observer.setting,
+                wrong,
+                "only with at least two participants, or with standaloneEnabled=false",
+            ));
         }
         warnings.push(format!(
             "only one server is configured (server.{}): running standalone, without an ensemble",
             last.id
         ));
-        return Ok((me, None));
+        return Ok(None);
     }
-    let Some(me) = me else {
-        let wrong = "the file is missing, it must contain the number of this server".to_owned();
-        let numbers: Vec<String> = listed.iter().map(|member| member.id.to_string()).collect();
-        let origin = Origin::File { path, line: 1 };
-        return Err(ConfigError::BadValue { origin, key: "myid".into(), wrong, allowed: numbers.join(", ") });
+    let Some(own) = own else {
+        return Err(wrong_id(
+            data_dir.join("myid"),
+            "the file is missing, it must contain the number of this server".to_owned(),
+            listed,
+        ));
     };
-    for member in listed {
-        let twice = |other: &&ServerLine<'_>| other.id < member.id && other.address.collides_with(&member.address);
-        if let Some(other) = listed.iter().find(twice) {
-            let wrong = format!("{:?} has the same host and port as server.{}", member.setting.value, other.id);
-            return Err(bad(member.setting, wrong, "different ports for servers on the same host"));
-        }
-        if member.address.quorum_port == member.address.election_port {
-            let wrong = "the quorum port and the election port are the same".to_owned();
-            return Err(bad(member.setting, wrong, "host:quorumPort:electionPort"));
-        }
-        if member.has_more {
-            let wrong = "several addresses for one server are not supported yet".to_owned();
-            return Err(bad(member.setting, wrong, "one address"));
-        }
+    // What the ensemble has agreed on must not keep a member from starting.
+    if !is_established {
+        listed.iter().try_for_each(|member| check_addresses(given, member, listed))?;
     }
     if voters % 2 == 0 {
         warnings.push(format!(
@@ -214,31 +242,58 @@ pub(super) fn members(
         let key = &large.setting.key;
         warnings.push(format!("{key}: with extendedTypesEnabled, ZooKeeper accepts only server ids up to 254"));
     }
-    let role = |observer: bool| if observer { "observer" } else { "participant" };
-    let mine = listed.iter().find(|member| member.id == me).expect("the number was checked when myid was read");
-    let is_other = |setting: &&Setting| !setting.value.eq_ignore_ascii_case(role(mine.address.is_observer));
-    if let Some(setting) = given.get("peerType").filter(is_other) {
-        let listed = role(mine.address.is_observer);
-        warnings.push(format!("peerType={} is ignored: server.{me} is listed as {listed}", setting.value));
+    let (me, role) = (own.id, if own.spec.is_observer { "observer" } else { "participant" });
+    if listed.iter().all(|member| member.id != me) {
+        warnings.push(format!(
+            "server.{me} is not a member: it was removed, or is not added yet. It follows without a vote"
+        ));
+    } else if let Some(setting) = given.get("peerType").filter(|setting| !setting.value.eq_ignore_ascii_case(role)) {
+        warnings.push(format!("peerType={} is ignored: server.{me} is listed as {role}", setting.value));
     }
     let (groups, weights) = (groups(given, listed)?, weights(given, listed)?);
     if let Some(setting) = given.family("weight.").next().filter(|_| groups.is_empty()) {
         let wrong = "a weight counts only in a group, and there is none".to_owned();
         return Err(bad(setting, wrong, "lines group.G=server:server… with all participants, or no weights"));
     }
-    let voter = |member: &ServerLine<'_>| {
-        let weight = weights.get(&member.id).copied().unwrap_or(1);
-        (member.id, Voter { weight, group: groups.get(&member.id).copied() })
-    };
-    let (observers, voters): (Vec<_>, Vec<_>) = listed.iter().partition(|member| member.address.is_observer);
-    let ensemble = Ensemble::new(voters.into_iter().map(voter), observers.into_iter().map(|member| member.id));
-    let ensemble = ensemble.map_err(|why| {
+    let servers = listed.iter().map(|member| (member.id, member.spec.clone())).collect();
+    let committed = Configuration::new(servers, groups, weights).map_err(|why| {
         let setting = given.family("group.").chain(given.family("weight.")).next().unwrap_or(last.setting);
         bad(setting, why.to_string(), "each participant in one group, and weights above 0")
     })?;
-    let text = text(listed, given);
-    let all = listed.iter().map(|member| (member.id, member.address.clone())).collect();
-    Ok((Some(me), Some(Members { me, all, ensemble: Arc::new(ensemble), config_text: text })))
+    let pending = stored.pending.iter().filter(|_| is_reconfigurable).map(|path| read_configuration(path, &read));
+    let pending = pending.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().max_by_key(Configuration::version);
+    let membership = Membership::new(Arc::new(committed.with_version(stored.version)), pending.map(Arc::new));
+    Ok(Some(Members {
+        rewritable_file: stored.rewritable_file.clone(),
+        ..Members::new(me, membership, own.spec.clone())
+    }))
+}
+
+/// Checks the addresses of a member for other members.
+fn check_addresses(
+    given: &EffectiveSettings,
+    member: &ServerLine<'_>,
+    listed: &[ServerLine<'_>],
+) -> Result<(), ConfigError> {
+    let endpoints = |line: &ServerLine<'_>| [line.spec.quorum_endpoints(), line.spec.election_endpoints()].concat();
+    let own = endpoints(member);
+    let collides = |other: &&ServerLine<'_>| other.id < member.id && endpoints(other).iter().any(|it| own.contains(it));
+    if let Some(other) = listed.iter().find(collides) {
+        let wrong = format!("{:?} has the same host and port as server.{}", member.setting.value, other.id);
+        return Err(bad(member.setting, wrong, "different ports for servers on the same host"));
+    }
+    if member.spec.has_port_conflict() {
+        let wrong = "the quorum port and the election port are the same".to_owned();
+        return Err(bad(member.setting, wrong, "host:quorumPort:electionPort"));
+    }
+    if member.spec.addresses.len() > 1 && !given.flag("multiAddress.enabled") {
+        return Err(bad(
+            member.setting,
+            "the server has several addresses".to_owned(),
+            "one address, or multiAddress.enabled=true",
+        ));
+    }
+    Ok(())
 }
 
 /// The group of each server, from the lines `group.G=1:2:3`. Empty if there are no groups.
@@ -273,34 +328,6 @@ fn weights(given: &EffectiveSettings, listed: &[ServerLine<'_>]) -> Result<BTree
     given.family("weight.").map(weight).collect()
 }
 
-/// The ensemble as text, as members send it to each other and clients read it (Apache's `QuorumVerifier.toString`).
-/// Curator's clients learn all addresses from it.
-fn text(listed: &[ServerLine<'_>], given: &EffectiveSettings) -> String {
-    let mut text = String::new();
-    let bracketed = |host: &str| if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    for ServerLine { id, address: MemberAddress { host, quorum_port, election_port, is_observer }, client, .. } in
-        listed
-    {
-        let role = if *is_observer { "observer" } else { "participant" };
-        let client = client.as_ref().map_or(String::new(), |(host, port)| {
-            format!(";{}:{port}", bracketed(host.as_deref().unwrap_or("0.0.0.0")))
-        });
-        let _ = writeln!(text, "server.{id}={}:{quorum_port}:{election_port}:{role}{client}", bracketed(host));
-    }
-    for setting in given.family("group.").chain(given.family("weight.")) {
-        let _ = writeln!(text, "{}={}", setting.key, setting.value);
-    }
-    text + &format!("version={:x}", version(given))
-}
-
-/// Parses `port`, `host:port` or `[address]:port`.
-fn host_and_port(text: &str) -> Option<(Option<String>, u16)> {
-    match text.rsplit_once(':') {
-        None => Some((None, text.parse().ok()?)),
-        Some((host, port)) => Some((Some(strip_brackets(host)?), port.parse().ok()?)),
-    }
-}
-
 /// Removes the brackets around an IPv6 address.
 pub(super) fn strip_brackets(host: &str) -> Option<String> {
     let inner = match host.strip_prefix('[') {
@@ -327,12 +354,15 @@ pub(super) fn client(
         };
         address = Some((setting, host));
     }
-    let line = member.and_then(|member| member.client.clone().map(|client| (member, client)));
+    let line = member.and_then(|member| member.spec.client.as_ref().map(|client| (member, host_and_port(client))));
     if let Some((member, (line_host, line_port))) = line {
         let differs = |setting: &Setting| {
             let wrong = format!("{:?} differs from the client address in server.{}", setting.value, member.id);
             bad(setting, wrong, "the same, or only one of the two")
         };
+        if member.is_reconfigured {
+            return Ok((line_host.or(address.map(|(_, host)| host)), Some(line_port)));
+        }
         let wins = |setting: &Setting| setting.origin.outranks(&member.setting.origin);
         let port = match port {
             Some((setting, port)) if port != line_port && !wins(setting) => return Err(differs(setting)),
@@ -365,9 +395,9 @@ pub(super) fn client(
 mod tests {
     use super::super::{Choice, Config, Defaults, file, resolve};
     use super::*;
-    use crate::consensus::election::ElectionTimeouts;
-    use crate::consensus::leadership::SyncLimits;
     use corral_engine::disk::LogSync;
+    use corral_zab::election::ElectionTimeouts;
+    use corral_zab::leadership::SyncLimits;
     use std::time::Duration;
 
     /// Resolves a file with `dataDir`, followed by `text`, or no file at all, and the arguments of `-o`.

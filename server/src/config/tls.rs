@@ -93,8 +93,11 @@ fn port(
         },
         None => None,
     };
-    let line = mine.and_then(|mine| mine.secure.clone().map(|secure| (mine, secure)));
+    let line = mine.and_then(|mine| mine.secure().map(|secure| (mine, secure)));
     match (given.get("secureClientPort"), line, address) {
+        (_, Some((mine, (host, port))), address) if mine.is_reconfigured => {
+            Ok(Some((host.or(address.map(|(_, host)| host)), port)))
+        }
         (Some(setting), Some((mine, (_, port))), _)
             if port != given.int::<u16>("secureClientPort") && !setting.origin.outranks(&mine.setting.origin) =>
         {

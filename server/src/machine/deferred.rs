@@ -7,12 +7,12 @@
 //! **Not here**: when they are admitted ([`super::admission`]), and the turns among the links ([`super::links`]).
 
 use crate::budget::Budget;
-use crate::consensus::message::Message;
 use crate::requests::is_write;
 use bytes::Bytes;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::ForwardedRequest;
 use corral_proto::{Jute, OpCode, SessionId};
+use corral_zab::message::Message;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

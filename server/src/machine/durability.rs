@@ -8,9 +8,10 @@
 use super::member::OPEN;
 use super::{CoreEnvironment, Member, TurnEvent};
 use crate::budget::BudgetState;
-use crate::replica::{LogState, Now};
+use crate::replica::Now;
 use crate::stages::LoggedBatch;
 use corral_engine::disk::{Disk, LogIo};
+use corral_zab::LogState;
 use std::io::{Read, Write};
 use std::sync::atomic::Ordering;
 
@@ -18,6 +19,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Submits the next batch to the disk if the log allows it, and tells the replica whether the disk keeps
     /// up. A leader's learners do not wait for its disk: they are sent what has no place there yet, too.
     pub(super) fn submit(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+        self.store_membership(now, environment)?;
         if self.has_blocking_log_write() {
             self.propose_waiting(environment);
             self.send(now, environment)?;
@@ -82,7 +84,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.timeline.durable(durable.upto(), now.uptime);
             self.replica.durable(&mut log.group, now.uptime, durable);
             if self.is_behind() {
-                self.replica.reset_leader_timeout(now.uptime);
+                self.replica.tell(now.uptime, |peer, _| peer.reset_leader_timeout(now.uptime));
             }
         }
         self.timeline.committed(self.replica.committed(), now.uptime);

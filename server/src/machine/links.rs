@@ -13,12 +13,12 @@
 use super::deferred::{DeferredRequests, bytes_of};
 use super::send_queue::{SendQueue, StreamPiece};
 use crate::budget::BudgetState;
-use crate::consensus::leadership::LinkId;
-use crate::consensus::message::Message;
 use crate::coverage::Probe;
 use bytes::{Buf, BytesMut};
 use corral_proto::peer::{Packet, PacketKind, Parsed};
 use corral_proto::{Jute, SessionId};
+use corral_zab::LinkId;
+use corral_zab::message::Message;
 use crossbeam::channel::Receiver;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
@@ -48,6 +48,8 @@ pub(super) enum FlushProgress {
 struct Link<S> {
     stream: S,
     remote: SocketAddr,
+    /// The other side has opened it, so it is a learner.
+    is_accepted: bool,
     inbound: BytesMut,
     outbound: SendQueue,
     deferred: DeferredRequests,
@@ -116,31 +118,44 @@ impl<S: Read + Write> Links<S> {
         self.links.len()
     }
 
-    /// Closes all links.
-    pub(super) fn clear(&mut self) {
-        self.links.clear();
+    /// Closes all links to learners.
+    pub(super) fn close_accepted(&mut self) {
+        self.links.retain(|_, link| !link.is_accepted);
     }
 
     /// Adds the connection of a learner.
     pub(super) fn accepted(&mut self, stream: S, remote: SocketAddr, watch: Watch<'_, S>) -> io::Result<LinkId> {
-        self.add(stream, remote, HANDSHAKE_MAX, watch)
+        self.add(stream, remote, true, watch)
     }
 
     /// Adds a connection that this member has made to its leader.
     pub(super) fn dialed(&mut self, stream: S, remote: SocketAddr, watch: Watch<'_, S>) -> io::Result<LinkId> {
-        self.add(stream, remote, self.data_max, watch)
+        self.add(stream, remote, false, watch)
     }
 
-    fn add(&mut self, mut stream: S, remote: SocketAddr, data_max: usize, watch: Watch<'_, S>) -> io::Result<LinkId> {
+    fn add(&mut self, mut stream: S, remote: SocketAddr, is_accepted: bool, watch: Watch<'_, S>) -> io::Result<LinkId> {
         let id = LinkId(self.next);
         watch(&mut stream, id)?;
         self.next += 1;
         let (inbound, outbound) = (BytesMut::new(), SendQueue::new(self.held_max));
         let deferred = DeferredRequests::new(self.held_max);
+        let data_max = if is_accepted { HANDSHAKE_MAX } else { self.data_max };
         let (readable, half_closed) = (true, false);
         self.links.insert(
             id,
-            Link { stream, remote, inbound, outbound, deferred, turn: 0, data_max, readable, half_closed, ended: None },
+            Link {
+                stream,
+                remote,
+                is_accepted,
+                inbound,
+                outbound,
+                deferred,
+                turn: 0,
+                data_max,
+                readable,
+                half_closed,
+                ended: None,
+            },
         );
         self.dirty.push(id);
         Ok(id)

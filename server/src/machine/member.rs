@@ -6,7 +6,7 @@
 //! core; after a pause of this core no session expires before every client had time to be heard.
 //!
 //! **Not here**: decisions ([`crate::replica`]), the log's disk ([`super::durability`]), messages from and to other members
-//! ([`super::commands`]), storage maintenance ([`super::maintenance`]).
+//! ([`super::actions`]), storage maintenance ([`super::maintenance`]).
 
 use super::admission::Admission;
 use super::alarm::Alarm;
@@ -299,9 +299,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    /// Returns true if the replica has issued commands, for example to send a proposal to the learners.
-    pub(super) fn has_commands(&self) -> bool {
-        self.peers.is_some() && self.replica.has_commands()
+    /// Returns true if the replica has actions, for example to send a proposal to the learners.
+    pub(super) fn has_actions(&self) -> bool {
+        self.peers.is_some() && self.replica.has_actions()
     }
 
     /// Applies committed transactions and queues the results for the other cores. Returns the deliveries for
@@ -380,7 +380,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         self.has_admissions()
             || applies && self.exchange.has_delivery_room()
-            || self.has_commands()
+            || self.has_actions()
             || self.has_peer_work(environment)
     }
 

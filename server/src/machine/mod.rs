@@ -1,8 +1,8 @@
 //! One core as an I/O-free state machine. A *turn* is one iteration of the core's event loop.
 //!
 //! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`Member`], the driver of the [`Replica`].
-//! The replica is the pure ZAB state machine, and only emits commands. The member feeds it messages from other servers and requests
-//! from other cores, submits log batches to the disk (`durability`), applies committed transactions, and executes those commands.
+//! The replica is the pure ZAB state machine, and only emits actions. The member feeds it messages from other servers and requests
+//! from other cores, submits log batches to the disk (`durability`), applies committed transactions, and carries out those actions.
 //! A *link* is a connection between a leader and a learner, and a server's *history* is its log and snapshots.
 //!
 //! The caller passes in what arrived, runs a turn ([`Machine::turn`]), and sleeps until the next event or
@@ -19,9 +19,9 @@
 
 mod admission;
 // Warns when the log disk runs out of space.
+mod actions;
 mod alarm;
 mod clients;
-mod commands;
 // The leader's queue of requests that a learner has forwarded and that wait for admission.
 mod deferred;
 mod durability;
@@ -43,27 +43,29 @@ mod shutdown;
 mod unreached;
 mod votes;
 
-pub use crate::replica::half_tick;
 pub use clients::Clients;
+pub use corral_zab::{PeerPort, half_tick};
 pub use exchange::{CoreExchange, Host};
 pub use jobs::{Job, JobEvent, Jobs, RestoreObserver, ScrubEvent};
 pub use member::{Member, MemberOptions};
 pub use port::ReplicaPort;
 pub use scrubbing::ScrubOptions;
 pub use send_queue::StreamPiece;
-pub use votes::{Attempt, PeerPort, PeerStream, VoteConns, VoteEnvironment, VoteOptions};
+pub(crate) use votes::hello;
+pub use votes::{Attempt, PeerStream, VoteConns, VoteEnvironment, VoteOptions};
 
 use crate::budget::BudgetState;
 use crate::clients::worker::{Worker, WorkerOptions};
-use crate::consensus::leadership::LinkId;
-use crate::consensus::log_range::LogRange;
 use crate::replica::{Now, Replica};
-use corral_engine::Tree;
 use corral_engine::disk::Disk;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
+use corral_engine::{StorageError, Tree};
 use corral_proto::peer::Notification;
 use corral_proto::{ServerId, Zxid};
+use corral_zab::LinkId;
+use corral_zab::Membership;
+use corral_zab::log_range::LogRange;
 use crossbeam::channel::Sender;
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -75,11 +77,11 @@ const REPLIES_BEFORE_COMMITS_MAX: usize = 4;
 
 /// A message from another member that did not come over a link.
 pub enum PeerEvent<S> {
-    /// A vote from the peer with this id.
-    Vote(ServerId, Notification<'static>),
+    /// A vote from the peer with this id, and the text of its configuration if the membership can change.
+    Vote(ServerId, Notification<'static>, Option<String>),
     /// The process of the peer with this id has ended.
     Gone(ServerId),
-    /// The result of dialling this leader: the connection to its quorum port, or `None` if that failed.
+    /// The result of dialling this leader or observer master: the connection, or `None` if that failed.
     Dialed(ServerId, Option<(S, SocketAddr)>),
 }
 
@@ -129,14 +131,19 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     fn has_peer_events(&self) -> bool;
     /// Sends a vote to another member over the election port. The message may be lost.
     fn notify(&mut self, to: ServerId, notification: Notification<'static>);
-    /// Starts to connect to the quorum port of a leader. [`CoreEnvironment::next_peer_event`] returns the result. False if no
+    /// Starts to connect to a leader or an observer master. [`CoreEnvironment::next_peer_event`] returns the result. False if no
     /// attempt can be made now.
-    fn dial(&mut self, leader: ServerId) -> bool;
-    /// Opens the quorum port to learners, or closes it.
+    fn dial(&mut self, to: ServerId, port: PeerPort) -> bool;
+    /// Makes a membership durable, and then uses its addresses.
+    ///
+    /// # Errors
+    /// It cannot be stored.
+    fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError>;
+    /// Closes the port for learners, and opens this one.
     ///
     /// # Errors
     /// Returns a one-line message. The error is fatal.
-    fn listen(&mut self, open: bool) -> Result<(), String>;
+    fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String>;
     /// The next learner that has connected, with its address.
     fn accept(&mut self) -> Option<(S, SocketAddr)>;
     /// Registers a link's stream for events. They are reported with [`Machine::link_event`].
@@ -235,11 +242,12 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             member.shed_forwarded_writes(now);
             // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system call.
             member.submit(now, environment)?;
-            if member.has_commands() {
+            if member.has_actions() {
                 member.send(now, environment)?;
             }
             let later = environment.now();
             member.complete(later, environment)?;
+            member.store_membership(later, environment)?;
             // The worker needs the list of tree changes only if it has watches or long reads in progress. The result
             // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
             let local_deliveries = member.apply(clients.worker.wants_changes(), later, environment);

@@ -1,13 +1,13 @@
 //! The other members of the ensemble, from the view of `core-0`: the links to them, and the epochs promised
 //! to them.
 //!
-//! **Not here**: the messages on the links ([`super::commands`]).
+//! **Not here**: the messages on the links ([`super::actions`]).
 
 use super::links::{FlushProgress, Links};
-use crate::consensus::leadership::LinkId;
-use crate::consensus::transfer::{SnapshotDecoder, TreeSample};
 use crate::replica::{Now, Replica};
+use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::history::epochs::Epochs;
+use corral_zab::LinkId;
 use std::io::{Read, Write};
 
 /// A snapshot that is being received. Meanwhile the member has no tree of its own in memory.
@@ -37,11 +37,11 @@ impl<S: Read + Write> Peers<S> {
     pub(super) fn flush(&mut self, replica: &mut Replica, now: Now, link: LinkId) {
         match self.links.flush(link) {
             FlushProgress::Nothing => {}
-            FlushProgress::Some => replica.sent(now.uptime, link, None),
-            FlushProgress::All(bytes) => replica.sent(now.uptime, link, Some(bytes)),
+            FlushProgress::Some => replica.tell(now.uptime, |peer, _| peer.sent(now.uptime, link, None)),
+            FlushProgress::All(bytes) => replica.tell(now.uptime, |peer, _| peer.sent(now.uptime, link, Some(bytes))),
         }
         if self.links.has_streamed(link) {
-            replica.streamed(now.uptime, link);
+            replica.tell(now.uptime, |peer, out| peer.streamed(now.uptime, link, out));
         }
     }
 }

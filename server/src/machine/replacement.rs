@@ -4,16 +4,14 @@
 //! another name; a full disk blocks the member but is not fatal; the old tree is freed before a new one is built, so recovery
 //! needs no more memory than one tree.
 //!
-//! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`crate::consensus::sync`]).
+//! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`corral_zab::sync`]).
 
 use super::peers::Arrival;
 use super::{CoreEnvironment, Member, MemberOptions, TurnEvent};
-use crate::consensus::leadership::LinkId;
-use crate::consensus::message::MemberEpochs;
-use crate::consensus::transfer::{SnapshotDecoder, TreeSample};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
+use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
@@ -23,6 +21,8 @@ use corral_engine::history::{adoption, truncation};
 use corral_engine::txnlog::{Recovered, recover_after};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
+use corral_zab::LinkId;
+use corral_zab::message::MemberEpochs;
 use std::io::{Read, Write};
 use std::time::Duration;
 
@@ -213,8 +213,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if !knows {
             self.keep_standalone_data()?;
         }
+        self.replica.snapshot_arrived(now, &tree);
+        self.store_membership(now, environment)?;
         self.close_log(environment)?;
-        if !knows || self.replica.has_diverged() {
+        if !knows || self.replica.peer().has_diverged() {
             let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;
             Probe::HistoryGivenUp.hit();
             environment.observe(TurnEvent::GivesUpHistory);

@@ -8,9 +8,9 @@ use corral_engine::disk::{Disk, LogIo};
 use std::io::{Read, Write};
 
 impl<D: Disk, S: Read + Write> Member<D, S> {
-    /// From a leader: its learners.
+    /// From a leader or an observer master: its learners.
     fn learners(&self) -> impl Iterator<Item = LearnerReport> {
-        self.replica.leadership().zip(self.peers.as_ref()).into_iter().flat_map(|(leadership, peers)| {
+        self.replica.peer().learner_master().zip(self.peers.as_ref()).into_iter().flat_map(|(leadership, peers)| {
             leadership.learners().filter_map(|(link, sid, is_observer, is_synchronized)| {
                 let remote = peers.links.remote(link)?;
                 let queued_bytes = peers.links.queued(link) as u64;
@@ -41,8 +41,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let (log, figures) = (self.log(), &self.figures);
         let now = self.exchange.host.uptime();
         ReplicaReport {
-            state: self.replica.state().filter(|_| !self.replica.is_stale()),
-            leader: self.replica.leader(),
+            state: self.replica.state().filter(|_| !self.replica.peer().is_stale()),
+            leader: self.replica.peer().leader(),
             phase: self.replica.phase(),
             elections: self.replica.elections().clone(),
             learners: self.learners().collect(),

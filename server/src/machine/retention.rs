@@ -17,6 +17,7 @@ use corral_engine::disk::Disk;
 use corral_engine::history::retention::retain;
 use corral_engine::txnlog::Released;
 use corral_proto::Zxid;
+use corral_zab::leadership::Leadership;
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -81,9 +82,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             let why = format!(
                 "it is too slow to catch up: the log retained only for it takes {why}. It needs a faster link or disk"
             );
-            self.replica.drop_learners_before(now, covered, &why);
+            self.replica.tell(now, |peer, out| peer.drop_learners_before(now, covered, &why, out));
         }
-        let upto = self.replica.log_needed_from().map_or(covered, |needed| needed.min(covered));
+        let upto = self
+            .replica
+            .peer()
+            .learner_master()
+            .and_then(Leadership::needed_from)
+            .map_or(covered, |needed| needed.min(covered));
         if Probe::LogKeptForLearner.hit_if(upto < covered) && upto <= self.retention.released || upto == Zxid::ZERO {
             return;
         }
@@ -95,7 +101,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Bytes of the log that are kept only for learners.
     pub(super) fn learner_log_bytes(&self) -> u64 {
-        let needed = self.replica.log_needed_from().filter(|needed| *needed < self.retention.covered);
+        let needed = self
+            .replica
+            .peer()
+            .learner_master()
+            .and_then(Leadership::needed_from)
+            .filter(|needed| *needed < self.retention.covered);
         needed.map_or(0, |needed| self.log().bytes_after(needed) - self.log().bytes_after(self.retention.covered))
     }
 

@@ -10,10 +10,10 @@
 //! **Not here**: what happens when the queue reaches its bound ([`super::links`]).
 
 use crate::budget::Budget;
-use crate::consensus::message::Message;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use corral_proto::peer::{Packet, PacketKind};
 use corral_proto::{IdList, Jute};
+use corral_zab::message::Message;
 use crossbeam::channel::{Receiver, TryRecvError};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Write};
@@ -236,10 +236,10 @@ impl SendQueue {
 mod tests {
     use super::*;
     use crate::budget::Bounds;
-    use crate::consensus::message::Record;
     use crate::requests::identity::Identities;
     use corral_proto::Zxid;
     use corral_proto::peer::Parsed;
+    use corral_zab::message::Record;
     use std::io::Read;
 
     const QUEUE_MAX: usize = Bounds::PRODUCTION.learner;

@@ -7,6 +7,9 @@
 //! [`VoteOptions::retry`], so that an election begins as soon as the network is back. When a connection breaks, it tries at
 //! once: a member that refuses has ended, and the election need not wait for its vote.
 //!
+//! The addresses follow the membership ([`VoteConns::set_membership`]). If that can change, a server that is not a member yet, or has
+//! moved, is dialled back at the addresses that it has announced.
+//!
 //! The caller passes in what arrived ([`VoteConns::event`], [`VoteConns::accepted`], [`VoteConns::looked_up`]), and takes out
 //! the events for `core-0` ([`VoteConns::take_events`]).
 //!
@@ -22,7 +25,9 @@ use crate::mutation::{self, Mutation};
 use bytes::{Buf, BufMut, BytesMut};
 use corral_proto::peer::vote::FRAME_MAX;
 use corral_proto::peer::{Hello, Notification, Parsed, PeerState};
-use corral_proto::{Jute, ServerId};
+use corral_proto::{Jute, ServerId, Zxid};
+use corral_zab::server_spec::{Endpoint, ServerSpec};
+use corral_zab::{Configuration, Membership, PeerPort};
 use slab::Slab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read, Write};
@@ -33,14 +38,8 @@ use std::time::Duration;
 /// ends are closed one after the other, so the first attempt may come too early.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// A port of another member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PeerPort {
-    /// For votes.
-    Election,
-    /// For learners, while the member leads.
-    Quorum,
-}
+/// Upper bound for the servers whose announced addresses are kept.
+const ANNOUNCED_MAX: usize = 256;
 
 /// A stream to another member, which may still be opening.
 pub trait PeerStream: Read + Write {
@@ -71,8 +70,8 @@ pub enum Attempt<S> {
 
 /// What the connections need from outside.
 pub trait VoteEnvironment<S> {
-    /// Starts to open a connection to another member.
-    fn dial(&mut self, to: ServerId, port: PeerPort) -> Attempt<S>;
+    /// Starts to open a connection to another member, at whichever of these addresses answers first. There is at least one.
+    fn dial(&mut self, to: ServerId, port: PeerPort, addresses: Vec<Endpoint>) -> Attempt<S>;
     /// Registers a stream for events, which are reported with this number.
     ///
     /// # Errors
@@ -85,10 +84,10 @@ pub trait VoteEnvironment<S> {
 pub struct VoteOptions {
     /// This member.
     pub me: ServerId,
-    /// Its own address for votes, as `host:port`.
-    pub address: String,
-    /// The members of the ensemble, as votes carry them.
-    pub config_text: String,
+    /// The membership can change (`reconfigEnabled`).
+    pub is_reconfigurable: bool,
+    /// The port on which followers accept observers (`observerMasterPort`).
+    pub observer_master_port: Option<u16>,
     /// The interval between two checks for late connections, and for members that an election needs. TCP itself tries less
     /// and less often to open a connection.
     pub retry: Duration,
@@ -118,6 +117,14 @@ struct Conn<S> {
 /// All connections for votes.
 pub struct VoteConns<S> {
     options: VoteOptions,
+    /// The first message on a connection that this member has opened.
+    hello: Vec<u8>,
+    /// The committed configuration, as votes carry it.
+    config_text: String,
+    /// The members of the committed and the pending configuration.
+    members: BTreeMap<ServerId, ServerSpec>,
+    /// The election addresses that servers have announced in place of those in `members`.
+    announced: BTreeMap<ServerId, Vec<Endpoint>>,
     conns: Slab<Conn<S>>,
     open: BTreeMap<ServerId, usize>,
     /// The newest vote for each member that was not sent yet.
@@ -137,10 +144,14 @@ pub struct VoteConns<S> {
 }
 
 impl<S: PeerStream> VoteConns<S> {
-    /// No connections yet.
-    pub fn new(options: VoteOptions) -> VoteConns<S> {
-        VoteConns {
+    /// No connections yet. `own` is the line of this server, which need not be in `membership`.
+    pub fn new(options: VoteOptions, membership: &Membership, own: &ServerSpec) -> VoteConns<S> {
+        let mut conns = VoteConns {
             options,
+            hello: Vec::new(),
+            config_text: String::new(),
+            members: BTreeMap::new(),
+            announced: BTreeMap::new(),
             conns: Slab::new(),
             open: BTreeMap::new(),
             queued: BTreeMap::new(),
@@ -151,6 +162,67 @@ impl<S: PeerStream> VoteConns<S> {
             next_check: Duration::ZERO,
             unreached: Unreached::new(),
             events: Vec::new(),
+        };
+        conns.set_membership(membership, own);
+        conns
+    }
+
+    /// Uses the addresses of `membership` from now on. Members that have left are forgotten, and connections to old addresses are closed.
+    pub fn set_membership(&mut self, membership: &Membership, own: &ServerSpec) {
+        self.hello = hello(self.options.me, own);
+        let committed = Configuration::clone(membership.committed());
+        self.config_text = match self.options.is_reconfigurable {
+            true => committed.to_string(),
+            // Apache's servers restart their election for ever if they see a newer version that they may not adopt.
+            false => committed.without_secure_ports().with_version(Zxid::ZERO).to_string(),
+        };
+        let before = std::mem::take(&mut self.members);
+        for (id, spec) in membership.configurations().flat_map(Configuration::servers) {
+            // In containers, each member's own line may have a wildcard, and the leader's line is then sent to all.
+            let is_wildcard = spec.addresses.iter().all(|address| address.election.is_wildcard());
+            self.members.entry(*id).or_insert_with(|| before.get(id).filter(|_| is_wildcard).unwrap_or(spec).clone());
+        }
+        for (id, old) in before {
+            let new = self.members.get(&id);
+            if new.is_some_and(|new| new.election_endpoints() == old.election_endpoints()) {
+                continue;
+            }
+            self.announced.remove(&id);
+            self.open.remove(&id).into_iter().for_each(|conn| _ = self.conns.try_remove(conn));
+            self.known.remove(&id);
+            if new.is_none() {
+                self.last.remove(&id);
+                self.queued.remove(&id);
+            }
+        }
+    }
+
+    /// The addresses at which a port of a server may be reached.
+    fn addresses(&self, to: ServerId, port: PeerPort) -> Vec<Endpoint> {
+        let spec = self.members.get(&to);
+        let mut all = spec.map_or_else(
+            Vec::new,
+            if port == PeerPort::Election { ServerSpec::election_endpoints } else { ServerSpec::quorum_endpoints },
+        );
+        match (port, self.options.observer_master_port) {
+            (PeerPort::Election, _) => all.extend(self.announced.get(&to).into_iter().flatten().cloned()),
+            (PeerPort::Observer, Some(number)) => all.iter_mut().for_each(|address| address.port = number),
+            _ => {}
+        }
+        all
+    }
+
+    /// Keeps the addresses that a server has announced, if they are new.
+    fn note_announced(&mut self, sid: ServerId, mut addresses: Vec<Endpoint>) {
+        self.announced.remove(&sid);
+        let known = self.addresses(sid, PeerPort::Election);
+        addresses.retain(|address| !address.is_wildcard() && !known.contains(address));
+        addresses.truncate(ServerSpec::ADDRESSES_MAX);
+        if self.options.is_reconfigurable && !addresses.is_empty() {
+            if self.announced.len() == ANNOUNCED_MAX {
+                self.announced.pop_first().into_iter().for_each(|(id, _)| _ = self.queued.remove(&id));
+            }
+            self.announced.insert(sid, addresses);
         }
     }
 
@@ -190,12 +262,17 @@ impl<S: PeerStream> VoteConns<S> {
         notification: &Notification<'_>,
         environment: &mut dyn VoteEnvironment<S>,
     ) {
-        let body = Notification { config: Some(&self.options.config_text), ..*notification };
+        let body = Notification { config: Some(&self.config_text), ..*notification };
         let mut frame = Vec::with_capacity(4 + body.encoded_len());
         frame.put_u32(body.encoded_len() as u32);
         body.encode(&mut frame);
         self.is_looking = notification.state == PeerState::Looking;
-        self.last.insert(to, frame.clone());
+        if self.members.contains_key(&to) {
+            self.last.insert(to, frame.clone());
+        } else if !self.open.contains_key(&to) {
+            // A server that is no member connects again and repeats its vote.
+            return;
+        }
         self.queued.insert(to, frame);
         match self.open.get(&to) {
             Some(conn) => self.flush(now, *conn),
@@ -217,7 +294,10 @@ impl<S: PeerStream> VoteConns<S> {
         if port == PeerPort::Election && self.conns.iter().any(|(_, conn)| is_new(conn)) {
             return;
         }
-        let attempt = environment.dial(to, port);
+        let attempt = match self.addresses(to, port) {
+            addresses if addresses.is_empty() => Attempt::Failed(io::Error::other("it is not in the configuration")),
+            addresses => environment.dial(to, port, addresses),
+        };
         self.looked_up(now, to, port, attempt, environment);
     }
 
@@ -274,13 +354,17 @@ impl<S: PeerStream> VoteConns<S> {
 
     fn not_dialed(&mut self, now: Duration, stage: Stage, why: &str) {
         let Stage::Dialing(to, port) = stage else { return };
-        let name = if port == PeerPort::Election { "election" } else { "quorum" };
+        let name = match port {
+            PeerPort::Election => "election",
+            PeerPort::Quorum => "quorum",
+            PeerPort::Observer => "observer master",
+        };
         if self.unreached.failed(now, (to, port)) {
             tracing::warn!("server {to} cannot be reached on its {name} port: {why}");
         } else {
             tracing::debug!("server {to} cannot be reached on its {name} port for now: {why}");
         }
-        if port == PeerPort::Quorum {
+        if port != PeerPort::Election {
             self.events.push(PeerEvent::Dialed(to, None));
         }
     }
@@ -291,6 +375,10 @@ impl<S: PeerStream> VoteConns<S> {
             && self.open.get(&sid) == Some(&conn)
         {
             self.open.remove(&sid);
+            if !self.members.contains_key(&sid) {
+                self.queued.remove(&sid);
+                self.known.remove(&sid);
+            }
             if now > since + self.options.retry {
                 self.again = Some((now, PAUSE));
             }
@@ -326,20 +414,20 @@ impl<S: PeerStream> VoteConns<S> {
 
     /// A connection that this member has dialled is open.
     fn connected(&mut self, now: Duration, conn: usize, to: ServerId, port: PeerPort) {
-        if port == PeerPort::Quorum {
+        if port != PeerPort::Election {
             let Conn { stream, remote, .. } = self.conns.remove(conn);
             self.unreached.reached(&(to, port));
             return self.events.push(PeerEvent::Dialed(to, Some((stream, remote))));
         }
-        // In one piece, because Apache reads it with a single read.
-        let hello = Hello { sid: self.options.me, addresses: vec![&self.options.address] }.to_vec();
-        if self.conns[conn].stream.introduce(&hello).is_err() {
+        if self.conns[conn].stream.introduce(&self.hello).is_err() {
             return self.close(now, conn, "it closed the connection");
         }
         if to > self.options.me {
-            let back = &self.options.address;
-            let why = format!("it connects back to {back}; if that is another server, one of the two has a wrong myid");
-            return self.close(now, conn, &why);
+            return self.close(
+                now,
+                conn,
+                "it connects back to this server; if it reaches another one, one of the two has a wrong myid",
+            );
         }
         self.opened(now, conn, to);
     }
@@ -404,12 +492,12 @@ impl<S: PeerStream> VoteConns<S> {
     fn take_in(&mut self, now: Duration, slot: usize, environment: &mut dyn VoteEnvironment<S>) -> Result<(), String> {
         let conn = &mut self.conns[slot];
         if conn.stage == Stage::Called {
-            let sid = match Hello::parse(&conn.inbound).map_err(|error| error.to_string())? {
+            let (sid, addresses) = match Hello::parse(&conn.inbound).map_err(|error| error.to_string())? {
                 Parsed::Incomplete => return Ok(()),
                 Parsed::Complete(hello, used) => {
-                    let sid = hello.sid;
+                    let announced = (hello.sid, hello.addresses.into_iter().filter_map(Endpoint::parse).collect());
                     conn.inbound.advance(used);
-                    sid
+                    announced
                 }
             };
             if sid == self.options.me {
@@ -423,6 +511,7 @@ impl<S: PeerStream> VoteConns<S> {
                 if let Some(older) = self.open.remove(&sid) {
                     self.conns.try_remove(older);
                 }
+                self.note_announced(sid, addresses);
                 self.dial(now, sid, PeerPort::Election, environment);
                 return Err("this server connects back to it".to_owned());
             }
@@ -440,10 +529,17 @@ impl<S: PeerStream> VoteConns<S> {
             let frame = conn.inbound.split_to(4 + len);
             match Notification::decode(&frame[4..]) {
                 Ok(notification) => {
-                    self.events.push(PeerEvent::Vote(sid, Notification { config: None, ..notification }))
+                    let config = notification.config.filter(|_| self.options.is_reconfigurable).map(str::to_owned);
+                    self.events.push(PeerEvent::Vote(sid, Notification { config: None, ..notification }, config))
                 }
                 Err(error) => tracing::debug!("server {sid} sent an invalid vote: {error}"),
             }
         }
     }
+}
+
+/// The first message of server `me` on an election connection. It must be sent in one piece, because Apache reads it with a single read.
+pub(crate) fn hello(me: ServerId, own: &ServerSpec) -> Vec<u8> {
+    let addresses: Vec<String> = own.election_endpoints().iter().map(Endpoint::to_string).collect();
+    Hello { sid: me, addresses: addresses.iter().map(String::as_str).collect() }.to_vec()
 }

@@ -8,7 +8,7 @@ use super::admin::http::Http;
 use super::auth::certificates::Certificates;
 use super::clients::listening::Listeners;
 use super::clients::tls_acceptor::TlsAcceptor;
-use super::core::environment::{Membership, StartupState};
+use super::core::environment::{MemberStartup, StartupState};
 use super::core::event_loop::Core;
 use super::host::pinning::Pinning;
 use super::host::spawn;
@@ -67,8 +67,7 @@ pub struct Server {
     pub(super) shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
     ended: Receiver<Result<(), String>>,
-    /// Where clients without TLS are served, and those with TLS. There is at least one.
-    addresses: (Option<SocketAddr>, Option<SocketAddr>),
+    secure_address: Option<SocketAddr>,
     admin_address: Option<SocketAddr>,
     /// End the watch over the certificates when they are dropped.
     _watches: [Option<Sender<()>>; 2],
@@ -107,7 +106,7 @@ impl Server {
         let damage = restored.damage();
         let Restored { tree, recovered, newest, .. } = restored;
         let membership = config.members.clone().zip(own);
-        let membership = membership.map(|(members, (epochs, ports, handshake))| Membership {
+        let membership = membership.map(|(members, (epochs, ports, handshake))| MemberStartup {
             members,
             epochs,
             newest,
@@ -136,6 +135,7 @@ impl Server {
             handles.push(CoreHandle {
                 wake_up: Arc::new(wake_up),
                 handed_over: ArrayQueue::new(HANDED_OVER),
+                new_listener: SegQueue::new(),
                 conns: AtomicUsize::new(0),
                 utilization: AtomicUsize::new(0),
                 logins: SegQueue::new(),
@@ -177,11 +177,12 @@ impl Server {
                 certificates,
                 figures: Default::default(),
                 wake_ups: acceptors.iter().map(TlsAcceptor::wake_up).collect(),
+                new_listeners: acceptors.iter().map(|_| SegQueue::new()).collect(),
             }),
             peer_certificates,
             logins: Logins::new(logins),
             word_queues: Default::default(),
-            facts,
+            facts: Mutex::new(Arc::new(facts)),
         });
         Logins::start_threads(&shared)?;
         let (result, ended) = bounded(cores);
@@ -190,7 +191,7 @@ impl Server {
             shared,
             threads: Vec::new(),
             ended,
-            addresses: (plain_address, secure_address),
+            secure_address,
             admin_address,
             _watches: watches,
             asked: None,
@@ -248,12 +249,12 @@ impl Server {
 
     /// The address on which clients are served: those without TLS, unless all need it.
     pub fn address(&self) -> SocketAddr {
-        self.addresses.0.or(self.addresses.1).expect("the configuration has a port for clients")
+        self.shared.facts().client_address.expect("the configuration has a port for clients")
     }
 
     /// The address on which clients with TLS are served. `None` if there is none.
     pub fn secure_address(&self) -> Option<SocketAddr> {
-        self.addresses.1
+        self.secure_address
     }
 
     /// The server's certificate and how long it is valid, as text. `None` without TLS.

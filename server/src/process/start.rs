@@ -147,7 +147,7 @@ fn facts(config: &Config, store: &Store) -> ServerFacts {
         ("serverId", config.server_id.to_string()),
     ];
     if let Some(members) = &config.members {
-        let me = &members.all[&members.me];
+        let me = members.own_address();
         conf.extend([
             ("initLimit", config.init_limit.to_string()),
             ("syncLimit", config.sync_limit.to_string()),

@@ -7,18 +7,15 @@
 //! **Not here**: how a request becomes a transaction ([`crate::requests::sequencer`]), connections
 //! ([`crate::clients::worker`]).
 
-use super::following::Forwarded;
+use super::following::{Asker, Forwarded};
 use super::leading::LeaderState;
-use super::read_only::ReadOnly;
-use super::{Command, Now, PendingClient, Replica, Role, TxnOrigin, charge, millis};
+use super::local_sessions::{LocalSessions, Scope};
+use super::{Now, PendingClient, Replica, Role, TxnOrigin, charge, millis};
 use crate::clients::delivery::Item;
-use crate::consensus::leadership::{self, LinkId};
-use crate::consensus::message::Message;
-use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::identity::Identities;
 use crate::requests::sequencer::TxnContext;
-use crate::requests::session::{self, ConnId, Owner, Sessions};
+use crate::requests::session::{self, ConnId, Owner};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
@@ -29,6 +26,8 @@ use corral_proto::response::Response;
 use corral_proto::{
     ErrorCode, Jute, OpCode, Request, SessionId, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Xid, Zxid,
 };
+use corral_zab::message::Message;
+use corral_zab::{Action, LinkId};
 use std::time::Duration;
 
 /// How many expired sessions are closed in one step. Many may expire at once, and other requests must not
@@ -41,14 +40,14 @@ const CLOSING_MAX: usize = 2048;
 const NOBODYS: (SessionId, Xid) = (SessionId::NONE, Xid(0));
 
 /// A request that a leader is about to decide.
-struct Ordered<'a> {
-    session: SessionId,
-    who: &'a Identities,
-    cxid: Xid,
-    from: TxnOrigin,
-    op: OpCode,
-    body: &'a [u8],
-    reads: Option<ReadsWithWrite>,
+pub(super) struct Ordered<'a> {
+    pub(super) session: SessionId,
+    pub(super) who: &'a Identities,
+    pub(super) cxid: Xid,
+    pub(super) from: TxnOrigin,
+    pub(super) op: OpCode,
+    pub(super) body: &'a [u8],
+    pub(super) reads: Option<ReadsWithWrite>,
 }
 
 impl Replica {
@@ -59,10 +58,14 @@ impl Replica {
         if !self.serving {
             return self.answer_read_only(tree, request);
         }
-        let asker = PendingClient { conn, xid, op };
+        if self.is_handing_over() {
+            return;
+        }
+        let Some(scope) = self.scope_of(tree, log, now, request) else { return };
+        let asker = PendingClient { is_refused: scope == Scope::Refused, ..PendingClient::of(request) };
         match &mut self.role {
             Role::Leading(leading) => {
-                if !leading.sessions.is_owned_by(conn, session) {
+                if scope == Scope::Global && !leading.sessions.is_owned_by(conn, session) {
                     return;
                 }
                 leading.sessions.touch(session, now.uptime);
@@ -70,14 +73,17 @@ impl Replica {
                     return self.sync(tree, asker, sync_path(body));
                 }
                 let (from, reads) = (TxnOrigin::Client(asker), ReadsWithWrite::of(request, &mut self.room_for_reads));
-                self.order(tree, log, now, Ordered { session, who, cxid: xid, from, op, body, reads });
+                match scope {
+                    Scope::Refused => self.refused(log, now, (session, xid), (from, reads), ErrorCode::SessionExpired),
+                    _ => self.order(tree, log, now, Ordered { session, who, cxid: xid, from, op, body, reads }),
+                }
             }
             Role::Following(following) => {
-                let Some((_, timeout_ms)) = following.clients.get(&session).filter(|(speaks, _)| *speaks == conn)
-                else {
-                    return;
-                };
-                following.touched_sessions.insert(session, *timeout_ms);
+                match following.clients.get(&session).filter(|(speaks, _)| *speaks == conn) {
+                    Some((_, timeout_ms)) => _ = following.touched_sessions.insert(session, *timeout_ms),
+                    None if scope == Scope::Global => return,
+                    None => {}
+                }
                 let is_numbered = !mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers);
                 let number = if is_numbered { self.request_numbers.next() } else { xid };
                 let bytes = body.len() + who.encoded().len();
@@ -92,6 +98,12 @@ impl Replica {
             }
             _ => {}
         }
+    }
+
+    /// Returns true on a leader that has ordered a reconfiguration which ends its leadership. It ignores requests, because their
+    /// connections are about to be closed.
+    fn is_handing_over(&self) -> bool {
+        matches!(self.role, Role::Leading(_)) && !self.peer.accepts_proposals()
     }
 
     /// Replies to a `sync` of a leader's own client when everything that was ordered before it is applied.
@@ -126,6 +138,9 @@ impl Replica {
 
     /// Decides a request and appends the resulting transaction to the log.
     fn order(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Ordered<'_>) {
+        if request.op == OpCode::Reconfig {
+            return self.reconfigure(tree, log, now, request);
+        }
         let Ordered { session, who, cxid, from, op, body, reads } = request;
         if op == OpCode::CloseSession && !self.delete_excess_ephemerals(tree, log, now, session) {
             return;
@@ -160,7 +175,7 @@ impl Replica {
 
     /// Assigns the next zxid and appends a transaction to the log. `decide` provides the transaction. `reads`
     /// are answered before it is applied.
-    fn append_txn(
+    pub(super) fn append_txn(
         &mut self,
         log: &mut GroupCommit,
         now: Now,
@@ -168,11 +183,8 @@ impl Replica {
         (from, reads): (TxnOrigin, Option<ReadsWithWrite>),
         decide: impl FnOnce(&mut LeaderState, Zxid, &mut dyn FnMut(Txn<'_>, Option<TreeDigest>)),
     ) {
+        let Some(zxid) = self.step(now.uptime, |peer, out| peer.assign_zxid(now.uptime, out)) else { return };
         let Role::Leading(leading) = &mut self.role else { unreachable!("only a leader assigns zxids") };
-        let Some(zxid) = leading.leadership.assign_zxid(self.options.epoch_max) else {
-            Probe::EpochExhausted.hit();
-            return self.start_election(now.uptime, "all zxids of the epoch are used");
-        };
         let header = TxnHeader { session, cxid, zxid, time_ms: now.wall_ms };
         decide(leading, zxid, &mut |txn, digest| log.append(&TxnEntry { header, txn, digest }, now.uptime));
         self.logged(log, now.wall_ms, from, reads);
@@ -180,11 +192,11 @@ impl Replica {
 
     /// Forwards a request to the leader. Apache's leaders need the client's identities (`who`). Requests of
     /// the learner itself have none.
-    fn forward(&mut self, request: ForwardedRequest<'_>, who: Option<&Identities>) {
+    pub(super) fn forward(&mut self, request: ForwardedRequest<'_>, who: Option<&Identities>) {
         let Role::Following(following) = &self.role else { unreachable!("only a learner forwards") };
         let auth = who.map(|who| who.encoded().clone());
         let message = Message { auth, ..Message::with(PacketKind::Request, Zxid(-1), request.to_vec()) };
-        self.commands.push(Command::Send(following.link, message));
+        self.actions.push(Action::Send(following.link, message));
     }
 
     /// Opens a new session for a client.
@@ -193,37 +205,41 @@ impl Replica {
             return self.enqueue(conn, Item::Close { conn });
         }
         let session = self.session_ids.next(|id| tree.sessions().contains_key(&id));
-        let asker = PendingClient { conn, xid: Xid(0), op: OpCode::CreateSession };
+        let asker = PendingClient { conn, xid: Xid(0), op: OpCode::CreateSession, is_refused: false };
         match &mut self.role {
-            Role::Leading(_) => self.create_session(tree, log, now, session, (timeout_ms, TxnOrigin::Client(asker))),
+            _ if self.options.local_sessions != LocalSessions::Off => {
+                self.open_local(now.uptime, conn, session, timeout_ms)
+            }
+            Role::Leading(_) => self.create_session(
+                tree,
+                log,
+                now,
+                (session, timeout_ms),
+                (Owner::Client(conn), TxnOrigin::Client(asker)),
+            ),
             Role::Following(following) => {
                 // The id of a new session is unique by itself.
                 let (xid, op, body) = (asker.xid, asker.op.code(), &timeout_ms.to_be_bytes());
                 following.forward(session, Forwarded { number: xid, asker, reads: None, charge: charge(0, None) });
                 self.forward(ForwardedRequest { session, xid, op, body }, None);
             }
-            _ => self.open_read_only(now, conn, session, timeout_ms),
+            Role::Idle => self.open_local(now.uptime, conn, session, timeout_ms),
         }
     }
 
     /// Creates a session. The leader knows it from now on, before the transaction is applied here (as
     /// Apache's leader does). A learner may apply the transaction earlier and forward the client's next
     /// request.
-    fn create_session(
+    pub(super) fn create_session(
         &mut self,
         tree: &Tree,
         log: &mut GroupCommit,
         now: Now,
-        session: SessionId,
-        (timeout_ms, from): (i32, TxnOrigin),
+        (session, timeout_ms): (SessionId, i32),
+        (owner, from): (Owner, TxnOrigin),
     ) {
         self.append_txn(log, now, (session, Xid(0)), (from, None), |leading, _, append| {
-            let owner = match from {
-                TxnOrigin::Client(asker) => Some(Owner::Client(asker.conn)),
-                TxnOrigin::Learner(link) => Some(Owner::Learner(link)),
-                TxnOrigin::Nobody => None,
-            };
-            leading.sessions.open(session, millis(timeout_ms), owner, now.uptime);
+            leading.sessions.open(session, millis(timeout_ms), Some(owner), now.uptime);
             let txn = Txn::CreateSession { timeout_ms };
             append(txn, leading.sequencer.digest(tree, &txn));
         });
@@ -238,23 +254,25 @@ impl Replica {
         self.counters.resumed += 1;
         let known = password == session::password(id);
         match &mut self.role {
-            Role::Following(following) if known => {
+            Role::Following(following) if known && self.local_sessions.timeout(id).is_none() => {
                 // Requests that still arrive on the client's earlier connection must not be forwarded after
                 // this packet. The leader would order them after requests that the client has sent through
                 // other servers in the meantime.
                 let before = following.clients.remove(&id);
-                following.renewals.entry(id).or_default().push_back((conn, timeout_ms));
+                following.renewals.entry(id).or_default().push_back(Asker::Client((conn, timeout_ms)));
                 let asked = ActiveSession { session: id, timeout_ms }.to_vec();
                 let message = Message::with(PacketKind::Revalidate, Zxid(-1), asked);
-                self.commands.push(Command::Send(following.link, message));
+                self.actions.push(Action::Send(following.link, message));
                 if let Some((before, _)) = before {
                     self.enqueue(before, Item::Close { conn: before });
                 }
             }
-            _ if known => {
-                let sessions = self.own_sessions();
-                let renewed =
-                    sessions.and_then(|own| own.move_to(id, millis(timeout_ms), Owner::Client(conn), now.uptime));
+            role if known => {
+                let sessions = match role {
+                    Role::Leading(leading) if self.local_sessions.timeout(id).is_none() => &mut leading.sessions,
+                    _ => &mut self.local_sessions,
+                };
+                let renewed = sessions.move_to(id, millis(timeout_ms), Owner::Client(conn), now.uptime);
                 if let Some(Some(Owner::Client(before))) = renewed {
                     self.enqueue(before, Item::Close { conn: before });
                 }
@@ -264,15 +282,23 @@ impl Replica {
         }
     }
 
-    /// Handles the leader's reply to a learner that asked about a session.
-    pub(super) fn revalidated(&mut self, message: &Message) {
-        let Role::Following(following) = &mut self.role else { return };
+    /// Handles the leader's reply to a `sync`, or to a question about a session.
+    pub(super) fn on_leader_reply(&mut self, now: Duration, message: &Message) {
+        let (Role::Following(following), Some((_, learner))) = (&mut self.role, self.peer.learner()) else { return };
+        if message.kind == PacketKind::Sync {
+            let observer = following.sync_answered(learner.committed());
+            return observer.into_iter().for_each(|link| self.step(now, |peer, out| peer.sync(now, link, out)));
+        }
         let Ok(Revalidated { session, valid }) = Revalidated::decode(message.bytes()) else { return };
         let Some(waiting) = following.renewals.get_mut(&session) else { return };
-        let Some((conn, timeout_ms)) = waiting.pop_front() else { return };
+        let Some(asker) = waiting.pop_front() else { return };
         if waiting.is_empty() {
             following.renewals.remove(&session);
         }
+        let (conn, timeout_ms) = match asker {
+            Asker::Client(client) => client,
+            Asker::Observer(link) => return self.actions.push(Action::Send(link, message.clone())),
+        };
         if valid && let Some((before, _)) = following.clients.insert(session, (conn, timeout_ms)) {
             self.enqueue(before, Item::Close { conn: before });
         }
@@ -291,18 +317,8 @@ impl Replica {
     /// Returns true if clients may have sessions here. A leader may serve only its learners (`leaderServes`).
     pub fn takes_clients(&self) -> bool {
         let is_leader = matches!(self.role, Role::Leading(_));
-        let alone = self.options.ensemble.is_alone(self.options.me);
-        self.serving && !self.is_stale() && (!is_leader || self.options.leader_serves || alone) || self.is_read_only()
-    }
-
-    /// The sessions whose timeouts this member watches: on a leader all, without a quorum those of its read-only
-    /// clients.
-    fn own_sessions(&mut self) -> Option<&mut Sessions> {
-        match (&mut self.role, &mut self.read_only) {
-            (Role::Leading(leading), _) => Some(&mut leading.sessions),
-            (_, ReadOnly::On(sessions)) => Some(sessions),
-            _ => None,
-        }
+        let serves_clients = !is_leader || self.options.leader_serves || self.options.peer.is_standalone;
+        self.serving && !self.peer.is_stale() && serves_clients && !self.is_handing_over() || self.is_read_only()
     }
 
     /// Returns true if this member leads, and has proposed to close the session.
@@ -316,16 +332,18 @@ impl Replica {
             let clients = &following.clients;
             let known = sessions.iter().filter_map(|id| clients.get(id).map(|(_, timeout_ms)| (*id, *timeout_ms)));
             following.touched_sessions.extend(known);
-        } else if let Some(own) = self.own_sessions() {
-            sessions.iter().for_each(|session| own.touch(*session, now));
+        } else if let Role::Leading(leading) = &mut self.role {
+            sessions.iter().for_each(|session| leading.sessions.touch(*session, now));
         }
+        sessions.iter().for_each(|session| self.local_sessions.touch(*session, now));
     }
 
-    /// Closes expired sessions, a limited number at a time, and returns them. Does nothing on a learner.
+    /// Closes expired sessions, a limited number at a time, and returns them. A learner closes only its local sessions.
     pub fn expire(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) -> Vec<SessionId> {
-        let Role::Leading(leading) = &self.role else { return self.expire_read_only(now) };
+        let local = self.expire_local(now.uptime, EXPIRE_STEP);
+        let Role::Leading(leading) = &self.role else { return local };
         let room = CLOSING_MAX.saturating_sub(leading.sessions.closing()).min(EXPIRE_STEP);
-        let expired = if self.serving { leading.sessions.expired(now.uptime, room) } else { Vec::new() };
+        let expired = if self.orders() { leading.sessions.expired(now.uptime, room) } else { Vec::new() };
         for session in &expired {
             if matches!(self.role, Role::Leading(_)) {
                 let request = Ordered {
@@ -340,27 +358,30 @@ impl Replica {
                 self.order(tree, log, now, request);
             }
         }
-        expired
+        [local, expired].concat()
+    }
+
+    /// Returns true if this member may append transactions of its own.
+    fn orders(&self) -> bool {
+        self.serving && self.peer.accepts_proposals()
     }
 
     /// The earliest time at which [`Replica::expire`] has something to do. `None` while too many sessions are
     /// being closed.
     pub fn next_expiry(&self) -> Option<Duration> {
-        match &self.role {
-            Role::Leading(leading) if self.serving && leading.sessions.closing() < CLOSING_MAX => {
+        let global = match &self.role {
+            Role::Leading(leading) if self.orders() && leading.sessions.closing() < CLOSING_MAX => {
                 leading.sessions.deadline()
             }
-            _ => self.next_read_only_expiry(),
-        }
+            _ => None,
+        };
+        global.into_iter().chain(self.local_sessions.deadline()).min()
     }
 
     /// Deletes an empty container or an expired TTL node, one at a time. Does nothing unless this member
     /// leads.
     pub fn reap(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) {
-        let Role::Leading(leading) = &mut self.role else { return };
-        if !self.serving || mutation::is_on(Mutation::NothingIsReaped) {
-            return;
-        }
+        let (Some(_), Role::Leading(leading)) = (self.next_reaping(), &mut self.role) else { return };
         let Some(path) = leading.reaper.step(tree, now.uptime, now.wall_ms).map(|id| tree.path(id)) else { return };
         if leading.sequencer.is_settled(&path) {
             self.append_txn(log, now, NOBODYS, (TxnOrigin::Nobody, None), |leading, zxid, append| {
@@ -373,7 +394,7 @@ impl Replica {
     /// The earliest time at which [`Replica::reap`] has something to do.
     pub fn next_reaping(&self) -> Option<Duration> {
         match &self.role {
-            Role::Leading(leading) if self.serving && !mutation::is_on(Mutation::NothingIsReaped) => {
+            Role::Leading(leading) if self.orders() && !mutation::is_on(Mutation::NothingIsReaped) => {
                 Some(leading.reaper.deadline())
             }
             _ => None,
@@ -398,18 +419,19 @@ impl Replica {
             }
             PacketKind::Revalidate => {
                 let Ok(ActiveSession { session, timeout_ms }) = ActiveSession::decode(message.bytes()) else {
-                    return self.refuse(link, "a REVALIDATE that cannot be decoded");
+                    return self.refuse(now.uptime, link, "a REVALIDATE that cannot be decoded");
                 };
                 self.counters.revalidated += 1;
                 let renewed = leading.sessions.move_to(session, millis(timeout_ms), Owner::Learner(link), now.uptime);
                 let answer = Revalidated { session, valid: renewed.is_some() }.to_vec();
                 let answer = Message::with(PacketKind::Revalidate, message.zxid, answer);
-                leading.renewals.push_back((self.epochs.last, link, answer));
+                leading.renewals.push_back((self.peer.epochs().last, link, answer));
                 if let Some(Some(Owner::Client(before))) = renewed {
                     self.enqueue(before, Item::Close { conn: before });
                 }
                 self.answer_renewals();
             }
+            _ if !self.peer.accepts_proposals() => {}
             _ => self.forwarded(tree, log, now, link, message),
         }
     }
@@ -420,44 +442,42 @@ impl Replica {
         // The mutation stands for the whole bug: a request of an earlier connection takes the place of a later one.
         let proposed = match mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers) {
             true => Zxid(i64::MAX),
-            false => leading.leadership.proposed(),
+            false => self.peer.leadership().map_or(Zxid::ZERO, |leadership| leadership.proposed()),
         };
         while let Some((_, link, answer)) = leading.renewals.pop_front_if(|(waits_for, ..)| *waits_for <= proposed) {
-            self.commands.push(Command::Send(link, answer));
+            self.actions.push(Action::Send(link, answer));
         }
     }
 
     fn forwarded(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: &Message) {
         let Ok(ForwardedRequest { session, xid, op, body }) = ForwardedRequest::decode(message.bytes()) else {
-            return self.refuse(link, "a request that cannot be decoded");
+            return self.refuse(now.uptime, link, "a request that cannot be decoded");
         };
         let Role::Leading(leading) = &mut self.role else { return };
-        let request_id = (session, xid);
+        let (request_id, from) = ((session, xid), TxnOrigin::Nobody);
         match OpCode::from_code(op) {
-            Some(OpCode::Sync) => {
-                let mut actions = Vec::new();
-                leading.leadership.sync(link, &mut actions);
-                self.lead(now.uptime, actions);
-            }
+            Some(OpCode::Sync) => self.step(now.uptime, |peer, out| peer.sync(now.uptime, link, out)),
             Some(OpCode::CreateSession) if !leading.sessions.learner_may_open(link, session) => {
-                self.refused(log, now, request_id, link, ErrorCode::SessionMoved);
+                self.refused(log, now, request_id, (from, None), ErrorCode::SessionMoved);
             }
             Some(OpCode::CreateSession) => match Decoder::new(body).int() {
                 Ok(timeout_ms) => {
-                    self.create_session(tree, log, now, session, (timeout_ms, TxnOrigin::Learner(link)));
+                    self.create_session(tree, log, now, (session, timeout_ms), (Owner::Learner(link), from));
                 }
-                Err(_) => self.refuse(link, "a session without a timeout"),
+                Err(_) => self.refuse(now.uptime, link, "a session without a timeout"),
             },
             Some(op) if crate::requests::is_write(op) => match leading.sessions.check_learner(link, session) {
-                Ok(()) => {
-                    let (who, from) = (&Identities::from_encoded(message.auth.clone()), TxnOrigin::Learner(link));
+                Err(error) if !self.is_learners_local_request(session, op, body) => {
+                    self.refused(log, now, request_id, (from, None), error)
+                }
+                _ => {
+                    let who = &Identities::from_encoded(message.auth.clone());
                     self.order(tree, log, now, Ordered { session, who, cxid: xid, from, op, body, reads: None });
                 }
-                Err(error) => self.refused(log, now, request_id, link, error),
             },
             // What is left of a write that was shed while it waited for admission.
-            Some(OpCode::Error) => self.refused(log, now, request_id, link, ErrorCode::ThrottledOp),
-            _ => self.refused(log, now, request_id, link, ErrorCode::Unimplemented),
+            Some(OpCode::Error) => self.refused(log, now, request_id, (from, None), ErrorCode::ThrottledOp),
+            _ => self.refused(log, now, request_id, (from, None), ErrorCode::Unimplemented),
         }
     }
 
@@ -466,17 +486,17 @@ impl Replica {
         log: &mut GroupCommit,
         now: Now,
         request_id: (SessionId, Xid),
-        link: LinkId,
+        origin: (TxnOrigin, Option<ReadsWithWrite>),
         error: ErrorCode,
     ) {
-        self.append_txn(log, now, request_id, (TxnOrigin::Learner(link), None), |_, _, append| {
+        self.append_txn(log, now, request_id, origin, |_, _, append| {
             append(Txn::Error(error.code()), None);
         });
     }
 
     /// Disconnects a learner that sent an invalid packet.
-    fn refuse(&mut self, link: LinkId, what: &str) {
-        self.lead(Duration::ZERO, vec![leadership::LeaderAction::Drop(link, format!("it sent {what}"))]);
+    pub(super) fn refuse(&mut self, now: Duration, link: LinkId, what: &str) {
+        self.step(now, |peer, out| peer.drop_learner(now, link, format!("it sent {what}"), out));
     }
 
     /// The transaction that creates a session was applied.
@@ -493,12 +513,18 @@ impl Replica {
 
     /// The transaction that closes a session was applied. Returns the local connection that owned the
     /// session.
-    pub(super) fn session_closed(&mut self, session: SessionId) -> Option<ConnId> {
+    pub(super) fn session_closed(&mut self, session: SessionId, now: Duration) -> Option<ConnId> {
+        self.local_sessions.close(session);
         match &mut self.role {
-            Role::Leading(leading) => match leading.sessions.close(session)? {
-                Owner::Client(conn) => Some(conn),
-                Owner::Learner(_) => None,
-            },
+            Role::Leading(leading) => {
+                if self.options.local_sessions != LocalSessions::Off {
+                    leading.closed_sessions.insert(session, now);
+                }
+                match leading.sessions.close(session)? {
+                    Owner::Client(conn) => Some(conn),
+                    Owner::Learner(_) => None,
+                }
+            }
             Role::Following(following) => {
                 following.touched_sessions.remove(&session);
                 following.forget(session);

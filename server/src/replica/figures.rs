@@ -2,13 +2,13 @@
 //!
 //! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::machine`]), and output ([`crate::admin`]).
 
-use super::read_only::ReadOnly;
 use super::txn_ages::TxnTimes;
 use super::{ElectionCounters, Replica, Role};
 use crate::requests::throttle::{Throttle, ThrottleState};
 use crate::stages::distribution::Tally;
+use corral_proto::SessionId;
 use corral_proto::peer::PeerState;
-use corral_proto::{ServerId, SessionId};
+use corral_zab::Phase;
 use std::time::Duration;
 
 /// Counters since the start. Times are in µs.
@@ -57,9 +57,9 @@ impl Replica {
         }
     }
 
-    /// The number of sessions that only this member knows: those of read-only clients without a quorum.
+    /// The number of sessions that only this member knows.
     pub fn local_sessions(&self) -> usize {
-        if let ReadOnly::On(sessions) = &self.read_only { sessions.len() } else { 0 }
+        self.local_sessions.len()
     }
 
     /// The number of sessions that this member tracks: on a leader all, on a learner those of its own
@@ -119,30 +119,18 @@ impl Replica {
     /// The role of this member. For a leader also the number of synchronized learners that vote, and of those
     /// that do not. `None` while no clients are served, or only read-only ones.
     pub fn state(&self) -> Option<(PeerState, (usize, usize))> {
-        let state = match &self.role {
-            Role::Leading(leading) => (PeerState::Leading, leading.leadership.synchronized()),
-            Role::Following(following) if following.is_observer => (PeerState::Observing, (0, 0)),
-            _ => (PeerState::Following, (0, 0)),
-        };
-        self.serving.then_some(state)
-    }
-
-    /// The leader that this member leads as, follows or connects to. `None` for a standalone server, and during
-    /// an election.
-    pub fn leader(&self) -> Option<ServerId> {
-        let is_electing = matches!(self.role, Role::AwaitingLog | Role::Looking);
-        (!is_electing && !self.options.ensemble.is_alone(self.options.me)).then(|| self.election.vote().leader)
+        let learners = || self.peer.leadership().map_or((0, 0), |leadership| leadership.synchronized());
+        self.serving.then(|| (self.peer.state(), learners()))
     }
 
     /// The phase of the protocol, in Apache's words. Empty for a standalone server.
     pub fn phase(&self) -> &'static str {
-        match &self.role {
-            _ if self.options.ensemble.is_alone(self.options.me) => "",
-            Role::AwaitingLog | Role::Looking => "election",
-            _ if self.serving => "broadcast",
-            Role::Leading(leading) if leading.leadership.epoch().is_some() => "synchronization",
-            Role::Following(following) if following.learner.epoch() > 0 => "synchronization",
-            _ => "discovery",
+        match self.peer.phase() {
+            _ if self.options.peer.is_standalone => "",
+            Phase::Election => "election",
+            Phase::Discovery => "discovery",
+            Phase::Broadcast if self.serving => "broadcast",
+            Phase::Synchronization | Phase::Broadcast => "synchronization",
         }
     }
 

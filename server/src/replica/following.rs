@@ -10,18 +10,15 @@
 //! The reply to a forwarded `sync` is a separate packet, also in order. The client gets its reply when everything that was
 //! committed before it has been applied here.
 //!
-//! **Not here**: the protocol on the link ([`Learner`]), and when transactions are applied.
+//! **Not here**: the protocol on the link ([`corral_zab::learner`]), and when transactions are applied.
 
-use super::lease::Lease;
-use super::{PendingClient, ReplicaOptions, half_tick};
-use crate::consensus::leadership::LinkId;
-use crate::consensus::learner::Learner;
-use crate::consensus::message::{Extension, Message};
+use super::PendingClient;
 use crate::requests::ReadsWithWrite;
 use crate::requests::session::ConnId;
-use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::ActiveSession;
 use corral_proto::{Jute, ServerId, SessionId, TxnHeader, Xid, Zxid};
+use corral_zab::LinkId;
+use corral_zab::message::Message;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -29,15 +26,19 @@ use std::time::Duration;
 /// packet of more than 2 MiB.
 pub(super) const ACTIVE_SESSIONS_BYTES_MAX: usize = 12 << 16;
 
-/// Adds a learner's clock to its packet ([`super::lease`]).
-pub(super) fn stamp(message: Message, now: Duration) -> Message {
-    message.with_extension(Extension::Stamp, now.as_micros() as u64)
+/// Who waits for a reply of the leader.
+pub(super) enum Asker<T> {
+    /// A client of this member.
+    Client(T),
+    /// The observer on this link, if this member is an observer master.
+    Observer(LinkId),
 }
 
+/// A client's `sync`, with its path and its charge.
+type PendingSync = (PendingClient, Option<Box<str>>, usize);
+
 pub(super) struct FollowerState {
-    pub(super) learner: Learner,
     pub(super) link: LinkId,
-    pub(super) is_observer: bool,
     /// The sessions of the clients connected here, with their timeouts in ms.
     pub(super) clients: BTreeMap<SessionId, (ConnId, i32)>,
     /// Requests that were forwarded to the leader, by session and in order.
@@ -46,9 +47,9 @@ pub(super) struct FollowerState {
     pub(super) forwarded_charge: usize,
     /// Clients that want to resume a session, and that wait until the leader confirms it. With the timeout in
     /// ms.
-    pub(super) renewals: BTreeMap<SessionId, VecDeque<(ConnId, i32)>>,
-    /// Clients that wait for the leader's reply to their `sync`, each with its path and its charge.
-    syncs: VecDeque<(PendingClient, Option<Box<str>>, usize)>,
+    pub(super) renewals: BTreeMap<SessionId, VecDeque<Asker<(ConnId, i32)>>>,
+    /// Clients that wait for the leader's reply to their `sync`.
+    syncs: VecDeque<Asker<PendingSync>>,
     /// Clients whose `sync` the leader has answered. They wait until everything up to the zxid is applied
     /// here.
     pub(super) synced: VecDeque<(Zxid, PendingClient, Option<Box<str>>)>,
@@ -56,15 +57,6 @@ pub(super) struct FollowerState {
     pub(super) touched_sessions: BTreeMap<SessionId, i32>,
     /// When the leader has begun to synchronize this learner.
     pub(super) synchronizes_since: Option<Duration>,
-    /// How long the leader may be silent before it has synchronized this learner, and after that.
-    timeouts: (Duration, Duration),
-    silent_until: Duration,
-    pub(super) lease: Lease,
-    /// The lease has ended, and the clients were disconnected.
-    pub(super) is_stale: bool,
-    half_tick: Duration,
-    /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those.
-    next_heartbeat: Option<Duration>,
 }
 
 /// A request that was forwarded to the leader and has not come back.
@@ -78,12 +70,9 @@ pub(super) struct Forwarded {
 }
 
 impl FollowerState {
-    pub(super) fn new(learner: Learner, link: LinkId, options: &ReplicaOptions, now: Duration) -> FollowerState {
-        let timeouts = (options.tick * options.init_limit, options.tick * options.sync_limit);
+    pub(super) fn new(link: LinkId) -> FollowerState {
         FollowerState {
-            learner,
             link,
-            is_observer: !options.ensemble.is_voter(options.me),
             clients: BTreeMap::new(),
             forwarded: BTreeMap::new(),
             forwarded_charge: 0,
@@ -92,60 +81,26 @@ impl FollowerState {
             synced: VecDeque::new(),
             touched_sessions: BTreeMap::new(),
             synchronizes_since: None,
-            timeouts,
-            silent_until: now + timeouts.0,
-            lease: Lease::new(timeouts.1 + options.tick),
-            is_stale: false,
-            half_tick: half_tick(options.tick),
-            next_heartbeat: None,
         }
     }
 
-    /// Restarts the time-out, because something came from the leader.
-    pub(super) fn record_leader_activity(&mut self, now: Duration) {
-        let (before, after) = self.timeouts;
-        self.silent_until = now + if self.learner.is_synchronized() { after } else { before };
-    }
-
-    /// The time at which this member gives up the leader.
-    pub(super) fn deadline(&self) -> Duration {
-        self.silent_until
-    }
-
-    /// Renews the lease with the leader's ping, and returns the packets that answer it.
-    pub(super) fn pinged(&mut self, ping: &Message, now: Duration) -> Vec<Message> {
-        let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
-        self.lease.renew(self.learner.committed(), returned.unwrap_or(now), now);
-        self.lease.advance(self.learner.applicable());
-        self.next_heartbeat = returned.map(|_| now + self.half_tick);
-        self.heartbeat(ping.zxid, now)
-    }
-
-    /// The time at which [`FollowerState::due_heartbeat`] has packets.
-    pub(super) fn next_heartbeat(&self) -> Option<Duration> {
-        self.next_heartbeat
-    }
-
-    /// The packets of a heartbeat that no ping has asked for, if one is due. They keep the leader's stamp fresh while its pings
-    /// wait in a long queue, or are rarer than this member's ticks.
-    pub(super) fn due_heartbeat(&mut self, now: Duration) -> Vec<Message> {
-        let Some(due) = self.next_heartbeat.as_mut().filter(|due| **due <= now) else { return Vec::new() };
-        *due = now + self.half_tick;
-        self.heartbeat(self.learner.committed(), now)
-    }
-
-    /// Stamped pings that report the sessions which were active since the last report.
-    fn heartbeat(&mut self, zxid: Zxid, now: Duration) -> Vec<Message> {
+    /// Copies of a `ping` to the leader that report the sessions which were active since the last report.
+    pub(super) fn with_active_sessions(&mut self, ping: &Message) -> impl Iterator<Item = Message> + use<> {
         let touched = std::mem::take(&mut self.touched_sessions).into_iter();
         let data: Vec<u8> =
             touched.flat_map(|(session, timeout_ms)| ActiveSession { session, timeout_ms }.to_vec()).collect();
         let parts = data.chunks(ACTIVE_SESSIONS_BYTES_MAX).chain(data.is_empty().then_some(&[][..]));
-        parts.map(|part| stamp(Message::with(PacketKind::Ping, zxid, part.to_vec()), now)).collect()
+        let pings: Vec<_> = parts
+            .map(|part| Message { auth: ping.auth.clone(), ..Message::with(ping.kind, ping.zxid, part.to_vec()) })
+            .collect();
+        pings.into_iter()
     }
 
-    /// The configuration key that sets this time-out.
-    pub(super) fn limit(&self) -> &'static str {
-        if self.learner.is_synchronized() { "syncLimit" } else { "initLimit" }
+    /// Returns true if a request of this connection waits for the leader, or a `sync` for the tree.
+    pub(super) fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
+        self.forwarded.contains_key(&session)
+            || self.syncs.iter().any(|sync| matches!(sync, Asker::Client((asker, ..)) if asker.conn == conn))
+            || self.synced.iter().any(|(_, asker, _)| asker.conn == conn)
     }
 
     /// Records a request of `session` that is sent to the leader.
@@ -157,14 +112,24 @@ impl FollowerState {
     /// Records a `sync` that is sent to the leader.
     pub(super) fn forward_sync(&mut self, asker: PendingClient, path: Option<Box<str>>, charge: usize) {
         self.forwarded_charge += charge;
-        self.syncs.push_back((asker, path, charge));
+        self.syncs.push_back(Asker::Client((asker, path, charge)));
     }
 
-    /// The leader has answered the oldest `sync`.
-    pub(super) fn sync_answered(&mut self) {
-        if let Some((asker, path, charge)) = self.syncs.pop_front() {
-            self.forwarded_charge -= charge;
-            self.synced.push_back((self.learner.committed(), asker, path));
+    /// Records the `sync` of an observer that is sent to the leader.
+    pub(super) fn forward_observers_sync(&mut self, link: LinkId) {
+        self.syncs.push_back(Asker::Observer(link));
+    }
+
+    /// The leader has answered the oldest `sync`, when it had committed everything up to `committed`. Returns the link of the observer
+    /// that has asked, if it was one.
+    pub(super) fn sync_answered(&mut self, committed: Zxid) -> Option<LinkId> {
+        match self.syncs.pop_front()? {
+            Asker::Observer(link) => Some(link),
+            Asker::Client((asker, path, charge)) => {
+                self.forwarded_charge -= charge;
+                self.synced.push_back((committed, asker, path));
+                None
+            }
         }
     }
 

@@ -1,11 +1,10 @@
 //! One member of the ensemble, as a state machine. Its input is requests, messages of other members,
-//! durability notices and the time. Its output is log records, commands, commits and replies. It opens no
+//! durability notices and the time. Its output is log records, actions, commits and replies. It opens no
 //! socket and no file, and it reads no clock and no random source.
 //!
-//! A member looks for a leader, follows one (`following`), or leads (`leading`). `roles` has the
-//! changes between these roles. A standalone server always leads, and its writes take the same path. Without a
-//! quorum, a member can serve reads (`read_only`). `verification` checks that the tree is what the member
-//! claims. `figures` has what operators ask for.
+//! The protocol is a [`Peer`], which `protocol` drives. The replica adds the tree and the sessions, as a leader (`leading`) or as a
+//! learner (`following`). A standalone server always leads, and its writes take the same path. Without a quorum, a member can serve
+//! reads (`read_only`). `verification` checks that the tree is what the member claims. `figures` has what operators ask for.
 //!
 //! A write takes these steps on the leader:
 //!
@@ -30,32 +29,30 @@ mod clients;
 mod figures;
 mod following;
 mod leading;
-mod lease;
+mod local_sessions;
+mod observer_master;
+mod protocol;
 mod read_only;
-mod roles;
+mod reconfig;
 mod txn_ages;
 mod verification;
 
 pub use figures::ReplicaCounters;
+pub use local_sessions::LocalSessions;
+pub use reconfig::with_logged_change;
 pub use txn_ages::TxnTimes;
 
 use crate::clients::delivery::{Delivery, Item};
 use crate::clients::worker::{View, answer_plain_read};
-use crate::consensus::committed_log::CommittedLog;
-use crate::consensus::election::{ElectionTimeouts, Newcomer};
-use crate::consensus::leadership::{Leadership, LinkId, SyncLimits};
-use crate::consensus::log_range::LogRange;
-use crate::consensus::message::{MemberEpochs, Message, Record};
-use crate::consensus::{Election, Ensemble};
 use crate::mutation::{self, Mutation};
 use crate::requests::acl::AccessOptions;
 use crate::requests::answer::build_reply;
 use crate::requests::audit::log_ephemerals;
 use crate::requests::reaper::ReaperOptions;
 use crate::requests::sequencer::SequencerOptions;
-use crate::requests::session::{ConnId, SessionIds};
+use crate::requests::session::{ConnId, SessionIds, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
-use crate::requests::{READS_WITH_WRITE_BYTES_MAX, ReadsWithWrite};
+use crate::requests::{READS_WITH_WRITE_BYTES_MAX, ReadsWithWrite, WriteRequest};
 use bytes::{Bytes, BytesMut};
 use corral_engine::Tree;
 use corral_engine::histogram::Histogram;
@@ -63,9 +60,11 @@ use corral_engine::tree::Change;
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_net::{put_frame, split_frames};
-use corral_proto::peer::Notification;
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, ServerId, SessionId, TreeDigest, Txn, TxnEntry, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, SessionId, TreeDigest, Txn, TxnEntry, Xid, Zxid};
+use corral_zab::committed_log::CommittedLog;
+use corral_zab::message::{MemberEpochs, Message, Record};
+use corral_zab::{Action, LinkId, Membership, Peer, PeerOptions};
 use following::{FollowerState, RequestNumbers};
 use leading::LeaderState;
 use read_only::ReadOnly;
@@ -73,12 +72,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use txn_ages::TxnAges;
-
-/// The interval for periodic work that can wait: half a tick, but 1 ms to 1 s. The replica hears of client
-/// activity twice a tick, as Apache's leader does from its followers.
-pub fn half_tick(tick: Duration) -> Duration {
-    (tick / 2).clamp(Duration::from_millis(1), Duration::from_secs(1))
-}
 
 /// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and the links.
 const WRITE_OVERHEAD: usize = 256;
@@ -98,43 +91,21 @@ pub struct Now {
 /// The settings of a replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaOptions {
-    /// The id of this member.
-    pub me: ServerId,
-    /// All members. A standalone server is the only one.
-    pub ensemble: Arc<Ensemble>,
-    /// The unit of session expiry and of the other limits (`tickTime`).
-    pub tick: Duration,
-    /// Ticks that a learner has to be synchronized (`initLimit`).
-    pub init_limit: u32,
-    /// Ticks that a learner has to connect to its leader (`connectToLearnerMasterLimit`).
-    pub connect_limit: u32,
-    /// Ticks after which a silent member is given up (`syncLimit`).
-    pub sync_limit: u32,
-    /// The timing of elections.
-    pub election_timeouts: ElectionTimeouts,
-    /// How long a leader waits for a voter that looks for a leader again, if it has no quorum without that voter
-    /// (`leader.maxTimeToWaitForEpoch`). `None`: half a tick.
-    pub epoch_wait: Option<Duration>,
-    /// How many learners a leader synchronizes at the same time.
-    pub sync_limits: SyncLimits,
+    /// The settings of the protocol. Its tick is also the unit of session expiry.
+    pub peer: PeerOptions,
+    /// The members at the start. A standalone server is the only one.
+    pub membership: Membership,
     /// Whether a leader also serves clients (`leaderServes`).
     pub leader_serves: bool,
     /// How long this member must be without a quorum until it serves read-only clients. `None`: it never does.
     pub read_only_after: Option<Duration>,
-    /// True if the member has lost its history ([`corral_engine::history::epochs::Epochs::is_lost`]).
-    pub is_lost: bool,
-    /// What the operator has said about this member, in case that it never had a leader's history.
-    pub newcomer: Newcomer,
-    /// Transactions in an epoch before a new leader must be elected. This is the whole range of the counter,
-    /// except in simulations.
-    pub epoch_max: u32,
+    /// Whether new sessions are local.
+    pub local_sessions: LocalSessions,
     /// The first session id to assign ([`crate::requests::session::first_id`]).
     pub first_session: SessionId,
     /// A random seed for hashing, so that clients cannot choose paths that collide
     /// ([`crate::requests::sequencer::Sequencer::new`]).
     pub seed: u64,
-    /// The members, as clients read them in `/zookeeper/config`. `None` for a standalone server.
-    pub members: Option<Arc<str>>,
     /// Authentication and access control.
     pub access: AccessOptions,
     /// Which optional features are on: TTL nodes, digests, quotas.
@@ -147,67 +118,10 @@ pub struct ReplicaOptions {
     pub cores: usize,
 }
 
-/// An instruction to the caller. Commands are carried out in order. What a command writes to disk is durable
-/// before the next command starts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// Send this notification to another member over the election port. It may be lost.
-    Notify(ServerId, Notification<'static>),
-    /// Connect to the quorum port of this member, which was elected leader. Report the result with
-    /// [`Replica::dialed`].
-    Dial(ServerId),
-    /// True: accept learners from now on. False: stop accepting them and disconnect all.
-    Listen(bool),
-    /// Send this packet over a link.
-    Send(LinkId, Message),
-    /// Send a snapshot of the tree over a link. The tree must have this transaction, and may have later ones.
-    Snapshot(LinkId, Zxid),
-    /// Send a range of the log on disk over a link. If it fails before anything was sent, call
-    /// [`Replica::log_lacks`], otherwise [`Replica::log_failed`].
-    SendLogRange(LinkId, LogRange),
-    /// Close a link, for this reason.
-    Drop(LinkId, String),
-    /// Store the promise never to follow the leader of an epoch before this one.
-    Promise(u32),
-    /// Store this epoch as the epoch of this member's history.
-    AdoptEpoch(u32),
-    /// Truncate the log to this transaction and restore the tree from it. Then call [`Replica::truncated`], or
-    /// [`Replica::truncation_refused`].
-    Truncate(Zxid),
-    /// Load the snapshot of this transaction, which follows on this link. It replaces the tree, the snapshots
-    /// and the log. When it is durable, call [`Replica::loaded`].
-    Load(LinkId, Zxid),
-    /// Compare the tree after this transaction with the digest of the leader on this link: call [`Replica::verify`].
-    Verify(LinkId, Zxid, TreeDigest),
-    /// Apply what is committed and start to serve clients: call [`Replica::serve`].
-    Serve,
-}
-
-/// The state of the log's disk, reported by the caller.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogState {
-    /// The time since which the oldest batch has waited for the disk. `None` if none waits.
-    pub waits_since: Option<Duration>,
-    /// True if the disk is full and nothing more can be appended.
-    pub is_full: bool,
-    /// True if much waits for the disk that a quorum of the others has already.
-    pub is_behind: bool,
-}
-
-/// The role of the member.
+/// What the member keeps for its clients in the role of its peer.
 enum Role {
-    /// It does not vote yet. Either a part of its log is not durable, and a vote must not claim more than the
-    /// disk has. Or its disk is full, and a member that cannot log must not lead.
-    AwaitingLog,
-    /// It looks for a leader.
-    Looking,
-    /// Another member was elected, and this one connects to it.
-    Connecting {
-        leader: ServerId,
-        tries: u32,
-        again_at: Option<Duration>,
-        by: Duration,
-    },
+    /// It has no leader, or is not connected to it yet.
+    Idle,
     Following(Box<FollowerState>),
     Leading(Box<LeaderState>),
 }
@@ -215,27 +129,21 @@ enum Role {
 /// The state machine of a member.
 pub struct Replica {
     options: ReplicaOptions,
-    election: Election,
-    epochs: MemberEpochs,
-    /// Its log has lost transactions that it had acknowledged. It does not vote until it has a leader's history.
-    is_lost: bool,
-    /// Its tree differs from the leader's. It asks for a snapshot when it follows a leader again.
-    is_diverged: bool,
+    peer: Peer,
+    /// The actions of the peer's current step.
+    peer_actions: Vec<Action>,
+    /// The packet about sessions or requests that this step has delivered.
+    delivered: Option<(LinkId, Message)>,
     /// The digest of the tree after the last applied transaction.
     applied_digest: TreeDigest,
-    /// The epoch in which it last took such a snapshot. To ask twice in one epoch would not help,
+    /// The epoch in which it last took a snapshot because its tree had diverged. To ask twice in one epoch would not help,
     /// whichever member is wrong.
     resynced_in_epoch: Option<u32>,
-    /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the request
-    /// hides the end of the log, and any other leader has yet to compare that with its own.
-    needs_snapshot_from: Option<ServerId>,
-    log_state: LogState,
     role: Role,
     /// True while clients are served. Read-only clients do not count.
     serving: bool,
     read_only: ReadOnly,
-    /// The newest transactions. While this member leads, its leadership has them instead.
-    history: CommittedLog,
+    local_sessions: Sessions,
     proposals: VecDeque<Proposal>,
     /// The sum of their charges.
     proposal_bytes: usize,
@@ -243,15 +151,13 @@ pub struct Replica {
     room_for_reads: BytesMut,
     /// How many proposals at the front of `proposals` have their record.
     sliced_proposals: usize,
-    durable: Zxid,
-    committed: Zxid,
-    /// What may be applied while this member is being synchronized.
-    sync_apply_limit: Zxid,
     session_ids: SessionIds,
     request_numbers: RequestNumbers,
     throttle: Option<Throttle>,
     outbox: Vec<Delivery>,
-    commands: Vec<Command>,
+    /// The actions that the caller must carry out.
+    actions: Vec<Action>,
+    has_unstored_membership: bool,
     /// Number of proposals made since the start.
     proposed: u64,
     elections: ElectionCounters,
@@ -288,7 +194,7 @@ struct Proposal {
 #[derive(Clone, Copy)]
 enum TxnOrigin {
     Client(PendingClient),
-    Learner(LinkId),
+    /// A client of another member, a leader itself, or a client that is gone.
     Nobody,
 }
 
@@ -298,6 +204,14 @@ struct PendingClient {
     conn: ConnId,
     xid: Xid,
     op: OpCode,
+    /// The request asks for an ephemeral node in a local session. Its transaction is an error that only holds the reply's place.
+    is_refused: bool,
+}
+
+impl PendingClient {
+    fn of(request: &WriteRequest<'_>) -> PendingClient {
+        PendingClient { conn: request.conn, xid: request.xid, op: request.op, is_refused: false }
+    }
 }
 
 impl Replica {
@@ -311,53 +225,42 @@ impl Replica {
         tree: &mut Tree,
         now: Duration,
     ) -> Replica {
-        let (me, ensemble) = (options.me, options.ensemble.clone());
-        let mut election = Election::new(me, ensemble.clone(), options.election_timeouts);
-        if options.newcomer == Newcomer::IsNew {
-            election.declare_new();
-        }
-        let may_be_lost = options.newcomer == Newcomer::MayHaveLostData && epochs.current == 0;
-        let is_lost = (options.is_lost || may_be_lost) && !mutation::is_on(Mutation::LostHistoriesVote);
+        let mut peer_actions = Vec::new();
+        let peer = Peer::new(options.peer, options.membership.clone(), epochs, history, now, &mut peer_actions);
         let mut replica = Replica {
-            election,
-            epochs,
-            is_lost,
-            is_diverged: false,
+            peer,
+            peer_actions,
+            delivered: None,
             applied_digest: tree.digest(),
             resynced_in_epoch: None,
-            needs_snapshot_from: None,
-            log_state: LogState::default(),
-            role: Role::AwaitingLog,
+            role: Role::Idle,
             serving: false,
             read_only: ReadOnly::Off,
-            history,
+            local_sessions: Sessions::new(options.peer.tick),
             proposals: VecDeque::new(),
             proposal_bytes: 0,
             room_for_reads: BytesMut::new(),
             sliced_proposals: 0,
-            durable: epochs.last,
-            committed: epochs.last,
-            sync_apply_limit: Zxid::ZERO,
             session_ids: SessionIds::new(options.first_session),
-            request_numbers: RequestNumbers::new(me, options.seed),
+            request_numbers: RequestNumbers::new(options.peer.me, options.seed),
             throttle: options.throttle.map(|throttle| Throttle::new(throttle, options.seed, now)),
             outbox: (0..options.cores).map(|_| Delivery::default()).collect(),
-            commands: Vec::new(),
+            actions: Vec::new(),
+            has_unstored_membership: false,
             proposed: 0,
             elections: ElectionCounters::default(),
             counters: ReplicaCounters::default(),
             ages: TxnAges::default(),
             options,
         };
-        if ensemble.is_alone(me) {
-            let leadership = Leadership::alone(me, ensemble, epochs.last);
-            replica.role = Role::Leading(Box::new(LeaderState::new(leadership, &replica.options, now)));
+        if replica.options.peer.is_standalone {
+            replica.role = Role::Leading(Box::new(LeaderState::new(&replica.options, now)));
             replica.serve(tree, now);
         } else {
-            replica.add_members(tree);
+            replica.publish_members(tree);
             replica.counters.unavailable_since = Some(now);
             replica.plan_read_only(now);
-            replica.start_election_if_ready(now);
+            replica.step(now, |_, _| ());
         }
         replica
     }
@@ -365,34 +268,34 @@ impl Replica {
     /// Takes the next records of the log, and sends them to the learners. They are slices of the memory that is written
     /// to the disk.
     pub fn cut(&mut self, records: impl Iterator<Item = RecordSlice>) {
-        let mut actions = Vec::new();
         for RecordSlice { zxid, bytes, held } in records {
             let proposal = &mut self.proposals[self.sliced_proposals];
             assert!(proposal.zxid == zxid, "batches keep the order of the proposals");
             if let Role::Leading(leading) = &mut self.role {
-                leading.propose(zxid, Record { bytes: bytes.clone(), held }, &mut actions);
+                leading.note_proposal(bytes.len());
                 self.proposed += 1;
             }
+            // These actions only send the proposal.
+            self.peer.logged(zxid, Record { bytes: bytes.clone(), held }, &mut self.actions);
             proposal.record = bytes;
             self.sliced_proposals += 1;
         }
-        self.lead(Duration::ZERO, actions);
         self.answer_renewals();
     }
 
     /// The newest transaction that is durable on this member.
     pub fn durable_upto(&self) -> Zxid {
-        self.durable
+        self.peer.durable_upto()
     }
 
     /// The newest committed transaction. Unless this member leads, it is also durable here.
     pub fn committed(&self) -> Zxid {
-        self.committed
+        self.peer.committed()
     }
 
     /// Returns true if a committed transaction waits to be applied.
     pub fn has_committed(&self) -> bool {
-        self.serving && self.proposals.front().is_some_and(|proposal| proposal.zxid <= self.committed)
+        self.serving && self.proposals.front().is_some_and(|proposal| proposal.zxid <= self.committed())
     }
 
     /// Applies committed transactions to the tree and creates the replies, until `count` were applied, or `bytes` in all. If
@@ -421,17 +324,23 @@ impl Replica {
 
     /// Applies what is committed and starts to serve clients.
     pub fn serve(&mut self, tree: &mut Tree, now: Duration) {
-        self.catch_up(tree, self.committed, now);
+        if self.peer.serves() {
+            self.catch_up(tree, self.committed(), now);
+        }
+        // The role may have ended since the peer asked for this.
+        if !self.peer.serves() {
+            return;
+        }
         tree.set_fuzzy(false);
         tree.set_tentative(false);
         if !self.options.rules.digests {
             tree.stop_digests();
         }
-        if !self.options.ensemble.is_alone(self.options.me) {
+        if !self.options.peer.is_standalone {
             // An epoch start is not a transaction, but clients may have seen its zxid on other members.
-            tree.begin_epoch(Zxid::new(self.epochs.current, 0));
+            tree.begin_epoch(Zxid::new(self.epochs().current, 0));
         }
-        self.add_members(tree);
+        self.publish_members(tree);
         self.check_position(tree);
         match &mut self.role {
             Role::Leading(leading) => leading.serve(tree, now),
@@ -443,17 +352,10 @@ impl Replica {
         self.compare(tree, now);
     }
 
-    /// Writes the members of the ensemble into the tree, where clients look for them.
-    fn add_members(&self, tree: &mut Tree) {
-        if let Some(members) = &self.options.members {
-            tree.set_config(members);
-        }
-    }
-
     /// While this member is being synchronized: the newest transaction that it can apply already. `None` if there is none.
     pub fn lags(&self) -> Option<Zxid> {
         let front = self.proposals.front().filter(|_| !self.serving && self.follows())?;
-        (front.zxid <= self.sync_apply_limit).then_some(self.sync_apply_limit)
+        Some(self.peer.catch_up_limit()).filter(|limit| front.zxid <= *limit)
     }
 
     /// Returns true if this member is connected to its leader.
@@ -488,7 +390,7 @@ impl Replica {
         // transaction as committed only when it is durable.
         let leads = matches!(self.role, Role::Leading(_));
         assert!(
-            self.sliced_proposals > 0 && (leads || proposal.zxid <= self.durable),
+            self.sliced_proposals > 0 && (leads || proposal.zxid <= self.durable_upto()),
             "committed transactions are in the log"
         );
         self.sliced_proposals -= 1;
@@ -513,13 +415,6 @@ impl Replica {
         self.applied_digest = tree.digest();
         reads.into_iter().for_each(|reads| self.answer_reads(tree, reads));
         let session = entry.header.session;
-        if let Txn::Reconfig { data, .. } = entry.txn {
-            let members = String::from_utf8_lossy(data.unwrap_or_default()).replace('\n', ", ");
-            tracing::warn!(
-                "the ensemble was reconfigured: {members}. This server keeps its own configuration; \
-                 update its configuration file too"
-            );
-        }
         match entry.txn {
             Txn::CreateSession { timeout_ms } => {
                 self.session_opened(session, timeout_ms, proposal.from, now);
@@ -529,10 +424,19 @@ impl Replica {
             }
             txn => {
                 let owner = match txn {
-                    Txn::CloseSession { .. } => self.session_closed(session),
+                    Txn::CloseSession { .. } => self.session_closed(session, now),
                     _ => None,
                 };
                 match (proposal.from, txn) {
+                    (TxnOrigin::Client(asker), _) if asker.is_refused => {
+                        self.answer(
+                            asker,
+                            proposal.zxid,
+                            ErrorCode::EphemeralOnLocalSession.code(),
+                            &Response::Empty,
+                            false,
+                        );
+                    }
                     (TxnOrigin::Client(PendingClient { conn, .. }), Txn::Error(code)) if ends_connection(code) => {
                         self.enqueue(conn, Item::Close { conn });
                     }
@@ -549,13 +453,10 @@ impl Replica {
                 }
             }
         }
-        match &mut self.role {
-            Role::Leading(leading) => leading.sequencer.applied(proposal.zxid),
-            _ if self.history.newest().is_none_or(|newest| newest < proposal.zxid) => {
-                self.history.push(proposal.zxid, &proposal.record);
-            }
-            _ => {}
+        if let Role::Leading(leading) = &mut self.role {
+            leading.sequencer.applied(proposal.zxid);
         }
+        self.step(now, |peer, out| peer.applied(now, proposal.zxid, out));
     }
 
     /// Answers the reads that a connection sent right before a write. The tree is in the state before this
@@ -582,7 +483,7 @@ impl Replica {
             ReplyHeader { xid: asker.xid, zxid, error }.encode(out);
             body.encode(out);
         });
-        let PendingClient { conn, xid, op } = asker;
+        let PendingClient { conn, xid, op, .. } = asker;
         outbox.items.push(Item::Reply { conn, xid, op, zxid, frame: start..outbox.bytes.len(), last });
     }
 
@@ -593,7 +494,6 @@ impl Replica {
         self.proposal_bytes += charge;
         self.counters.logged += 1;
         self.ages.logged(zxid, created_ms);
-        self.epochs.last = zxid;
         self.proposals.push_back(Proposal { zxid, from, record: Bytes::new(), reads, charge });
     }
 
@@ -606,14 +506,20 @@ impl Replica {
         }
     }
 
-    /// Returns true if there are commands to carry out.
-    pub fn has_commands(&self) -> bool {
-        !self.commands.is_empty()
+    /// Returns true if there are actions to carry out.
+    pub fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
     }
 
-    /// Takes the commands since the last call.
-    pub fn take_commands(&mut self) -> Vec<Command> {
-        std::mem::take(&mut self.commands)
+    /// Returns true if one of them stores a membership. It must be carried out before the log is written or the tree changes.
+    pub fn has_unstored_membership(&self) -> bool {
+        self.has_unstored_membership
+    }
+
+    /// Takes the peer's actions since the last call that need sockets or files.
+    pub fn take_actions(&mut self) -> Vec<Action> {
+        self.has_unstored_membership = false;
+        std::mem::take(&mut self.actions)
     }
 
     /// Takes what must be delivered to worker `core` since the last call, including `changes`. `applied` is
@@ -632,22 +538,23 @@ impl Replica {
         !self.outbox[core].items.is_empty()
     }
 
-    /// What this member leads. `None` if it does not.
-    pub fn leadership(&self) -> Option<&Leadership> {
-        match &self.role {
-            Role::Leading(leading) => Some(&leading.leadership),
-            _ => None,
-        }
-    }
-
-    /// Returns true if the member has lost its history and has not taken over another yet.
-    pub fn is_lost(&self) -> bool {
-        self.is_lost
+    /// The state machine of the protocol.
+    pub fn peer(&self) -> &Peer {
+        &self.peer
     }
 
     /// The epochs and the end of the log.
     pub fn epochs(&self) -> MemberEpochs {
-        self.epochs
+        self.peer.epochs()
+    }
+
+    /// When this member must stop serving unless its lease is renewed ([`Peer::lease_end`]).
+    pub fn lease_end(&self) -> Option<Duration> {
+        self.peer.lease_end().filter(|_| self.serving)
+    }
+
+    fn tick_time(&self) -> Duration {
+        self.options.peer.tick
     }
 
     fn enqueue(&mut self, conn: ConnId, item: Item) {

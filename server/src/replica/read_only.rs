@@ -13,14 +13,14 @@
 //!
 //! **Not here**: handshakes and reads ([`crate::clients::worker`]).
 
-use super::{Now, PendingClient, Replica, Role, millis};
+use super::Replica;
 use crate::clients::delivery::Item;
 use crate::mutation::{self, Mutation};
-use crate::requests::session::{ConnId, Owner, Sessions};
-use crate::requests::{ReadsWithWrite, WriteRequest};
+use crate::requests::WriteRequest;
+use crate::requests::session::Sessions;
 use corral_engine::Tree;
-use corral_proto::response::Response;
-use corral_proto::{ErrorCode, OpCode, SessionId, Zxid};
+use corral_proto::{ErrorCode, OpCode, Zxid};
+use corral_zab::Phase;
 use std::time::Duration;
 
 /// The state of the read-only service.
@@ -29,15 +29,15 @@ pub(super) enum ReadOnly {
     Off,
     /// It begins at this time, unless a leader is elected before.
     From(Duration),
-    /// It has begun. These are the sessions of its clients.
-    On(Sessions),
+    /// It has begun. Its clients have local sessions.
+    On,
 }
 
 impl Replica {
     /// This member has no quorum from now on. Its tree is the one that it has served or restored.
     pub(super) fn plan_read_only(&mut self, now: Duration) {
-        let has_history = self.epochs.current > 0 || self.epochs.last > Zxid::ZERO;
-        let may_serve = has_history && !self.is_lost && !self.is_diverged;
+        let has_history = self.epochs().current > 0 || self.epochs().last > Zxid::ZERO;
+        let may_serve = has_history && !self.peer.is_lost() && !self.peer.has_diverged();
         self.read_only = match self.options.read_only_after {
             Some(after) if may_serve => ReadOnly::From(now + after),
             _ => ReadOnly::Off,
@@ -51,8 +51,8 @@ impl Replica {
 
     /// The time at which the service begins. `None` if this member has a leader, or if it does not begin.
     pub(super) fn read_only_from(&self) -> Option<Duration> {
-        match (&self.role, &self.read_only) {
-            (Role::AwaitingLog | Role::Looking, ReadOnly::From(at)) => Some(*at),
+        match self.read_only {
+            ReadOnly::From(at) if self.peer.phase() == Phase::Election => Some(at),
             _ => None,
         }
     }
@@ -61,7 +61,7 @@ impl Replica {
     pub(super) fn begin_read_only(&mut self, now: Duration) {
         if self.read_only_from().is_some_and(|at| at <= now) {
             tracing::warn!("there is no quorum: only clients that accept a read-only server are served");
-            self.read_only = ReadOnly::On(Sessions::new(self.options.tick));
+            self.read_only = ReadOnly::On;
             self.disconnect_clients(true);
         }
     }
@@ -71,6 +71,7 @@ impl Replica {
     pub(super) fn end_read_only(&mut self, now: Duration) {
         if self.is_read_only() {
             self.read_only = ReadOnly::From(now);
+            self.local_sessions = Sessions::new(self.tick_time());
             if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
                 self.disconnect_clients(false);
             }
@@ -79,7 +80,7 @@ impl Replica {
 
     /// Returns true if this member serves read-only clients.
     pub fn is_read_only(&self) -> bool {
-        matches!(self.read_only, ReadOnly::On(_))
+        matches!(self.read_only, ReadOnly::On)
     }
 
     /// Closes all connections. Afterwards this member serves read-only clients, or not.
@@ -87,49 +88,11 @@ impl Replica {
         self.outbox.iter_mut().for_each(|outbox| outbox.items.push(Item::CloseAll { read_only }));
     }
 
-    /// Opens a session of a read-only client.
-    pub(super) fn open_read_only(&mut self, now: Now, conn: ConnId, session: SessionId, timeout_ms: i32) {
-        let ReadOnly::On(sessions) = &mut self.read_only else { unreachable!("only then it accepts clients") };
-        sessions.open(session, millis(timeout_ms), Some(Owner::Client(conn)), now.uptime);
-        self.enqueue(conn, Item::Session { conn, opened: Some((session, timeout_ms)) });
-    }
-
     /// Refuses a write or a `sync` of a read-only client, or closes its session.
     pub(super) fn answer_read_only(&mut self, tree: &Tree, request: &WriteRequest<'_>) {
-        let WriteRequest { conn, session, xid, op, .. } = *request;
-        let ReadOnly::On(sessions) = &mut self.read_only else { return };
-        if !sessions.is_owned_by(conn, session) {
-            return;
+        if self.is_read_only() && self.local_sessions.is_owned_by(request.conn, request.session) {
+            let error = if request.op == OpCode::CloseSession { 0 } else { ErrorCode::NotReadOnly.code() };
+            self.answer_locally(tree, request, error);
         }
-        let ends = op == OpCode::CloseSession;
-        if ends {
-            sessions.close(session);
-        }
-        let error = if ends { 0 } else { ErrorCode::NotReadOnly.code() };
-        ReadsWithWrite::of(request, &mut self.room_for_reads)
-            .into_iter()
-            .for_each(|reads| self.answer_reads(tree, reads));
-        self.answer(PendingClient { conn, xid, op }, tree.last_applied(), error, &Response::Empty, ends);
-    }
-
-    /// The earliest time at which [`Replica::expire_read_only`] has something to do.
-    pub(super) fn next_read_only_expiry(&self) -> Option<Duration> {
-        match &self.read_only {
-            ReadOnly::On(sessions) => sessions.deadline(),
-            _ => None,
-        }
-    }
-
-    /// Ends the sessions of read-only clients whose timeout is over, and returns them.
-    pub(super) fn expire_read_only(&mut self, now: Now) -> Vec<SessionId> {
-        let ReadOnly::On(sessions) = &mut self.read_only else { return Vec::new() };
-        let expired = sessions.expired(now.uptime, usize::MAX);
-        let owners: Vec<Owner> = expired.iter().filter_map(|session| sessions.close(*session)).collect();
-        for owner in owners {
-            if let Owner::Client(conn) = owner {
-                self.enqueue(conn, Item::Close { conn });
-            }
-        }
-        expired
     }
 }

@@ -10,10 +10,10 @@
 //!
 //! **Not here**: the stages of its own clients' writes, which are exact ([`crate::stages`]).
 
-use super::{Now, Replica, Role};
-use crate::consensus::leadership::LinkId;
+use super::{Now, Replica};
 use crate::stages::distribution::Distribution;
 use corral_proto::{ServerId, Zxid};
+use corral_zab::LinkId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -133,22 +133,20 @@ impl Replica {
         if self.has_committed() {
             self.ages.committed_at.get_or_insert(now.uptime);
         }
+        let (durable, committed_upto, last) = (self.durable_upto(), self.committed(), self.epochs().last);
         let (ages, times, wall_ms) = (&mut self.ages, &mut self.counters.times, now.wall_ms);
-        let (is_leader, votes) = match &self.role {
-            Role::Following(following) => (false, !following.is_observer),
-            _ => (true, true),
-        };
+        let (is_leader, votes) =
+            self.peer.learner().map_or((true, true), |(_, learner)| (false, !learner.is_observer()));
         match votes {
-            true => _ = step(&ages.created, &mut ages.durable, self.durable, wall_ms, &mut times.durable),
+            true => _ = step(&ages.created, &mut ages.durable, durable, wall_ms, &mut times.durable),
             // An observer acknowledges nothing.
-            false => ages.durable = self.durable,
+            false => ages.durable = durable,
         }
         if !is_leader && votes {
-            let upto = self.epochs.last;
-            times.proposals_received += step(&ages.created, &mut ages.proposal, upto, wall_ms, &mut times.proposal);
+            times.proposals_received += step(&ages.created, &mut ages.proposal, last, wall_ms, &mut times.proposal);
         }
         let committed = if is_leader { &mut times.quorum } else { &mut times.commit };
-        let count = step(&ages.created, &mut ages.committed, self.committed, wall_ms, committed);
+        let count = step(&ages.created, &mut ages.committed, committed_upto, wall_ms, committed);
         times.commits_received += if is_leader { 0 } else { count };
     }
 
@@ -169,9 +167,9 @@ impl Replica {
 
     /// Records that a learner has acknowledged everything up to `zxid`.
     pub(super) fn note_acknowledged(&mut self, link: LinkId, zxid: Zxid, now: Now) {
-        let Role::Leading(leading) = &self.role else { return };
+        let Some(leadership) = self.peer.leadership() else { return };
         // Only voters are counted, so their number is limited.
-        let voter = leading.leadership.acknowledged(link).and(leading.leadership.learner(link));
+        let voter = leadership.acknowledged(link).and(leadership.learner(link));
         let us = self.ages.created_ms(zxid).and_then(|created_ms| age(created_ms, now.wall_ms));
         if let (Some(voter), Some(us)) = (voter, us) {
             self.counters.times.acknowledged.entry(voter).or_default().record(us);

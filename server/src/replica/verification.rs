@@ -8,15 +8,14 @@
 //!
 //! **Not here**: computing digests ([`corral_engine::tree::digest`]), and replacing the tree ([`crate::machine`]).
 
-use super::{Command, Replica, Role};
-use crate::consensus::leadership::LinkId;
-use crate::consensus::message::{Extension, Message};
+use super::{Replica, Role};
 use crate::coverage::Probe;
-use crate::mutation::{self, Mutation};
 use corral_engine::Tree;
 use corral_engine::tree::digest::Difference;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
+use corral_zab::message::{Extension, Message};
+use corral_zab::{Action, LinkId};
 use std::time::Duration;
 
 /// Returns true if both zxids can name the same state. The beginning of an epoch is no transaction, so it stands for whatever
@@ -29,7 +28,7 @@ impl Replica {
     /// Asserts that `tree` and the transactions that wait for it end where this member says that its history ends, both in its
     /// votes and to its leader. Call this before the member votes, acknowledges `NEWLEADER` or serves.
     pub fn check_position(&mut self, tree: &Tree) {
-        let (applied, last) = (tree.last_applied(), self.epochs.last);
+        let (applied, last) = (tree.last_applied(), self.epochs().last);
         let is_right = match self.proposals.front() {
             Some(next) => {
                 applied < next.zxid && (applied.next() == Some(next.zxid) || next.zxid.epoch() > applied.epoch())
@@ -37,8 +36,8 @@ impl Replica {
             None => applied >= last && is_same_state(applied, last),
         };
         assert!(is_right, "the tree is at {applied}, but the history of this server ends at {last}");
-        if let Role::Following(following) = &self.role {
-            let claimed = following.learner.logged();
+        if let Some((_, learner)) = self.peer.learner() {
+            let claimed = learner.logged();
             assert!(
                 is_same_state(claimed, last),
                 "the history ends at {last}, but this server reported {claimed} to the leader"
@@ -48,10 +47,10 @@ impl Replica {
     }
 
     /// Checks the tree that startup has restored, which must not be a leader's incomplete snapshot. Call this before the first
-    /// commands are carried out.
+    /// actions are carried out.
     pub fn check_restored(&mut self, tree: &Tree, now: Duration) {
-        if let Some(difference) = tree.difference().filter(|_| self.options.rules.digests && self.has_rivals()) {
-            self.commands.retain(|command| !matches!(command, Command::Notify(..)));
+        if let Some(difference) = tree.difference().filter(|_| self.options.rules.digests && self.peer.has_rivals()) {
+            self.actions.retain(|action| !matches!(action, Action::Notify(..)));
             self.diverge(now, difference);
         }
     }
@@ -74,16 +73,14 @@ impl Replica {
             Probe::DigestDiffersAfterSync.hit();
             self.differs_from_leader(now, Difference { zxid: upto, here: tree.digest(), leaders }, true);
         }
-        if let Role::Following(following) = &mut self.role {
-            let mut actions = Vec::new();
-            following.learner.verified(&mut actions);
-            self.follow(log, now, actions);
-        }
+        self.step_with_log(Some(log), now, |peer, out| peer.verified(now, out));
     }
 
     /// Adds to `NEWLEADER` the digest that this leader's tree has after everything committed, if that is known.
     pub(super) fn with_digest(&self, new_leader: Message) -> Message {
-        let Some(leadership) = self.leadership().filter(|_| self.options.rules.digests) else { return new_leader };
+        let Some(leadership) = self.peer.learner_master().filter(|_| self.options.rules.digests) else {
+            return new_leader;
+        };
         let unapplied = self.proposals.iter().rev().filter(|proposal| proposal.zxid <= leadership.committed());
         let mut entries =
             unapplied.map(|proposal| TxnEntry::decode(&proposal.record).expect("it was checked or encoded here"));
@@ -103,7 +100,7 @@ impl Replica {
         match self.role {
             Role::Following(_) => self.differs_from_leader(now, difference, difference.zxid == tree.last_applied()),
             // A leader compares its own transactions when it applies them, so this difference is from before.
-            Role::Leading(_) if self.options.rules.digests && self.has_rivals() && !is_leaders_copy => {
+            Role::Leading(_) if self.options.rules.digests && self.peer.has_rivals() && !is_leaders_copy => {
                 self.diverge(now, difference)
             }
             Role::Leading(_) => {
@@ -114,8 +111,8 @@ impl Replica {
     }
 
     fn differs_from_leader(&mut self, now: Duration, difference: Difference, is_new: bool) {
-        let Role::Following(following) = &self.role else { unreachable!("only a learner has a leader") };
-        if self.resynced_in_epoch != Some(following.learner.epoch()) {
+        let (_, learner) = self.peer.learner().expect("only a learner has a leader");
+        if self.resynced_in_epoch != Some(learner.epoch()) {
             self.diverge(now, difference);
         } else if is_new {
             tracing::error!(
@@ -132,25 +129,7 @@ impl Replica {
             "the tree differs from the leader's: {difference}. This server will not lead, and asks its next leader \
              for a snapshot. If all members report this, start the one whose data you trust with digest.enabled=false"
         );
-        self.is_diverged = true;
         self.withhold_tree();
-        self.start_election(now, "it needs a snapshot, because its tree differs from the leader's");
-    }
-
-    /// Returns true if another member could lead instead of this one.
-    fn has_rivals(&self) -> bool {
-        let (me, ensemble) = (self.options.me, &self.options.ensemble);
-        !ensemble.is_quorum_alone(me) && !mutation::is_on(Mutation::DivergedMembersLead)
-    }
-
-    /// Returns true if this member may be elected.
-    pub(super) fn is_candidate(&self) -> bool {
-        !self.is_diverged || !self.has_rivals()
-    }
-
-    /// Returns true if the tree differs from the leader's, so that the next snapshot also replaces
-    /// acknowledged transactions.
-    pub fn has_diverged(&self) -> bool {
-        self.is_diverged
+        self.step(now, |peer, out| peer.diverged(now, out));
     }
 }

@@ -7,7 +7,7 @@
 //! The [`reaper`] finds containers and TTL nodes that the server must delete. The [`throttle`] limits how many
 //! sessions are opened. The [`audit`] log says who changed what.
 //!
-//! **Not here**: zxids and quorums ([`crate::consensus`]), the log, connections.
+//! **Not here**: zxids and quorums ([`corral_zab`]), the log, connections.
 
 pub mod acl;
 pub mod answer;

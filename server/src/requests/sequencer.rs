@@ -18,7 +18,7 @@ use crate::requests::acl::AccessOptions;
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_engine::tree::quota::Quota;
-use corral_engine::tree::{BUILT_IN, path};
+use corral_engine::tree::{BUILT_IN, CONFIG, path};
 use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
 use corral_proto::request::{CreateRequest, Lifetime, PathVersion, SetAclRequest, SetDataRequest};
@@ -162,7 +162,6 @@ impl Sequencer {
                 Ok(creation) => return then(self, creation.txn()),
                 Err(error) => Err(error),
             },
-            Ok(Request::Reconfig(_)) => Err(ErrorCode::ReconfigDisabled),
             Ok(Request::Delete(request)) => self.delete(tree, context, request),
             Ok(Request::SetData(request)) => self.set_data(tree, context, request),
             Ok(Request::SetAcl(request)) => match self.set_acl(tree, context, request) {
@@ -183,6 +182,23 @@ impl Sequencer {
             Ok(_) => unreachable!("{op:?} does not go through the log"),
         };
         then(self, decided.unwrap_or_else(|error| Txn::Error(error.code())))
+    }
+
+    /// Checks that a client may reconfigure the ensemble, and returns the txn that writes this `configuration`.
+    ///
+    /// # Errors
+    /// The client may not write `/zookeeper/config`.
+    pub fn reconfigure<'a>(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        configuration: &'a str,
+    ) -> Result<Txn<'a>, ErrorCode> {
+        let mut node = self.existing(tree, context.identities, CONFIG, perms::WRITE)?;
+        let data = Some(configuration.as_bytes());
+        node.stat = StatPersisted { version: -1, mzxid: context.zxid, mtime: context.time_ms, ..node.stat };
+        self.outstanding.set_data(tree, context.zxid, CONFIG, node, data);
+        Ok(Txn::Reconfig { path: CONFIG, data, version: -1 })
     }
 
     /// Ephemeral nodes of a session that must be deleted before its `closeSession` txn, because that txn cannot

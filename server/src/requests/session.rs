@@ -10,9 +10,9 @@
 //! **Not here**: the txns that open and close sessions (the replica sequences them), clocks (`now` is an
 //! argument).
 
-use crate::consensus::leadership::LinkId;
 use crate::mutation::{self, Mutation};
 use corral_proto::{ErrorCode, ServerId, SessionId};
+use corral_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ impl SessionIds {
     }
 }
 
-/// All sessions of the ensemble. Only the leader has this table.
+/// A table of sessions. The leader has one with all global sessions, and each member one with its local sessions.
 #[derive(Debug)]
 pub struct Sessions {
     tick: Duration,
@@ -139,6 +139,11 @@ impl Sessions {
     /// Returns true if this session is closing.
     pub fn is_closing(&self, id: SessionId) -> bool {
         self.sessions.get(&id).is_some_and(|session| session.closing)
+    }
+
+    /// The timeout of a session, also of one that is closing. `None` if it does not exist.
+    pub fn timeout(&self, id: SessionId) -> Option<Duration> {
+        self.sessions.get(&id).map(|session| session.timeout)
     }
 
     /// Returns true if there are no sessions.

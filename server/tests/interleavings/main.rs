@@ -23,7 +23,7 @@ mod sync;
 use client::Ask::{Get, GetAll, Set, SetAll, Sync, Watch};
 use corral_server::mutation::Mutation::{self, *};
 // `machine` uses these modules by their paths in the server.
-use corral_server::{admin, budget, clients, consensus, coverage, mutation, replica, requests, stages};
+use corral_server::{admin, budget, clients, coverage, mutation, replica, requests, stages, transfer};
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
 use loom::thread;

@@ -10,6 +10,7 @@ use crate::machine::{
 };
 use crate::sync::{Poll, Token};
 use crate::wake_up::WakeUp;
+use corral_engine::StorageError;
 use corral_engine::Tree;
 use corral_engine::disk::files::real;
 use corral_engine::disk::pwrite::Pwrite;
@@ -26,15 +27,13 @@ use corral_proto::peer::Notification;
 use corral_proto::{ServerId, SessionId, Zxid};
 use corral_server::budget::{Bounds, LargeRequests};
 use corral_server::clients::worker::{SliceLimits, Worker, WorkerOptions};
-use corral_server::consensus::Ensemble;
-use corral_server::consensus::committed_log::CommittedLog;
-use corral_server::consensus::election::{ElectionTimeouts, Newcomer};
-use corral_server::consensus::leadership::{LinkId, SyncLimits};
-use corral_server::consensus::message::MemberEpochs;
-use corral_server::replica::{Now, Replica, ReplicaOptions};
+use corral_server::replica::{LocalSessions, Now, Replica, ReplicaOptions};
 use corral_server::requests::acl::AccessOptions;
 use corral_server::requests::reaper::ReaperOptions;
 use corral_server::requests::sequencer::SequencerOptions;
+use corral_zab::committed_log::CommittedLog;
+use corral_zab::message::MemberEpochs;
+use corral_zab::{Ensemble, LinkId, Membership, PeerOptions, PeerPort};
 use crossbeam::channel::Sender;
 use loom::sync::atomic::{AtomicUsize, Ordering};
 use loom::thread;
@@ -211,22 +210,12 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
     let me = ServerId(1);
     let replica = ReplicaOptions {
         read_only_after: None,
-        me,
-        ensemble: Arc::new(Ensemble::of_equals([me])),
-        tick: TICK,
-        init_limit: 10,
-        connect_limit: 10,
-        sync_limit: 5,
-        election_timeouts: ElectionTimeouts::default(),
-        epoch_wait: None,
-        sync_limits: SyncLimits::default(),
+        peer: PeerOptions { is_standalone: true, ..PeerOptions::new(me, TICK) },
+        membership: Membership::of(&Ensemble::of_equals([me])),
         leader_serves: true,
-        is_lost: false,
-        newcomer: Newcomer::IsNew,
-        epoch_max: u32::MAX,
+        local_sessions: LocalSessions::Off,
         first_session: SessionId(0x100),
         seed: 1,
-        members: None,
         access: AccessOptions::default(),
         rules: SequencerOptions::default(),
         reaping: ReaperOptions::default(),
@@ -299,11 +288,15 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
         unreachable!("{ALONE}")
     }
 
-    fn dial(&mut self, _: ServerId) -> bool {
+    fn dial(&mut self, _: ServerId, _: PeerPort) -> bool {
         unreachable!("{ALONE}")
     }
 
-    fn listen(&mut self, _: bool) -> Result<(), String> {
+    fn store_membership(&mut self, _: &Membership) -> Result<(), StorageError> {
+        unreachable!("{ALONE}")
+    }
+
+    fn listen(&mut self, _: Option<PeerPort>) -> Result<(), String> {
         unreachable!("{ALONE}")
     }
 

@@ -10,7 +10,7 @@ use corral_proto::Zxid;
 use corral_proto::multi::{MultiOp, MultiRequest};
 use corral_proto::request::{Request, SetDataRequest};
 use corral_proto::snapshot_file::HEADER;
-use corral_server::consensus::transfer::SnapshotDecoder;
+use corral_server::transfer::SnapshotDecoder;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 

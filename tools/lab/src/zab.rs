@@ -214,7 +214,7 @@ impl Protocol for Zab {
         };
         let mut zab = Zab {
             config,
-            election: Election::new(server(config.me), ensemble.clone(), timeouts),
+            election: Election::new(server(config.me), corral_server::consensus::Membership::of(&ensemble), timeouts),
             ensemble,
             role: Role::Looking(None),
             log: Vec::new(),
@@ -247,7 +247,9 @@ impl Protocol for Zab {
             Role::Leading(leadership, _) if leadership.is_established() => {
                 let zxid = leadership.assign_zxid(u32::MAX).expect("no epoch is used up here");
                 let mut actions = Vec::new();
-                leadership.propose(zxid, encode(write).into(), &mut actions);
+                leadership.propose(zxid, encode(write).into(), &mut |link, packet| {
+                    actions.push(LeaderAction::Send(link, packet))
+                });
                 self.clients.insert(zxid, write);
                 self.append((zxid, write), out);
                 self.lead(actions, out);
@@ -391,14 +393,21 @@ impl Zab {
         if leader == self.config.me {
             let (mut history, mut actions) = (CommittedLog::new(), Vec::new());
             self.log.iter().for_each(|(zxid, write)| history.push(*zxid, &encode(*write)));
-            let leadership = Leadership::new(server(leader), self.ensemble.clone(), epochs, history, &mut actions);
+            let mut leadership = Leadership::new(
+                server(leader),
+                corral_server::consensus::Membership::of(&self.ensemble),
+                epochs,
+                history,
+            );
+            leadership.discover(&mut actions);
             self.role = Role::Leading(Box::new(leadership), BTreeMap::new());
             self.lead(actions, out);
         } else {
             self.opened += 1;
             let id = u64::from(self.config.me.0) << 56 | u64::from(self.config.life) << 24 | u64::from(self.opened);
             let mut actions = Vec::new();
-            let learner = Learner::new(server(self.config.me), false, epochs, &mut actions);
+            let learner = Learner::new(false, epochs);
+            actions.push(LearnerAction::Send(learner.first_packet(server(self.config.me), Zxid::ZERO)));
             self.role = Role::Following(Box::new(learner), Link::new(leader, id));
             self.follow(actions, None, out);
         }
@@ -468,6 +477,7 @@ impl Zab {
                         self.lead(actions, out);
                     }
                 }
+                LeaderAction::Membership(_) | LeaderAction::HandOver(..) => {}
                 LeaderAction::Promise(epoch) => self.promise(epoch, out),
                 LeaderAction::AdoptEpoch(epoch) => self.adopt(epoch, out),
                 LeaderAction::Serve(epoch) => {
@@ -497,6 +507,7 @@ impl Zab {
                 LearnerAction::Send(packet) => {
                     out.send_after(self.barrier, link.peer, link.send(Body::Packet(packet)));
                 }
+                LearnerAction::Configuration(_) | LearnerAction::UpToDate | LearnerAction::Activate(..) => {}
                 LearnerAction::Promise(epoch) => self.promise(epoch, out),
                 LearnerAction::AdoptEpoch(epoch) => self.adopt(epoch, out),
                 LearnerAction::Truncate(to) => {

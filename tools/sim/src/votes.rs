@@ -6,6 +6,7 @@ use super::network::Pipe;
 use corral_proto::ServerId;
 use corral_proto::peer::Notification;
 use corral_server::machine::{PeerPort, VoteConns, VoteOptions};
+use corral_zab::Membership;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ const RETRY: Duration = Duration::from_micros(12_500);
 /// What `core-0` orders.
 pub(super) enum VoteCommand {
     Send(ServerId, Notification<'static>),
-    Dial(ServerId),
+    Dial(ServerId, PeerPort),
 }
 
 /// The thread's connections, and what waits for it.
@@ -33,16 +34,16 @@ pub(super) struct VoteThread {
 }
 
 impl VoteThread {
-    pub(super) fn new(me: ServerId) -> VoteThread {
-        let (address, config_text) = (format!("host-{me}:3888"), "version=0".to_owned());
+    pub(super) fn new(me: ServerId, membership: &Membership) -> VoteThread {
+        let options = VoteOptions {
+            me,
+            is_reconfigurable: false,
+            observer_master_port: None,
+            retry: RETRY,
+            connect_timeout: CONNECT_TIMEOUT,
+        };
         VoteThread {
-            conns: VoteConns::new(VoteOptions {
-                me,
-                address,
-                config_text,
-                retry: RETRY,
-                connect_timeout: CONNECT_TIMEOUT,
-            }),
+            conns: VoteConns::new(options, membership, membership.server(me).expect("it is a member")),
             commands: VecDeque::new(),
             called: Vec::new(),
             events: Vec::new(),

@@ -10,7 +10,7 @@ use corral_proto::jute::Decoder;
 use corral_proto::peer::snapshot::SnapshotRecord;
 use corral_proto::snapshot_file::{DIGEST_VERSION, FileSum, HEADER, SEAL};
 use corral_proto::{Jute, TreeDigest, Zxid};
-use corral_server::consensus::transfer::{SnapshotDecoder, SnapshotEncoder};
+use corral_server::transfer::{SnapshotDecoder, SnapshotEncoder};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};

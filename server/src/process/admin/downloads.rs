@@ -11,9 +11,9 @@
 use crate::admin::exact_snapshot::{Walk, write_exact};
 use crate::admin::report::Extra;
 use crate::admin::storage::newest_snapshot;
-use crate::consensus::transfer::SnapshotEncoder;
 use crate::process::host::spawn;
 use crate::process::shared::Shared;
+use crate::transfer::SnapshotEncoder;
 use corral_engine::disk::pace::Pace;
 use corral_engine::txnlog::LiveLogReader;
 use corral_proto::Zxid;
@@ -143,7 +143,7 @@ impl Job<'_> {
 
     /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has said before.
     fn exact(&self, served: (u64, &'static str)) -> Result<Made, Failed> {
-        let (shared, dir) = (self.shared, &self.shared.facts.snapshot_dir);
+        let (shared, dir) = (self.shared, &self.shared.facts().snapshot_dir);
         let mut image = Paced::create(dir, shared.config.snapshots.rate_limit)?;
         let mut bytes = Vec::new();
         let (start, mut walk) = {
@@ -171,7 +171,7 @@ impl Job<'_> {
         }
         // A leader's tree may be ahead of its log.
         self.wait(|| shared.exchange.is_durable(end))?;
-        let changes = changes(&shared.facts.segment_dir, start, end)?;
+        let changes = changes(&shared.facts().segment_dir, start, end)?;
         let mut out = Paced::create(dir, shared.config.snapshots.rate_limit)?;
         image.file.rewind().map_err(|error| unwritten(dir, &error))?;
         write_exact(&mut image.file, Walk { start, end, digest }, &changes, &mut out)?;
@@ -185,7 +185,7 @@ impl Job<'_> {
         let upto = shared.exchange.tree.read().last_applied();
         let (mut extra, mut failures) = (&[Extra::Snapshot][..], None);
         loop {
-            let newest = newest_snapshot(&shared.facts.snapshot_dir).filter(|newest| newest.zxid >= upto);
+            let newest = newest_snapshot(&shared.facts().snapshot_dir).filter(|newest| newest.zxid >= upto);
             if let Some(newest) = newest {
                 return Ok(Made { zxid: newest.zxid, bytes: newest.bytes, file: None });
             }
@@ -268,13 +268,13 @@ impl Write for Paced {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::log_range::LogRange;
-    use crate::consensus::transfer::{TransferError, read_log_range};
+    use crate::transfer::{TransferError, read_log_range};
     use corral_engine::disk::device::Device;
     use corral_engine::disk::files::real;
     use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
     use corral_engine::txnlog::{Log, LogOptions, recover, segment};
     use corral_proto::{ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid};
+    use corral_zab::log_range::LogRange;
     use std::os::unix::fs::FileExt;
 
     /// A log of ten batches with one transaction each.

@@ -276,7 +276,7 @@ impl Conns {
                 }
             }
         }
-        let sequences = machine.member.as_ref().is_some_and(|member| member.replica.leadership().is_some());
+        let sequences = machine.member.as_ref().is_some_and(|member| member.replica.peer().leadership().is_some());
         let fed = machine.with_tree(now, |worker, tree, port| {
             let (read, mut nth) = (port.mark(), 0);
             socket.frames.feed_with_lookahead(&self.scratch[chunk], |frame, following| {

@@ -63,7 +63,7 @@ impl Listeners {
 }
 
 /// Opens `count` listening sockets on an address. `key` is the setting for the port.
-fn listen(
+pub(super) fn listen(
     host: Option<&str>,
     port: u16,
     key: &str,

@@ -2,5 +2,6 @@
 
 pub(super) mod conns;
 pub(super) mod listening;
+pub(super) mod rebinding;
 mod sockets;
 pub(super) mod tls_acceptor;

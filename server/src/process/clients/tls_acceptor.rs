@@ -148,17 +148,17 @@ impl TlsAcceptor {
     pub(crate) fn start(mut self, index: usize, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
         spawn(&format!("tls-{index}"), move || {
             let tls = shared.tls.as_ref().expect("there are such threads only with TLS");
-            if let Err(error) = self.run(&shared, tls) {
+            if let Err(error) = self.run(index, &shared, tls) {
                 shared.fail(format!("cannot poll for TLS clients: {error}"));
             }
         })
     }
 
-    fn run(&mut self, shared: &Shared, tls: &TlsState) -> io::Result<()> {
+    fn run(&mut self, index: usize, shared: &Shared, tls: &TlsState) -> io::Result<()> {
         let mut events = Events::with_capacity(1024);
         while !shared.stopping() {
             self.wake_up.about_to_sleep();
-            let timeout = if shared.stopping() {
+            let timeout = if shared.stopping() || !tls.new_listeners[index].is_empty() {
                 Some(Duration::ZERO)
             } else if !self.leaving.is_empty() {
                 Some(ASK_AGAIN)
@@ -181,6 +181,13 @@ impl TlsAcceptor {
                 self.close_late(shared, tls, now);
             }
             self.accept(shared, tls, now);
+            while let Some((listener, takes_plain)) = tls.new_listeners[index].pop() {
+                self.listeners.retain(|(_, other)| *other != takes_plain);
+                if let Some(mut listener) = listener {
+                    self.poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
+                    self.listeners.push((listener, takes_plain));
+                }
+            }
             self.leave(shared);
         }
         Ok(())

@@ -4,21 +4,16 @@
 //! **Not here**: when this I/O happens ([`crate::machine`]).
 
 use super::heap_trimmer::HeapTrimmer;
+use super::peer_sockets::PeerSockets;
 use crate::budget::Bounds;
 use crate::clients::worker::Worker;
 use crate::config::{Config, Members};
-use crate::consensus::Ensemble;
-use crate::consensus::committed_log::CommittedLog;
-use crate::consensus::election::Newcomer;
-use crate::consensus::leadership::LinkId;
-use crate::consensus::message::MemberEpochs;
 use crate::machine::{
     CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, RestoreObserver, ScrubOptions, StreamPiece,
     TransferRequest,
 };
 use crate::process::clients::conns::Conns;
 use crate::process::host::spawn;
-use crate::process::peers::election::ElectionHandle;
 use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::Ports;
 use crate::process::peers::socket::PeerSocket;
@@ -31,7 +26,7 @@ use crate::process::storage::last_end;
 use crate::process::storage::newcomer::newcomer;
 use crate::process::storage::restore_progress;
 use crate::process::storage::store::Store;
-use crate::replica::{Now, Replica, ReplicaOptions};
+use crate::replica::{Now, Replica, ReplicaOptions, with_logged_change};
 use crate::requests::session;
 use crate::stages::side_work::SideWork;
 use corral_engine::disk::device::Device;
@@ -40,13 +35,16 @@ use corral_engine::history::epochs::Epochs;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_engine::{Damage, StorageError};
-use corral_net::listener::Listener;
 use corral_proto::peer::Notification;
 use corral_proto::{ServerId, SessionId, Zxid};
+use corral_zab::LinkId;
+use corral_zab::committed_log::CommittedLog;
+use corral_zab::message::MemberEpochs;
+use corral_zab::{Ensemble, Membership, PeerOptions, PeerPort};
 use crossbeam::channel::Sender;
 use mio::{Interest, Registry, Token};
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -66,11 +64,11 @@ pub(crate) struct StartupState {
     /// Damage that the restore could do without.
     pub(crate) damage: Vec<Damage>,
     /// `None` for a standalone server.
-    pub(crate) membership: Option<Membership>,
+    pub(crate) membership: Option<MemberStartup>,
 }
 
 /// Everything that a member of an ensemble needs to start.
-pub(crate) struct Membership {
+pub(crate) struct MemberStartup {
     pub(crate) members: Members,
     pub(crate) epochs: Epochs,
     /// The newest transactions of its log, with their records.
@@ -96,14 +94,6 @@ pub(crate) struct CoreZeroIo {
     _locks: Vec<File>,
 }
 
-/// The sockets to and from other members.
-struct PeerSockets {
-    registry: Registry,
-    election: ElectionHandle,
-    quorum: Vec<SocketAddr>,
-    listener: Option<Listener>,
-}
-
 impl CoreZeroIo {
     /// Opens the log, makes the ensemble member, and starts the threads for snapshots, checks and elections.
     pub(crate) fn new(
@@ -123,23 +113,22 @@ impl CoreZeroIo {
         let now = shared.now();
         let mut newest_txns = CommittedLog::keeping(config.commit_log_count, Bounds::PRODUCTION.recent_txns);
         let mut member_epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
-        let (mut is_lost, mut operator_override) = (false, Newcomer::default());
-        if let Some(Membership { epochs, newest, .. }) = &membership {
+        let mut replica = replica_options(config, false, now, seed, shared.cores.len());
+        let (mut epochs, mut peer_sockets) = (None, None);
+        if let Some(MemberStartup { mut members, epochs: own, newest, ports, handshake }) = membership {
             newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
-            (member_epochs.accepted, member_epochs.current) = (epochs.accepted(), epochs.current());
-            (is_lost, operator_override) = (epochs.is_lost(), newcomer(config, epochs));
-        }
-        let replica = replica_options(config, is_lost, now, seed, shared.cores.len());
-        let replica = ReplicaOptions { newcomer: operator_override, ..replica };
-        let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
-        let (epochs, peer_sockets) = match membership {
-            Some(Membership { members, epochs, ports: Ports { election, quorum }, handshake, .. }) => {
-                let election = ElectionHandle::start(shared, &members, election, handshake)?;
-                let sockets = PeerSockets { registry, election, quorum, listener: None };
-                (Some(epochs), Some(sockets))
+            (member_epochs.accepted, member_epochs.current) = (own.accepted(), own.current());
+            (replica.peer.is_lost, replica.peer.newcomer) = (own.is_lost(), newcomer(config, &own));
+            if config.reconfig.is_some() && !history.is_from_backup() {
+                replica.membership =
+                    with_logged_change(replica.membership, &shared.exchange.tree.read(), own.current());
+                members = members.changed_to(&replica.membership);
+                config.hosts.replace(members.hosts());
             }
-            None => (None, None),
-        };
+            (epochs, peer_sockets) =
+                (Some(own), Some(PeerSockets::start(shared, registry, members, ports, handshake)?));
+        }
+        let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
         let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
         member.found_damage(damage);
         Ok((member, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
@@ -234,25 +223,27 @@ fn member_options(config: &Config, store: &Store, activity: &Arc<SideActivity>, 
 /// The settings of the replica of a server with this configuration.
 pub fn replica_options(config: &Config, is_lost: bool, now: Now, seed: u64, cores: usize) -> ReplicaOptions {
     let me = config.server_id;
-    let ensemble = config.members.as_ref().map(|members| members.ensemble.clone());
+    let membership = config.members.as_ref().map(|members| members.membership.clone());
     ReplicaOptions {
-        me,
-        ensemble: ensemble.unwrap_or_else(|| Arc::new(Ensemble::of_equals([me]))),
-        tick: Duration::from_millis(config.tick_ms.into()),
-        init_limit: config.init_limit,
-        connect_limit: config.connect_limit,
-        sync_limit: config.sync_limit,
-        election_timeouts: config.election,
-        epoch_wait: config.epoch_wait,
-        sync_limits: config.sync_limits,
+        peer: PeerOptions {
+            is_standalone: membership.is_none(),
+            init_limit: config.init_limit,
+            connect_limit: config.connect_limit,
+            sync_limit: config.sync_limit,
+            election_timeouts: config.election,
+            epoch_wait: config.epoch_wait,
+            sync_limits: config.sync_limits,
+            is_lost,
+            reconfig: config.reconfig,
+            has_observer_masters: config.observer_master_port.is_some(),
+            ..PeerOptions::new(me, Duration::from_millis(config.tick_ms.into()))
+        },
+        membership: membership.unwrap_or_else(|| Membership::of(&Ensemble::of_equals([me]))),
         leader_serves: config.leader_serves,
         read_only_after: config.read_only_after_ms.map(|ms| Duration::from_millis(ms.into())),
-        is_lost,
-        newcomer: Newcomer::default(),
-        epoch_max: u32::MAX,
+        local_sessions: config.local_sessions,
         first_session: first_session(config, now.wall_ms),
         seed,
-        members: config.members.as_ref().map(|members| members.config_text.as_str().into()),
         access: config.access.clone(),
         rules: config.rules,
         reaping: config.reaping,
@@ -309,49 +300,20 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
         self.core_zero_io().peer_sockets().election.notify(to, notification);
     }
 
-    fn dial(&mut self, leader: ServerId) -> bool {
-        self.core_zero_io().peer_sockets().election.dial(leader)
+    fn dial(&mut self, to: ServerId, port: PeerPort) -> bool {
+        self.core_zero_io().peer_sockets().election.dial(to, port)
     }
 
-    fn listen(&mut self, open: bool) -> Result<(), String> {
-        let sockets = self.core_zero_io().peer_sockets();
-        sockets.listener = None;
-        if open {
-            let listening = Listener::new(&sockets.quorum, false, -1).and_then(|mut listener| {
-                sockets.registry.register(&mut listener, Token(LINKS), Interest::READABLE).map(|()| listener)
-            });
-            let refused = |error| format!("{}: cannot listen for learners: {error}", sockets.quorum[0]);
-            sockets.listener = Some(listening.map_err(refused)?);
-        }
-        Ok(())
+    fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError> {
+        self.core_zero_io().peer_sockets().store_membership(membership)
+    }
+
+    fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String> {
+        self.core_zero_io().peer_sockets().listen(port)
     }
 
     fn accept(&mut self) -> Option<(PeerSocket, SocketAddr)> {
-        let PeerSockets { election, listener, .. } = self.core_zero_io().peer_sockets();
-        let Some(listener) = listener else {
-            // They have come too late.
-            while election.next_learner().is_some() {}
-            return None;
-        };
-        loop {
-            if let Some(learner) = election.next_learner() {
-                return Some(learner);
-            }
-            match listener.accept() {
-                Ok((socket, remote)) => {
-                    let _ = socket.set_nodelay(true);
-                    if let Some(learner) = election.receive(socket, remote) {
-                        return Some(learner);
-                    }
-                }
-                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return None,
-                Err(error) => {
-                    tracing::warn!("cannot accept a learner: {error}");
-                    return None;
-                }
-            }
-        }
+        self.core_zero_io().peer_sockets().accept()
     }
 
     fn watch(&mut self, stream: &mut PeerSocket, link: LinkId) -> io::Result<()> {
@@ -368,7 +330,7 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
         self.start_thread("transfer", move || match what {
             TransferRequest::Tree(_, zxid) => transfers::send_tree(&shared, zxid, &pieces, &wanted),
             TransferRequest::Log(log_range) => {
-                transfers::send_log(&shared, &shared.facts.segment_dir, log_range, &pieces)
+                transfers::send_log(&shared, &shared.facts().segment_dir, log_range, &pieces)
             }
         })
     }

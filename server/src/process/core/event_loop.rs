@@ -17,7 +17,6 @@ use super::lists::ListingBuilder;
 use crate::admin::report::{CoreLists, CoreReport, Extra, largest};
 use crate::budget::Bounds;
 use crate::clients::worker::WorkerOptions;
-use crate::consensus::leadership::LinkId;
 use crate::machine::{Machine, Member, half_tick};
 use crate::process::clients::conns::CoreMachine;
 use crate::process::clients::conns::{Conns, ring_of};
@@ -27,6 +26,7 @@ use crate::process::shared::{LINKS, LISTENER, Shared, WAKE_UP};
 use crate::replica::Now;
 use corral_engine::disk::ring::SocketEvent;
 use corral_net::listener::Listener;
+use corral_zab::LinkId;
 use mio::{Events, Interest, Poll, Token};
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::time::{ClockId, clock_gettime};
@@ -66,6 +66,12 @@ pub(crate) struct Core {
     refused: u64,
 }
 
+fn register(poll: &Poll, listener: &mut Option<Listener>) -> Result<(), String> {
+    let registered =
+        listener.iter_mut().try_for_each(|listener| poll.registry().register(listener, LISTENER, Interest::READABLE));
+    registered.map_err(|error| format!("cannot poll the client listener: {error}"))
+}
+
 /// Returns true if `poll` has events, or gets one within `timeout`. The events are not consumed.
 fn has_events(poll: &Poll, timeout: Duration) -> bool {
     let timeout = Timespec::try_from(timeout).unwrap_or_default();
@@ -83,11 +89,7 @@ impl Core {
         startup: Option<StartupState>,
         seed: u64,
     ) -> Result<Core, String> {
-        if let Some(listener) = &mut listener {
-            poll.registry()
-                .register(listener, LISTENER, Interest::READABLE)
-                .map_err(|error| format!("cannot poll the client listener: {error}"))?;
-        }
+        register(&poll, &mut listener)?;
         let config = &shared.config;
         let options = WorkerOptions {
             core: index as u16,
@@ -142,6 +144,12 @@ impl Core {
             self.wait(&mut events)?;
             let now = self.shared.now();
             let is_stopping = self.shared.stopping();
+            while let Some(mut listener) = self.shared.cores[self.index].new_listener.pop() {
+                register(&self.poll, &mut listener)?;
+                // Clients that wait at the old port would be reset.
+                self.accept(now);
+                self.listener = listener;
+            }
             if is_stopping {
                 self.listener = None;
                 self.machine.begin_shutdown(now);
@@ -315,6 +323,7 @@ impl Core {
             || !self.shared.cores[self.index].handed_over.is_empty()
             || self.machine.clients.worker.has_login_steps()
             || !self.shared.cores[self.index].logins.is_empty()
+            || !self.shared.cores[self.index].new_listener.is_empty()
             || self.reported.is_none_or(|last| last != self.shared.reports.wanted() || self.lists.has_work(last))
     }
 

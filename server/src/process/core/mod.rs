@@ -5,3 +5,4 @@ pub(super) mod environment;
 pub(super) mod event_loop;
 mod heap_trimmer;
 mod lists;
+mod peer_sockets;

@@ -8,6 +8,7 @@ pub mod manuals;
 pub(super) mod pinning;
 pub(super) mod progress;
 pub(super) mod resolver;
+pub(super) mod retrying;
 pub mod usage;
 
 use crate::config::{Defaults, Environment};

@@ -15,12 +15,8 @@ use std::sync::Arc;
 /// The result of a lookup, or the reason why there is none in one line.
 pub(crate) type Found<T> = Result<T, String>;
 
-/// The function that looks up a name and port, for this key.
-type Lookup<K, T> = Arc<dyn Fn(K, &str, u16) -> io::Result<Option<T>> + Send + Sync>;
-
 /// Lookups in progress. Each caller has its own key.
 pub(crate) struct Resolver<K, T> {
-    lookup: Lookup<K, T>,
     wake: Arc<dyn Fn() + Send + Sync>,
     under_way: BTreeSet<K>,
     outbox: Sender<(K, Found<T>)>,
@@ -28,22 +24,22 @@ pub(crate) struct Resolver<K, T> {
 }
 
 impl<K: Copy + Ord + Send + 'static, T: Send + 'static> Resolver<K, T> {
-    /// `lookup` does the lookups. `wake` is called after each result.
-    pub(crate) fn new(lookup: Lookup<K, T>, wake: Arc<dyn Fn() + Send + Sync>) -> Resolver<K, T> {
+    /// `wake` is called after each result.
+    pub(crate) fn new(wake: Arc<dyn Fn() + Send + Sync>) -> Resolver<K, T> {
         // The number of keys bounds this queue, because each key has at most one lookup.
         let (outbox, found) = unbounded();
-        Resolver { lookup, wake, under_way: BTreeSet::new(), outbox, found }
+        Resolver { wake, under_way: BTreeSet::new(), outbox, found }
     }
 
-    /// Starts a lookup, unless this key already has one.
-    pub(crate) fn ask(&mut self, key: K, host: &str, port: u16) {
+    /// Starts a `lookup` of `host`, unless this key already has one.
+    pub(crate) fn ask(&mut self, key: K, host: &str, lookup: impl FnOnce() -> io::Result<Option<T>> + Send + 'static) {
         if !self.under_way.insert(key) {
             return;
         }
         let (host, outbox) = (host.to_owned(), self.outbox.clone());
-        let (lookup, wake) = (self.lookup.clone(), self.wake.clone());
+        let wake = self.wake.clone();
         let body = move || {
-            let found = match lookup(key, &host, port) {
+            let found = match lookup() {
                 Ok(Some(found)) => Ok(found),
                 Ok(None) => Err(format!("{host}: the name has no address")),
                 Err(error) => Err(format!("{host}: {error}")),
@@ -81,23 +77,26 @@ mod tests {
     fn a_hanging_lookup_does_not_delay_others() {
         let (go, gate) = bounded::<()>(0);
         let (woken, wakes) = unbounded();
-        let lookup: Lookup<i32, SocketAddr> = Arc::new(move |_, host, port| {
-            if host == "hangs" {
-                let _ = gate.recv();
+        let lookup = |port: u16| {
+            let gate = gate.clone();
+            move || {
+                if port == 1 {
+                    let _ = gate.recv();
+                }
+                Ok(Some(SocketAddr::from(([127, 0, 0, 1], port))))
             }
-            Ok(Some(SocketAddr::from(([127, 0, 0, 1], port))))
-        });
-        let mut resolver = Resolver::new(lookup, Arc::new(move || woken.send(()).unwrap_or(())));
-        resolver.ask(1, "hangs", 1);
-        resolver.ask(1, "hangs", 1);
-        resolver.ask(2, "answers", 2);
+        };
+        let mut resolver = Resolver::new(Arc::new(move || woken.send(()).unwrap_or(())));
+        resolver.ask(1, "hangs", lookup(1));
+        resolver.ask(1, "hangs", lookup(1));
+        resolver.ask(2, "answers", lookup(2));
         wakes.recv().unwrap();
         assert_eq!(resolver.next().map(|(key, found)| (key, found.unwrap().port())), Some((2, 2)));
         assert!(resolver.next().is_none());
         drop(go);
         wakes.recv().unwrap();
         assert_eq!(resolver.next().map(|(key, _)| key), Some(1));
-        resolver.ask(1, "nobody", 3);
+        resolver.ask(1, "nobody", lookup(3));
         wakes.recv().unwrap();
         assert_eq!(resolver.next().map(|(key, found)| (key, found.unwrap().port())), Some((1, 3)));
     }

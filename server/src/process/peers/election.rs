@@ -4,45 +4,55 @@
 //!
 //! **Not here**: which connections there are, and what they carry ([`crate::machine::VoteConns`]).
 
+use super::dialing::{RETRY, Way, reach_any};
 use super::handshake::PeerHandshake;
 use super::pending_handshakes::PendingHandshakes;
+use super::ports;
 use super::socket::PeerSocket;
 use crate::config::{Config, Members};
 use crate::machine::{Attempt, PeerEvent, PeerPort, VoteConns, VoteEnvironment, VoteOptions};
 use crate::process::host::resolver::Resolver;
+use crate::process::host::retrying::Retrying;
 use crate::process::host::spawn;
 use crate::process::shared::Shared;
 use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_proto::ServerId;
 use corral_proto::peer::Notification;
+use corral_zab::server_spec::Endpoint;
 use crossbeam::channel::{Receiver, Sender, TryRecvError, bounded};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Registry, Token};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Upper bound for messages that wait in each direction between `core-0` and this thread.
 const QUEUE: usize = 1024;
-/// [`VoteOptions::retry`]. Also the first pause between two attempts to open a connection that needs a handshake.
-const RETRY: Duration = Duration::from_millis(500);
 
 const WAKE_UP: Token = Token(usize::MAX);
 const LISTENER: Token = Token(usize::MAX - 1);
 
 enum ElectionCommand {
     Notify(ServerId, Notification<'static>),
-    Dial(ServerId),
+    Dial(ServerId, PeerPort),
     /// Runs the handshake with this learner.
     Handshake(TcpStream, SocketAddr),
 }
 
 /// A member that has connected.
 type Caller = (PeerSocket, SocketAddr);
+
+/// What a reconfiguration has changed, until the thread takes it. It must not be lost like a command, and only the newest counts.
+#[derive(Default)]
+struct Changes {
+    members: Option<Members>,
+    listener: Option<Option<Listener>>,
+}
 
 /// A handle to the election thread.
 pub(crate) struct ElectionHandle {
@@ -53,6 +63,10 @@ pub(crate) struct ElectionHandle {
     learners: Receiver<Caller>,
     /// Whether learners must complete a handshake.
     needs_inbound_handshake: bool,
+    changes: Arc<Mutex<Changes>>,
+    /// The addresses of the election port, and the attempts to open it after they have changed.
+    port: (Vec<Endpoint>, Option<Retrying>),
+    listens_on_all: bool,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -74,44 +88,32 @@ impl ElectionHandle {
         let waker = wake_up.clone();
         let connect_timeout = shared.config.peer_connect_timeout;
         let handshake = Arc::new(handshake);
-        let (needs_inbound_handshake, needs_outbound_handshake) =
-            (handshake.is_required_inbound(), handshake.is_required_outbound());
+        let needs_inbound_handshake = handshake.is_required_inbound();
         let pending_handshakes = needs_inbound_handshake.then(|| PendingHandshakes::new(handshake.clone(), members));
-        let lookup = move |(_, port), host: &str, number: u16| {
-            let all = (host, number).to_socket_addrs()?.collect::<Vec<_>>();
-            let run_handshake = |socket, address| handshake.dialed(socket, address, host, port);
-            Ok(reach(&all, connect_timeout, needs_outbound_handshake.then_some(&run_handshake)))
-        };
-        let resolver = Resolver::new(Arc::new(lookup), Arc::new(move || waker.wake()));
-        let own = &members.all[&members.me];
+        let resolver = Resolver::new(Arc::new(move || waker.wake()));
+        let changes = Arc::<Mutex<Changes>>::default();
         let options = VoteOptions {
             me: members.me,
-            address: own.election_address(),
-            config_text: members.config_text.clone(),
+            is_reconfigurable: shared.config.reconfig.is_some(),
+            observer_master_port: shared.config.observer_master_port,
             retry: RETRY,
             connect_timeout,
         };
         let registry = poll.registry().try_clone().map_err(failed)?;
-        let sockets = Sockets {
-            shared: shared.clone(),
-            members: members.clone(),
-            registry,
-            resolver,
-            needs_outbound_handshake,
-            unresolved: BTreeSet::new(),
-        };
+        let sockets = Sockets { shared: shared.clone(), registry, resolver, handshake, unresolved: BTreeSet::new() };
         let desk = ElectionThread {
             shared: shared.clone(),
             poll,
             wake_up: wake_up.clone(),
-            listener,
+            listener: Some(listener),
+            changes: changes.clone(),
             inbox,
             outbox,
             pending_handshakes,
             learner_sender,
             called,
             callers,
-            conns: VoteConns::new(options),
+            conns: VoteConns::new(options, &members.membership, &members.own),
             sockets,
         };
         let thread = spawn("election", move || desk.run())?;
@@ -121,8 +123,33 @@ impl ElectionHandle {
             events,
             learners,
             needs_inbound_handshake,
+            changes,
+            port: (members.own.election_endpoints(), None),
+            listens_on_all: shared.config.quorum_listen_on_all,
             thread: Some(thread),
         })
+    }
+
+    /// Uses these members from the next vote on. The election port moves if its address has changed.
+    pub(crate) fn set_members(&mut self, members: &Members) {
+        self.changes.lock().members = Some(members.clone());
+        let wanted = members.own.election_endpoints();
+        if wanted != self.port.0 {
+            if wanted.iter().any(|new| self.port.0.iter().any(|old| old.port == new.port)) {
+                self.changes.lock().listener = Some(None);
+            }
+            let (changes, wake_up, me, on_all) =
+                (self.changes.clone(), self.wake_up.clone(), members.me, self.listens_on_all);
+            let endpoints = wanted.clone();
+            let attempts = Retrying::start(move || {
+                let listener = ports::listen(&ports::resolve(&endpoints, on_all)?, me, "election")?;
+                changes.lock().listener = Some(Some(listener));
+                wake_up.wake();
+                Ok(())
+            });
+            self.port = (wanted, Some(attempts));
+        }
+        self.wake_up.wake();
     }
 
     /// Sends a vote to a member. The vote is lost if the queue is full.
@@ -130,9 +157,9 @@ impl ElectionHandle {
         self.send(ElectionCommand::Notify(to, notification));
     }
 
-    /// Starts to connect to a member's quorum port. False if the queue is full.
-    pub(crate) fn dial(&self, to: ServerId) -> bool {
-        self.send(ElectionCommand::Dial(to))
+    /// Starts to connect to a leader or an observer master. False if the queue is full.
+    pub(crate) fn dial(&self, to: ServerId, port: PeerPort) -> bool {
+        self.send(ElectionCommand::Dial(to, port))
     }
 
     fn send(&self, command: ElectionCommand) -> bool {
@@ -187,7 +214,9 @@ struct ElectionThread {
     shared: Arc<Shared>,
     poll: Poll,
     wake_up: Arc<WakeUp>,
-    listener: Listener,
+    /// `None` while the port moves.
+    listener: Option<Listener>,
+    changes: Arc<Mutex<Changes>>,
     inbox: Receiver<ElectionCommand>,
     outbox: Sender<PeerEvent<PeerSocket>>,
     /// The handshakes of inbound connections. `None` if no handshake is required.
@@ -204,25 +233,24 @@ struct ElectionThread {
 /// Opens the streams to other members.
 struct Sockets {
     shared: Arc<Shared>,
-    members: Members,
     registry: Registry,
     resolver: Resolver<(ServerId, PeerPort), Way>,
-    /// Whether outbound connections need a handshake. The resolver's threads run it.
-    needs_outbound_handshake: bool,
+    /// The resolver's threads run the handshake, if outbound connections need one.
+    handshake: Arc<PeerHandshake>,
     /// The members whose names were last looked up without a result.
     unresolved: BTreeSet<ServerId>,
 }
 
 impl ElectionThread {
     fn run(mut self) {
-        if let Err(error) = self.poll.registry().register(&mut self.listener, LISTENER, Interest::READABLE) {
-            return self.shared.fail(format!("cannot poll the election connections: {error}"));
-        }
+        self.watch_listener();
         let mut events = Events::with_capacity(64);
         loop {
             self.wake_up.about_to_sleep();
             let due = self.conns.deadline().saturating_sub(self.shared.now().uptime);
-            let has_work = !self.inbox.is_empty() || !self.callers.is_empty() || self.sockets.resolver.has_found();
+            let has_changes = !matches!(*self.changes.lock(), Changes { members: None, listener: None });
+            let has_work =
+                has_changes || !self.inbox.is_empty() || !self.callers.is_empty() || self.sockets.resolver.has_found();
             let timeout = if has_work { Duration::ZERO } else { due };
             let polled = self.poll.poll(&mut events, Some(timeout));
             self.wake_up.awake();
@@ -240,11 +268,14 @@ impl ElectionThread {
                 }
             }
             loop {
-                match self.inbox.try_recv() {
+                let command = self.inbox.try_recv();
+                // A vote must carry the configuration that was stored before it.
+                self.take_changes();
+                match command {
                     Ok(ElectionCommand::Notify(to, notification)) => {
                         self.conns.send(now, to, &notification, &mut self.sockets)
                     }
-                    Ok(ElectionCommand::Dial(to)) => self.conns.dial(now, to, PeerPort::Quorum, &mut self.sockets),
+                    Ok(ElectionCommand::Dial(to, port)) => self.conns.dial(now, to, port, &mut self.sockets),
                     Ok(ElectionCommand::Handshake(socket, remote)) => {
                         self.start_handshake(now, socket, remote, PeerPort::Quorum)
                     }
@@ -265,6 +296,27 @@ impl ElectionThread {
         }
     }
 
+    fn watch_listener(&mut self) {
+        if let Some(listener) = &mut self.listener
+            && let Err(error) = self.poll.registry().register(listener, LISTENER, Interest::READABLE)
+        {
+            self.shared.fail(format!("cannot poll the election connections: {error}"));
+        }
+    }
+
+    fn take_changes(&mut self) {
+        let Changes { members, listener } = std::mem::take(&mut *self.changes.lock());
+        if let Some(members) = members {
+            self.conns.set_membership(&members.membership, &members.own);
+            self.sockets.handshake.set_members(&members);
+            self.pending_handshakes.iter_mut().for_each(|pending| pending.set_members(&members));
+        }
+        if let Some(listener) = listener {
+            self.listener = listener;
+            self.watch_listener();
+        }
+    }
+
     fn send_event(&self, event: PeerEvent<PeerSocket>) {
         // A vote may be lost, because it is sent again. The result of dialling must not be lost.
         let _ = match event {
@@ -278,8 +330,8 @@ impl ElectionThread {
     }
 
     fn accept(&mut self, now: Duration) {
-        loop {
-            match self.listener.accept() {
+        while let Some(listener) = &self.listener {
+            match listener.accept() {
                 Ok((socket, remote)) if self.pending_handshakes.is_some() => {
                     self.start_handshake(now, socket, remote, PeerPort::Election);
                 }
@@ -301,7 +353,9 @@ impl ElectionThread {
         let Some(pending_handshakes) = &mut self.pending_handshakes else { return };
         let (waiting, wake_up) = match port {
             PeerPort::Election => (self.called.clone(), self.wake_up.clone()),
-            PeerPort::Quorum => (self.learner_sender.clone(), self.shared.cores[0].wake_up.clone()),
+            PeerPort::Quorum | PeerPort::Observer => {
+                (self.learner_sender.clone(), self.shared.cores[0].wake_up.clone())
+            }
         };
         pending_handshakes.start(now, socket, remote, port, move |member| {
             // If nobody takes it for so long, it has to connect again.
@@ -335,57 +389,6 @@ impl Sockets {
     }
 }
 
-/// The way to a member whose name was looked up.
-enum Way {
-    Address(SocketAddr),
-    /// The connection is open, and can be used.
-    Open(PeerSocket, SocketAddr),
-    Closed(io::Error),
-}
-
-/// Chooses one of the addresses that a name has. If there are several, they are tried one after the other: the member may
-/// listen on one of them only, as Apache's do. If `run_handshake` is given, the handshake also runs here.
-fn reach(
-    all: &[SocketAddr],
-    connect_timeout: Duration,
-    run_handshake: Option<&dyn Fn(TcpStream, SocketAddr) -> io::Result<PeerSocket>>,
-) -> Option<Way> {
-    if let ([] | [_], None) = (all, run_handshake) {
-        return all.first().copied().map(Way::Address);
-    }
-    let mut failed = None;
-    for address in all {
-        match open(address, connect_timeout) {
-            Ok(socket) => {
-                let result = match run_handshake {
-                    Some(run_handshake) => run_handshake(socket, *address),
-                    None => Ok(PeerSocket::plain(socket)),
-                };
-                return Some(result.map_or_else(Way::Closed, |stream| Way::Open(stream, *address)));
-            }
-            Err(error) => failed = Some(error),
-        }
-    }
-    failed.map(Way::Closed)
-}
-
-/// Opens a connection. TCP itself tries less and less often, so that a network which is back would be noticed late.
-fn open(address: &SocketAddr, connect_timeout: Duration) -> io::Result<TcpStream> {
-    let (mut left, mut pause) = (connect_timeout, RETRY);
-    loop {
-        match std::net::TcpStream::connect_timeout(address, pause.min(left)) {
-            Err(error) if error.kind() == ErrorKind::TimedOut && pause < left => {
-                (left, pause) = (left - pause, pause * 2)
-            }
-            opened => {
-                let socket = opened?;
-                socket.set_nonblocking(true)?;
-                return Ok(TcpStream::from_std(socket));
-            }
-        }
-    }
-}
-
 fn connect(address: SocketAddr) -> Attempt<PeerSocket> {
     let opening = TcpStream::connect(address);
     opening.map_or_else(Attempt::Failed, |socket| Attempt::Opening(PeerSocket::plain(socket), address))
@@ -414,22 +417,21 @@ fn hand_over(registry: &Registry, mut stream: PeerSocket) -> PeerSocket {
 }
 
 impl VoteEnvironment<PeerSocket> for Sockets {
-    fn dial(&mut self, to: ServerId, port: PeerPort) -> Attempt<PeerSocket> {
-        let Some(member) = self.members.all.get(&to) else {
-            return Attempt::Failed(io::Error::other("it is not in the configuration"));
-        };
-        let number = match port {
-            PeerPort::Election => member.election_port,
-            PeerPort::Quorum => member.quorum_port,
-        };
-        match member.host.parse::<IpAddr>() {
-            Ok(ip) if !self.needs_outbound_handshake => connect(SocketAddr::new(ip, number)),
-            _ => {
-                // Look up the name each time, because the address may have changed.
-                self.resolver.ask((to, port), &member.host, number);
-                Attempt::LookingUp
-            }
+    fn dial(&mut self, to: ServerId, port: PeerPort, addresses: Vec<Endpoint>) -> Attempt<PeerSocket> {
+        let handshake = self.handshake.is_required_outbound().then(|| self.handshake.clone());
+        if let ([Endpoint { host, port }], None) = (&addresses[..], &handshake)
+            && let Ok(ip) = host.parse::<IpAddr>()
+        {
+            return connect(SocketAddr::new(ip, *port));
         }
+        // Look up the name each time, because the address may have changed.
+        let (name, timeout) = (addresses[0].host.clone(), self.shared.config.peer_connect_timeout);
+        self.resolver.ask((to, port), &name, move || {
+            let run_handshake =
+                handshake.map(|it| move |socket, address, host: &str| it.dialed(socket, address, host, port));
+            reach_any(addresses, timeout, run_handshake)
+        });
+        Attempt::LookingUp
     }
 
     fn watch(&mut self, stream: &mut PeerSocket, conn: usize) -> io::Result<()> {

@@ -16,13 +16,13 @@ use super::handshake_stream::{HandshakeStream, invalid};
 use super::sasl::PeerSasl;
 use super::socket::PeerSocket;
 use super::warnings::PeerWarnings;
-use crate::config::{Config, MemberTls};
-use crate::machine::PeerPort;
+use crate::config::{Config, MemberTls, Members};
+use crate::machine::{self, PeerPort};
 use crate::process::auth::certificates::Certificates;
 use corral_net::tls::{PeerOptions, ServerName, Stream};
-use corral_proto::Jute;
 use corral_proto::peer::{Hello, Parsed};
 use mio::net::TcpStream;
+use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) struct PeerHandshake {
     tls: Option<(MemberTls, Arc<Certificates<PeerOptions>>)>,
     sasl: Option<PeerSasl>,
     /// The first message that this member sends on an election connection.
-    hello: Vec<u8>,
+    hello: Mutex<Vec<u8>>,
     /// The timeout for each phase of a handshake.
     timeout: Duration,
     warnings: Arc<PeerWarnings>,
@@ -50,13 +50,17 @@ impl PeerHandshake {
         config: &Config,
         certificates: Option<Arc<Certificates<PeerOptions>>>,
     ) -> Result<PeerHandshake, String> {
-        let hello = config.members.as_ref().map_or_else(Vec::new, |members| {
-            let address = members.all[&members.me].election_address();
-            Hello { sid: members.me, addresses: vec![&address] }.to_vec()
-        });
+        let hello = Mutex::new(
+            config.members.as_ref().map_or_else(Vec::new, |members| machine::hello(members.me, &members.own)),
+        );
         let tls = config.peer_tls.as_ref().and_then(|tls| tls.members).zip(certificates);
         let (sasl, timeout) = (PeerSasl::load(config)?, config.peer_connect_timeout);
         Ok(PeerHandshake { tls, sasl, hello, timeout, warnings: Arc::default() })
+    }
+
+    /// Announces this member's current address from now on.
+    pub(crate) fn set_members(&self, members: &Members) {
+        *self.hello.lock() = machine::hello(members.me, &members.own);
     }
 
     /// Returns true if other members log in with Kerberos.
@@ -104,7 +108,8 @@ impl PeerHandshake {
         stream.reset_deadline(self.timeout);
         let is_hello_sent = port == PeerPort::Election;
         if is_hello_sent {
-            stream.send(&self.hello)?;
+            let hello = self.hello.lock().clone();
+            stream.send(&hello)?;
         }
         sasl.authenticate_as_client(stream, host)?;
         Ok(is_hello_sent)

@@ -1,5 +1,6 @@
 //! Connections to the other members of an ensemble: their ports, the handshake, the election thread, and transfers to learners.
 
+mod dialing;
 pub(super) mod election;
 pub(super) mod handshake;
 mod handshake_stream;

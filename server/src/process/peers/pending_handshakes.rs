@@ -12,7 +12,6 @@ use crate::config::Members;
 use crate::machine::PeerPort;
 use crate::process::host::resolver::Resolver;
 use crate::process::host::spawn;
-use corral_proto::ServerId;
 use mio::net::TcpStream;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -33,10 +32,10 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct PendingHandshakes {
     handshake: Arc<PeerHandshake>,
     pending: Pending,
-    hosts: BTreeMap<ServerId, String>,
-    /// The addresses of the members, as far as they are known.
-    addresses: BTreeMap<ServerId, Vec<IpAddr>>,
-    resolver: Resolver<ServerId, Vec<IpAddr>>,
+    hosts: Vec<String>,
+    /// The addresses of these hosts by their index, as far as they are known.
+    addresses: BTreeMap<usize, Vec<IpAddr>>,
+    resolver: Resolver<usize, Vec<IpAddr>>,
     next_lookup: Duration,
 }
 
@@ -81,24 +80,34 @@ impl Pending {
 
 impl PendingHandshakes {
     pub(crate) fn new(handshake: Arc<PeerHandshake>, members: &Members) -> PendingHandshakes {
-        let lookup =
-            |_, host: &str, port| Ok(Some((host, port).to_socket_addrs()?.map(|it| it.ip().to_canonical()).collect()));
         let mut pending_handshakes = PendingHandshakes {
             handshake,
             pending: Pending::default(),
-            hosts: members.all.iter().map(|(id, member)| (*id, member.host.clone())).collect(),
+            hosts: Vec::new(),
             addresses: BTreeMap::new(),
-            resolver: Resolver::new(Arc::new(lookup), Arc::new(|| ())),
+            resolver: Resolver::new(Arc::new(|| ())),
             next_lookup: Duration::ZERO,
         };
-        pending_handshakes.look_up(Duration::ZERO);
+        pending_handshakes.set_members(members);
         pending_handshakes
+    }
+
+    /// The members are others now.
+    pub(crate) fn set_members(&mut self, members: &Members) {
+        (self.hosts, self.next_lookup) = (members.hosts(), Duration::ZERO);
+        self.addresses.retain(|index, _| *index < self.hosts.len());
+        self.look_up(Duration::ZERO);
     }
 
     fn look_up(&mut self, now: Duration) {
         if now >= self.next_lookup {
             self.next_lookup = now + LOOKUP_INTERVAL;
-            self.hosts.iter().for_each(|(id, host)| self.resolver.ask(*id, host, 0));
+            for (index, host) in self.hosts.iter().enumerate() {
+                let name = (host.clone(), 0);
+                self.resolver.ask(index, host, move || {
+                    Ok(Some(name.to_socket_addrs()?.map(|it| it.ip().to_canonical()).collect()))
+                });
+            }
         }
     }
 

@@ -5,7 +5,9 @@
 
 use crate::config::Members;
 use corral_net::listener::Listener;
-use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
+use corral_proto::ServerId;
+use corral_zab::server_spec::Endpoint;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 /// The pause before another attempt to open the ports.
@@ -25,9 +27,7 @@ impl Ports {
         let mut retried = 0;
         loop {
             // Each time, because the address may have changed.
-            let all = (Ipv4Addr::UNSPECIFIED, 0).into();
-            let addresses = if on_all { vec![all] } else { look_up(&members.all[&members.me].host) };
-            match Ports::try_open(members, &addresses) {
+            match Ports::try_open(members, on_all) {
                 Err(error) if retries.is_none_or(|retries| retried < retries) => {
                     retried += 1;
                     tracing::warn!("{error}; trying again in a second");
@@ -38,34 +38,52 @@ impl Ports {
         }
     }
 
-    fn try_open(members: &Members, addresses: &[SocketAddr]) -> Result<Ports, String> {
-        let own = &members.all[&members.me];
-        let listen = |port: u16, what: &str| {
-            let all: Vec<SocketAddr> = addresses.iter().map(|address| SocketAddr::new(address.ip(), port)).collect();
-            Listener::new(&all, false, -1).map(|listener| (listener, all.clone())).map_err(|error| {
-                format!(
-                    "{}: cannot listen for the other members: {error}; this is the {what} port of server.{}",
-                    all[0], members.me
-                )
-            })
+    fn try_open(members: &Members, on_all: bool) -> Result<Ports, String> {
+        let open = |endpoints: Vec<Endpoint>, what: &str| {
+            let all = look_up(&endpoints, on_all);
+            listen(&all, members.me, what).map(|listener| (listener, all))
         };
-        let (election, _) = listen(own.election_port, "election")?;
-        let (_, quorum) = listen(own.quorum_port, "quorum")?;
+        let (election, _) = open(members.own.election_endpoints(), "election")?;
+        let (_, quorum) = open(members.own.quorum_endpoints(), "quorum")?;
         Ok(Ports { election, quorum })
+    }
+}
+
+/// Opens the election or quorum port of server `me`.
+pub(crate) fn listen(addresses: &[SocketAddr], me: ServerId, what: &str) -> Result<Listener, String> {
+    Listener::new(addresses, false, -1).map_err(|error| {
+        format!(
+            "{}: cannot listen for the other members: {error}; this is the {what} port of server.{me}",
+            addresses[0]
+        )
+    })
+}
+
+/// The addresses on which this server listens for these endpoints of its line. There is at least one: of several names, some may be
+/// unknown.
+pub(crate) fn resolve(endpoints: &[Endpoint], on_all: bool) -> Result<Vec<SocketAddr>, String> {
+    let (mut all, mut why) = (Vec::new(), String::new());
+    for Endpoint { host, port } in endpoints {
+        match (if on_all { "0.0.0.0" } else { host }, *port).to_socket_addrs() {
+            Ok(found) => all.extend(found.filter(|address| !all.contains(address)).collect::<Vec<_>>()),
+            Err(error) => why = format!(": {error}"),
+        }
+    }
+    if all.is_empty() {
+        Err(format!("cannot look up {}, the name of this server{why}", endpoints[0].host))
+    } else {
+        Ok(all)
     }
 }
 
 /// Looks up the name of this server until it has an address. In a container, that may be some time after the
 /// start.
-fn look_up(host: &str) -> Vec<SocketAddr> {
+fn look_up(endpoints: &[Endpoint], on_all: bool) -> Vec<SocketAddr> {
     for attempt in 1u32.. {
-        let why = match (host, 0).to_socket_addrs().map(Vec::from_iter) {
-            Ok(all) if !all.is_empty() => return all,
-            Ok(_) => "it has no address".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        if attempt.is_power_of_two() {
-            tracing::warn!("cannot look up {host}, the name of this server: {why}; trying again every second");
+        match resolve(endpoints, on_all) {
+            Ok(all) => return all,
+            Err(error) if attempt.is_power_of_two() => tracing::warn!("{error}; trying again every second"),
+            Err(_) => {}
         }
         std::thread::sleep(PAUSE);
     }

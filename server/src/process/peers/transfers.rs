@@ -8,19 +8,19 @@
 //! **Invariants**: memory is bounded by one log batch and a few pieces; the leader's in-memory transactions
 //! follow only a complete range.
 //!
-//! **Not here**: reading and encoding ([`crate::consensus::transfer`]), the send queue of the link
+//! **Not here**: reading and encoding ([`crate::transfer`]), the send queue of the link
 //! ([`crate::machine`]).
 
 #![expect(clippy::disallowed_methods, reason = "this is where the threads wait")]
 
-use crate::consensus::log_range::LogRange;
-use crate::consensus::sync::Sync;
-use crate::consensus::transfer::{SnapshotEncoder, TransferError, read_log_range};
 use crate::machine::StreamPiece;
 use crate::process::host::progress::ProgressTimer;
 use crate::process::shared::Shared;
+use crate::transfer::{SnapshotEncoder, TransferError, read_log_range};
 use corral_proto::peer::Packet;
 use corral_proto::{Jute, Zxid};
+use corral_zab::log_range::LogRange;
+use corral_zab::sync::Sync;
 use crossbeam::channel::Sender;
 use std::path::Path;
 use std::sync::Weak;

@@ -4,6 +4,7 @@
 
 pub(super) mod arrivals;
 pub(super) mod background;
+mod listeners;
 pub(super) mod login_threads;
 pub(super) mod placement;
 pub(super) mod reports;
@@ -23,6 +24,7 @@ use crate::process::host::pinning::Pinning;
 use crate::replica::Now;
 use arrivals::Arrival;
 use corral_net::WakeUp;
+use corral_net::listener::Listener;
 use corral_net::tls::PeerOptions;
 use crossbeam::queue::{ArrayQueue, SegQueue};
 use login_threads::Logins;
@@ -82,13 +84,15 @@ pub(super) struct Shared {
     pub(super) peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
     pub(super) logins: Logins,
     pub(super) word_queues: [WordQueue; Lane::ALL.len()],
-    pub(super) facts: ServerFacts,
+    pub(super) facts: Mutex<Arc<ServerFacts>>,
 }
 
 /// The way to one core.
 pub(super) struct CoreHandle {
     pub(super) wake_up: Arc<WakeUp>,
     pub(super) handed_over: ArrayQueue<Arrival>,
+    /// The socket that replaces its listener for clients after a reconfiguration. `None` closes it.
+    pub(super) new_listener: SegQueue<Option<Listener>>,
     /// Client connections on this core.
     pub(super) conns: AtomicUsize,
     /// The CPU utilization of its thread in percent, during the last half tick.
@@ -100,6 +104,16 @@ pub(super) struct CoreHandle {
 }
 
 impl Shared {
+    /// The facts about the server as they are now.
+    pub(super) fn facts(&self) -> Arc<ServerFacts> {
+        self.facts.lock().clone()
+    }
+
+    /// Changes them after a reconfiguration.
+    pub(super) fn update_facts(&self, change: impl FnOnce(&mut ServerFacts)) {
+        change(Arc::make_mut(&mut self.facts.lock()));
+    }
+
     pub(super) fn now(&self) -> Now {
         let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Now { uptime: self.uptime(), wall_ms: wall.as_millis() as i64 }

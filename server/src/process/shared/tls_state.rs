@@ -3,7 +3,9 @@
 use crate::admin::report::TlsReport;
 use crate::process::auth::certificates::Certificates;
 use corral_net::WakeUp;
+use corral_net::listener::Listener;
 use corral_net::tls::ServerOptions;
+use crossbeam::queue::SegQueue;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -13,6 +15,9 @@ pub(crate) struct TlsState {
     pub(crate) figures: HandshakeCounters,
     /// Wake the threads.
     pub(crate) wake_ups: Vec<Arc<WakeUp>>,
+    /// For each thread, the sockets that replace its listeners after a reconfiguration. The flag says which one: that on which clients
+    /// without TLS may come, too, or the other.
+    pub(crate) new_listeners: Vec<SegQueue<(Option<Listener>, bool)>>,
 }
 
 #[derive(Default)]

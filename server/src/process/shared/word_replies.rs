@@ -56,7 +56,7 @@ impl WordReply {
     pub(crate) fn take(&self, shared: &Shared) -> Option<String> {
         match self {
             WordReply::Short(word, wanted) => {
-                shared.reported(wanted).then(|| words::answer(word, &shared.facts, &shared.report(wanted)))
+                shared.reported(wanted).then(|| words::answer(word, &shared.facts(), &shared.report(wanted)))
             }
             WordReply::Queued(question) => question.text.lock().take(),
         }
@@ -81,7 +81,7 @@ impl Lane {
         spawn(name, move || {
             while let Some(question) = shared.word_queues[self as usize].next(&shared) {
                 let Some(report) = shared.wait_for_report(Extra::of(question.word)) else { return };
-                let answer = || words::answer(question.word, &shared.facts, &report);
+                let answer = || words::answer(question.word, &shared.facts(), &report);
                 let text = match self {
                     Lane::Figures => answer(),
                     // With few processors, it may still be in the way of a write.

@@ -149,7 +149,7 @@ impl DirectoryChecker {
     fn check(&mut self, request: CheckRequest) -> DirectoryStatus {
         let CheckRequest { log, mut snapshots, segments } = request;
         let shared = self.shared.clone();
-        let facts = &shared.facts;
+        let facts = &shared.facts();
         self.reads(&facts.log_dir);
         let log = log.check();
         let mut has_changed = self.is_changed(0, &facts.segment_dir);

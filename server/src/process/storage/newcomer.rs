@@ -1,11 +1,11 @@
 //! Determines whether the operator allows a member that no leader has ever synchronized to bootstrap a new ensemble
 //! (`db.autocreate`, or the file `initialize`).
 //!
-//! **Not here**: the effect on its vote ([`crate::consensus::election`]).
+//! **Not here**: the effect on its vote ([`corral_zab::election`]).
 
 use crate::config::Config;
-use crate::consensus::election::Newcomer;
 use corral_engine::history::epochs::Epochs;
+use corral_zab::election::Newcomer;
 use std::fs;
 
 /// Reads the settings, and the file `initialize`. As with Apache, the file is deleted when there is a history.

@@ -63,8 +63,8 @@ fn a_forwarded_request_is_checked_with_the_identities_of_its_client() {
 fn a_learner_forwards_the_identities_of_its_client() {
     let (mut member, link) = hostile::follows(4);
     let forwarded = |member: &mut TestMember| {
-        let sent = member.replica.take_commands().into_iter().filter_map(|command| match command {
-            Command::Send(to, message) if to == link && message.kind == PacketKind::Request => Some(message),
+        let sent = member.replica.take_actions().into_iter().filter_map(|command| match command {
+            Action::Send(to, message) if to == link && message.kind == PacketKind::Request => Some(message),
             _ => None,
         });
         sent.last().expect("it was forwarded")
@@ -136,8 +136,8 @@ fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
     let (mut member, link) = hostile::follows(4);
     let sent = |member: &mut TestMember, kind: PacketKind| {
         let is_it =
-            |command: &Command| matches!(command, Command::Send(to, message) if *to == link && message.kind == kind);
-        member.replica.take_commands().iter().filter(|command| is_it(command)).count()
+            |command: &Action| matches!(command, Action::Send(to, message) if *to == link && message.kind == kind);
+        member.replica.take_actions().iter().filter(|command| is_it(command)).count()
     };
     let (tree, now) = (Tree::new(1), Now { uptime: Duration::ZERO, wall_ms: 0 });
     let (session, who, body) = (SessionId(77), who(&[]), set("/a").to_vec());

@@ -27,7 +27,7 @@ use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::txnlog::group::PlacedBatch;
 use corral_engine::txnlog::{Log, LogOptions, Recovered, recover};
 use corral_proto::request::{CreateRequest, PathVersion, SetDataRequest};
-use corral_proto::{AclList, Decoder, ErrorCode, Request};
+use corral_proto::{AclList, Decoder, ErrorCode, Request, ServerId};
 use slow_disk::SlowDisk;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};

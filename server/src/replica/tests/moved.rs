@@ -13,9 +13,9 @@ const SESSION: SessionId = SessionId(77);
 
 /// The packets that a member has sent since the last call.
 fn sent(member: &mut TestMember, kind: PacketKind) -> Vec<Message> {
-    let commands = member.replica.take_commands().into_iter();
+    let commands = member.replica.take_actions().into_iter();
     let sent = commands.filter_map(|command| match command {
-        Command::Send(_, message) if message.kind == kind => Some(message),
+        Action::Send(_, message) if message.kind == kind => Some(message),
         _ => None,
     });
     sent.collect()
@@ -74,13 +74,13 @@ fn a_leader_confirms_a_session_after_its_earlier_requests_are_proposed() {
     let (mut member, link) = hostile::leads(4);
     member.on_message(link, hostile::create_session());
     let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
-    member.replica.take_commands();
+    member.replica.take_actions();
     let deliver =
         |member: &mut TestMember, message| member.replica.on_message(&member.tree, &mut member.log, now, link, message);
     deliver(&mut member, hostile::forwarded(SESSION, OpCode::Create, &request("/first")));
     let asked = ActiveSession { session: SESSION, timeout_ms: TIMEOUT_MS }.to_vec();
     deliver(&mut member, Message::with(PacketKind::Revalidate, Zxid(-1), asked));
-    assert!(member.replica.take_commands().is_empty(), "the log has not taken the first request yet");
+    assert!(member.replica.take_actions().is_empty(), "the log has not taken the first request yet");
     member.on_message(link, Message::about(PacketKind::Ping, START));
     let kinds: Vec<PacketKind> = member.sent.iter().rev().take(2).map(|message| message.kind).collect();
     assert_eq!(kinds, [PacketKind::Revalidate, PacketKind::Proposal]);

@@ -2,13 +2,15 @@
 //! interrupted, and it passes its history on to others.
 
 use super::*;
-use crate::consensus::message::Extension;
 use corral_engine::disk::BlockSize;
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::{Durable, GroupCommit, Position};
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PacketKind, PeerState, Vote};
 use corral_proto::{TreeDigest, TxnEntry, TxnHeader};
+use corral_zab::election::Newcomer;
+use corral_zab::message::Extension;
+use corral_zab::{Ensemble, LogState, PeerPort};
 use std::collections::BTreeSet;
 
 const ME: ServerId = ServerId(1);
@@ -20,23 +22,17 @@ const PROPOSED: [Zxid; 2] = [Zxid::new(2, 1), Zxid::new(2, 2)];
 /// The settings of the first of `members` members.
 pub(super) fn of_the_first_of(members: i64) -> ReplicaOptions {
     ReplicaOptions {
-        me: ServerId(1),
-        ensemble: Arc::new(Ensemble::of_equals((1..=members).map(ServerId))),
-        tick: Duration::from_millis(TICK_MS),
-        init_limit: 10,
-        connect_limit: 10,
-        sync_limit: 5,
-        election_timeouts: ElectionTimeouts::default(),
-        epoch_wait: None,
-        sync_limits: SyncLimits::default(),
+        peer: PeerOptions {
+            is_standalone: members == 1,
+            newcomer: Newcomer::IsNew,
+            ..PeerOptions::new(ServerId(1), Duration::from_millis(TICK_MS))
+        },
+        membership: Membership::of(&Ensemble::of_equals((1..=members).map(ServerId))),
         leader_serves: true,
         read_only_after: Some(READ_ONLY_AFTER),
-        is_lost: false,
-        newcomer: Newcomer::IsNew,
-        epoch_max: u32::MAX,
+        local_sessions: LocalSessions::Off,
         first_session: FIRST,
         seed: 1,
-        members: None,
         access: AccessOptions::default(),
         rules: SequencerOptions::default(),
         reaping: ReaperOptions::default(),
@@ -74,8 +70,8 @@ impl TestMember {
     }
 
     /// The other members cast this vote, which ends the election. Returns the member's commands.
-    pub(super) fn elect(&mut self, leader: ServerId, vote: (u32, Zxid)) -> Vec<Command> {
-        let round = self.replica.election.round();
+    pub(super) fn elect(&mut self, leader: ServerId, vote: (u32, Zxid)) -> Vec<Action> {
+        let round = self.replica.peer().election().round();
         let vote = Vote { leader, zxid: vote.1, epoch: vote.0.into() };
         for other in [2, 3] {
             let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
@@ -83,7 +79,7 @@ impl TestMember {
         }
         self.now += Duration::from_millis(200);
         self.replica.tick(self.now);
-        self.replica.take_commands()
+        self.replica.take_actions()
     }
 
     /// The member follows the leader of this epoch, up to and including the packet `begin`, which starts the
@@ -104,7 +100,7 @@ impl TestMember {
 
     fn dialed_in(&mut self, epoch: u32) -> LinkId {
         let commands = self.elect(LEADER, (epoch, Zxid::new(epoch, 9)));
-        assert!(commands.contains(&Command::Dial(LEADER)), "{commands:?}");
+        assert!(commands.contains(&Action::Dial(LEADER, PeerPort::Quorum)), "{commands:?}");
         let link = self.link();
         self.replica.dialed(self.now, LEADER, Some(link));
         link
@@ -151,9 +147,8 @@ impl TestMember {
     /// The member is elected with this vote. Returns the transactions that it has in memory for learners.
     fn at_hand_of_the_elected(mut self, vote: (u32, Zxid)) -> Vec<Zxid> {
         let commands = self.elect(ME, vote);
-        assert!(commands.contains(&Command::Listen(true)), "{commands:?}");
-        let Role::Leading(leading) = self.replica.role else { panic!("it was elected") };
-        leading.leadership.into_history().iter().map(|(zxid, _)| *zxid).collect()
+        assert!(commands.contains(&Action::Listen(Some(PeerPort::Quorum))), "{commands:?}");
+        self.replica.peer().leadership().expect("it was elected").history().iter().map(|(zxid, _)| *zxid).collect()
     }
 
     pub(super) fn on_message(&mut self, link: LinkId, message: Message) {
@@ -177,16 +172,16 @@ impl TestMember {
     }
 
     fn carry_out(&mut self) {
-        for command in self.replica.take_commands() {
+        for command in self.replica.take_actions() {
             match command {
-                Command::Serve => self.replica.serve(&mut self.tree, self.now),
-                Command::Truncate(upto) => {
+                Action::Serve => self.replica.serve(&mut self.tree, self.now),
+                Action::Truncate(upto) => {
                     self.log = GroupCommit::new(upto, BlockSize::MAX, Duration::ZERO);
                     self.replica.truncated(upto);
                 }
-                Command::Send(_, message) => self.sent.push(message),
-                Command::Drop(link, _) => _ = self.open.remove(&link),
-                Command::Listen(false) => self.open.clear(),
+                Action::Send(_, message) => self.sent.push(message),
+                Action::Drop(link, _) => _ = self.open.remove(&link),
+                Action::Listen(None) => self.open.clear(),
                 _ => {}
             }
         }
@@ -219,10 +214,10 @@ fn zookeeper_2845_what_was_logged_counts_in_the_vote_and_is_cut_off_if_it_must_b
     member.replica.lost(member.now, link, "the link broke");
     let votes: Vec<Zxid> = member
         .replica
-        .take_commands()
+        .take_actions()
         .iter()
         .filter_map(|command| match command {
-            Command::Notify(_, notification) => Some(notification.vote.zxid),
+            Action::Notify(_, notification) => Some(notification.vote.zxid),
             _ => None,
         })
         .collect();
@@ -284,7 +279,7 @@ fn zookeeper_2355_after_a_diff_that_breaks_off_the_log_ends_with_what_has_arrive
 fn zookeeper_3642_a_snapshot_that_breaks_off_leaves_the_member_where_it_was() {
     let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Snap, Zxid::new(1, 9)));
-    member.replica.progress(member.now, link);
+    member.replica.peer.progress(member.now, link);
     member.replica.lost(member.now, link, "the link broke");
     assert_eq!((member.replica.epochs().last, member.tree.last_applied()), (START, START));
     // The `DIFF` of the next leader continues from there.
@@ -353,7 +348,7 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
     serve_a_difference(&mut member, link, Zxid::new(2, 1));
     assert!(
-        member.replica.has_diverged() && member.replica.state().is_none(),
+        member.replica.peer().has_diverged() && member.replica.state().is_none(),
         "it does not serve clients from this tree"
     );
     member.carry_out();
@@ -366,14 +361,14 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     assert_eq!(member.replica.epochs().last, had, "its vote still has the end of its log");
     member.tree = Builder::new(1).finish(had, had, None);
     member.replica.loaded();
-    assert!(!member.replica.has_diverged());
+    assert!(!member.replica.peer().has_diverged());
     serve_a_difference(&mut member, link, Zxid::new(2, 2));
     assert!(member.is_connected(link) && member.replica.state().is_some(), "it stays connected and logs an error");
     assert_eq!(member.tree.difference().map(|difference| difference.zxid), Some(Zxid::new(2, 2)));
 }
 
-fn votes(commands: &[Command]) -> bool {
-    commands.iter().any(|command| matches!(command, Command::Notify(..)))
+fn votes(commands: &[Action]) -> bool {
+    commands.iter().any(|command| matches!(command, Action::Notify(..)))
 }
 
 /// Before the fix, the leader went on leading, and all members waited for its disk although their own disks
@@ -386,14 +381,14 @@ fn a_leader_with_a_stuck_disk_gives_up_and_does_not_vote_while_it_is_full() {
         member.replica.log_is(member.now, full);
         let timeout = Duration::from_millis(5 * TICK_MS);
         member.replica.tick(member.now + timeout - Duration::from_millis(1));
-        assert!(member.replica.take_commands().iter().all(|command| matches!(command, Command::Send(..))));
+        assert!(member.replica.take_actions().iter().all(|command| matches!(command, Action::Send(..))));
         member.now += timeout + Duration::from_millis(TICK_MS);
         member.replica.tick(member.now);
-        let commands = member.replica.take_commands();
-        assert!(commands.contains(&Command::Listen(false)), "{commands:?}");
+        let commands = member.replica.take_actions();
+        assert!(commands.contains(&Action::Listen(None)), "{commands:?}");
         assert_eq!(votes(&commands), !is_full, "it votes unless its disk is full");
         member.replica.log_is(member.now, LogState::default());
-        let commands = member.replica.take_commands();
+        let commands = member.replica.take_actions();
         assert_eq!(votes(&commands), is_full, "it votes again once the disk works");
     }
 }
@@ -403,15 +398,15 @@ fn a_leader_with_a_stuck_disk_gives_up_and_does_not_vote_while_it_is_full() {
 fn a_leader_whose_disk_stays_slower_than_the_others_gives_up() {
     let (mut member, link) = hostile::leads(4);
     let behind = LogState { is_behind: true, ..LogState::default() };
-    member.replica.take_commands();
+    member.replica.take_actions();
     let mut passes = |ticks: u32, state| {
         for _ in 0..2 * ticks {
             member.replica.log_is(member.now, state);
             member.now += Duration::from_millis(TICK_MS / 2);
-            member.replica.progress(member.now, link);
+            member.replica.peer.progress(member.now, link);
             member.replica.tick(member.now);
         }
-        member.replica.take_commands().contains(&Command::Listen(false))
+        member.replica.take_actions().contains(&Action::Listen(None))
     };
     assert!(!passes(4, behind) && !passes(1, LogState::default()) && !passes(4, behind));
     assert!(passes(2, behind));
@@ -423,15 +418,15 @@ fn a_leader_whose_disk_stays_slower_than_the_others_gives_up() {
 fn a_member_whose_log_is_full_does_not_vote() {
     let mut member = TestMember::new();
     let full = LogState { is_full: true, ..LogState::default() };
-    assert!(votes(&member.replica.take_commands()));
+    assert!(votes(&member.replica.take_actions()));
     member.replica.log_is(member.now, full);
     let vote = Vote { leader: ServerId(1), zxid: START, epoch: 1 };
     let notification = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
     member.replica.notified(member.now, ServerId(2), &notification);
     member.replica.tick(member.now + Duration::from_secs(60));
-    assert_eq!(member.replica.take_commands(), []);
+    assert_eq!(member.replica.take_actions(), []);
     member.replica.log_is(member.now, LogState::default());
-    assert!(votes(&member.replica.take_commands()));
+    assert!(votes(&member.replica.take_actions()));
 }
 
 /// Regression: a new member that got its history faster than its disk could take it left its leader, and began again.
@@ -441,12 +436,12 @@ fn a_member_that_waits_for_its_own_disk_does_not_take_its_leader_for_silent() {
     for is_connected in [true, true, true, false] {
         member.pass(Duration::from_millis(4 * TICK_MS));
         if is_connected {
-            member.replica.reset_leader_timeout(member.now);
+            member.replica.peer.reset_leader_timeout(member.now);
         }
         member.pass(Duration::from_millis(4 * TICK_MS));
         assert_eq!(member.is_connected(link), is_connected);
         if is_connected {
-            member.replica.reset_leader_timeout(member.now);
+            member.replica.peer.reset_leader_timeout(member.now);
         }
     }
 }
@@ -500,10 +495,13 @@ fn a_reloaded_history_may_end_at_the_beginning_of_the_next_epoch() {
 /// Regression: after a pause, a sole voter with observers disconnected its clients, and their sessions expired.
 #[test]
 fn a_leader_that_is_a_quorum_by_itself_needs_no_lease() {
-    let (mut leader, _) = hostile::leads(4);
-    assert!(leader.replica.lease_end().is_some());
-    let voter = [(leader.replica.options.me, crate::consensus::ensemble::Voter { weight: 1, group: None })];
-    leader.replica.options.ensemble = Ensemble::new(voter, [ServerId(9)]).unwrap().into();
+    assert!(hostile::leads(4).0.replica.lease_end().is_some());
+    let ensemble =
+        Ensemble::new([(ME, corral_zab::ensemble::Voter { weight: 1, group: None })], [ServerId(9)]).unwrap();
+    let mut leader = TestMember::with(ReplicaOptions { membership: Membership::of(&ensemble), ..of_the_first_of(3) });
+    leader.pass(Duration::from_secs(1));
+    assert!(leader.replica.peer().serves());
+    leader.replica.serve(&mut leader.tree, leader.now);
     assert_eq!(leader.replica.lease_end(), None);
 }
 
@@ -533,7 +531,7 @@ fn a_leader_that_was_paused_until_its_followers_left_gives_up_at_once() {
         // This packet has waited in the socket during the pause.
         leader.on_message(link, Message::about(PacketKind::Ping, Zxid(0)));
         leader.pass(Duration::ZERO);
-        assert_eq!(leader.replica.leadership().is_some(), leads, "after {ticks} ticks");
+        assert_eq!(leader.replica.peer().leadership().is_some(), leads, "after {ticks} ticks");
     }
 }
 
@@ -550,15 +548,15 @@ fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_atte
         }
         for _ in 0..10 {
             leader.pass_with_followers(limit - Duration::from_millis(TICK_MS));
-            leader.replica.sent(leader.now, link, None);
+            leader.replica.peer.sent(leader.now, link, None);
             assert!(leader.is_connected(link), "it reads what it is sent");
         }
-        leader.replica.streamed(leader.now, link);
+        leader.replica.tell(leader.now, |peer, out| peer.streamed(leader.now, link, out));
         // Data that fits into the socket buffer after that, such as pings, does not prove that the learner is
         // alive.
-        leader.replica.sent(leader.now, link, Some(bytes));
+        leader.replica.peer.sent(leader.now, link, Some(bytes));
         for part in [silent / 2, silent - silent / 2] {
-            leader.replica.sent(leader.now, link, Some(bytes));
+            leader.replica.peer.sent(leader.now, link, Some(bytes));
             leader.pass_with_followers(part);
         }
         leader.is_connected(link)
@@ -578,10 +576,10 @@ fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_atte
 /// election that this member has won.
 #[test]
 fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
-    let mut member = TestMember::new();
-    member.replica.options.epoch_wait = Some(Duration::from_secs(1));
+    let peer = PeerOptions { epoch_wait: Some(Duration::from_secs(1)), ..of_the_first_of(3).peer };
+    let mut member = TestMember::with(ReplicaOptions { peer, ..of_the_first_of(3) });
     member.elect(ME, (1, START));
-    let round = member.replica.election.round();
+    let round = member.replica.peer().election().round();
     let mut leads_after = |ms, from, round| {
         member.now += Duration::from_millis(ms);
         let vote = Vote { leader: ServerId(from), zxid: START, epoch: 1 };
@@ -595,7 +593,7 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     let mut member = TestMember::new();
     member.elect(ME, (1, START));
     let vote = Vote { leader: ServerId(2), zxid: START, epoch: 1 };
-    let round = member.replica.election.round() + 1;
+    let round = member.replica.peer().election().round() + 1;
     let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
     for leads in [true, false] {
         member.replica.notified(member.now, ServerId(2), &notification);

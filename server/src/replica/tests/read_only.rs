@@ -96,7 +96,10 @@ fn a_silent_session_ends() {
 #[test]
 fn a_tree_that_clients_must_not_see_is_not_served() {
     let long = READ_ONLY_AFTER * 10;
-    let mut lost = TestMember::with(ReplicaOptions { is_lost: true, ..of_the_first_of(3) });
+    let mut lost = TestMember::with(ReplicaOptions {
+        peer: PeerOptions { is_lost: true, ..of_the_first_of(3).peer },
+        ..of_the_first_of(3)
+    });
     lost.pass(long);
     assert!(!lost.replica.is_read_only(), "it has lost its history");
     let epochs = MemberEpochs { accepted: 0, current: 0, last: Zxid::ZERO };

@@ -11,7 +11,7 @@ use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::{Tree, disk};
 use corral_proto::peer::snapshot::SIGNATURE;
 use corral_proto::{AclList, SessionId, StatPersisted, Zxid};
-use corral_server::consensus::transfer::SnapshotEncoder;
+use corral_server::transfer::SnapshotEncoder;
 use parking_lot::RwLock;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;

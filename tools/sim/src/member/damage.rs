@@ -13,7 +13,7 @@ use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::segment;
-use corral_server::consensus::election::Newcomer;
+use corral_zab::election::Newcomer;
 use rand::Rng;
 use std::fs;
 

@@ -40,17 +40,17 @@ use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
 use corral_server::budget::LargeRequests;
 use corral_server::clients::worker::{SliceLimits, WorkerOptions};
-use corral_server::consensus::Ensemble;
-use corral_server::consensus::committed_log::CommittedLog as Newest;
-use corral_server::consensus::election::{ElectionTimeouts, Newcomer};
-use corral_server::consensus::leadership::SyncLimits;
-use corral_server::consensus::message::MemberEpochs;
 use corral_server::machine::{CoreExchange, Machine, Member as Voter, MemberOptions, ScrubOptions};
-use corral_server::replica::{Replica, ReplicaOptions};
+use corral_server::replica::{LocalSessions, Replica, ReplicaOptions};
 use corral_server::requests::acl::AccessOptions;
 use corral_server::requests::reaper::ReaperOptions;
 use corral_server::requests::sequencer::SequencerOptions;
 use corral_server::requests::session;
+use corral_zab::committed_log::CommittedLog as Newest;
+use corral_zab::election::{ElectionTimeouts, Newcomer};
+use corral_zab::leadership::SyncLimits;
+use corral_zab::message::MemberEpochs;
+use corral_zab::{Ensemble, Membership, PeerOptions};
 use process::{Shared, WakeUps};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -310,7 +310,8 @@ impl SimulatedMember {
         let member_epochs = MemberEpochs { accepted, current, last: recovered.last };
         let cores = self.random.random_range(1..=3);
         let cores = if is_contended { 1 << cores } else { cores };
-        let replica = self.replica_options(ensemble, is_lost, cores);
+        let membership = Membership::of(&ensemble);
+        let replica = self.replica_options(membership.clone(), is_lost, cores);
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
         let wake_ups = Arc::new(WakeUps::new(is_contended));
         let exchange = CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores);
@@ -379,7 +380,7 @@ impl SimulatedMember {
                 snapshot_job: None,
                 job_events: VecDeque::new(),
                 is_listening: false,
-                votes: (!is_alone).then(|| VoteThread::new(self.id)),
+                votes: (!is_alone).then(|| VoteThread::new(self.id, &membership)),
                 connected_learners: VecDeque::new(),
                 peer_events: VecDeque::new(),
                 transfers: BTreeMap::new(),
@@ -398,17 +399,15 @@ impl SimulatedMember {
 
     /// The settings of the replica. The session ids differ from those of earlier lives, as if the wall clock had never gone
     /// back: nothing else makes them unique.
-    fn replica_options(&self, ensemble: Arc<Ensemble>, is_lost: bool, cores: usize) -> ReplicaOptions {
+    fn replica_options(&self, membership: Membership, is_lost: bool, cores: usize) -> ReplicaOptions {
         let election_timeouts = ElectionTimeouts {
             finish: Duration::from_millis(20),
             repeat_min: Duration::from_millis(20),
             repeat_max: self.repeat_max,
         };
         let is_strict = self.lives % 2 == 1;
-        ReplicaOptions {
-            me: self.id,
-            ensemble,
-            tick: TICK,
+        let peer = PeerOptions {
+            is_standalone: membership.ensemble().is_alone(self.id),
             init_limit: 8,
             connect_limit: 8,
             sync_limit: self.settings.sync_limit,
@@ -416,14 +415,19 @@ impl SimulatedMember {
             // Every second life of a member synchronizes one learner at a time, and gives up early without a quorum.
             epoch_wait: is_strict.then_some(2 * TICK),
             sync_limits: if is_strict { SyncLimits { snapshots: 1, transactions: 1 } } else { SyncLimits::default() },
-            leader_serves: true,
-            read_only_after: self.read_only_after,
             is_lost,
             newcomer: self.newcomer.unwrap_or_default(),
             epoch_max: self.settings.epoch_max,
+            ..PeerOptions::new(self.id, TICK)
+        };
+        ReplicaOptions {
+            peer,
+            membership,
+            leader_serves: true,
+            read_only_after: self.read_only_after,
+            local_sessions: LocalSessions::Off,
             first_session: SessionId(session::first_id(self.id.0 as u8, 0).0 + ((self.lives as i64) << 16)),
             seed: 1,
-            members: Some("server.1=…\nversion=0".into()),
             access: AccessOptions::default(),
             rules: SequencerOptions { ttl_nodes: true, ..SequencerOptions::default() },
             reaping: REAPING,

@@ -168,7 +168,7 @@ impl World {
         if corrupts && !is_interrupted {
             self.rot(subject);
         }
-        let leader = self.members[subject].life.as_ref().and_then(|life| life.replica().leader());
+        let leader = self.members[subject].life.as_ref().and_then(|life| life.replica().peer().leader());
         let leader = leader.map_or(subject, |leader| leader.0 as usize - 1);
         let is_victim = |member: &usize| match victims {
             _ if self.members[*member].life.is_none() => false,

@@ -22,6 +22,7 @@ use corral_server::machine::{
     CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamPiece, TransferRequest, TurnEvent,
 };
 use corral_server::replica::Replica;
+use corral_zab::{Membership, PeerPort};
 use crossbeam::channel::Sender;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -206,15 +207,19 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         self.command_votes(VoteCommand::Send(to, notification));
     }
 
-    fn dial(&mut self, leader: ServerId) -> bool {
+    fn dial(&mut self, leader: ServerId, port: PeerPort) -> bool {
         let _simulator = Scope::unmetered();
         self.world.trace(Some(self.index()), || format!("connects to server {leader}"));
-        self.command_votes(VoteCommand::Dial(leader));
+        self.command_votes(VoteCommand::Dial(leader, port));
         true
     }
 
-    fn listen(&mut self, open: bool) -> Result<(), String> {
-        self.process.is_listening = open;
+    fn store_membership(&mut self, _: &Membership) -> Result<(), StorageError> {
+        unreachable!("the members never change")
+    }
+
+    fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String> {
+        self.process.is_listening = port.is_some();
         self.process.connected_learners.clear();
         Ok(())
     }

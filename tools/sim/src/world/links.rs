@@ -26,7 +26,7 @@ impl World {
         let process = self.members[to].life.as_mut().map(|life| &mut life.process);
         let answers = process.filter(|process| match port {
             PeerPort::Election => process.votes.is_some(),
-            PeerPort::Quorum => process.is_listening,
+            PeerPort::Quorum | PeerPort::Observer => process.is_listening,
         });
         let result = match answers {
             Some(process) => {
@@ -36,7 +36,7 @@ impl World {
                         process.votes.as_mut().expect("checked above").called.push(pipe);
                         self.at(self.now, Event::Votes(id));
                     }
-                    PeerPort::Quorum => {
+                    PeerPort::Quorum | PeerPort::Observer => {
                         process.connected_learners.push_back(pipe);
                         self.at(self.now, Event::LearnerConnected(id));
                     }

@@ -71,7 +71,7 @@ impl World {
             (epochs.accepted, epochs.current)
         };
         let epochs_before = machine.member.as_ref().map(epochs);
-        let leader_before = machine.member.as_ref().and_then(|member| member.replica.leader());
+        let leader_before = machine.member.as_ref().and_then(|member| member.replica.peer().leader());
         if core == 0 {
             self.begin_turn(index);
         }
@@ -115,14 +115,14 @@ impl World {
                 self.live_sessions.note_closing(began, |session| voter.replica.is_closing(session));
             }
             let repaired = voter.scrub_figures().repaired;
-            if voter.replica.leader().is_some() && voter.replica.leader() != leader_before {
+            if voter.replica.peer().leader().is_some() && voter.replica.peer().leader() != leader_before {
                 self.crashes.steps.push(Step::Elected);
             }
             if epochs_before.is_some_and(|(accepted, _)| accepted < epochs(voter).0) {
                 self.crashes.steps.push(Step::Promised);
             }
             let member = &mut self.members[index];
-            if process.votes.is_some() && !voter.replica.has_commands() {
+            if process.votes.is_some() && !voter.replica.has_actions() {
                 member.epochs = epochs(voter);
             }
             // A replacement that the turn has not completed must have left the history unchanged.

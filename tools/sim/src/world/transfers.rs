@@ -10,8 +10,8 @@ use super::super::member::{ProcessState, Transfer, TransferSource};
 use super::*;
 use bytes::Bytes;
 use corral_proto::Jute;
-use corral_server::consensus::transfer::{SnapshotEncoder, TransferError, read_log_range};
 use corral_server::machine::StreamPiece;
+use corral_server::transfer::{SnapshotEncoder, TransferError, read_log_range};
 use crossbeam::channel::TrySendError;
 use std::convert::Infallible;
 

@@ -9,6 +9,7 @@ use super::super::votes::{VoteCommand, VoteThread};
 use super::environment::REMOTE;
 use super::*;
 use corral_server::machine::{Attempt, PeerPort, VoteEnvironment};
+use corral_zab::server_spec::Endpoint;
 use std::io;
 
 /// The way from the state machine to the simulated network.
@@ -28,7 +29,7 @@ impl Calls<'_> {
 }
 
 impl VoteEnvironment<Pipe> for Calls<'_> {
-    fn dial(&mut self, to: ServerId, port: PeerPort) -> Attempt<Pipe> {
+    fn dial(&mut self, to: ServerId, port: PeerPort, _: Vec<Endpoint>) -> Attempt<Pipe> {
         match self.world.random.random_range(0..100) {
             0 => Attempt::Failed(io::Error::other("the name has no address")),
             1..4 => {
@@ -70,7 +71,7 @@ impl World {
         for command in std::mem::take(&mut votes.commands) {
             match command {
                 VoteCommand::Send(to, notification) => votes.conns.send(now, to, &notification, &mut calls),
-                VoteCommand::Dial(leader) => votes.conns.dial(now, leader, PeerPort::Quorum, &mut calls),
+                VoteCommand::Dial(to, port) => votes.conns.dial(now, to, port, &mut calls),
             }
         }
         for (to, port) in std::mem::take(&mut votes.found) {

@@ -15,15 +15,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The crates, lowest layer first, each with the workspace crates that it may use.
-pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 8] = [
+pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 9] = [
     ("net/proto", &[]),
     ("engine", &["corral-proto"]),
     ("net", &["corral-proto"]),
-    ("server", &["corral-proto", "corral-engine", "corral-net"]),
-    ("bench", &["corral-proto", "corral-engine", "corral-net", "corral-server"]),
-    ("tools/lab", &["corral-proto", "corral-engine", "corral-server"]),
-    ("tools/sim", &["corral-proto", "corral-engine", "corral-net", "corral-server"]),
-    ("tools", &["corral-proto", "corral-engine", "corral-net", "corral-server", "corral-lab", "corral-sim"]),
+    ("server/zab", &["corral-proto", "corral-engine"]),
+    ("server", &["corral-proto", "corral-engine", "corral-net", "corral-zab"]),
+    ("bench", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
+    ("tools/lab", &["corral-proto", "corral-engine", "corral-zab"]),
+    ("tools/sim", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
+    (
+        "tools",
+        &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server", "corral-lab", "corral-sim"],
+    ),
 ];
 
 /// The modules directly below a large crate or module, lowest layer first. Each may use only those before it.
@@ -40,19 +44,8 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 3] = [
         "server",
         "",
         &[
-            "mutation",
-            "coverage",
-            "sync",
-            "budget",
-            "stages",
-            "consensus",
-            "requests",
-            "clients",
-            "replica",
-            "config",
-            "admin",
-            "machine",
-            "process",
+            "mutation", "coverage", "sync", "budget", "stages", "transfer", "requests", "clients", "replica", "config",
+            "admin", "machine", "process",
         ],
     ),
     (

@@ -59,6 +59,12 @@ pub enum LearnerAction {
     /// Everything up to here is in the log, and is the beginning of the leader's history. It may be applied while no clients
     /// are served. If the leader's epoch is never established, it may be truncated later.
     CatchUp(Zxid),
+    /// `NEWLEADER` has come with the text of this configuration.
+    Configuration(Bytes),
+    /// The leader's epoch is established.
+    UpToDate,
+    /// This reconfiguration is committed, and this member leads the new configuration.
+    Activate(Zxid, ServerId),
     /// Start to serve clients.
     Serve,
     /// A packet about sessions or clients. The caller handles it.
@@ -85,9 +91,6 @@ enum Phase {
     Waiting,
     Broadcast,
 }
-
-/// Length of the designated leader's id, in bytes. It precedes the transaction in `INFORMANDACTIVATE`.
-const DESIGNATED: usize = 8;
 
 /// A transaction that the leader has proposed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -143,10 +146,7 @@ pub struct Learner {
 
 impl Learner {
     /// A learner that has just connected to its leader. All of its log must be durable.
-    pub fn new(me: ServerId, is_observer: bool, epochs: MemberEpochs, out: &mut Vec<LearnerAction>) -> Learner {
-        let kind = if is_observer { PacketKind::ObserverInfo } else { PacketKind::FollowerInfo };
-        let info = LearnerInfo { sid: me, protocol: PROTOCOL, config_version: 0 };
-        out.push(LearnerAction::Send(Message::with(kind, Zxid::new(epochs.accepted, 0), info.to_vec())));
+    pub fn new(is_observer: bool, epochs: MemberEpochs) -> Learner {
         let last = epochs.last;
         Learner {
             is_observer,
@@ -170,6 +170,18 @@ impl Learner {
             history_end: last,
             leaders_digest: None,
         }
+    }
+
+    /// The packet with which member `me` opens the link. `version` is that of its committed configuration.
+    pub fn first_packet(&self, me: ServerId, version: Zxid) -> Message {
+        let kind = if self.is_observer { PacketKind::ObserverInfo } else { PacketKind::FollowerInfo };
+        let info = LearnerInfo { sid: me, protocol: PROTOCOL, config_version: version.0 };
+        Message::with(kind, Zxid::new(self.epochs.accepted, 0), info.to_vec())
+    }
+
+    /// Returns true if it has connected as an observer.
+    pub fn is_observer(&self) -> bool {
+        self.is_observer
     }
 
     /// Marks the learner as one that has lost its history and does not know what it has acknowledged. The
@@ -233,8 +245,13 @@ impl Learner {
     }
 
     fn step(&mut self, message: Message, out: &mut Vec<LearnerAction>) -> Result<(), String> {
-        let message = without_activation(message)?;
         let zxid = message.zxid;
+        if matches!(message.kind, PacketKind::CommitAndActivate | PacketKind::InformAndActivate) {
+            let (designated, commit) = split_activation(message)?;
+            self.step(commit, out)?;
+            out.push(LearnerAction::Activate(zxid, designated));
+            return Ok(());
+        }
         match (self.phase, message.kind) {
             (Phase::Discovery, PacketKind::LeaderInfo) => self.promise(zxid.epoch(), out)?,
             (Phase::Choosing, PacketKind::Diff) => self.phase = Phase::Collecting,
@@ -283,6 +300,7 @@ impl Learner {
                 if !self.has_history {
                     self.append_all(out);
                 }
+                out.extend(message.data.filter(|text| !text.is_empty()).map(LearnerAction::Configuration));
                 self.history_end = self.logged();
                 self.acknowledge_history(out);
             }
@@ -470,6 +488,7 @@ impl Learner {
     }
 
     fn begin_broadcast(&mut self, out: &mut Vec<LearnerAction>) {
+        out.push(LearnerAction::UpToDate);
         // Apache's learners acknowledge the epoch a second time after `UPTODATE`, and Apache's leaders allow for
         // that.
         out.push(LearnerAction::Send(Message::about(PacketKind::Ack, Zxid::new(self.epoch, 0))));
@@ -532,19 +551,17 @@ impl Learner {
     }
 }
 
-/// Converts the packets with which Apache's leaders commit a reconfiguration into normal ones. They also name
-/// the next leader. This member ignores that. It keeps its own configuration, and it looks for a new leader
-/// if its leader stops.
-fn without_activation(message: Message) -> Result<Message, String> {
-    let kind = match message.kind {
-        PacketKind::CommitAndActivate => return Ok(Message::about(PacketKind::Commit, message.zxid)),
-        PacketKind::InformAndActivate => PacketKind::Inform,
-        _ => return Ok(message),
+/// Splits a packet that commits a reconfiguration into the designated leader and an ordinary `COMMIT` or `INFORM`.
+fn split_activation(message: Message) -> Result<(ServerId, Message), String> {
+    let Some((designated, record)) = message.bytes().split_first_chunk() else {
+        return Err(format!("{:?} without a designated leader", message.kind));
     };
-    let Some(data) = message.data.filter(|data| data.len() > DESIGNATED) else {
-        return Err(format!("{:?} without a transaction", message.kind));
+    let commit = match message.kind {
+        PacketKind::CommitAndActivate => Message::about(PacketKind::Commit, message.zxid),
+        _ if record.is_empty() => return Err(format!("{:?} without a transaction", message.kind)),
+        _ => Message::with(PacketKind::Inform, message.zxid, record.to_vec()),
     };
-    Ok(Message { kind, data: Some(data.slice(DESIGNATED..)), ..message })
+    Ok((ServerId(i64::from_be_bytes(*designated)), commit))
 }
 
 /// The epoch in an `ACKEPOCH`. `None` if the learner had promised the leader's epoch before, or has lost its

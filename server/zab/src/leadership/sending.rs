@@ -20,11 +20,11 @@
 //! ([`Leadership::set_log_reach`]). It also keeps the log from [`Leadership::needed_from`] on.
 
 use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage};
-use crate::consensus::log_range::LogRange;
-use crate::consensus::message::Message;
-use crate::consensus::sync::{Sync, decide};
 use crate::coverage::Probe;
+use crate::log_range::LogRange;
+use crate::message::{Message, Record};
 use crate::mutation::{self, Mutation};
+use crate::sync::{Sync, decide};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 
@@ -83,7 +83,7 @@ impl Leadership {
 
     /// Synchronizes all learners that have promised the epoch and wait for the leader's history.
     pub(super) fn send_to_promised(&mut self, out: &mut Vec<LeaderAction>) {
-        if matches!(self.phase, Phase::Synchronization | Phase::Broadcast) {
+        if matches!(self.phase, Phase::Synchronization | Phase::Broadcast | Phase::Relaying) {
             let promised = self.learners.iter().filter(|(_, learner)| learner.stage == Stage::Promised);
             let links: Vec<LinkId> = promised.map(|(link, _)| *link).collect();
             links.into_iter().for_each(|link| self.send_history(link, out));
@@ -167,7 +167,9 @@ impl Leadership {
                 (None, how)
             }
         };
-        if let Some(contradiction) = self.ensemble.contradiction(sid, is_observer) {
+        if let Some(contradiction) =
+            self.membership.ensemble().contradiction(sid, is_observer).filter(|_| !self.is_reconfigurable)
+        {
             tracing::warn!("server {sid} {contradiction}. Give all members the same server lines, and restart them");
         }
         tracing::info!("synchronizing server {sid}, which has {have}: {how}");
@@ -233,12 +235,18 @@ impl Leadership {
             send(Message::about(PacketKind::Commit, *zxid));
             sent += 1;
         }
-        if !is_observer {
-            for (zxid, record) in &self.outstanding {
-                send(Message::carrying(PacketKind::Proposal, *zxid, record.clone()));
-            }
-        }
-        send(Message::about(PacketKind::NewLeader, Zxid::new(self.epochs.accepted, 0)));
+        let (proposed, is_established) = (self.proposed(), self.is_established());
+        let outstanding = self.outstanding.iter().filter(|(zxid, _)| !is_observer && *zxid <= proposed);
+        let proposal = |(zxid, record): &(Zxid, Record)| Message::carrying(PacketKind::Proposal, *zxid, record.clone());
+        // A learner activates the configuration in `NEWLEADER`, and Apache's learners forget a newer one when they read it. So a change
+        // that is only proposed is not in that packet, and follows it.
+        let is_change =
+            |(zxid, _): &&(Zxid, Record)| self.membership.pending().is_some_and(|next| next.version() == *zxid);
+        let configuration = if is_established { self.membership.committed() } else { self.membership.latest() };
+        let text = self.is_reconfigurable.then(|| configuration.to_string().into());
+        outstanding.clone().filter(|it| !is_change(it)).map(proposal).for_each(&mut send);
+        send(Message::new(PacketKind::NewLeader, Zxid::new(self.epochs.accepted, 0), text));
+        outstanding.filter(is_change).map(proposal).for_each(&mut send);
         tracing::info!("sending server {sid} the last {sent} transactions after {from}");
     }
 

@@ -10,16 +10,14 @@
 //!
 //! **Invariant**: while the lease holds, the tree has every transaction that the leader had committed one term ago.
 //!
-//! **Not here**: what a member does after it has left its leader ([`super::roles`]).
+//! **Not here**: what a member does after it has left its leader ([`super::transitions`]).
 
-use super::{Replica, Role};
-use crate::coverage::Probe;
-use crate::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// A learner's lease. All times are on its own clock.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Lease {
     term: Duration,
     /// The tree has everything that the leader had committed at this time.
@@ -68,56 +66,6 @@ impl Lease {
     /// The time from which the learner is stalled. It is not before [`Lease::end`].
     pub(super) fn stalled_from(&self) -> Duration {
         self.applied_as_of.max(self.fresh_as_of) + self.term
-    }
-}
-
-impl Replica {
-    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings. One that
-    /// is a quorum by itself needs none, because nobody can replace it.
-    pub fn lease_end(&self) -> Option<Duration> {
-        match &self.role {
-            _ if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) => None,
-            Role::Following(following) => Some(following.lease.end()),
-            Role::Leading(leading) if !self.options.ensemble.is_quorum_alone(self.options.me) => {
-                Some(leading.deserted_by())
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns true if this learner keeps up with its link, but is too far behind its leader to serve clients.
-    pub fn is_stale(&self) -> bool {
-        matches!(&self.role, Role::Following(following) if following.is_stale)
-    }
-
-    /// Serves no clients while the tree may be too stale. Leaves the leader if this learner is stalled, and then returns false.
-    pub(super) fn check_lease(&mut self, now: Duration) -> bool {
-        let Role::Following(following) = &mut self.role else { return false };
-        following.lease.advance(following.learner.applicable());
-        let is_stale = now >= following.lease.end() && !mutation::is_on(Mutation::StaleLearnersServe);
-        if is_stale && now >= following.lease.stalled_from() {
-            Probe::LeaseExpired.hit();
-            let cause = match following.learner.applicable() < following.learner.committed() {
-                true if self.log_state.is_full => "its log disk is full or refuses new files",
-                true => "its log disk hangs or is too slow",
-                false => "the link to the leader is too slow",
-            };
-            self.start_election(now, &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"));
-            return false;
-        }
-        match (std::mem::replace(&mut following.is_stale, is_stale), is_stale) {
-            (false, true) => {
-                Probe::StaleLearnerKeepsItsLink.hit();
-                tracing::warn!(
-                    "this server serves no clients until it has caught up: its tree may be more than syncLimit ticks behind the leader's, \
-                     because the link or the synchronization was slow"
-                );
-                self.disconnect_clients(false);
-            }
-            (true, false) => tracing::info!("this server has caught up with its leader, and serves clients again"),
-            _ => {}
-        }
-        true
     }
 }
 

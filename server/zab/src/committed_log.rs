@@ -4,11 +4,10 @@
 //! The records are copied. Slices of the log's batches would keep whole batch buffers allocated.
 //!
 //! **Invariants**: there are no gaps. The history keeps at least `KEEP` transactions (simulations use
-//! another number) once there are as many, unless they exceed the size limit ([`Bounds::recent_txns`]).
+//! another number) once there are as many, unless they exceed the size limit.
 //!
 //! **Not here**: older transactions, which are in the log on disk.
 
-use crate::budget::{Bounds, Budget};
 use bytes::{Bytes, BytesMut};
 use corral_proto::Zxid;
 use std::collections::VecDeque;
@@ -16,6 +15,8 @@ use std::hash::{Hash, Hasher};
 
 /// The minimum number of transactions to keep (`commitLogCount`).
 const KEEP: usize = 500;
+/// The default limit for their size, in bytes.
+pub const BYTES_MAX: usize = 64 << 20;
 /// Records are copied into buffers of this many bytes. The buffers are smaller while the history is small.
 const PIECE: usize = 64 << 10;
 
@@ -24,13 +25,15 @@ const PIECE: usize = 64 << 10;
 pub struct CommittedLog {
     keep: usize,
     entries: VecDeque<(Zxid, Bytes)>,
-    held: Budget,
+    /// The size of the records, and its limit.
+    bytes: usize,
+    bytes_max: usize,
     piece: BytesMut,
 }
 
 impl Default for CommittedLog {
     fn default() -> CommittedLog {
-        CommittedLog::keeping(KEEP, Bounds::PRODUCTION.recent_txns)
+        CommittedLog::keeping(KEEP, BYTES_MAX)
     }
 }
 
@@ -42,37 +45,37 @@ impl CommittedLog {
 
     /// An empty history. It will keep at least `keep` transactions, unless they exceed `bytes` bytes.
     pub fn keeping(keep: usize, bytes: usize) -> CommittedLog {
-        CommittedLog { keep, entries: VecDeque::new(), held: Budget::new(bytes), piece: BytesMut::new() }
+        CommittedLog { keep, entries: VecDeque::new(), bytes: 0, bytes_max: bytes, piece: BytesMut::new() }
     }
 
     /// Adds the next transaction.
     pub fn push(&mut self, zxid: Zxid, record: &[u8]) {
         assert!(self.newest().is_none_or(|newest| zxid > newest), "transactions are added in the order of their zxids");
         if self.piece.capacity() < record.len() {
-            self.piece = BytesMut::with_capacity(PIECE.min(self.held.held()).max(record.len()));
+            self.piece = BytesMut::with_capacity(PIECE.min(self.bytes).max(record.len()));
         }
         self.piece.extend_from_slice(record);
         self.entries.push_back((zxid, self.piece.split().freeze()));
-        self.held.hold(record.len());
+        self.bytes += record.len();
         let drop = if self.entries.len() >= 2 * self.keep { self.keep } else { 0 };
-        self.held.release(self.entries.drain(..drop).map(|(_, record)| record.len()).sum());
-        while self.held.is_exceeded()
+        self.bytes -= self.entries.drain(..drop).map(|(_, record)| record.len()).sum::<usize>();
+        while self.bytes > self.bytes_max
             && let Some((_, record)) = self.entries.pop_front()
         {
-            self.held.release(record.len());
+            self.bytes -= record.len();
         }
     }
 
     /// Removes everything after `upto`, because the log was truncated there.
     pub fn cut(&mut self, upto: Zxid) {
         while let Some((_, record)) = self.entries.pop_back_if(|(zxid, _)| *zxid > upto) {
-            self.held.release(record.len());
+            self.bytes -= record.len();
         }
     }
 
     /// Removes everything, because another history replaces this one.
     pub fn forget(&mut self) {
-        *self = CommittedLog::keeping(self.keep, self.held.max());
+        *self = CommittedLog::keeping(self.keep, self.bytes_max);
     }
 
     /// The newest transaction. `None` if the history is empty.
@@ -82,8 +85,8 @@ impl CommittedLog {
 
     /// Returns true if `count` more transactions of the present size would take less than a quarter of its limit.
     pub fn has_room_for(&self, count: u32) -> bool {
-        let bytes = self.held.held() / self.entries.len().max(1) * count as usize;
-        bytes < self.held.max() / 4
+        let bytes = self.bytes / self.entries.len().max(1) * count as usize;
+        bytes < self.bytes_max / 4
     }
 
     /// All transactions, oldest first.
@@ -119,12 +122,12 @@ mod tests {
         let zxids: Vec<i64> = history.iter().map(|(zxid, _)| zxid.0).collect();
         assert!(zxids.len() >= KEEP && zxids.len() < 2 * KEEP && zxids.is_sorted() && zxids.ends_with(&[2599, 2600]));
         assert!(history.iter().all(|(zxid, record)| **record == zxid.0.to_be_bytes()));
-        assert_eq!(history.held.held(), 8 * zxids.len());
+        assert_eq!(history.bytes, 8 * zxids.len());
         assert!(history.has_room_for(1 << 20) && !history.has_room_for(2 << 20), "of 8 bytes each");
         history.cut(Zxid(2590));
         assert_eq!(history.newest(), Some(Zxid(2590)));
         history.forget();
-        assert_eq!((history.newest(), history.held.held()), (None, 0));
+        assert_eq!((history.newest(), history.bytes), (None, 0));
     }
 
     #[test]
@@ -134,6 +137,6 @@ mod tests {
         // The large transactions follow many small ones.
         (1..=900).for_each(|zxid| history.push(Zxid(zxid), &record[..64 << 10]));
         (901..=1100).for_each(|zxid| history.push(Zxid(zxid), &record));
-        assert!(!history.held.is_exceeded() && history.iter().count() == 64);
+        assert!(history.bytes <= BYTES_MAX && history.iter().count() == 64);
     }
 }

@@ -8,7 +8,9 @@
 //!    (`sending`) and then `NEWLEADER`. From then on the learner also gets every new proposal.
 //! 3. **Broadcast**: when a quorum has acknowledged `NEWLEADER`, the leader adopts the epoch. So the epoch is established and
 //!    the leader's history is committed. The leader sends proposals to all learners. A quorum of acknowledgements commits
-//!    them, strictly in order.
+//!    them, strictly in order (`commit`).
+//!
+//! If a reconfiguration is pending, the first two steps need a joint quorum, and the third begins with its activation.
 //!
 //! **Invariants**: a leadership has at most one epoch, and it is newer than all epochs that a quorum had
 //! promised. The leader acknowledges to itself only what is durable. Nothing is proposed before the epoch is
@@ -17,6 +19,7 @@
 //! **Not here**: the election, links and time-outs, reading transactions from disk, encoding snapshots,
 //! sessions.
 
+mod commit;
 mod sending;
 
 pub use sending::SyncLimits;
@@ -24,8 +27,9 @@ pub use sending::SyncLimits;
 use super::committed_log::CommittedLog;
 use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
+use super::membership::Membership;
 use super::message::{EPOCH_MAX, Extension, MemberEpochs, Message, Record};
-use super::{AckTracker, Ensemble};
+use super::quorum::AckTracker;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::txnlog::Durable;
@@ -55,6 +59,10 @@ pub enum LeaderAction {
     Promise(u32),
     /// Store this epoch as the epoch of the leader's own history.
     AdoptEpoch(u32),
+    /// Store this membership.
+    Membership(Membership),
+    /// This reconfiguration is committed, and ends the leadership. The designated leader continues.
+    HandOver(Zxid, ServerId),
     /// The epoch is established. Accept requests and serve clients.
     Serve(u32),
     /// Everything up to here is committed and may be applied. The leader's own disk may not have it yet,
@@ -120,19 +128,24 @@ enum Phase {
     Broadcast,
     /// Broadcast on a standalone server, which has no learners.
     Alone,
+    /// This member is a follower, and relays committed transactions to observers.
+    Relaying,
 }
 
 /// The state machine of a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leadership {
     me: ServerId,
-    ensemble: Arc<Ensemble>,
+    membership: Membership,
+    is_reconfigurable: bool,
+    /// It has ordered a reconfiguration after which it cannot go on, and orders nothing more.
+    is_resigning: bool,
     epochs: MemberEpochs,
     phase: Phase,
     /// The newest epoch that each member had promised when it connected.
     promised: BTreeMap<ServerId, u32>,
-    /// The voters that have promised this epoch.
-    followers: BTreeSet<ServerId>,
+    /// The voters that have promised this epoch, each with the epoch of its history.
+    followers: BTreeMap<ServerId, u32>,
     /// The voters that have the leader's history on disk.
     synchronized: BTreeSet<ServerId>,
     learners: BTreeMap<LinkId, LearnerHandler>,
@@ -159,30 +172,46 @@ pub struct Leadership {
 
 impl Leadership {
     /// Starts the leadership of a member that was elected. `history` has the newest transactions of its log,
-    /// as many as are in memory.
+    /// as many as are in memory. Call `discover` next.
     pub fn new(
         me: ServerId,
-        ensemble: Arc<Ensemble>,
+        membership: impl Into<Membership>,
         epochs: MemberEpochs,
         history: CommittedLog,
-        out: &mut Vec<LeaderAction>,
     ) -> Leadership {
-        let mut leadership = Leadership::begin(me, ensemble, epochs, history, Phase::Discovery);
-        leadership.discover(out);
-        leadership
+        Leadership::begin(me, membership.into(), epochs, history, Phase::Discovery)
+    }
+
+    /// Starts to serve observers on a follower of `epoch` that has applied everything up to `applied`.
+    pub(crate) fn relaying(
+        me: ServerId,
+        membership: Membership,
+        epoch: u32,
+        applied: Zxid,
+        history: CommittedLog,
+    ) -> Leadership {
+        let epochs = MemberEpochs { accepted: epoch, current: epoch, last: history.newest().unwrap_or(applied) };
+        let at = applied.max(Zxid::new(epoch, 0));
+        Leadership {
+            ordered: at,
+            proposed: at,
+            committed: at,
+            durable: at,
+            ..Leadership::begin(me, membership, epochs, history, Phase::Relaying)
+        }
     }
 
     /// Starts the leadership of a standalone server. It needs no promise from others and continues the epoch
     /// of its log.
-    pub fn alone(me: ServerId, ensemble: Arc<Ensemble>, last: Zxid) -> Leadership {
-        assert!(ensemble.is_alone(me), "only a standalone server leads without an election");
+    pub(crate) fn alone(me: ServerId, membership: Membership, last: Zxid) -> Leadership {
+        assert!(membership.ensemble().is_alone(me), "only a standalone server leads without an election");
         let epochs = MemberEpochs { accepted: last.epoch(), current: last.epoch(), last };
-        Leadership::begin(me, ensemble, epochs, CommittedLog::new(), Phase::Alone)
+        Leadership::begin(me, membership, epochs, CommittedLog::new(), Phase::Alone)
     }
 
     fn begin(
         me: ServerId,
-        ensemble: Arc<Ensemble>,
+        membership: Membership,
         epochs: MemberEpochs,
         history: CommittedLog,
         phase: Phase,
@@ -190,14 +219,16 @@ impl Leadership {
         assert!(history.newest().is_none_or(|newest| newest == epochs.last), "the history in memory ends with the log");
         Leadership {
             me,
-            ensemble: ensemble.clone(),
+            membership: membership.clone(),
+            is_reconfigurable: false,
+            is_resigning: false,
             epochs,
             phase,
             promised: BTreeMap::from([(me, epochs.accepted)]),
-            followers: BTreeSet::new(),
+            followers: BTreeMap::new(),
             synchronized: BTreeSet::new(),
             learners: BTreeMap::new(),
-            quorum: AckTracker::new(ensemble, epochs.last),
+            quorum: AckTracker::new(&membership, epochs.last),
             ordered: epochs.last,
             proposed: epochs.last,
             committed: epochs.last,
@@ -211,10 +242,14 @@ impl Leadership {
         }
     }
 
-    /// Ends the leadership and returns the committed transactions in memory. Uncommitted ones are only in the
-    /// log.
-    pub fn into_history(self) -> CommittedLog {
-        self.history
+    /// Ends the leadership. Returns the committed transactions in memory, and the proposals that are not committed.
+    pub(crate) fn into_history(self) -> (CommittedLog, VecDeque<(Zxid, Record)>) {
+        (self.history, self.outstanding)
+    }
+
+    /// The newest committed transactions.
+    pub fn history(&self) -> &CommittedLog {
+        &self.history
     }
 
     /// The epoch. `None` during discovery.
@@ -224,12 +259,12 @@ impl Leadership {
 
     /// Returns true if the epoch is established, so that requests are accepted.
     pub fn is_established(&self) -> bool {
-        matches!(self.phase, Phase::Broadcast | Phase::Alone)
+        matches!(self.phase, Phase::Broadcast | Phase::Alone | Phase::Relaying)
     }
 
-    /// The newest proposal.
-    pub fn proposed(&self) -> Zxid {
-        self.proposed
+    /// Returns true if the epoch is established, and no reconfiguration was ordered that ends it.
+    pub fn accepts_proposals(&self) -> bool {
+        self.is_established() && !self.is_resigning
     }
 
     /// The newest committed transaction.
@@ -278,7 +313,7 @@ impl Leadership {
         let is_connected = |other: ServerId| {
             other == self.me || self.learners.values().any(|learner| learner.sid == other && learner.votes)
         };
-        !self.is_established() && !self.ensemble.is_quorum(|other| other != voter && is_connected(other))
+        !self.is_established() && !self.membership.is_quorum(|other| other != voter && is_connected(other))
     }
 
     /// Returns true if all voters are connected, but too few of them may count for the first quorum. (A member without data
@@ -288,7 +323,7 @@ impl Leadership {
             let mut learners = self.learners.values();
             voter == self.me || learners.any(|learner| learner.sid == voter && learner.stage == Stage::Promised)
         };
-        self.phase == Phase::Promising && self.ensemble.voters().all(has_promised)
+        self.phase == Phase::Promising && self.membership.voters().all(has_promised)
     }
 
     /// The links to learners that get new proposals. The leader pings them.
@@ -317,13 +352,16 @@ impl Leadership {
             let mut learners = self.learners.values();
             learners.any(|learner| learner.sid == voter && learner.votes && learner.stage >= Stage::Promised)
         };
-        self.ensemble.is_quorum(|voter| voter == self.me || connected(voter))
+        self.membership.is_quorum(|voter| voter == self.me || connected(voter))
     }
 
     /// Assigns the next zxid. Returns `None` when the epoch has used `most` zxids and a new epoch must be
     /// elected (ZOOKEEPER-1277). A standalone server starts a new epoch without an election.
     pub fn assign_zxid(&mut self, most: u32) -> Option<Zxid> {
-        assert!(self.is_established(), "nothing is proposed before the epoch is established");
+        assert!(
+            self.accepts_proposals(),
+            "nothing is proposed before the epoch is established, or after its last change"
+        );
         self.ordered = match self.phase {
             Phase::Alone => next_alone(self.ordered),
             _ => self.ordered.next().filter(|next| next.counter() <= most)?,
@@ -331,28 +369,12 @@ impl Leadership {
         Some(self.ordered)
     }
 
-    /// Sends a transaction to the learners. Its zxid was assigned, and the log is about to write the same
-    /// bytes.
-    pub fn propose(&mut self, zxid: Zxid, record: Record, out: &mut Vec<LeaderAction>) {
-        assert!(zxid > self.proposed && zxid <= self.ordered, "{zxid} is proposed after {}", self.proposed);
-        self.proposed = zxid;
-        if self.phase == Phase::Alone {
-            return;
-        }
-        for (link, learner) in &self.learners {
-            if learner.stage >= Stage::Sent && !learner.is_observer {
-                out.push(LeaderAction::Send(*link, Message::carrying(PacketKind::Proposal, zxid, record.clone())));
-            }
-        }
-        self.outstanding.push_back((zxid, record));
-    }
-
-    /// Handles a learner's `sync` request. The reply is sent when everything that was ordered before is
-    /// committed.
-    pub fn sync(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
-        match self.ordered > self.committed {
-            true => self.syncs.push_back((self.ordered, link)),
-            false => out.push(LeaderAction::Send(link, SYNCED)),
+    /// Handles a learner's `sync` request. The reply is sent when everything that was ordered before is committed. An observer
+    /// master has ordered nothing, and passes what its own leader has committed as `known`.
+    pub(crate) fn sync(&mut self, link: LinkId, known: Option<Zxid>, out: &mut Vec<LeaderAction>) {
+        match known.unwrap_or(self.ordered) {
+            upto if upto > self.committed => self.syncs.push_back((upto, link)),
+            _ => out.push(LeaderAction::Send(link, SYNCED)),
         }
     }
 
@@ -426,9 +448,18 @@ impl Leadership {
             (Stage::New, PacketKind::FollowerInfo | PacketKind::ObserverInfo) => {
                 let info = LearnerInfo::decode(message.bytes())
                     .map_err(|why| format!("its first packet cannot be decoded: {why}"))?;
+                if self.phase == Phase::Relaying && message.kind != PacketKind::ObserverInfo {
+                    return Err(format!(
+                        "server {} is no observer, and this server is only an observer master",
+                        info.sid
+                    ));
+                }
+                if self.is_reconfigurable && Zxid(info.config_version) > self.membership.version() {
+                    return Err(format!("server {} has the newer configuration {:x}", info.sid, info.config_version));
+                }
                 learner.sid = info.sid;
                 learner.is_observer = message.kind == PacketKind::ObserverInfo;
-                learner.votes = !learner.is_observer && self.ensemble.is_voter(info.sid);
+                learner.votes = !learner.is_observer && self.membership.is_voter(info.sid);
                 learner.stage = Stage::Known;
                 let epoch = message.zxid.epoch();
                 if epoch > EPOCH_MAX {
@@ -437,7 +468,7 @@ impl Leadership {
                 self.forget_older_links(link, info.sid, out);
                 let learner = &self.learners[&link];
                 // Servers outside the configuration do not count.
-                if self.ensemble.is_member(info.sid) {
+                if self.membership.server(info.sid).is_some() {
                     let promised = self.promised.entry(info.sid).or_insert(0);
                     *promised = epoch.max(*promised);
                 }
@@ -463,7 +494,10 @@ impl Leadership {
                         // of it.
                         let last = message.extension(Extension::LogEnd).map_or(message.zxid, |last| Zxid(last as i64));
                         let is_ahead = (current, last) > (self.epochs.current, self.epochs.last);
-                        if is_ahead && !mutation::is_on(Mutation::HistoriesAreIgnored) {
+                        // What a joining voter has beyond the old quorum's history is not committed: it would have activated the
+                        // change before.
+                        let is_joining = votes && !self.membership.ensemble().is_voter(sid);
+                        if is_ahead && !is_joining && !mutation::is_on(Mutation::HistoriesAreIgnored) {
                             Probe::LearnerAhead.hit();
                             return Err(format!(
                                 "server {sid} is ahead: epoch {current} and transaction {last}, this leader has {} and {}",
@@ -471,11 +505,11 @@ impl Leadership {
                             ));
                         }
                         if votes {
-                            self.followers.insert(sid);
+                            self.followers.insert(sid, current);
                         }
                         self.synchronize(out);
                     }
-                    (None, Phase::Promising) => {}
+                    (None, Phase::Promising) => self.synchronize(out),
                     _ => self.send_history(link, out),
                 }
             }
@@ -486,7 +520,7 @@ impl Leadership {
                     self.quorum.ack(learner.sid, learner.history_end);
                 }
                 match self.phase {
-                    Phase::Broadcast => out.push(LeaderAction::Send(link, UP_TO_DATE)),
+                    Phase::Broadcast | Phase::Relaying => out.push(LeaderAction::Send(link, UP_TO_DATE)),
                     _ => self.establish(out),
                 }
                 self.send_to_promised(out);
@@ -494,14 +528,12 @@ impl Leadership {
             // Every learner acknowledges the epoch a second time, after `UPTODATE`.
             (Stage::Sent | Stage::Synchronized, PacketKind::Ack) if message.zxid.counter() == 0 => {}
             (Stage::Sent | Stage::Synchronized, PacketKind::Ack) => {
-                if message.zxid > self.proposed {
-                    return Err(format!(
-                        "it acknowledges {}, but the newest proposal is {}",
-                        message.zxid, self.proposed
-                    ));
+                let (sid, votes, proposed) = (learner.sid, learner.votes, self.proposed());
+                if message.zxid > proposed {
+                    return Err(format!("it acknowledges {}, but the newest proposal is {proposed}", message.zxid));
                 }
-                if learner.votes {
-                    self.quorum.ack(learner.sid, message.zxid);
+                if votes {
+                    self.quorum.ack(sid, message.zxid);
                     self.commit(out);
                 }
             }
@@ -533,17 +565,26 @@ impl Leadership {
 
     /// Starts the epoch when a quorum has connected. The epoch is newer than all that this quorum has
     /// promised, so no earlier leader can get a quorum any more.
-    fn discover(&mut self, out: &mut Vec<LeaderAction>) {
+    /// Call it once at the start.
+    pub fn discover(&mut self, out: &mut Vec<LeaderAction>) {
         let promised = &self.promised;
-        if self.phase != Phase::Discovery || !self.ensemble.is_quorum(|voter| promised.contains_key(&voter)) {
+        if self.phase != Phase::Discovery || !self.membership.is_quorum(|voter| promised.contains_key(&voter)) {
             return;
         }
-        let newest = *promised.values().max().expect("it has the leader's own");
+        let mut newest = *promised.values().max().expect("it has the leader's own");
+        if self.is_reconfigurable {
+            // Versions are zxids and must grow, also if an older history was restored under this configuration.
+            newest = newest.max(self.membership.latest().version().epoch().min(EPOCH_MAX - 1));
+        }
         let epoch = if mutation::is_on(Mutation::EpochsAreUsedAgain) { newest.max(1) } else { newest + 1 };
         out.push(LeaderAction::Promise(epoch));
         self.epochs.accepted = epoch;
         self.phase = Phase::Promising;
-        self.followers.insert(self.me);
+        if self.is_reconfigurable && self.membership.latest().version() == Zxid::ZERO {
+            let first = self.membership.committed().as_ref().clone().with_version(Zxid::new(epoch, 0));
+            self.change_membership(self.membership.with_pending(Some(Arc::new(first))), out);
+        }
+        self.followers.insert(self.me, self.epochs.current);
         let known = self.learners.iter().filter(|(_, learner)| learner.stage == Stage::Known);
         let links: Vec<LinkId> = known.map(|(link, _)| *link).collect();
         out.extend(links.into_iter().map(|link| LeaderAction::Send(link, self.leader_info())));
@@ -553,7 +594,12 @@ impl Leadership {
     /// Starts synchronization when a quorum has promised the epoch. From here on, the history of the epoch is
     /// the leader's history.
     fn synchronize(&mut self, out: &mut Vec<LeaderAction>) {
-        if self.phase != Phase::Promising || !self.ensemble.is_quorum(|voter| self.followers.contains(&voter)) {
+        // A learner without data does not know of the pending change, so the leader waits for the new voters on its behalf.
+        let counts_newcomers = !self.membership.changes_quorums()
+            || self.membership.voters().all(|voter| self.promised.contains_key(&voter))
+            || mutation::is_on(Mutation::WipedMembersCount);
+        let counts = |voter| self.followers.get(&voter).is_some_and(|current| *current > 0 || counts_newcomers);
+        if self.phase != Phase::Promising || !self.membership.is_quorum(counts) {
             return;
         }
         self.phase = Phase::Synchronization;
@@ -566,7 +612,7 @@ impl Leadership {
     fn establish(&mut self, out: &mut Vec<LeaderAction>) {
         let is_enough = mutation::is_on(Mutation::EpochsAreEstablishedWithoutAQuorum);
         let has = |voter: ServerId| is_enough || self.synchronized.contains(&voter);
-        if self.phase != Phase::Synchronization || !self.ensemble.is_quorum(has) {
+        if self.phase != Phase::Synchronization || !self.membership.is_quorum(has) {
             return;
         }
         let beginning = Zxid::new(self.epochs.accepted, 0);
@@ -574,41 +620,23 @@ impl Leadership {
         // as such, or its new members do not count after an interruption.
         out.push(LeaderAction::AdoptEpoch(self.epochs.accepted));
         self.epochs.current = self.epochs.accepted;
+        let may_go_on = self.membership.keeps_leader(self.me);
+        if let Some(next) = self.membership.pending() {
+            self.change_membership(self.membership.activated(next), out);
+        }
         self.phase = Phase::Broadcast;
         (self.ordered, self.proposed) = (beginning, beginning);
         (self.committed, self.durable) = (beginning, beginning);
-        self.quorum = AckTracker::new(self.ensemble.clone(), beginning);
+        self.quorum = AckTracker::new(&self.membership, beginning);
+        if !may_go_on {
+            // No packet can designate a successor here. The votes carry the new configuration.
+            self.is_resigning = true;
+            return out
+                .push(LeaderAction::GiveUp("it has completed a reconfiguration that ends its leadership".to_owned()));
+        }
         out.push(LeaderAction::Serve(self.epochs.accepted));
         let ready = self.learners.iter().filter(|(_, learner)| learner.stage == Stage::Synchronized);
         out.extend(ready.map(|(link, _)| LeaderAction::Send(*link, UP_TO_DATE)));
-    }
-
-    fn commit(&mut self, out: &mut Vec<LeaderAction>) {
-        let upto = self.quorum.committed();
-        if !self.is_established() || upto <= self.committed {
-            return;
-        }
-        assert!(upto <= self.proposed, "only what was proposed is acknowledged");
-        self.committed = upto;
-        while self.outstanding.front().is_some_and(|(zxid, _)| *zxid <= upto) {
-            let (zxid, record) = self.outstanding.pop_front().expect("looked at just now");
-            for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent) {
-                out.push(LeaderAction::Send(
-                    *link,
-                    match learner.is_observer {
-                        true => Message::carrying(PacketKind::Inform, zxid, record.clone()),
-                        false => Message::about(PacketKind::Commit, zxid),
-                    },
-                ));
-            }
-            // Reply to a `sync` right after the commit that it waits for, before the learner is sent anything
-            // else.
-            while let Some((_, link)) = self.syncs.pop_front_if(|(waits_for, _)| *waits_for <= zxid) {
-                out.push(LeaderAction::Send(link, SYNCED));
-            }
-            self.history.push(zxid, &record.bytes);
-        }
-        out.push(LeaderAction::Commit(upto));
     }
 }
 

@@ -22,6 +22,9 @@
 //! starts with a placeholder that nobody adopts, and then supports only a history that is at least as new as its own
 //! ([`Election::set_candidate`]).
 //!
+//! While a reconfiguration is pending, an election needs a joint quorum. The voters that it adds are no candidates yet, but support
+//! the best vote. To join a leader that others have elected, the committed configuration is enough: that leader may not have the change.
+//!
 //! An election alone guarantees little. Messages may be late, and two members may both believe that they were
 //! elected. The next step, discovery, makes this harmless. The election only has to end, and to prefer the
 //! newest history.
@@ -33,14 +36,13 @@
 //!
 //! **Not here**: connections between members, the history itself, and what an elected leader does.
 
-use super::Ensemble;
+use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PeerState, Vote};
 use corral_proto::{ServerId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The timing of an election. The defaults are Apache's.
@@ -136,7 +138,7 @@ impl ReceivedVote {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Election {
     me: ServerId,
-    ensemble: Arc<Ensemble>,
+    membership: Membership,
     timeouts: ElectionTimeouts,
     state: PeerState,
     round: i64,
@@ -167,10 +169,10 @@ pub struct Election {
 
 impl Election {
     /// A member that has not started an election yet.
-    pub fn new(me: ServerId, ensemble: Arc<Ensemble>, timeouts: ElectionTimeouts) -> Election {
+    pub fn new(me: ServerId, membership: impl Into<Membership>, timeouts: ElectionTimeouts) -> Election {
         Election {
             me,
-            ensemble,
+            membership: membership.into(),
             timeouts,
             state: PeerState::Looking,
             round: 0,
@@ -196,6 +198,17 @@ impl Election {
         self.is_declared_new = true;
     }
 
+    /// The members are others now, or a change is pending.
+    pub(crate) fn set_membership(&mut self, membership: Membership) {
+        self.membership = membership;
+    }
+
+    /// Takes `leader` as elected, because the reconfiguration `zxid` has designated it. `epoch` is that of this member's history.
+    pub(crate) fn designate(&mut self, leader: ServerId, zxid: Zxid, epoch: i64, out: &mut Outbox) -> Elected {
+        self.own = Vote { leader: self.me, zxid, epoch };
+        self.end(Vote { leader, zxid, epoch }, self.round, out)
+    }
+
     /// Sets whether this member may be elected, from its next [`Election::start`] on.
     pub fn set_candidate(&mut self, is_candidate: bool) {
         self.is_candidate = is_candidate;
@@ -204,7 +217,7 @@ impl Election {
     /// The voters that a quorum of newcomers waits for. Empty in any other case.
     pub fn missing_voters(&self) -> Vec<ServerId> {
         let is_missing = |voter: &ServerId| self.is_held_back && self.may_have_more(*voter);
-        self.ensemble.voters().filter(is_missing).collect()
+        self.membership.ensemble().voters().filter(is_missing).collect()
     }
 
     /// Returns true if the elected leader may count this member towards the quorum that establishes its epoch. False for a
@@ -215,14 +228,14 @@ impl Election {
 
     /// Returns true if all other voters took part in the last election.
     pub fn was_complete(&self) -> bool {
-        self.ensemble.voters().all(|voter| voter == self.me || self.seen_voters.contains(&voter))
+        self.membership.ensemble().voters().all(|voter| voter == self.me || self.seen_voters.contains(&voter))
     }
 
     /// Returns true for a voter that is eligible to lead (its quorum weight is not zero), unless it has reported in this round that
     /// it has no newer history than the one that this member votes for.
     fn may_have_more(&self, voter: ServerId) -> bool {
         let received = self.ballots.get(&voter);
-        self.ensemble.may_lead(voter) && !received.is_some_and(|ballot| ballot.has_no_more_than(self.vote))
+        self.membership.ensemble().may_lead(voter) && !received.is_some_and(|ballot| ballot.has_no_more_than(self.vote))
     }
 
     /// Returns true if the leader in `vote` is known to have every transaction that this member may have acknowledged.
@@ -236,7 +249,11 @@ impl Election {
             || is_first
             || self.is_declared_new
             || mutation::is_on(Mutation::WipedMembersCount)
-            || self.ensemble.voters().all(|voter| !self.ensemble.may_lead(voter) || self.has_no_more(voter, vote))
+            || self
+                .membership
+                .ensemble()
+                .voters()
+                .all(|voter| !self.membership.ensemble().may_lead(voter) || self.has_no_more(voter, vote))
     }
 
     /// Returns true if `voter` has said that its history is not newer than the one in `vote`.
@@ -253,7 +270,7 @@ impl Election {
         self.vote.epoch > 0
             || (self.is_declared_new && !self.ballots.values().chain(self.settled.values()).any(has_data))
             || mutation::is_on(Mutation::NewcomersElectEachOther)
-            || !self.ensemble.voters().any(|voter| self.may_have_more(voter))
+            || !self.membership.ensemble().voters().any(|voter| self.may_have_more(voter))
     }
 
     /// The state of this member.
@@ -276,7 +293,7 @@ impl Election {
     pub fn start(&mut self, now: Duration, last: Zxid, epoch: i64, out: &mut Outbox) {
         self.state = PeerState::Looking;
         self.round += 1;
-        self.own = match self.ensemble.is_voter(self.me) {
+        self.own = match self.membership.ensemble().is_voter(self.me) {
             true => Vote { leader: self.me, zxid: last, epoch },
             false => Vote::NONE,
         };
@@ -307,16 +324,16 @@ impl Election {
     ) -> Option<Elected> {
         let is_looking = notification.state == PeerState::Looking;
         let is_behind = is_looking && notification.round < self.round;
-        if !self.ensemble.is_voter(from) || (self.state != PeerState::Looking && is_looking) || is_behind {
+        if !self.membership.ensemble().is_voter(from) || (self.state != PeerState::Looking && is_looking) || is_behind {
             self.answer(now, from, out);
         }
-        let counts = self.ensemble.is_voter(from) && self.ensemble.is_voter(notification.vote.leader);
+        let counts = self.membership.is_voter(from) && self.membership.ensemble().is_voter(notification.vote.leader);
         if self.state != PeerState::Looking || !counts || from == self.me {
             return None;
         }
         self.seen_voters.insert(from);
         self.gone.remove(&from);
-        if is_looking && !self.ensemble.is_voter(self.me) {
+        if is_looking && !self.membership.ensemble().is_voter(self.me) {
             // The voters tell an observer their result only when it asks.
             self.ask_again_soon(now);
         }
@@ -352,7 +369,7 @@ impl Election {
     fn wait(&self) -> Duration {
         let mine = self.ballot();
         let agrees = |voter| self.ballots.get(&voter).is_some_and(|ballot| ballot.agrees_with(&mine));
-        match self.ensemble.voters().all(|voter| agrees(voter) || self.gone.contains(&voter)) {
+        match self.membership.voters().all(|voter| agrees(voter) || self.gone.contains(&voter)) {
             true => Duration::ZERO,
             false => self.timeouts.finish,
         }
@@ -409,7 +426,7 @@ impl Election {
         let is_acceptable = self.is_candidate
             || ballot.vote.leader != self.me
                 && (ballot.vote.epoch, ballot.vote.zxid) >= (self.own.epoch, self.own.zxid);
-        if self.ensemble.may_lead(ballot.vote.leader) && is_better && is_acceptable {
+        if self.membership.ensemble().may_lead(ballot.vote.leader) && is_better && is_acceptable {
             self.cast(ballot.vote);
         }
         if (self.round, self.vote) != before {
@@ -451,7 +468,11 @@ impl Election {
     }
 
     fn agree(&self, ballots: &BTreeMap<ServerId, ReceivedVote>, with: &ReceivedVote) -> bool {
-        self.ensemble.is_quorum(|voter| ballots.get(&voter).is_some_and(|ballot| ballot.agrees_with(with)))
+        let agrees = |voter| ballots.get(&voter).is_some_and(|ballot| ballot.agrees_with(with));
+        match with.state {
+            PeerState::Looking => self.membership.is_quorum(agrees),
+            _ => self.membership.ensemble().is_quorum(agrees),
+        }
     }
 
     /// Returns true if the named leader itself knows that it leads. Otherwise two followers of a dead leader
@@ -471,13 +492,13 @@ impl Election {
     fn begin(&mut self) {
         self.ballots.clear();
         (self.finish_at, self.is_held_back) = (None, false);
-        let abstains = !self.is_candidate && !self.is_lost() && self.ensemble.is_voter(self.me);
+        let abstains = !self.is_candidate && !self.is_lost() && self.membership.ensemble().is_voter(self.me);
         self.cast(if abstains { Vote { zxid: Zxid::ZERO, epoch: NO_CANDIDATE, ..self.own } } else { self.own });
     }
 
     fn cast(&mut self, vote: Vote) {
         self.vote = vote;
-        if self.ensemble.is_voter(self.me) {
+        if self.membership.is_voter(self.me) {
             self.ballots.insert(self.me, self.ballot());
         }
     }
@@ -490,8 +511,8 @@ impl Election {
         self.may_count = self.is_safe_with(vote);
         self.state = match vote.leader {
             leader if leader == self.me => PeerState::Leading,
-            _ if self.ensemble.is_voter(self.me) => PeerState::Following,
-            _ => PeerState::Observing,
+            _ if self.membership.is_observer(self.me) => PeerState::Observing,
+            _ => PeerState::Following,
         };
         (self.vote, self.round, self.finish_at) = (vote, round.max(self.round), None);
         self.is_held_back = false;
@@ -511,7 +532,7 @@ impl Election {
     }
 
     fn broadcast(&self, out: &mut Outbox) {
-        let voters = self.ensemble.voters().filter(|voter| *voter != self.me);
+        let voters = self.membership.voters().filter(|voter| *voter != self.me);
         out.extend(voters.map(|voter| (voter, self.notification())));
     }
 

@@ -1,7 +1,7 @@
-//! Messages from other members, and the replica's commands other than logging and applying: votes, links,
-//! epochs, and histories that are sent.
+//! Messages from other members, and the peer's actions other than logging and applying: votes, links,
+//! epochs, memberships, and histories that are sent.
 //!
-//! **Invariants**: commands are carried out in order; an epoch is durable before anything is sent that
+//! **Invariants**: actions are carried out in order; an epoch or a membership is durable before anything is sent that
 //! depends on it.
 //!
 //! **Not here**: decisions ([`crate::replica`]), what changes the history here ([`super::replacement`]), the send queues of
@@ -13,14 +13,15 @@ use super::member::Member;
 use super::peers::{Arrival, Peers};
 use super::replacement::with_room;
 use super::{CoreEnvironment, PeerEvent, StreamPiece, TransferRequest, TurnEvent};
-use crate::consensus::leadership::LinkId;
-use crate::consensus::message::Message;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
-use crate::replica::{Command, Now};
+use crate::replica::Now;
 use bytes::Buf;
 use corral_engine::disk::Disk;
-use corral_proto::peer::{PacketKind, PeerState};
+use corral_proto::peer::{Notification, PacketKind, PeerState};
+use corral_zab::Action;
+use corral_zab::LinkId;
+use corral_zab::message::Message;
 use crossbeam::channel::{Sender, bounded};
 use std::io::{Read, Write};
 use std::sync::{Arc, Weak};
@@ -49,8 +50,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         peers.links.poll_streams();
         while let Some(event) = environment.next_peer_event() {
             match event {
-                PeerEvent::Vote(from, notification) => self.replica.notified(now.uptime, from, &notification),
-                PeerEvent::Gone(member) => self.replica.has_gone(now.uptime, member),
+                PeerEvent::Vote(from, vote, config) => {
+                    self.replica.notified(now.uptime, from, &Notification { config: config.as_deref(), ..vote })
+                }
+                PeerEvent::Gone(member) => self.replica.tell(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
                 PeerEvent::Dialed(leader, connection) => {
                     let links = &mut self.peers().links;
                     let mut watch = |stream: &mut S, link| environment.watch(stream, link);
@@ -58,7 +61,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     self.replica.dialed(now.uptime, leader, link);
                 }
             }
-            self.execute_commands(now, environment)?;
+            self.execute_actions(now, environment)?;
         }
         if std::mem::take(&mut self.peers().is_accept_ready) {
             self.accept(now, environment);
@@ -72,7 +75,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
         }
         self.replica.tick(now.uptime);
-        self.execute_commands(now, environment)
+        self.execute_actions(now, environment)
     }
 
     fn accept(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
@@ -120,11 +123,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         peers.flush(&mut self.replica, now, link);
         let is_unbegun = peers.links.is_unbegun(link);
         if peers.links.fill(link) {
-            self.replica.progress(now.uptime, link);
+            self.replica.tell(now.uptime, |peer, _| peer.progress(now.uptime, link));
         }
         if is_unbegun {
-            self.replica.log_lacks(now.uptime, link);
-            self.execute_commands(now, environment)?;
+            self.replica.tell(now.uptime, |peer, out| peer.log_lacks(now.uptime, link, out));
+            self.execute_actions(now, environment)?;
         }
         loop {
             let peers = self.peers();
@@ -162,20 +165,21 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     // A snapshot or a truncation before it may have taken long.
                     let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
                     if message.kind == PacketKind::AckEpoch {
-                        self.replica.set_log_reach(self.reach());
+                        let reach = self.reach();
+                        self.replica.tell(now.uptime, |peer, _| peer.set_log_reach(reach));
                     }
                     let exchange = self.exchange.clone();
                     let direct = self.direct_port(now);
                     direct.replica.on_message(&exchange.tree.read(), direct.log, now, link, message);
-                    self.execute_commands(now, environment)?;
+                    self.execute_actions(now, environment)?;
                 }
                 Some(LinkEvent::End(why)) => {
                     self.replica.lost(now.uptime, link, &why);
-                    return self.execute_commands(now, environment);
+                    return self.execute_actions(now, environment);
                 }
                 Some(LinkEvent::StreamFailed(why)) => {
-                    self.replica.log_failed(now.uptime, link, &why);
-                    return self.execute_commands(now, environment);
+                    self.replica.tell(now.uptime, |peer, out| peer.log_failed(now.uptime, link, &why, out));
+                    return self.execute_actions(now, environment);
                 }
             }
         }
@@ -196,10 +200,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.peers().links.send(link, message, in_flight);
     }
 
-    /// Carries out the replica's commands and flushes the links. The disk gets its batch first and writes
+    /// Carries out the replica's actions and flushes the links. The disk gets its batch first and writes
     /// while this core sends.
     pub(super) fn send(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
-        self.execute_commands(now, environment)?;
+        self.execute_actions(now, environment)?;
         let dirty = self.peers.as_mut().map(|peers| peers.links.take_dirty()).unwrap_or_default();
         if !dirty.is_empty() {
             self.start_queued_writes();
@@ -212,46 +216,53 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         Ok(())
     }
 
-    fn execute_commands(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    /// Carries out the replica's actions now if one of them stores a membership.
+    pub(super) fn store_membership(
+        &mut self,
+        now: Now,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), String> {
+        if self.replica.has_unstored_membership() { self.execute_actions(now, environment) } else { Ok(()) }
+    }
+
+    fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         loop {
-            let commands = self.replica.take_commands();
-            if commands.is_empty() {
+            let actions = self.replica.take_actions();
+            if actions.is_empty() {
                 return Ok(());
             }
-            for command in commands {
-                self.execute(now, command, environment)?;
+            for action in actions {
+                self.execute(now, action, environment)?;
             }
         }
     }
 
-    fn execute(
-        &mut self,
-        now: Now,
-        command: Command,
-        environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
-        match command {
-            Command::Send(link, message) => {
+    fn execute(&mut self, now: Now, action: Action, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+        match action {
+            Action::Send(link, message) => {
                 let is_sync = matches!(message.kind, PacketKind::Diff | PacketKind::Trunc);
                 self.figures.synchronized.0 += u64::from(is_sync);
                 self.send_on(link, message);
             }
-            Command::Notify(to, notification) => {
+            Action::Notify(to, notification) => {
                 if notification.state == PeerState::Looking {
                     self.check_position();
                 }
                 environment.notify(to, notification);
             }
-            Command::Dial(leader) => {
-                if !environment.dial(leader) {
-                    self.replica.dialed(now.uptime, leader, None);
+            Action::Dial(to, port) => {
+                if !environment.dial(to, port) {
+                    self.replica.dialed(now.uptime, to, None);
                 }
             }
-            Command::Listen(open) => {
-                self.peers().links.clear();
-                environment.listen(open)?;
+            Action::Listen(port) => {
+                self.peers().links.close_accepted();
+                environment.listen(port)?;
             }
-            Command::Drop(link, why) => {
+            Action::StoreMembership(membership) => {
+                with_room(environment, |environment| Ok(environment.store_membership(&membership)))?
+            }
+            Action::Drop(link, why) => {
                 let peers = self.peers();
                 if let Some(remote) = peers.links.remote(link) {
                     tracing::info!("closing the link to {remote}: {why}");
@@ -259,20 +270,20 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 }
                 self.abandon_snapshot(link, environment)?;
             }
-            Command::Promise(epoch) => with_room(environment, |_| Ok(self.peers().epochs.promise(epoch)))?,
-            Command::AdoptEpoch(epoch) => {
+            Action::Promise(epoch) => with_room(environment, |_| Ok(self.peers().epochs.promise(epoch)))?,
+            Action::AdoptEpoch(epoch) => {
                 self.check_position();
                 with_room(environment, |_| Ok(self.peers().epochs.take_over(epoch)))?;
                 environment.observe(TurnEvent::AdoptedEpoch(epoch));
             }
-            Command::Snapshot(link, zxid) => {
+            Action::Snapshot(link, zxid) => {
                 if self.replica.state().is_none() {
                     // No client is served yet, so no worker needs to hear of these changes.
                     let mut tree = self.exchange.tree.write();
                     self.replica.catch_up(&mut tree, zxid, now.uptime);
                     self.replica.compare(&tree, now.uptime);
                 }
-                if self.replica.leadership().is_none() {
+                if self.replica.peer().learner_master().is_none() {
                     return Ok(());
                 }
                 self.figures.synchronized.1 += 1;
@@ -281,18 +292,21 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     environment.send(TransferRequest::Tree(link, zxid), pieces, wanted)
                 })?;
             }
-            Command::SendLogRange(link, log_range) => {
+            Action::SendLogRange(link, log_range) => {
                 self.figures.synchronized.0 += u64::from(!log_range.continues);
                 self.stream(link, |pieces, wanted| environment.send(TransferRequest::Log(log_range), pieces, wanted))?;
             }
-            Command::Load(link, zxid) => self.expect_snapshot(link, zxid, environment)?,
-            Command::Verify(link, upto, digest) => {
+            Action::Load(link, zxid) => self.expect_snapshot(link, zxid, environment)?,
+            Action::Verify(link, upto, digest) => {
                 let (exchange, now) = (self.exchange.clone(), environment.now());
                 let direct = self.direct_port(now);
                 direct.replica.verify(&mut exchange.tree.write(), direct.log, now.uptime, link, (upto, digest));
             }
-            Command::Truncate(upto) => self.truncate(upto, now, environment)?,
-            Command::Serve => self.serve(environment),
+            Action::Truncate(upto) => self.truncate(upto, now, environment)?,
+            Action::Serve => self.serve(environment),
+            Action::Append(..) | Action::Commit(_) | Action::Deliver(..) | Action::Transition(_) => {
+                unreachable!("the replica carries out {action:?}")
+            }
         }
         Ok(())
     }
@@ -311,7 +325,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.served = self.exchange.tree.read().last_applied();
         self.timeline.clear();
         if self.replica.state().is_none() {
-            // Its tree has turned out to be wrong.
+            // Its tree has turned out to be wrong, or its role has ended.
             return;
         }
         if let Err(error) = self.peers().epochs.set_incomplete(false) {

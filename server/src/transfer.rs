@@ -14,9 +14,8 @@
 //! siblings. A received snapshot is used only when it is complete.
 //!
 //! **Not here**: threads and sockets ([`crate::process`]); which learner needs this
-//! ([`crate::consensus::sync`]).
+//! ([`corral_zab::sync`]).
 
-use crate::consensus::log_range::{LogRange, LogRangeWalk};
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use corral_engine::tree::child_walk::ChildWalk;
@@ -25,6 +24,7 @@ use corral_engine::txnlog::LiveLogReader;
 use corral_proto::peer::snapshot::{OPEN_ACL, Parser, SnapshotRecord};
 use corral_proto::peer::{Packet, PacketKind, Parsed};
 use corral_proto::{AclList, Jute, StatPersisted, Zxid};
+use corral_zab::log_range::{LogRange, LogRangeWalk};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::Break;
 use std::path::Path;

@@ -119,6 +119,16 @@ impl Ensemble {
         self.voters.get(&id).is_some_and(|voter| voter.weight > 0)
     }
 
+    /// The weight and the group of `id`. `None` if it does not vote.
+    pub fn voter(&self, id: ServerId) -> Option<Voter> {
+        self.voters.get(&id).copied()
+    }
+
+    /// The voters, and then the observers.
+    pub fn members(&self) -> impl Iterator<Item = ServerId> + '_ {
+        self.voters().chain(self.observers.iter().copied())
+    }
+
     /// The voters, smallest id first.
     pub fn voters(&self) -> impl ExactSizeIterator<Item = ServerId> + '_ {
         self.voters.keys().copied()

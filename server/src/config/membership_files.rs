@@ -1,0 +1,293 @@
+//! The files in which a member keeps its membership across restarts.
+//!
+//! They are Apache's, so that operators' scripts work and a directory can change hands. `C` is the configuration file:
+//!
+//! | file | contents |
+//! |---|---|
+//! | `C` | the operator's settings and comments, and `dynamicConfigFile` as the last line |
+//! | `C.bak` | `C` before its members moved out |
+//! | `C.dynamic.<version>` | the members of a committed configuration |
+//! | `C.dynamic.next` | the members and the version of the pending one |
+//!
+//! If these cannot be written, or the members are given on the command line, `<dataDir>/membership` has the committed and the pending
+//! configuration instead. A server that is not in the committed configuration always keeps its own line there, so that it can start.
+//!
+//! **Invariants**: each file is replaced atomically, and is durable when [`MembershipFiles::store`] returns. A crash in between leaves
+//! the old or the new committed configuration, and the pending one is removed last.
+//!
+//! **Not here**: how the stored members become settings at startup (`server_lines`).
+
+use super::file::{self, Setting};
+use super::server_lines::is_member_key;
+use super::{ConfigError, text};
+use corral_engine::StorageError;
+use corral_engine::disk::files::Files;
+use corral_engine::disk::replace_file::{make_dir, sync_dir};
+use corral_proto::{ServerId, Zxid};
+use corral_zab::server_spec::{Endpoint, ServerSpec};
+use corral_zab::{Configuration, Membership};
+use std::fs::{self, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The directory in `dataDir`, and the names of its files.
+pub(super) const DIR: &str = "membership";
+pub(super) const COMMITTED: &str = "zoo.cfg.dynamic";
+pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
+pub(super) const OWN_LINE: &str = "own";
+
+/// The file of the pending configuration beside the configuration file.
+pub(super) fn pending_beside(config_file: &Path) -> PathBuf {
+    with_suffix(config_file, ".dynamic.next")
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+/// Reads a file that need not exist.
+pub(super) fn read_optional(
+    path: &Path,
+    read: impl Fn(&Path) -> io::Result<String>,
+) -> Result<Option<String>, ConfigError> {
+    match read(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(source) => Err(ConfigError::Read { path: path.into(), source }),
+    }
+}
+
+/// Reads a configuration with its version from a file that need not exist.
+pub(super) fn read_configuration(
+    path: &Path,
+    read: impl Fn(&Path) -> io::Result<String>,
+) -> Result<Option<Configuration>, ConfigError> {
+    let invalid =
+        |error| ConfigError::Read { path: path.into(), source: io::Error::new(ErrorKind::InvalidData, error) };
+    read_optional(path, read)?.map(|text| Configuration::parse(&text).map_err(invalid)).transpose()
+}
+
+/// Writes a member's membership.
+#[derive(Debug)]
+pub struct MembershipFiles {
+    files: Arc<dyn Files>,
+    me: ServerId,
+    /// The newest line of this server.
+    own: ServerSpec,
+    /// The configuration file. `None` once the membership is kept in `dir`.
+    config_file: Option<PathBuf>,
+    dir: PathBuf,
+    /// The version that a restart finds as the committed one.
+    stored: Zxid,
+}
+
+impl MembershipFiles {
+    /// The files of a server that has started with these `members`.
+    pub fn new(files: Arc<dyn Files>, members: &super::Members, data_dir: &Path) -> MembershipFiles {
+        let config_file = members.rewritable_file.as_deref().and_then(|path| std::path::absolute(path).ok());
+        let (me, own, stored) = (members.me, members.own.clone(), members.membership.version());
+        MembershipFiles { files, me, own, config_file, dir: data_dir.join(DIR), stored }
+    }
+
+    /// Makes `membership` durable.
+    ///
+    /// # Errors
+    /// The data directory cannot be written.
+    pub fn store(&mut self, membership: &Membership) -> Result<(), StorageError> {
+        let committed = membership.committed();
+        match committed.servers().get(&self.me) {
+            Some(own) => self.own = own.clone(),
+            None if committed.version() > self.stored => {
+                self.write_in_dir(OWN_LINE, &format!("server.{}={}\n", self.me, self.own))?
+            }
+            None => {}
+        }
+        if let Some(config_file) = &self.config_file {
+            match self.store_beside(config_file, membership) {
+                Ok(()) => {
+                    self.stored = committed.version();
+                    return Ok(());
+                }
+                Err(error) => tracing::warn!("{error}; the members are kept in {} instead", self.dir.display()),
+            }
+            // From now on, only the files in the directory count.
+            (self.config_file, self.stored) = (None, Zxid::ZERO);
+        }
+        // The first committed configuration there hides a pending one beside the configuration file, so that is copied before.
+        let is_first = !self.dir.join(COMMITTED).exists() || self.stored == Zxid::ZERO;
+        let write_pending =
+            |it: &Self| membership.pending().map_or(Ok(()), |next| it.write_in_dir(PENDING, &next.to_string()));
+        if is_first {
+            write_pending(self)?;
+        }
+        if committed.version() > self.stored || is_first && committed.version() > Zxid::ZERO {
+            self.write_in_dir(COMMITTED, &committed.to_string())?;
+            self.stored = committed.version();
+        }
+        if !is_first {
+            write_pending(self)?;
+        }
+        if membership.pending().is_none() { self.remove(&self.dir.join(PENDING)) } else { Ok(()) }
+    }
+
+    fn store_beside(&self, config_file: &Path, membership: &Membership) -> Result<(), StorageError> {
+        let committed = membership.committed();
+        if committed.version() > self.stored {
+            let dynamic_file = with_suffix(config_file, &format!(".dynamic.{:x}", committed.version().0));
+            self.replace(&dynamic_file, sorted_lines(committed).as_bytes(), None)?;
+            self.point_to(config_file, &dynamic_file)?;
+        }
+        match membership.pending() {
+            Some(pending) => {
+                let text = format!("{}\nversion={:x}", sorted_lines(pending), pending.version().0);
+                self.replace(&pending_beside(config_file), text.as_bytes(), None)?;
+            }
+            None => self.remove(&pending_beside(config_file))?,
+        }
+        // It may be left from a time when the configuration file was read-only.
+        self.remove(&self.dir.join(PENDING))
+    }
+
+    /// Rewrites the configuration file, so that it names `dynamic_file`. A symbolic link stays one.
+    fn point_to(&self, config_file: &Path, dynamic_file: &Path) -> Result<(), StorageError> {
+        let unreadable = StorageError::io("read", config_file);
+        let real_file = config_file.canonicalize().map_err(unreadable)?;
+        let (before, metadata) =
+            (fs::read(&real_file).map_err(unreadable)?, fs::metadata(&real_file).map_err(unreadable)?);
+        let refused = |why: String| StorageError::Refused { path: config_file.to_owned(), why };
+        if metadata.permissions().readonly() {
+            return Err(refused("the file is read-only".to_owned()));
+        }
+        let settings = file::parse(config_file, &text::decode(&before)).map_err(|error| refused(error.to_string()))?;
+        let name = dynamic_file.to_str().ok_or_else(|| refused("its path is not UTF-8".to_owned()))?;
+        if settings.iter().any(|setting| is_member_key(&setting.key)) {
+            self.replace(&with_suffix(config_file, ".bak"), &before, Some(&metadata))?;
+        }
+        self.replace(&real_file, &rewritten(&before, &settings, &self.own, name), Some(&metadata))
+    }
+
+    fn write_in_dir(&self, name: &str, text: &str) -> Result<(), StorageError> {
+        make_dir(&*self.files, &self.dir)?;
+        self.replace(&self.dir.join(name), text.as_bytes(), None)
+    }
+
+    /// Replaces a file atomically. It gets the owner and the permissions of `like` before its contents, which may have passwords.
+    fn replace(&self, path: &Path, bytes: &[u8], like: Option<&Metadata>) -> Result<(), StorageError> {
+        let unfinished = with_suffix(path, ".tmp");
+        let written = self.files.create(&unfinished, false).and_then(|file| {
+            if let Some(like) = like {
+                file.set_permissions(like.permissions())?;
+                fchown(&file, Some(like.uid()), Some(like.gid()))?;
+            }
+            self.files.write(&file, bytes, 0)?;
+            self.files.sync(&file)?;
+            self.files.rename(&unfinished, path)
+        });
+        written.inspect_err(|_| _ = self.files.remove(&unfinished)).map_err(StorageError::io("write", path))?;
+        sync_dir(&*self.files, path.parent().unwrap_or(path))
+    }
+
+    fn remove(&self, path: &Path) -> Result<(), StorageError> {
+        if !path.exists() {
+            return Ok(());
+        }
+        self.files.remove(path).map_err(StorageError::io("delete", path))?;
+        sync_dir(&*self.files, path.parent().unwrap_or(path))
+    }
+}
+
+/// The members as Apache writes them into a dynamic file.
+fn sorted_lines(configuration: &Configuration) -> String {
+    let mut lines = configuration.lines();
+    lines.sort();
+    lines.join("\n")
+}
+
+/// The configuration file without its members, and without the settings that contradict this server's `own` line. All other lines stay
+/// byte for byte, unless the file is UTF-16 or has the line ends of an old Mac.
+fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file: &str) -> Vec<u8> {
+    let is_other_port =
+        |line: &Option<Endpoint>, value: &str| line.as_ref().is_some_and(|line| value.parse() != Ok(line.port));
+    let is_other_host = |line: &Option<Endpoint>, value: &str| {
+        line.as_ref().is_some_and(|line| !line.is_wildcard() && line.host != value.trim_matches(['[', ']']))
+    };
+    let is_outdated = |Setting { key, value, .. }: &&Setting| match key.as_str() {
+        "dynamicConfigFile" | "peerType" => true,
+        "clientPort" => is_other_port(&own.client, value),
+        "clientPortAddress" => is_other_host(&own.client, value),
+        "secureClientPort" => is_other_port(&own.secure_client, value),
+        "secureClientPortAddress" => is_other_host(&own.secure_client, value),
+        key => is_member_key(key),
+    };
+    let outdated: Vec<usize> = settings.iter().filter(is_outdated).filter_map(Setting::line).collect();
+    let decoded = text::decode(before);
+    let is_plain =
+        !before.contains(&0) && decoded.matches('\n').count() == before.iter().filter(|byte| **byte == b'\n').count();
+    let source = if is_plain { before } else { decoded.as_bytes() };
+    let (mut after, mut drops_next, mut joins) = (Vec::new(), false, false);
+    for (number, line) in (1..).zip(source.split_inclusive(|byte| *byte == b'\n')) {
+        let drops = drops_next || outdated.contains(&number);
+        let content = line.strip_suffix(b"\n").map_or(line, |line| line.strip_suffix(b"\r").unwrap_or(line));
+        let continues = content.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
+        drops_next = drops && continues;
+        if !drops {
+            after.extend_from_slice(line);
+            joins = continues;
+        }
+    }
+    let line_end = if after.ends_with(b"\r\n") { "\r\n" } else { "\n" };
+    let is_open = !after.is_empty() && !after.ends_with(b"\n");
+    after.extend(line_end.repeat(usize::from(is_open) + usize::from(joins)).bytes());
+    after.extend(format!("dynamicConfigFile={}{line_end}", escaped(dynamic_file)).bytes());
+    after
+}
+
+/// A value as Java's properties files need it.
+fn escaped(value: &str) -> String {
+    let escape = |c: char| match c {
+        '\\' => "\\\\".to_owned(),
+        ' '..='~' | '\u{10000}'.. => c.to_string(),
+        _ => format!("\\u{:04x}", c as u32),
+    };
+    value.chars().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rewrite(before: &[u8], own: &str) -> Vec<u8> {
+        let settings = file::parse(Path::new("zoo.cfg"), &text::decode(before)).unwrap();
+        rewritten(before, &settings, &ServerSpec::parse(own).unwrap(), "/é\\/zoo.cfg.dynamic.1f")
+    }
+
+    const POINTER: &str = "dynamicConfigFile=/\\u00e9\\\\/zoo.cfg.dynamic.1f";
+
+    #[test]
+    fn the_operators_lines_survive_byte_for_byte() {
+        let before = b"# caf\xe9\r\nclientPort=2181\r\nserver.1=a:\\\r\n  1:2\r\nclientPortListenBacklog = 9\r\ndynamicConfigFile=old";
+        let kept = &b"# caf\xe9\r\nclientPort=2181\r\nclientPortListenBacklog = 9\r\n"[..];
+        assert_eq!(rewrite(before, "a:1:2;2181"), [kept, POINTER.as_bytes(), b"\r\n"].concat());
+    }
+
+    #[test]
+    fn settings_that_contradict_the_own_line_are_removed() {
+        let before = b"clientPort=2181\nclientPortAddress=10.0.0.1\npeerType=observer\n";
+        assert_eq!(rewrite(before, "a:1:2;2182"), format!("clientPortAddress=10.0.0.1\n{POINTER}\n").as_bytes());
+        assert_eq!(rewrite(before, "a:1:2;a:2181"), format!("clientPort=2181\n{POINTER}\n").as_bytes());
+    }
+
+    #[test]
+    fn the_new_line_is_a_setting_of_its_own_in_any_file() {
+        let utf_16: Vec<u8> = "\u{feff}a=b\nserver.1=a:1:2".encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for before in [&b"a=b"[..], b"a=b\\", b"a=b\\\n", b"a=b\rserver.1=a:1:2\r", b"\xef\xbb\xbfa=b", &utf_16] {
+            let after = file::parse(Path::new("zoo.cfg"), &text::decode(&rewrite(before, "a:1:2"))).unwrap();
+            let after: Vec<_> = after.iter().map(|setting| (&*setting.key, &*setting.value)).collect();
+            assert_eq!(after, [("a", "b"), ("dynamicConfigFile", "/é\\/zoo.cfg.dynamic.1f")], "{before:?}");
+        }
+    }
+}

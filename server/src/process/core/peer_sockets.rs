@@ -1,0 +1,137 @@
+//! What `core-0` has for the other members: the election thread, the listener for learners, and everything that must follow the
+//! membership.
+//!
+//! **Invariant**: a membership is durable before any address, allow-list or admin view follows it.
+//!
+//! **Not here**: when to listen and to dial ([`corral_zab`]).
+
+use crate::config::{Members, MembershipFiles};
+use crate::machine::PeerPort;
+use crate::process::clients::rebinding::ClientPorts;
+use crate::process::peers::election::ElectionHandle;
+use crate::process::peers::handshake::PeerHandshake;
+use crate::process::peers::ports::{self, Ports};
+use crate::process::peers::socket::PeerSocket;
+use crate::process::shared::{LINKS, Shared};
+use corral_engine::StorageError;
+use corral_engine::disk::files;
+use corral_net::listener::Listener;
+use corral_zab::Membership;
+use mio::{Interest, Registry, Token};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// The sockets to and from other members.
+pub(super) struct PeerSockets {
+    shared: Arc<Shared>,
+    pub(super) registry: Registry,
+    pub(super) election: ElectionHandle,
+    members: Members,
+    files: MembershipFiles,
+    client_ports: ClientPorts,
+    /// The addresses of the quorum port, as startup has checked them. `None` after a reconfiguration has changed them.
+    quorum: Option<Vec<SocketAddr>>,
+    listener: Option<Listener>,
+}
+
+impl PeerSockets {
+    /// Starts the election thread.
+    pub(super) fn start(
+        shared: &Arc<Shared>,
+        registry: Registry,
+        members: Members,
+        ports: Ports,
+        handshake: PeerHandshake,
+    ) -> Result<PeerSockets, String> {
+        Ok(PeerSockets {
+            shared: shared.clone(),
+            registry,
+            election: ElectionHandle::start(shared, &members, ports.election, handshake)?,
+            files: MembershipFiles::new(files::real(), &members, &shared.config.data_dir),
+            client_ports: ClientPorts::new(shared, &members.own),
+            members,
+            quorum: Some(ports.quorum),
+            listener: None,
+        })
+    }
+
+    /// Stores a membership, and makes this server act on it.
+    pub(super) fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError> {
+        self.files.store(membership)?;
+        let members = self.members.changed_to(membership);
+        self.shared.config.hosts.replace(members.hosts());
+        self.shared.update_facts(|facts| facts.set_members(&members));
+        if members.own.quorum_endpoints() != self.members.own.quorum_endpoints() {
+            self.quorum = None;
+        }
+        self.shared.pinning.starting_threads(|| {
+            self.client_ports.follow(&members.own);
+            self.election.set_members(&members);
+        });
+        self.members = members;
+        Ok(())
+    }
+
+    /// Closes the listener for learners, and opens one on `port`.
+    pub(super) fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String> {
+        self.listener = None;
+        let Some(port) = port else { return Ok(()) };
+        let config = &self.shared.config;
+        let addresses = self
+            .quorum
+            .clone()
+            .map_or_else(|| ports::resolve(&self.members.own.quorum_endpoints(), config.quorum_listen_on_all), Ok);
+        let listening = addresses.and_then(|mut addresses| {
+            if let (PeerPort::Observer, Some(number)) = (port, config.observer_master_port) {
+                addresses.iter_mut().for_each(|address| address.set_port(number));
+                addresses.dedup();
+            }
+            let listening = Listener::new(&addresses, false, -1).and_then(|mut listener| {
+                self.registry.register(&mut listener, Token(LINKS), Interest::READABLE).map(|()| listener)
+            });
+            listening.map_err(|error| format!("{}: cannot listen for learners: {error}", addresses[0]))
+        });
+        match listening {
+            Ok(listener) => self.listener = Some(listener),
+            // Startup has checked this port, so the host has changed under the server.
+            Err(error) if port == PeerPort::Quorum && self.quorum.is_some() => return Err(error),
+            Err(error) if port == PeerPort::Quorum => {
+                tracing::error!("{error}; reconfigure server.{} with an address of this host", self.members.me)
+            }
+            Err(error) => tracing::error!(
+                "{error}; this server is no observer master. Each member needs observerMasterPort on an address of its own"
+            ),
+        }
+        Ok(())
+    }
+
+    /// The next learner that has connected.
+    pub(super) fn accept(&mut self) -> Option<(PeerSocket, SocketAddr)> {
+        let PeerSockets { election, listener, .. } = self;
+        let Some(listener) = listener else {
+            // They have come too late.
+            while election.next_learner().is_some() {}
+            return None;
+        };
+        loop {
+            if let Some(learner) = election.next_learner() {
+                return Some(learner);
+            }
+            match listener.accept() {
+                Ok((socket, remote)) => {
+                    let _ = socket.set_nodelay(true);
+                    if let Some(learner) = election.receive(socket, remote) {
+                        return Some(learner);
+                    }
+                }
+                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return None,
+                Err(error) => {
+                    tracing::warn!("cannot accept a learner: {error}");
+                    return None;
+                }
+            }
+        }
+    }
+}

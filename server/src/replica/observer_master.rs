@@ -1,0 +1,45 @@
+//! The requests that an observer master passes between its observers and its leader (`observerMasterPort`).
+//!
+//! The leader takes them for this follower's own. A write comes back in the stream of transactions. The replies to `sync` and to
+//! a session's revalidation come in order, so they are matched with the queues of this follower's own clients.
+//!
+//! **Not here**: relaying transactions ([`corral_zab`]).
+
+use super::following::Asker;
+use super::{Replica, Role};
+use crate::clients::delivery::Item;
+use corral_proto::OpCode;
+use corral_proto::peer::PacketKind;
+use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
+use corral_zab::message::Message;
+use corral_zab::{Action, LinkId};
+use std::time::Duration;
+
+impl Replica {
+    /// Handles an observer's packet about sessions or requests.
+    pub(super) fn on_observer_request(&mut self, now: Duration, link: LinkId, message: Message) {
+        let Role::Following(following) = &mut self.role else { return };
+        let mut moved_from = None;
+        match message.kind {
+            PacketKind::Ping => {
+                let active = ActiveSession::list(message.bytes()).map(|active| (active.session, active.timeout_ms));
+                return following.touched_sessions.extend(active);
+            }
+            PacketKind::Revalidate => {
+                let Ok(ActiveSession { session, .. }) = ActiveSession::decode(message.bytes()) else {
+                    return self.refuse(now, link, "a REVALIDATE that cannot be decoded");
+                };
+                // The leader cannot tell that the session has left this member.
+                moved_from = following.clients.remove(&session);
+                following.renewals.entry(session).or_default().push_back(Asker::Observer(link));
+            }
+            _ => match ForwardedRequest::decode(message.bytes()) {
+                Ok(request) if request.op == OpCode::Sync.code() => following.forward_observers_sync(link),
+                Ok(_) => {}
+                Err(_) => return self.refuse(now, link, "a request that cannot be decoded"),
+            },
+        }
+        self.actions.push(Action::Send(following.link, message));
+        moved_from.into_iter().for_each(|(conn, _)| self.enqueue(conn, Item::Close { conn }));
+    }
+}

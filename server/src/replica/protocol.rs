@@ -1,0 +1,224 @@
+//! Drives the [`Peer`]: passes events to it, and carries out those of its actions that concern the log, the sessions and the
+//! clients. All other actions are left for the caller ([`Replica::take_actions`]).
+//!
+//! **Invariant**: a replica serves no clients while its peer does not, except for reads ([`super::read_only`]). Clients that were
+//! connected are disconnected and must connect again.
+//!
+//! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::clients`]).
+
+use super::following::FollowerState;
+use super::leading::LeaderState;
+use super::{Now, Replica, Role, TxnOrigin};
+use crate::requests::session::Sessions;
+use corral_engine::Tree;
+use corral_engine::txnlog::{Durable, GroupCommit};
+use corral_proto::peer::{Notification, PacketKind, PeerState};
+use corral_proto::{ServerId, TxnHeader, Zxid};
+use corral_zab::message::Message;
+use corral_zab::{Action, LinkId, LogState, Peer, Transition};
+use std::time::Duration;
+
+impl Replica {
+    /// Runs a `step` of the peer that appends nothing to the log, and carries out its actions.
+    pub(super) fn step<R>(&mut self, now: Duration, step: impl FnOnce(&mut Peer, &mut Vec<Action>) -> R) -> R {
+        self.step_with_log(None, now, step)
+    }
+
+    pub(super) fn step_with_log<R>(
+        &mut self,
+        mut log: Option<&mut GroupCommit>,
+        now: Duration,
+        step: impl FnOnce(&mut Peer, &mut Vec<Action>) -> R,
+    ) -> R {
+        let result = step(&mut self.peer, &mut self.peer_actions);
+        if !self.peer_actions.is_empty() {
+            let mut actions = std::mem::take(&mut self.peer_actions);
+            actions.drain(..).for_each(|action| self.act(log.as_deref_mut(), now, action));
+            self.peer_actions = actions;
+        }
+        result
+    }
+
+    fn act(&mut self, log: Option<&mut GroupCommit>, now: Duration, action: Action) {
+        match (action, &mut self.role) {
+            (Action::Append(zxid, record), role) => {
+                let header = TxnHeader::peek(&record).expect("the peer has checked the transaction");
+                let client = if let Role::Following(following) = role {
+                    following.take_requesting_client(&header)
+                } else {
+                    None
+                };
+                let (from, reads) =
+                    client.map_or((TxnOrigin::Nobody, None), |(client, reads)| (TxnOrigin::Client(client), reads));
+                let log = log.expect("only packets and the disk make a learner append");
+                log.append_encoded(zxid, &record, now);
+                self.logged(log, header.time_ms, from, reads);
+            }
+            // The caller asks for committed transactions when the tree is free ([`Replica::apply`]).
+            (Action::Commit(_), _) => {}
+            (Action::Deliver(link, message), _) => self.delivered = Some((link, message)),
+            (Action::Transition(transition), _) => self.transition(now, transition),
+            (Action::Send(link, ping), Role::Following(following))
+                if ping.kind == PacketKind::Ping && link == following.link =>
+            {
+                self.actions.extend(following.with_active_sessions(&ping).map(|ping| Action::Send(link, ping)));
+            }
+            (Action::Send(link, message), _) if message.kind == PacketKind::NewLeader => {
+                self.actions.push(Action::Send(link, self.with_digest(message)));
+            }
+            (action, _) => {
+                self.has_unstored_membership |= matches!(action, Action::StoreMembership(_));
+                self.actions.push(action);
+            }
+        }
+    }
+
+    fn transition(&mut self, now: Duration, transition: Transition) {
+        match transition {
+            Transition::Left => {
+                self.role = Role::Idle;
+                // No client waits for a reply to these proposals any more, nor to the reads that it sent ahead of them.
+                self.proposals
+                    .iter_mut()
+                    .for_each(|proposal| (proposal.from, proposal.reads) = (TxnOrigin::Nobody, None));
+                if std::mem::take(&mut self.serving) {
+                    self.disconnect_clients(false);
+                    self.local_sessions = Sessions::new(self.tick_time());
+                    self.counters.unavailable_since = Some(now);
+                    self.plan_read_only(now);
+                }
+            }
+            Transition::Abandons => self.counters.leaderships_abandoned += 1,
+            Transition::Looking => {
+                self.elections.count += 1;
+                (self.elections.since, self.elections.leads_since) = (Some(now), None);
+            }
+            Transition::Elected(leader, state) => self.elected(now, leader, state),
+            Transition::Connected(link) => self.role = Role::Following(Box::new(FollowerState::new(link))),
+            Transition::Stale => self.disconnect_clients(false),
+        }
+    }
+
+    fn elected(&mut self, now: Duration, leader: ServerId, state: PeerState) {
+        let took = self.elections.since.take().map(|began| now.saturating_sub(began));
+        took.into_iter().for_each(|took| self.elections.times.time(took));
+        // Alerts look for these words in the logs of Apache's servers.
+        let how = took
+            .map_or("without an election".to_owned(), |took| format!("LEADER ELECTION TOOK - {} MS", took.as_millis()));
+        self.end_read_only(now);
+        self.elections.leads_since = (state == PeerState::Leading).then_some(now);
+        match state {
+            PeerState::Leading => {
+                tracing::info!("LEADING - {how}, in round {}", self.peer.election().round());
+                self.role = Role::Leading(Box::new(LeaderState::new(&self.options, now)));
+            }
+            PeerState::Following => tracing::info!("FOLLOWING - {how}: server {leader} was elected"),
+            _ => tracing::info!("OBSERVING - {how}: server {leader} was elected"),
+        }
+    }
+
+    /// Handles a packet that arrived on a link.
+    pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
+        match (message.kind, &mut self.role) {
+            (PacketKind::Ack, _) => self.note_acknowledged(link, message.zxid, now),
+            (PacketKind::LeaderInfo, Role::Following(following)) if following.link == link => {
+                following.synchronizes_since = Some(now.uptime);
+            }
+            _ => {}
+        }
+        self.step_with_log(Some(log), now.uptime, |peer, out| peer.on_message(now.uptime, link, message, out));
+        match (self.delivered.take(), &self.role) {
+            (Some((link, message)), Role::Leading(_)) => self.on_learner_request(tree, log, now, link, &message),
+            (Some((link, message)), Role::Following(following)) if following.link == link => {
+                self.on_leader_reply(now.uptime, &message)
+            }
+            (Some((link, message)), _) => self.on_observer_request(now.uptime, link, message),
+            (None, _) => {}
+        }
+        if matches!(&self.role, Role::Following(following) if following.link == link) {
+            self.answer_syncs(tree);
+        }
+    }
+
+    /// Handles expired timers.
+    pub fn tick(&mut self, now: Duration) {
+        self.begin_read_only(now);
+        self.step(now, |peer, out| peer.tick(now, out));
+    }
+
+    /// The earliest time at which [`Replica::tick`] has something to do. `None` if no timer is running.
+    pub fn deadline(&self) -> Option<Duration> {
+        self.peer.deadline().into_iter().chain(self.read_only_from()).min()
+    }
+
+    /// Passes an event to the peer that concerns neither the log nor the tree, such as [`Peer::accepted`].
+    pub fn tell(&mut self, now: Duration, event: impl FnOnce(&mut Peer, &mut Vec<Action>)) {
+        self.step(now, event);
+    }
+
+    /// See [`Peer::durable`].
+    pub fn durable(&mut self, log: &mut GroupCommit, now: Duration, durable: Durable) {
+        self.step_with_log(Some(log), now, |peer, out| peer.durable(now, durable, out));
+    }
+
+    /// See [`Peer::log_is`].
+    pub fn log_is(&mut self, now: Duration, state: LogState) {
+        self.step(now, |peer, out| peer.log_is(now, state, out));
+    }
+
+    /// See [`Peer::notified`].
+    pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>) {
+        self.step(now, |peer, out| peer.notified(now, from, notification, out));
+    }
+
+    /// See [`Peer::dialed`].
+    pub fn dialed(&mut self, now: Duration, to: ServerId, link: Option<LinkId>) {
+        self.step(now, |peer, out| peer.dialed(now, to, link, out));
+    }
+
+    /// See [`Peer::accepted`].
+    pub fn accepted(&mut self, now: Duration, link: LinkId) {
+        self.step(now, |peer, out| peer.accepted(now, link, out));
+    }
+
+    /// See [`Peer::lost`].
+    pub fn lost(&mut self, now: Duration, link: LinkId, why: &str) {
+        self.step(now, |peer, out| peer.lost(now, link, why, out));
+    }
+
+    /// The snapshot that arrived on the link is durable and is the whole history now.
+    pub fn loaded(&mut self) {
+        let Some((_, learner)) = self.peer.learner() else { return };
+        if self.peer.has_diverged() {
+            self.resynced_in_epoch = Some(learner.epoch());
+        }
+        self.peer.loaded();
+        self.forget_proposals();
+        // A fuzzy snapshot may contain parts of later transactions, so the tree must not be served in read-only mode yet.
+        self.withhold_tree();
+    }
+
+    /// See [`Peer::truncated`].
+    pub fn truncated(&mut self, end: Zxid) {
+        self.peer.truncated(end);
+        self.forget_proposals();
+    }
+
+    /// See [`Peer::reloaded`].
+    pub fn reloaded(&mut self, now: Duration, end: Zxid) -> bool {
+        self.forget_proposals();
+        self.step(now, |peer, out| peer.reloaded(now, end, out))
+    }
+
+    /// See [`Peer::truncation_refused`].
+    pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
+        self.forget_proposals();
+        self.step(now, |peer, out| peer.truncation_refused(now, end, why, out));
+    }
+
+    /// The tree has the whole log, because it was restored from it.
+    fn forget_proposals(&mut self) {
+        self.proposals.clear();
+        (self.sliced_proposals, self.proposal_bytes) = (0, 0);
+    }
+}

@@ -1,0 +1,42 @@
+//! The protocol's coverage probes ([`corral_engine::coverage`]).
+//!
+//! **Not here**: the report of unreached probes (the simulator).
+
+corral_engine::probes! {
+    /// A learner was sent transactions from memory.
+    SyncByDiff,
+    /// A learner was told to truncate its log.
+    SyncByTrunc,
+    /// A learner was sent a snapshot.
+    SyncBySnap,
+    /// A learner was sent a range of the on-disk log.
+    SyncFromLog,
+    /// A learner was sent a further range of the log after a snapshot or a range.
+    SyncContinuedFromLog,
+    /// A learner has waited for the leader's own disk before its next range.
+    SyncPaused,
+    /// The log did not have the range that a learner needed.
+    SyncLogLacksRange,
+    /// An observer has waited because too many learners were synchronizing.
+    SyncThrottled,
+    /// A leader has refused a learner with a newer history.
+    LearnerAhead,
+    /// A leader has stepped down for a voter that had promised a later epoch.
+    LaterEpochPromised,
+    /// A leader has lost its quorum before its epoch was established.
+    QuorumLostDuringSync,
+    /// A leader has stepped down because its disk completed no write.
+    LeaderDiskStalled,
+    /// A leader has stepped down because its disk was slower than the quorum's.
+    LeaderDiskTooSlow,
+    /// A leader has dropped a learner that was silent or did not acknowledge.
+    LearnerTimedOut,
+    /// An epoch has used all its zxids.
+    EpochExhausted,
+    /// A member with a full log has stopped voting.
+    FullLogStopsVoting,
+    /// A learner has left its leader because it could not apply what had arrived.
+    LeaseExpired,
+    /// A learner with a slow link has stopped serving until it has caught up.
+    StaleLearnerKeepsItsLink,
+}

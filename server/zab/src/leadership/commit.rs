@@ -1,0 +1,158 @@
+//! Commits proposals in order, and activates a reconfiguration when a joint quorum has acknowledged it.
+//!
+//! **Invariants**: a proposal before a reconfiguration needs the old quorum, the reconfiguration itself needs both, and a later
+//! proposal needs the new one. A later proposal is not sent before the activation. So no learner has more than the designated leader,
+//! and no proposal waits for a member that has left.
+//!
+//! **Not here**: counting acknowledgements (`quorum`), and the rules that make a change safe ([`crate::membership`]).
+
+use super::{LeaderAction, Leadership, LinkId, Phase, SYNCED, Stage};
+use crate::configuration::Configuration;
+use crate::membership::Membership;
+use crate::message::{Message, Record};
+use corral_proto::peer::PacketKind;
+use corral_proto::{ServerId, Zxid};
+use std::sync::Arc;
+
+impl Leadership {
+    /// Lets this leader establish a version for a static configuration, tell learners its configuration, and refuse those with a
+    /// newer one (`reconfigEnabled`).
+    pub(crate) fn enable_reconfiguration(&mut self) {
+        self.is_reconfigurable = true;
+    }
+
+    /// The members are others now, or a change is pending.
+    pub(crate) fn set_membership(&mut self, membership: Membership) {
+        self.quorum.set_voters(&membership);
+        self.learners
+            .values_mut()
+            .for_each(|learner| learner.votes = !learner.is_observer && membership.is_voter(learner.sid));
+        self.is_resigning |= self.phase == Phase::Broadcast && !membership.keeps_leader(self.me);
+        self.membership = membership;
+    }
+
+    pub(super) fn change_membership(&mut self, membership: Membership, out: &mut Vec<LeaderAction>) {
+        self.set_membership(membership.clone());
+        out.push(LeaderAction::Membership(membership));
+    }
+
+    /// Returns true if `id` is this leader, or a synchronized follower. A follower that does not vote yet counts, too.
+    pub(crate) fn can_acknowledge(&self, id: ServerId) -> bool {
+        id == self.me
+            || self.learners.values().any(|it| it.sid == id && !it.is_observer && it.stage == Stage::Synchronized)
+    }
+
+    /// The newest proposal that the followers were sent.
+    pub fn proposed(&self) -> Zxid {
+        let change = self.membership.pending().filter(|_| self.phase == Phase::Broadcast);
+        change.map_or(self.proposed, |change| change.version().min(self.proposed))
+    }
+
+    /// Sends the followers a transaction whose zxid was assigned. The log is about to write the same bytes.
+    pub fn propose(&mut self, zxid: Zxid, record: Record, send: &mut impl FnMut(LinkId, Message)) {
+        assert!(zxid > self.proposed && zxid <= self.ordered, "{zxid} is proposed after {}", self.proposed);
+        self.proposed = zxid;
+        if self.phase == Phase::Alone {
+            return;
+        }
+        if zxid == self.proposed() {
+            self.broadcast(zxid, &record, send);
+        }
+        self.outstanding.push_back((zxid, record));
+    }
+
+    fn broadcast(&self, zxid: Zxid, record: &Record, send: &mut impl FnMut(LinkId, Message)) {
+        for (link, _) in
+            self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent && !learner.is_observer)
+        {
+            send(*link, Message::carrying(PacketKind::Proposal, zxid, record.clone()));
+        }
+    }
+
+    /// Commits what has its quorum.
+    pub(super) fn commit(&mut self, out: &mut Vec<LeaderAction>) {
+        // A leader that has handed over is no part of the new configuration's quorums.
+        if !self.is_established() || self.is_resigning && self.membership.pending().is_none() {
+            return;
+        }
+        let mut upto = self.quorum.committed(self.membership.ensemble());
+        if let Some(next) = self.membership.pending().filter(|next| upto >= next.version()).cloned() {
+            if self.quorum.committed(next.ensemble()) >= next.version() {
+                self.activate(&next, out);
+                return self.commit(out);
+            }
+            upto = Zxid(next.version().0 - 1);
+        }
+        self.commit_upto(upto, None, out);
+    }
+
+    /// Commits a reconfiguration. Then this leader hands over, or sends the proposals that it has held back.
+    fn activate(&mut self, next: &Arc<Configuration>, out: &mut Vec<LeaderAction>) {
+        let zxid = next.version();
+        let designated = if self.is_resigning { self.successor(next) } else { self.me };
+        self.change_membership(self.membership.activated(next), out);
+        self.commit_upto(zxid, Some(designated), out);
+        if self.is_resigning {
+            return out.push(LeaderAction::HandOver(zxid, designated));
+        }
+        for (zxid, record) in &self.outstanding {
+            self.broadcast(*zxid, record, &mut |link, message| out.push(LeaderAction::Send(link, message)));
+        }
+    }
+
+    /// A new voter that has acknowledged the reconfiguration, if possible one that is connected. If there is none, this leader is a
+    /// quorum by itself, and continues at its new address.
+    fn successor(&self, next: &Configuration) -> ServerId {
+        let has_all = |id: &ServerId| self.quorum.acknowledged(*id) >= Some(next.version());
+        let candidates =
+            next.ensemble().voters().filter(|id| *id != self.me && next.ensemble().may_lead(*id)).filter(has_all);
+        candidates.max_by_key(|id| self.can_acknowledge(*id)).unwrap_or(self.me)
+    }
+
+    /// Commits everything up to `upto`. With a `designated` leader, `upto` is a reconfiguration.
+    fn commit_upto(&mut self, upto: Zxid, designated: Option<ServerId>, out: &mut Vec<LeaderAction>) {
+        if upto <= self.committed {
+            return;
+        }
+        assert!(upto <= self.proposed, "only what was proposed is acknowledged");
+        self.committed = upto;
+        while let Some((zxid, record)) = self.outstanding.pop_front_if(|(zxid, _)| *zxid <= upto) {
+            self.announce(zxid, &record, designated.filter(|_| zxid == upto), out);
+        }
+        out.push(LeaderAction::Commit(upto));
+    }
+
+    /// As an observer master, sends the observers the next committed transaction.
+    pub(crate) fn relay(
+        &mut self,
+        zxid: Zxid,
+        record: Record,
+        designated: Option<ServerId>,
+        out: &mut Vec<LeaderAction>,
+    ) {
+        assert!(self.phase == Phase::Relaying && zxid > self.committed, "transactions are relayed in order");
+        (self.ordered, self.proposed, self.committed, self.durable) = (zxid, zxid, zxid, zxid);
+        self.announce(zxid, &record, designated, out);
+        self.continue_pausing(out);
+    }
+
+    /// Tells the learners that a transaction is committed, and adds it to the history.
+    fn announce(&mut self, zxid: Zxid, record: &Record, designated: Option<ServerId>, out: &mut Vec<LeaderAction>) {
+        for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent) {
+            let message = match (learner.is_observer, designated.map(|leader| leader.0.to_be_bytes())) {
+                (false, None) => Message::about(PacketKind::Commit, zxid),
+                (true, None) => Message::carrying(PacketKind::Inform, zxid, record.clone()),
+                (false, Some(leader)) => Message::with(PacketKind::CommitAndActivate, zxid, leader.to_vec()),
+                (true, Some(leader)) => {
+                    Message::with(PacketKind::InformAndActivate, zxid, [&leader, &record.bytes[..]].concat())
+                }
+            };
+            out.push(LeaderAction::Send(*link, message));
+        }
+        // Reply to a `sync` right after the commit that it waits for, before the learner is sent anything else.
+        while let Some((_, link)) = self.syncs.pop_front_if(|(waits_for, _)| *waits_for <= zxid) {
+            out.push(LeaderAction::Send(link, SYNCED));
+        }
+        self.history.push(zxid, &record.bytes);
+    }
+}

@@ -1,0 +1,55 @@
+//! Deliberate bugs in the protocol, with which tests check that the simulator and the model checker find them.
+//!
+//! Without the feature `mutations`, which no released program has, [`is_on`] is the constant `false`.
+//!
+//! **Not here**: the list of all mutations. The server has it, and switches these on by the same names.
+
+/// A deliberate bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the names describe the bugs")]
+pub enum Mutation {
+    ProposalsAreAcknowledgedBeforeTheyAreDurable,
+    HistoryIsAcknowledgedBeforeItIsDurable,
+    CommitsNeedNoQuorum,
+    EpochsAreEstablishedWithoutAQuorum,
+    EpochsAreUsedAgain,
+    AcceptedEpochIsNotStored,
+    CurrentEpochIsNotStored,
+    TruncationIsSkipped,
+    EveryoneGetsADiff,
+    HistoriesAreIgnored,
+    VotesIgnoreHistories,
+    AcknowledgementsOutliveTheirLink,
+    CommitsAreAppliedBeforeTheyAreDurable,
+    LostHistoriesVote,
+    NewcomersElectEachOther,
+    WipedMembersCount,
+    LeadersWithoutADiskStay,
+    DivergedMembersLead,
+    StaleLearnersServe,
+    JoiningLearnersHoldProposals,
+}
+
+/// Returns true if `mutation` is on in this thread.
+#[cfg(not(feature = "mutations"))]
+#[inline(always)]
+pub const fn is_on(_: Mutation) -> bool {
+    false
+}
+
+#[cfg(feature = "mutations")]
+thread_local! {
+    static ON: std::cell::Cell<Option<Mutation>> = const { std::cell::Cell::new(None) };
+}
+
+/// Returns true if `mutation` is on in this thread.
+#[cfg(feature = "mutations")]
+pub fn is_on(mutation: Mutation) -> bool {
+    ON.get() == Some(mutation)
+}
+
+/// Turns on one mutation in this thread, or turns it off with `None`.
+#[cfg(feature = "mutations")]
+pub fn set(mutation: Option<Mutation>) {
+    ON.set(mutation);
+}

@@ -1,0 +1,304 @@
+//! A peer that is connected to a leader: it logs what the leader sends, answers pings, and leaves when the leader is silent.
+//!
+//! **Invariant**: only valid transactions are appended to the log.
+//!
+//! **Not here**: the protocol on the link ([`Learner`]), and how stale the tree may be ([`super::lease`]).
+
+use super::leading::Leading;
+use super::lease::Lease;
+use super::{Peer, PeerOptions, Role, half_tick};
+use crate::action::{Action, Transition};
+use crate::configuration::Configuration;
+use crate::coverage::Probe;
+use crate::leadership::LinkId;
+use crate::learner::{Learner, LearnerAction};
+use crate::message::{Extension, Message};
+use crate::mutation::{self, Mutation};
+use bytes::Bytes;
+use corral_proto::peer::PacketKind;
+use corral_proto::{ServerId, Txn, TxnEntry, Zxid};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Appended to the log message when this member loses its leader while it has no data.
+pub(super) const NEWCOMER_HINT: &str = ". This server has no data. If its disk was replaced, it may have acknowledged \
+    transactions that only a missing server still has, so it does not count for a quorum until all voters take part. \
+    Start the missing ones. If one is permanently lost, create a file named initialize in dataDir, and restart this \
+    server";
+
+/// The state of a learner.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Following {
+    pub(super) learner: Learner,
+    pub(super) link: LinkId,
+    /// The newest configuration that has come over this link.
+    pub(super) offered: Option<Arc<Configuration>>,
+    /// The reconfigurations that an observer master has yet to relay, each with its designated leader.
+    pub(super) activations: VecDeque<(Zxid, ServerId)>,
+    /// Its observers, if it is an observer master.
+    pub(super) observers: Option<Box<Leading>>,
+    /// How long the leader may be silent before it has synchronized this learner, and after that.
+    timeouts: (Duration, Duration),
+    silent_until: Duration,
+    lease: Lease,
+    /// The lease has ended, and the clients were disconnected.
+    is_stale: bool,
+    /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those. They keep its stamp fresh while
+    /// its pings wait in a long queue, or are rarer than this member's ticks.
+    next_heartbeat: Option<Duration>,
+}
+
+impl Following {
+    pub(super) fn new(learner: Learner, link: LinkId, options: &PeerOptions, now: Duration) -> Following {
+        let timeouts = (options.tick * options.init_limit, options.tick * options.sync_limit);
+        Following {
+            learner,
+            link,
+            offered: None,
+            activations: VecDeque::new(),
+            observers: None,
+            timeouts,
+            silent_until: now + timeouts.0,
+            lease: Lease::new(timeouts.1 + options.tick),
+            is_stale: false,
+            next_heartbeat: None,
+        }
+    }
+
+    pub(super) fn deadline(&self, serving: bool, lease_end: Option<Duration>) -> Option<Duration> {
+        // Once the lease has expired, the next deadline is the stall timeout: a learner that cannot apply the commits it has received
+        // for a whole lease term disconnects from the leader and returns to `LOOKING`.
+        let lease = lease_end.map(|end| if self.is_stale { self.lease.stalled_from() } else { end });
+        let observers = self.observers.as_ref().map(|observers| observers.deadline());
+        [Some(self.silent_until), lease, self.next_heartbeat.filter(|_| serving), observers].into_iter().flatten().min()
+    }
+
+    /// Sends a stamped ping. The server adds the sessions that were active.
+    fn heartbeat(&self, zxid: Zxid, now: Duration, out: &mut Vec<Action>) {
+        out.push(Action::Send(self.link, stamp(Message::with(PacketKind::Ping, zxid, Bytes::new()), now)));
+    }
+}
+
+/// Adds a learner's clock to its packet ([`super::lease`]).
+fn stamp(message: Message, now: Duration) -> Message {
+    message.with_extension(Extension::Stamp, now.as_micros() as u64)
+}
+
+impl Peer {
+    /// Runs a `step` of the learner's state machine, if there is one, and acts on the result.
+    pub(super) fn follow(
+        &mut self,
+        now: Duration,
+        out: &mut Vec<Action>,
+        step: impl FnOnce(&mut Learner, &mut Vec<LearnerAction>),
+    ) {
+        let Role::Following(following) = &mut self.role else { return };
+        let mut actions = Vec::new();
+        step(&mut following.learner, &mut actions);
+        for action in actions {
+            if let Err(why) = self.act_as_learner(now, action, out) {
+                return self.start_election(now, &why, out);
+            }
+        }
+    }
+
+    fn act_as_learner(&mut self, now: Duration, action: LearnerAction, out: &mut Vec<Action>) -> Result<(), String> {
+        let Role::Following(following) = &mut self.role else { return Ok(()) };
+        let link = following.link;
+        match action {
+            // The `ACK` of `NEWLEADER` carries the learner's timestamp, which the leader echoes in its pings for the lease.
+            LearnerAction::Send(message) if message.kind == PacketKind::Ack && message.zxid.counter() == 0 => {
+                out.push(Action::Send(link, stamp(message, now)));
+            }
+            LearnerAction::Send(message) => out.push(Action::Send(link, message)),
+            LearnerAction::Promise(epoch) => self.promise(epoch, out),
+            LearnerAction::AdoptEpoch(epoch) => {
+                following.lease.acknowledged(now);
+                self.adopt_leaders_membership(out);
+                self.adopt_epoch(epoch, out);
+            }
+            LearnerAction::Truncate(upto) => out.push(Action::Truncate(upto)),
+            LearnerAction::Load(zxid) => out.push(Action::Load(link, zxid)),
+            LearnerAction::Verify(upto, digest) => out.push(Action::Verify(link, upto, digest)),
+            LearnerAction::Append(zxid, record) => {
+                let entry = TxnEntry::decode(&record)
+                    .map_err(|error| format!("transaction {zxid} cannot be decoded: {error}"))?;
+                if entry.header.zxid != zxid {
+                    return Err(format!("proposal {zxid} contains transaction {}", entry.header.zxid));
+                }
+                if let Txn::Reconfig { data, .. } = entry.txn {
+                    self.reconfiguration_proposed(zxid, data.unwrap_or_default(), out)?;
+                }
+                self.epochs.last = zxid;
+                out.push(Action::Append(zxid, record));
+            }
+            LearnerAction::Commit(upto) => {
+                assert!(!self.serving || upto >= self.committed, "what clients have seen stays committed");
+                self.committed = upto;
+                out.push(Action::Commit(upto));
+            }
+            LearnerAction::CatchUp(upto) => self.catch_up_limit = upto,
+            LearnerAction::Configuration(text) => self.leaders_configuration(&text)?,
+            LearnerAction::UpToDate => self.activate_leaders_configuration(now, out),
+            LearnerAction::Activate(zxid, designated) => self.reconfiguration_committed(now, zxid, designated, out)?,
+            LearnerAction::Serve => {
+                self.election.established(following.learner.epoch().into());
+                self.committed = following.learner.applicable();
+                following.lease.begin(now);
+                if self.check_lease(now, out) {
+                    self.serving = true;
+                    out.push(Action::Serve);
+                    self.start_observer_master(now, self.committed, out);
+                }
+            }
+            LearnerAction::Pass(ping) if ping.kind == PacketKind::Ping => {
+                let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
+                following.lease.renew(following.learner.committed(), returned.unwrap_or(now), now);
+                following.lease.advance(following.learner.applicable());
+                following.next_heartbeat = returned.map(|_| now + half_tick(self.options.tick));
+                following.heartbeat(ping.zxid, now, out);
+            }
+            LearnerAction::Pass(message) => out.push(Action::Deliver(link, message)),
+            LearnerAction::Leave(why) => return Err(why),
+        }
+        Ok(())
+    }
+
+    pub(super) fn tick_following(&mut self, now: Duration, out: &mut Vec<Action>) {
+        let Role::Following(following) = &mut self.role else { return };
+        if now >= following.silent_until {
+            let limit = if following.learner.is_synchronized() { "syncLimit" } else { "initLimit" };
+            let hint = if self.serving || self.election.may_count() { "" } else { NEWCOMER_HINT };
+            self.start_election(now, &format!("the leader was silent for {limit} ticks{hint}"), out);
+        } else if self.serving {
+            if let Some(due) = following.next_heartbeat.as_mut().filter(|due| **due <= now) {
+                *due = now + half_tick(self.options.tick);
+                following.heartbeat(following.learner.committed(), now, out);
+            }
+            if self.check_lease(now, out) {
+                self.tick_learners(now, out);
+            }
+        }
+    }
+
+    /// Restarts the leader's timeout. Call this while backpressure from a working disk keeps this member from reading from its
+    /// leader, because the leader's silence is then no sign of a failure.
+    pub fn reset_leader_timeout(&mut self, now: Duration) {
+        if let Role::Following(following) = &mut self.role {
+            let (before, after) = following.timeouts;
+            following.silent_until = now + if following.learner.is_synchronized() { after } else { before };
+        }
+    }
+
+    /// The snapshot of [`Action::Load`] is durable and is the whole history now.
+    pub fn loaded(&mut self) {
+        let Role::Following(following) = &mut self.role else { return };
+        following.learner.loaded();
+        let end = following.learner.applicable();
+        (self.is_diverged, self.needs_snapshot_from) = (false, None);
+        self.unapplied.clear();
+        self.history.forget();
+        self.begin_at(end);
+    }
+
+    /// The tree was compared as [`Action::Verify`] has asked.
+    pub fn verified(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.follow(now, out, Learner::verified);
+    }
+
+    /// The log ends with `end`, perhaps after a truncation, and the tree was restored from it.
+    pub fn truncated(&mut self, end: Zxid) {
+        self.remember_unapplied(end);
+        self.begin_at(end);
+        self.history.cut(end);
+        if self.history.newest() != Some(end) {
+            // `end` is an epoch start, which is not a transaction, or none of the remaining transactions is in memory.
+            self.history.forget();
+        }
+    }
+
+    /// The tree was restored from the unchanged history, which ends with `end`. That must be where it ended before, or the start of a
+    /// later epoch if a snapshot was taken there; then the member votes again. Returns false if it is neither.
+    pub fn reloaded(&mut self, now: Duration, end: Zxid, out: &mut Vec<Action>) -> bool {
+        let last = self.epochs.last;
+        if end < last || end > last && end.counter() > 0 {
+            return false;
+        }
+        self.truncated(end);
+        if end > last && matches!(self.role, Role::Looking) {
+            self.resume_if_ready(now, out);
+        }
+        true
+    }
+
+    /// The history cannot be truncated as the leader wants, for this reason. It is unchanged and ends with `end`, and the tree was
+    /// restored from it.
+    pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str, out: &mut Vec<Action>) {
+        self.truncated(end);
+        self.needs_snapshot_from = Some(self.election.vote().leader);
+        self.start_election(
+            now,
+            &format!("{why}. Nothing was changed, and this server asks for a snapshot instead"),
+            out,
+        );
+    }
+
+    /// The log ends with `end`, and is fully applied.
+    fn begin_at(&mut self, end: Zxid) {
+        (self.epochs.last, self.durable, self.committed, self.catch_up_limit) = (end, end, end, end);
+    }
+
+    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings. One that is
+    /// a quorum by itself needs none, because nobody can replace it.
+    pub fn lease_end(&self) -> Option<Duration> {
+        match &self.role {
+            _ if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) => None,
+            Role::Following(following) => Some(following.lease.end()),
+            Role::Leading(leading) if !self.membership.is_quorum_alone(self.options.me) => {
+                Some(leading.timeouts.deserted_by())
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns true if this learner keeps up with its link, but is too far behind its leader to serve clients.
+    pub fn is_stale(&self) -> bool {
+        matches!(&self.role, Role::Following(following) if following.is_stale)
+    }
+
+    /// Serves no clients while the tree may be too stale. Leaves the leader if this learner is stalled, and then returns false.
+    fn check_lease(&mut self, now: Duration, out: &mut Vec<Action>) -> bool {
+        let Role::Following(following) = &mut self.role else { return false };
+        following.lease.advance(following.learner.applicable());
+        let is_stale = now >= following.lease.end() && !mutation::is_on(Mutation::StaleLearnersServe);
+        // An observer master would renew the leases of its observers with a stale tree.
+        if is_stale && (now >= following.lease.stalled_from() || following.observers.is_some()) {
+            Probe::LeaseExpired.hit();
+            let cause = match following.learner.applicable() < following.learner.committed() {
+                true if self.log_state.is_full => "its log disk is full or refuses new files",
+                true => "its log disk hangs or is too slow",
+                false => "the link to the leader is too slow",
+            };
+            self.start_election(
+                now,
+                &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"),
+                out,
+            );
+            return false;
+        }
+        match (std::mem::replace(&mut following.is_stale, is_stale), is_stale) {
+            (false, true) => {
+                Probe::StaleLearnerKeepsItsLink.hit();
+                tracing::warn!(
+                    "this server serves no clients until it has caught up: its tree may be more than syncLimit ticks behind the leader's, \
+                     because the link or the synchronization was slow"
+                );
+                out.push(Action::Transition(Transition::Stale));
+            }
+            (true, false) => tracing::info!("this server has caught up with its leader, and serves clients again"),
+            _ => {}
+        }
+        true
+    }
+}

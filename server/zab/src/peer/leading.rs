@@ -1,0 +1,148 @@
+//! A peer that serves learners: as their leader, or as a follower that is an observer master.
+//!
+//! An observer master plays the leader's part for observers, so that they cost the leader nothing. It relays each transaction when it
+//! has applied it. So its snapshots, its log and its stream have no gap between them, whenever it was synchronized itself.
+//!
+//! **Not here**: the protocol on the links ([`Leadership`]), and its timeouts ([`super::timeouts`]).
+
+use super::timeouts::LearnerTimeouts;
+use super::{Peer, PeerOptions, Role};
+use crate::action::{Action, PeerPort};
+use crate::leadership::{LeaderAction, Leadership, LinkId};
+use crate::message::Record;
+use corral_proto::Zxid;
+use std::time::Duration;
+
+/// The learners of a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Leading {
+    pub(super) leadership: Leadership,
+    pub(super) timeouts: LearnerTimeouts,
+}
+
+impl Leading {
+    pub(super) fn new(leadership: Leadership, options: &PeerOptions, now: Duration) -> Leading {
+        Leading { leadership, timeouts: LearnerTimeouts::new(options, now) }
+    }
+
+    pub(super) fn connected(&mut self, link: LinkId, now: Duration) {
+        self.leadership.connected(link);
+        self.timeouts.connected(link, now);
+    }
+
+    pub(super) fn disconnected(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
+        self.leadership.disconnected(link, out);
+        self.timeouts.disconnected(link);
+    }
+
+    pub(super) fn deadline(&self) -> Duration {
+        self.timeouts.deadline(&self.leadership)
+    }
+}
+
+impl Peer {
+    /// The learners of this peer, if it serves any.
+    pub(super) fn leading(&mut self) -> Option<&mut Leading> {
+        match &mut self.role {
+            Role::Leading(leading) => Some(leading),
+            Role::Following(following) => following.observers.as_deref_mut(),
+            _ => None,
+        }
+    }
+
+    /// Runs a `step` of the leader's state machine, if there is one, and acts on the result.
+    pub(super) fn lead(
+        &mut self,
+        now: Duration,
+        out: &mut Vec<Action>,
+        step: impl FnOnce(&mut Leading, &mut Vec<LeaderAction>),
+    ) {
+        let mut actions = Vec::new();
+        if let Some(leading) = self.leading() {
+            step(leading, &mut actions);
+        }
+        self.act_as_leader(now, actions, out);
+    }
+
+    fn act_as_leader(&mut self, now: Duration, actions: Vec<LeaderAction>, out: &mut Vec<Action>) {
+        for action in actions {
+            match action {
+                LeaderAction::Send(link, message) => out.push(Action::Send(link, message)),
+                LeaderAction::Pass(link, message) => out.push(Action::Deliver(link, message)),
+                LeaderAction::Snapshot(link, zxid) => out.push(Action::Snapshot(link, zxid)),
+                LeaderAction::SendLogRange(link, range) => out.push(Action::SendLogRange(link, range)),
+                LeaderAction::Promise(epoch) => self.promise(epoch, out),
+                LeaderAction::AdoptEpoch(epoch) => self.adopt_epoch(epoch, out),
+                LeaderAction::Membership(membership) => self.store_membership(membership, out),
+                LeaderAction::HandOver(zxid, successor) => self.plan_handover(successor, zxid, zxid),
+                LeaderAction::Serve(epoch) => {
+                    self.election.established(epoch.into());
+                    (self.committed, self.serving) = (self.epochs.last, true);
+                    self.leading().into_iter().for_each(|leading| leading.timeouts.established(now));
+                    out.push(Action::Serve);
+                }
+                LeaderAction::Commit(upto) => {
+                    assert!(
+                        upto > self.committed && upto <= self.epochs.last,
+                        "commits go forward, up to the log's end"
+                    );
+                    self.committed = upto;
+                    out.push(Action::Commit(upto));
+                }
+                LeaderAction::GiveUp(why) => return self.start_election(now, &why, out),
+                LeaderAction::Drop(link, why) => {
+                    if let Some(sid) = self.learner_master().and_then(|leadership| leadership.learner(link)) {
+                        tracing::warn!("server {sid} is dropped: {why}");
+                    }
+                    out.push(Action::Drop(link, why));
+                    let mut more = Vec::new();
+                    self.leading().into_iter().for_each(|leading| leading.disconnected(link, &mut more));
+                    let gives_up = more.iter().any(|action| matches!(action, LeaderAction::GiveUp(_)));
+                    self.act_as_leader(now, more, out);
+                    if gives_up {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Pings the learners and disconnects late ones. A leader gives up without a quorum or a working disk.
+    pub(super) fn tick_learners(&mut self, now: Duration, out: &mut Vec<Action>) {
+        let (log, needs_followers) = (self.log_state, !self.membership.is_quorum_alone(self.options.me));
+        let leader = self.leadership().map(|_| (log, needs_followers));
+        self.lead(now, out, |leading, actions| leading.timeouts.tick(&leading.leadership, now, leader, actions));
+    }
+
+    /// Makes a follower that has applied everything up to `applied` an observer master, if that is configured.
+    pub(super) fn start_observer_master(&mut self, now: Duration, applied: Zxid, out: &mut Vec<Action>) {
+        if !self.options.has_observer_masters || self.membership.is_observer(self.options.me) {
+            return;
+        }
+        // The driver applies these before it takes the next action.
+        self.applied(now, applied, out);
+        let Role::Following(following) = &mut self.role else { return };
+        let history = std::mem::take(&mut self.history);
+        let mut leadership =
+            Leadership::relaying(self.options.me, self.membership.clone(), self.epochs.current, applied, history);
+        leadership.set_sync_limits(self.options.sync_limits);
+        if self.options.reconfig.is_some() {
+            leadership.enable_reconfiguration();
+        }
+        following.observers = Some(Box::new(Leading::new(leadership, &self.options, now)));
+        out.push(Action::Listen(Some(PeerPort::Observer)));
+    }
+
+    /// Sends an applied transaction to the observers. Returns false if this peer is no observer master.
+    pub(super) fn relay(&mut self, now: Duration, zxid: Zxid, record: &Record, out: &mut Vec<Action>) -> bool {
+        let Role::Following(following) = &mut self.role else { return false };
+        let activations =
+            std::iter::from_fn(|| following.activations.pop_front_if(|(activated, _)| *activated <= zxid));
+        let designated = activations.last().filter(|(activated, _)| *activated == zxid).map(|(_, leader)| leader);
+        let is_master = following.observers.is_some();
+        if is_master {
+            self.lead(now, out, |leading, actions| leading.leadership.relay(zxid, record.clone(), designated, actions));
+        }
+        is_master
+    }
+}

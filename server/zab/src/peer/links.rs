@@ -1,0 +1,132 @@
+//! What happens on a peer's links: packets, progress, transfers and closed connections. Each event goes to the role that owns the
+//! link.
+//!
+//! **Not here**: the roles ([`super::leading`], [`super::following`]).
+
+use super::Peer;
+use super::following::NEWCOMER_HINT;
+use crate::action::Action;
+use crate::leadership::{LeaderAction, LinkId};
+use crate::message::Message;
+use corral_proto::Zxid;
+use corral_proto::peer::PacketKind;
+use std::time::Duration;
+
+impl Peer {
+    fn is_link_to_leader(&self, link: LinkId) -> bool {
+        self.learner().is_some_and(|(own, _)| own == link)
+    }
+
+    /// A learner has connected.
+    pub fn accepted(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
+        match self.leading() {
+            Some(leading) => leading.connected(link, now),
+            None => out.push(Action::Drop(link, "this member does not lead".to_owned())),
+        }
+    }
+
+    /// Handles a packet that arrived on a link.
+    pub fn on_message(&mut self, now: Duration, link: LinkId, message: Message, out: &mut Vec<Action>) {
+        self.progress(now, link);
+        if self.is_link_to_leader(link) {
+            return self.follow(now, out, |learner, actions| learner.on_message(message, actions));
+        }
+        self.lead(now, out, |leading, actions| {
+            if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
+                // The leader echoes the learner's timestamp in its next ping, which renews the learner's lease.
+                leading.timeouts.record_timestamp(link, &message);
+            }
+            leading.leadership.on_message(link, message, actions);
+        });
+        // All voters are connected, but too few count towards the quorum, because a member without data counts only after an
+        // election in which all voters took part. Hold such an election now.
+        if self.leadership().is_some_and(|leadership| leadership.needs_full_election()) && !self.election.was_complete()
+        {
+            self.start_election(now, "all voters are now present, so a new election can count every vote", out);
+        }
+    }
+
+    /// A part of a larger packet or snapshot has arrived on a link. This restarts its timeout.
+    pub fn progress(&mut self, now: Duration, link: LinkId) {
+        if self.is_link_to_leader(link) {
+            self.reset_leader_timeout(now);
+        } else if let Some(leading) = self.leading() {
+            leading.timeouts.record_activity(&leading.leadership, link, now);
+        }
+    }
+
+    /// The other side of a link has read some of the data that was waiting for it. If it has read all of it, `total` has the bytes
+    /// that it has read since the link was opened.
+    pub fn sent(&mut self, now: Duration, link: LinkId, total: Option<u64>) {
+        if let Some(leading) = self.leading() {
+            leading.timeouts.sent(&leading.leadership, link, now, total);
+        }
+    }
+
+    /// A link is closed. `why` is for the server's log.
+    pub fn lost(&mut self, now: Duration, link: LinkId, why: &str, out: &mut Vec<Action>) {
+        if !self.is_link_to_leader(link) {
+            if let Some(sid) = self.learner_master().and_then(|leadership| leadership.learner(link)) {
+                tracing::warn!("the link to server {sid} was closed: {why}");
+            }
+            return self.lead(now, out, |leading, actions| leading.disconnected(link, actions));
+        }
+        // A leader that has handed over closes its links. This peer has all that it needs from it.
+        if self.handover.is_some() {
+            return;
+        }
+        let hint = match self.serving {
+            true => "",
+            false if !self.election.may_count() => NEWCOMER_HINT,
+            false => " before this member was synchronized; if it was too slow, a larger initLimit gives it more time",
+        };
+        self.start_election(now, &format!("the link to the leader was closed ({why}){hint}"), out);
+    }
+
+    /// Disconnects a learner, for this reason.
+    pub fn drop_learner(&mut self, now: Duration, link: LinkId, why: String, out: &mut Vec<Action>) {
+        self.lead(now, out, |_, actions| actions.push(LeaderAction::Drop(link, why)));
+    }
+
+    /// Drops the learners that need the log from before `zxid`, for this reason.
+    pub fn drop_learners_before(&mut self, now: Duration, zxid: Zxid, why: &str, out: &mut Vec<Action>) {
+        self.lead(now, out, |leading, actions| {
+            let behind = leading.leadership.log_readers().filter(|(_, have)| *have < zxid);
+            actions.extend(behind.map(|(link, _)| LeaderAction::Drop(link, why.to_owned())));
+        });
+    }
+
+    /// Answers a learner's `sync` request when everything that was ordered before is committed. An observer master calls this when
+    /// its own leader has answered.
+    pub fn sync(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
+        let known = self.learner().map(|(_, learner)| learner.committed());
+        self.lead(now, out, |leading, actions| leading.leadership.sync(link, known, actions));
+    }
+
+    /// Sets how much of the log on disk may be sent to learners: every transaction after `reach`. Call this before an `ACKEPOCH` is
+    /// handled.
+    pub fn set_log_reach(&mut self, reach: Option<Zxid>) {
+        if let Some(leading) = self.leading() {
+            leading.leadership.set_log_reach(reach);
+        }
+    }
+
+    /// A snapshot or a range of the log was sent over a link.
+    pub fn streamed(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
+        self.lead(now, out, |leading, actions| leading.leadership.streamed(link, actions));
+    }
+
+    /// The log does not have the range that was to be sent on `link`. Nothing was sent yet, neither from the range nor what was to
+    /// follow it. The learner gets a snapshot instead.
+    pub fn log_lacks(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
+        self.lead(now, out, |leading, actions| leading.leadership.log_lacks(link, actions));
+    }
+
+    /// The transfer from the log failed after something was sent, and the link is closed.
+    pub fn log_failed(&mut self, now: Duration, link: LinkId, why: &str, out: &mut Vec<Action>) {
+        if let Some(leading) = self.leading() {
+            leading.leadership.log_failed(link);
+        }
+        self.lost(now, link, why, out);
+    }
+}

@@ -1,0 +1,393 @@
+//! One member of an ensemble, as a state machine: its roles, their timeouts, and the transitions between them.
+//!
+//! A peer looks for a leader, then leads (`leading`) or follows (`following`), and looks again when that ends (`transitions`). It owns
+//! the [`Membership`], which only `reconfiguration` changes. A *link* is a connection between a leader and a learner.
+//!
+//! **Invariants**: a peer votes only when everything in its log is durable, because its vote states the end of its log. It serves
+//! clients only as a leader whose epoch is established, or as a learner that has caught up with it. What is committed is durable on
+//! a quorum and, unless this peer leads, also here.
+//!
+//! **Not here**: what a transaction means, sessions, and any I/O.
+
+mod following;
+mod leading;
+mod lease;
+mod links;
+mod reconfiguration;
+mod timeouts;
+mod transitions;
+
+use crate::action::Action;
+use crate::committed_log::CommittedLog;
+use crate::election::{Election, ElectionTimeouts, Newcomer};
+use crate::leadership::{Leadership, LinkId, SyncLimits};
+use crate::learner::Learner;
+use crate::membership::Membership;
+use crate::message::{MemberEpochs, Record};
+use crate::mutation::{self, Mutation};
+use crate::reconfig::ReconfigRules;
+use corral_engine::txnlog::Durable;
+use corral_proto::peer::PeerState;
+use corral_proto::{ServerId, Zxid};
+use following::Following;
+use leading::Leading;
+use reconfiguration::Handover;
+use std::collections::VecDeque;
+use std::time::Duration;
+use transitions::Connecting;
+
+/// The interval for periodic work that can wait: half a tick, but 1 ms to 1 s.
+pub fn half_tick(tick: Duration) -> Duration {
+    (tick / 2).clamp(Duration::from_millis(1), Duration::from_secs(1))
+}
+
+/// The settings of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct PeerOptions {
+    /// The id of this member.
+    pub me: ServerId,
+    /// It is the only member, and leads without an election, epochs or links.
+    pub is_standalone: bool,
+    /// The unit of the limits (`tickTime`).
+    pub tick: Duration,
+    /// Ticks that a learner has to be synchronized (`initLimit`).
+    pub init_limit: u32,
+    /// Ticks that a learner has to connect to its leader (`connectToLearnerMasterLimit`).
+    pub connect_limit: u32,
+    /// Ticks after which a silent member is given up (`syncLimit`).
+    pub sync_limit: u32,
+    /// The timing of elections.
+    pub election_timeouts: ElectionTimeouts,
+    /// How long a leader waits for a voter that looks for a leader again, if it has no quorum without that voter
+    /// (`leader.maxTimeToWaitForEpoch`). `None`: half a tick.
+    pub epoch_wait: Option<Duration>,
+    /// How many learners a leader synchronizes at the same time.
+    pub sync_limits: SyncLimits,
+    /// True if the member has lost its history ([`corral_engine::history::epochs::Epochs::is_lost`]).
+    pub is_lost: bool,
+    /// What the operator has said about this member, in case that it never had a leader's history.
+    pub newcomer: Newcomer,
+    /// Transactions in an epoch before a new leader must be elected. This is the whole range of the counter, except in simulations.
+    pub epoch_max: u32,
+    /// Which reconfigurations are allowed. With `None`, the membership never changes (`reconfigEnabled=false`).
+    pub reconfig: Option<ReconfigRules>,
+    /// Followers serve observers, and observers connect to followers (`observerMasterPort`).
+    pub has_observer_masters: bool,
+}
+
+impl PeerOptions {
+    /// The defaults of a member of an ensemble.
+    pub fn new(me: ServerId, tick: Duration) -> PeerOptions {
+        PeerOptions {
+            me,
+            is_standalone: false,
+            tick,
+            init_limit: 10,
+            connect_limit: 10,
+            sync_limit: 5,
+            election_timeouts: ElectionTimeouts::default(),
+            epoch_wait: None,
+            sync_limits: SyncLimits::default(),
+            is_lost: false,
+            newcomer: Newcomer::default(),
+            epoch_max: u32::MAX,
+            reconfig: None,
+            has_observer_masters: false,
+        }
+    }
+}
+
+/// The state of the log's disk, reported by the driver.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct LogState {
+    /// The time since which the oldest batch has waited for the disk. `None` if none waits.
+    pub waits_since: Option<Duration>,
+    /// True if the disk is full and nothing more can be appended.
+    pub is_full: bool,
+    /// True if much waits for the disk that a quorum of the others has already.
+    pub is_behind: bool,
+}
+
+/// The phase of the protocol that a peer is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// It has no leader.
+    Election,
+    /// It has a leader, but no epoch yet.
+    Discovery,
+    /// It has an epoch, but does not serve yet.
+    Synchronization,
+    /// It serves.
+    Broadcast,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Role {
+    /// It does not vote or lead yet. Either a part of its log is not durable, and it must not claim more than the disk has. Or its
+    /// disk is full, and a member that cannot log must not lead. Afterwards it goes to the designated leader, if there is one.
+    AwaitingLog(Option<ServerId>),
+    Looking,
+    Connecting(Connecting),
+    Following(Box<Following>),
+    Leading(Box<Leading>),
+}
+
+/// The state machine of a member. Each method that takes `out` appends the actions that the driver must carry out.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Peer {
+    options: PeerOptions,
+    membership: Membership,
+    election: Election,
+    epochs: MemberEpochs,
+    role: Role,
+    /// The role ends with a reconfiguration that is committed, but not applied yet.
+    handover: Option<Handover>,
+    serving: bool,
+    /// Its log has lost transactions that it had acknowledged. It does not vote until it has a leader's history.
+    is_lost: bool,
+    /// Its tree differs from the leader's. It is no candidate, and asks its next leader for a snapshot.
+    is_diverged: bool,
+    /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the request
+    /// hides the end of the log, and any other leader has yet to compare that with its own.
+    needs_snapshot_from: Option<ServerId>,
+    log_state: LogState,
+    /// The newest applied transactions. While this member serves learners, its leadership has them instead.
+    history: CommittedLog,
+    /// The transactions in the log after `history`, unless this member leads.
+    unapplied: VecDeque<(Zxid, Record)>,
+    durable: Zxid,
+    committed: Zxid,
+    catch_up_limit: Zxid,
+}
+
+impl Peer {
+    /// Starts a member whose whole log is durable and applied. `history` has the newest transactions of the log. A standalone server
+    /// leads and serves at once, without any action.
+    pub fn new(
+        options: PeerOptions,
+        membership: Membership,
+        epochs: MemberEpochs,
+        history: CommittedLog,
+        now: Duration,
+        out: &mut Vec<Action>,
+    ) -> Peer {
+        let mut election = Election::new(options.me, membership.clone(), options.election_timeouts);
+        if options.newcomer == Newcomer::IsNew {
+            election.declare_new();
+        }
+        let may_be_lost = options.newcomer == Newcomer::MayHaveLostData && epochs.current == 0;
+        let mut peer = Peer {
+            options,
+            membership,
+            election,
+            epochs,
+            role: Role::AwaitingLog(None),
+            handover: None,
+            serving: options.is_standalone,
+            is_lost: (options.is_lost || may_be_lost) && !mutation::is_on(Mutation::LostHistoriesVote),
+            is_diverged: false,
+            needs_snapshot_from: None,
+            log_state: LogState::default(),
+            history,
+            unapplied: VecDeque::new(),
+            durable: epochs.last,
+            committed: epochs.last,
+            catch_up_limit: Zxid::ZERO,
+        };
+        if options.is_standalone {
+            let leadership = Leadership::alone(options.me, peer.membership.clone(), epochs.last);
+            peer.role = Role::Leading(Box::new(Leading::new(leadership, &options, now)));
+        } else {
+            peer.resume_if_ready(now, out);
+        }
+        peer
+    }
+
+    /// Assigns the zxid of the next transaction, which the driver must append to the log. Returns `None` when the epoch has used all
+    /// its zxids, and then starts an election.
+    ///
+    /// # Panics
+    /// Unless [`Peer::accepts_proposals`].
+    pub fn assign_zxid(&mut self, now: Duration, out: &mut Vec<Action>) -> Option<Zxid> {
+        let Role::Leading(leading) = &mut self.role else { panic!("only a leader assigns zxids") };
+        let zxid = leading.leadership.assign_zxid(self.options.epoch_max);
+        match zxid {
+            Some(zxid) => self.epochs.last = zxid,
+            None => {
+                crate::coverage::Probe::EpochExhausted.hit();
+                self.start_election(now, "all zxids of the epoch are used", out);
+            }
+        }
+        zxid
+    }
+
+    /// The next transaction of the log is encoded, and on its way to the disk. A leader proposes it.
+    pub fn logged(&mut self, zxid: Zxid, record: Record, out: &mut Vec<Action>) {
+        match &mut self.role {
+            Role::Leading(leading) => {
+                leading.leadership.propose(zxid, record, &mut |link, message| out.push(Action::Send(link, message)))
+            }
+            _ => self.unapplied.push_back((zxid, record)),
+        }
+    }
+
+    /// The log has become durable up to `durable`. A follower sends an `ACK`, and a leader counts it as its own.
+    pub fn durable(&mut self, now: Duration, durable: Durable, out: &mut Vec<Action>) {
+        self.durable = self.durable.max(durable.upto());
+        match &self.role {
+            Role::AwaitingLog(_) => self.resume_if_ready(now, out),
+            Role::Leading(_) => self.lead(now, out, |leading, actions| leading.leadership.durable(durable, actions)),
+            Role::Following(_) => self.follow(now, out, |learner, actions| learner.durable(durable, actions)),
+            Role::Looking | Role::Connecting(_) => {}
+        }
+        self.hand_over_if_due(now, out);
+    }
+
+    /// The driver has applied everything up to `upto`.
+    pub fn applied(&mut self, now: Duration, upto: Zxid, out: &mut Vec<Action>) {
+        while let Some((zxid, record)) = self.unapplied.pop_front_if(|(zxid, _)| *zxid <= upto) {
+            if !self.relay(now, zxid, &record, out) {
+                self.remember(zxid, &record);
+            }
+        }
+        if let Some(handover) = &mut self.handover {
+            handover.applied(upto);
+            self.hand_over_if_due(now, out);
+        }
+    }
+
+    /// Adds a transaction to the history in memory, unless it is there.
+    fn remember(&mut self, zxid: Zxid, record: &Record) {
+        if self.history.newest().is_none_or(|newest| newest < zxid) {
+            self.history.push(zxid, &record.bytes);
+        }
+    }
+
+    /// Moves the unapplied transactions up to `upto` to the history in memory, and forgets the rest.
+    fn remember_unapplied(&mut self, upto: Zxid) {
+        let kept = std::mem::take(&mut self.unapplied).into_iter().take_while(|(zxid, _)| *zxid <= upto);
+        kept.for_each(|(zxid, record)| self.remember(zxid, &record));
+    }
+
+    /// The settings.
+    pub fn options(&self) -> &PeerOptions {
+        &self.options
+    }
+
+    /// The members, as this peer knows them.
+    pub fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    /// The epochs and the end of the log.
+    pub fn epochs(&self) -> MemberEpochs {
+        self.epochs
+    }
+
+    /// The newest transaction that is durable on this member.
+    pub fn durable_upto(&self) -> Zxid {
+        self.durable
+    }
+
+    /// The newest transaction that may be applied while this peer serves. Unless it leads, that is durable here.
+    pub fn committed(&self) -> Zxid {
+        self.committed
+    }
+
+    /// The newest transaction that may be applied while this peer is being synchronized. If the leader's epoch is never
+    /// established, it may be truncated later.
+    pub fn catch_up_limit(&self) -> Zxid {
+        self.catch_up_limit
+    }
+
+    /// Returns true from [`Action::Serve`] until the role ends.
+    pub fn serves(&self) -> bool {
+        self.serving
+    }
+
+    /// Returns true if this peer leads an established epoch, and is not about to hand over to another leader.
+    pub fn accepts_proposals(&self) -> bool {
+        self.leadership().is_some_and(Leadership::accepts_proposals)
+    }
+
+    /// The state that this peer reports in votes.
+    pub fn state(&self) -> PeerState {
+        match &self.role {
+            Role::AwaitingLog(_) | Role::Looking => PeerState::Looking,
+            Role::Leading(_) => PeerState::Leading,
+            Role::Connecting(_) | Role::Following(_) => self.election.state(),
+        }
+    }
+
+    /// The phase of the protocol.
+    pub fn phase(&self) -> Phase {
+        match &self.role {
+            Role::AwaitingLog(_) | Role::Looking => Phase::Election,
+            _ if self.serving => Phase::Broadcast,
+            Role::Leading(leading) if leading.leadership.epoch().is_some() => Phase::Synchronization,
+            Role::Following(following) if following.learner.epoch() > 0 => Phase::Synchronization,
+            _ => Phase::Discovery,
+        }
+    }
+
+    /// The leader that this peer is, follows or connects to. `None` for a standalone server, and during an election.
+    pub fn leader(&self) -> Option<ServerId> {
+        (self.phase() != Phase::Election && !self.options.is_standalone).then(|| self.election.vote().leader)
+    }
+
+    /// The current or last election.
+    pub fn election(&self) -> &Election {
+        &self.election
+    }
+
+    /// What this peer leads. `None` if it does not.
+    pub fn leadership(&self) -> Option<&Leadership> {
+        if let Role::Leading(leading) = &self.role { Some(&leading.leadership) } else { None }
+    }
+
+    /// The state of the learners that this peer serves, as their leader or as an observer master.
+    pub fn learner_master(&self) -> Option<&Leadership> {
+        match &self.role {
+            Role::Following(following) => following.observers.as_ref().map(|observers| &observers.leadership),
+            _ => self.leadership(),
+        }
+    }
+
+    /// The link to the leader, with this peer's side of the protocol. `None` unless it is connected to a leader.
+    pub fn learner(&self) -> Option<(LinkId, &Learner)> {
+        if let Role::Following(following) = &self.role { Some((following.link, &following.learner)) } else { None }
+    }
+
+    /// Returns true if the member has lost its history and has not taken over another yet.
+    pub fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    /// Returns true if the tree differs from the leader's, so that the next snapshot also replaces acknowledged transactions.
+    pub fn has_diverged(&self) -> bool {
+        self.is_diverged
+    }
+
+    /// Returns true if another member could lead instead of this one.
+    pub fn has_rivals(&self) -> bool {
+        !self.membership.is_quorum_alone(self.options.me) && !mutation::is_on(Mutation::DivergedMembersLead)
+    }
+
+    /// Sets `acceptedEpoch`: this member promises not to follow a leader of an earlier epoch.
+    fn promise(&mut self, epoch: u32, out: &mut Vec<Action>) {
+        self.epochs.accepted = epoch;
+        if !mutation::is_on(Mutation::AcceptedEpochIsNotStored) {
+            out.push(Action::Promise(epoch));
+        }
+    }
+
+    /// Sets `currentEpoch`. Leaders and learners both do this during synchronization.
+    fn adopt_epoch(&mut self, epoch: u32, out: &mut Vec<Action>) {
+        self.epochs.current = epoch;
+        self.needs_snapshot_from = None;
+        self.is_lost = false;
+        if !mutation::is_on(Mutation::CurrentEpochIsNotStored) {
+            out.push(Action::AdoptEpoch(epoch));
+        }
+    }
+}

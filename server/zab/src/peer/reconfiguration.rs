@@ -1,0 +1,284 @@
+//! Every way in which a peer's membership changes, and the handover that follows if the change ends its role.
+//!
+//! A leader proposes a change ([`Peer::reconfigure`]). A learner hears of one in a proposal, in `NEWLEADER`, in a snapshot, or in a
+//! vote. [`crate::membership`] has the rules that these must follow.
+//!
+//! **Invariants**: a change is stored before any action that depends on it. Without [`PeerOptions::reconfig`](super::PeerOptions),
+//! nothing changes.
+//!
+//! **Not here**: committing a change, and choosing the next leader ([`crate::leadership`]).
+
+use super::{Peer, Role};
+use crate::action::Action;
+use crate::configuration::Configuration;
+use crate::membership::Membership;
+use crate::reconfig::{self, Refusal};
+use corral_proto::request::ReconfigRequest;
+use corral_proto::{ErrorCode, ServerId, Zxid};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A committed reconfiguration has changed the leader or this peer's role. The peer goes to the designated leader without an
+/// election, but only after it has applied the change, so that the client which has asked for it gets its reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Handover {
+    designated: ServerId,
+    /// The transaction of the change, until it is applied.
+    unapplied: Option<Zxid>,
+    /// What the peer acknowledges before it leaves. Apache's leaders need the old quorum for all proposals that they have sent.
+    proposed: Zxid,
+}
+
+impl Handover {
+    pub(super) fn applied(&mut self, upto: Zxid) {
+        self.unapplied.take_if(|zxid| *zxid <= upto);
+    }
+}
+
+impl Peer {
+    /// Checks a client's request on the leader, and returns the configuration that it asks for.
+    ///
+    /// # Errors
+    /// The request cannot be carried out.
+    pub fn check_reconfig(&self, request: &ReconfigRequest<'_>) -> Result<Configuration, Refusal> {
+        let Some(rules) = self.options.reconfig else {
+            return Err(Refusal::new(ErrorCode::ReconfigDisabled, "reconfigEnabled is false"));
+        };
+        let Some(leadership) = self.leadership().filter(|_| !self.options.is_standalone) else {
+            return Err(Refusal::new(
+                ErrorCode::Unimplemented,
+                "a standalone server needs standaloneEnabled=false to grow",
+            ));
+        };
+        if self.membership.pending().is_some() {
+            return Err(Refusal::new(ErrorCode::ReconfigInProgress, "another reconfiguration is in progress"));
+        }
+        let next = reconfig::requested(self.membership.committed(), request, rules)?;
+        if !next.ensemble().is_quorum(|voter| leadership.can_acknowledge(voter)) {
+            let missing = next.ensemble().voters().filter(|voter| !leadership.can_acknowledge(*voter));
+            let missing = missing.map(|voter| voter.to_string()).collect::<Vec<_>>().join(", ");
+            let why =
+                format!("the new participants have no quorum, because these are not synchronized followers: {missing}");
+            return Err(Refusal::new(ErrorCode::NewConfigNoQuorum, why));
+        }
+        Ok(next)
+    }
+
+    /// Begins a change that [`Peer::check_reconfig`] has returned. Its version is the zxid that was assigned last. The driver must
+    /// not write that transaction to the disk before it has stored the membership.
+    pub fn reconfigure(&mut self, next: Configuration, out: &mut Vec<Action>) {
+        assert!(
+            self.membership.pending().is_none() && next.version() == self.epochs.last,
+            "the change was checked and ordered"
+        );
+        assert!(next.version() > self.membership.version(), "a leader's epoch is newer than its configuration");
+        self.set_membership(self.membership.with_pending(Some(Arc::new(next))), out);
+    }
+
+    /// Changes the membership, and tells the learners' state machine.
+    fn set_membership(&mut self, membership: Membership, out: &mut Vec<Action>) {
+        self.leading().into_iter().for_each(|leading| leading.leadership.set_membership(membership.clone()));
+        self.store_membership(membership, out);
+    }
+
+    /// Changes the membership, if this is another one.
+    pub(super) fn store_membership(&mut self, membership: Membership, out: &mut Vec<Action>) {
+        if membership == self.membership {
+            return;
+        }
+        let before = std::mem::replace(&mut self.membership, membership.clone());
+        if before.version() < membership.version() {
+            log_activation(self.options.me, before.committed(), membership.committed());
+        }
+        self.election.set_membership(membership.clone());
+        out.push(Action::StoreMembership(membership));
+    }
+
+    /// Activates the configuration in a vote if it is newer, unless this peer has a leader that will tell it. An election starts
+    /// again if the members are others.
+    pub(super) fn learn_configuration(
+        &mut self,
+        now: Duration,
+        from: ServerId,
+        text: Option<&str>,
+        out: &mut Vec<Action>,
+    ) {
+        let is_newer =
+            |text: &&str| Configuration::version_in(text).is_some_and(|version| version > self.membership.version());
+        let is_open = matches!(self.role, Role::Looking) || self.leadership().is_some_and(|it| !it.is_established());
+        let Some(text) = text.filter(|_| is_open && self.options.reconfig.is_some()).filter(is_newer) else { return };
+        let next = match Configuration::parse(text) {
+            Ok(next) => Arc::new(next),
+            Err(error) => return tracing::warn!("the configuration in the vote of server {from} is ignored: {error}"),
+        };
+        let restarts = !next.has_same_members(self.membership.committed()) || !matches!(self.role, Role::Looking);
+        self.store_membership(self.membership.activated(&next), out);
+        if restarts {
+            self.start_election(now, &format!("server {from} has a newer configuration"), out);
+        }
+    }
+
+    /// A reconfiguration is about to be appended to this learner's log.
+    pub(super) fn reconfiguration_proposed(
+        &mut self,
+        zxid: Zxid,
+        text: &[u8],
+        out: &mut Vec<Action>,
+    ) -> Result<(), String> {
+        if self.options.reconfig.is_none() {
+            tracing::warn!(
+                "transaction {zxid} reconfigures the ensemble, but this server keeps its members, because it has reconfigEnabled=false; \
+                 set reconfigEnabled=true on all members"
+            );
+        } else if zxid > self.membership.version() {
+            self.offer(Arc::new(parse(text)?.with_version(zxid)), out);
+        }
+        Ok(())
+    }
+
+    /// The snapshot of [`Action::Load`] has arrived, with this text in `/zookeeper/config`. It may hold changes that this peer will
+    /// never be proposed.
+    pub fn snapshot_arrived(&mut self, config: &[u8], out: &mut Vec<Action>) {
+        if let Ok(configuration) = parse(config) {
+            self.offer(Arc::new(configuration), out);
+        }
+    }
+
+    /// Makes a configuration from the leader's history the pending one.
+    fn offer(&mut self, next: Arc<Configuration>, out: &mut Vec<Action>) {
+        let Role::Following(following) = &mut self.role else { return };
+        let is_newest = following.offered.as_ref().is_none_or(|offered| offered.version() <= next.version());
+        // A leader establishes a version before the first change. So the changes in a history that has none belong to another
+        // ensemble, whose backup was restored.
+        let is_foreign = self.membership.version() == Zxid::ZERO && next.version().epoch() < following.learner.epoch();
+        if self.options.reconfig.is_none() || next.version() <= self.membership.version() || !is_newest || is_foreign {
+            return;
+        }
+        // There is one change at a time, so the one before is committed.
+        let earlier = following.offered.replace(next.clone()).filter(|earlier| earlier.version() < next.version());
+        let membership = earlier.map_or_else(|| self.membership.clone(), |earlier| self.membership.activated(&earlier));
+        self.set_membership(membership.with_pending(Some(next)), out);
+    }
+
+    /// `NEWLEADER` has come with this configuration. It supersedes what the history has said, but not a proposal of this leader.
+    pub(super) fn leaders_configuration(&mut self, text: &[u8]) -> Result<(), String> {
+        let Role::Following(following) = &mut self.role else { return Ok(()) };
+        if self.options.reconfig.is_none() {
+            if str::from_utf8(text)
+                .ok()
+                .and_then(Configuration::version_in)
+                .is_some_and(|version| version > self.membership.version())
+            {
+                tracing::warn!(
+                    "the leader has a newer configuration, which this server ignores, because it has reconfigEnabled=false; set \
+                     reconfigEnabled=true on all members"
+                );
+            }
+            return Ok(());
+        }
+        let (leaders, epoch) = (Arc::new(parse(text)?), Zxid::new(following.learner.epoch(), 0));
+        let proposed = following.offered.take().filter(|offered| offered.version() > epoch.max(leaders.version()));
+        following.offered = Some(proposed.unwrap_or(leaders));
+        Ok(())
+    }
+
+    /// This learner has the leader's history. A pending change that the leader does not have is void.
+    pub(super) fn adopt_leaders_membership(&mut self, out: &mut Vec<Action>) {
+        if let Role::Following(following) = &self.role {
+            self.set_membership(self.membership.with_pending(following.offered.clone()), out);
+        }
+    }
+
+    /// `UPTODATE` has come, so the leader's history is committed, and its configuration with it. Apache's leaders also put a change
+    /// into `NEWLEADER` that they have only proposed. That one stays pending.
+    pub(super) fn activate_leaders_configuration(&mut self, now: Duration, out: &mut Vec<Action>) {
+        let Role::Following(following) = &self.role else { return };
+        let committed = following.learner.committed().max(Zxid::new(following.learner.epoch(), 0));
+        if let Some(next) = self.membership.pending().filter(|next| next.version() <= committed) {
+            self.set_membership(self.membership.activated(next), out);
+        }
+        if self.has_other_role() {
+            self.hand_over(now, self.election.vote().leader, out);
+        }
+    }
+
+    /// The leader has committed the reconfiguration `zxid`, and names the leader of the new configuration.
+    pub(super) fn reconfiguration_committed(
+        &mut self,
+        now: Duration,
+        zxid: Zxid,
+        designated: ServerId,
+        out: &mut Vec<Action>,
+    ) -> Result<(), String> {
+        let Role::Following(following) = &mut self.role else { return Ok(()) };
+        let is_new = following.activations.back().is_none_or(|(last, _)| *last < zxid) && zxid > self.committed;
+        if is_new && self.options.has_observer_masters {
+            following.activations.push_back((zxid, designated));
+        }
+        if self.options.reconfig.is_none() {
+            return Ok(());
+        }
+        let (proposed, leader) = (following.learner.logged(), self.election.vote().leader);
+        let keeps_leader = designated == leader && self.membership.keeps_leader(leader);
+        match self.membership.pending().filter(|next| next.version() == zxid) {
+            Some(next) => self.set_membership(self.membership.activated(next), out),
+            None if zxid <= self.membership.version() => {}
+            None => return Err(format!("the leader activates {zxid}, which is no reconfiguration")),
+        }
+        if !self.membership.ensemble().may_lead(designated) {
+            return Err(format!("the leader designates server {designated}, which cannot lead the new configuration"));
+        }
+        if !keeps_leader || self.has_other_role() {
+            match self.serving {
+                true => self.plan_handover(designated, zxid, proposed),
+                false => self.hand_over(now, designated, out),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if this learner has connected as a follower and is an observer now, or the other way round.
+    fn has_other_role(&self) -> bool {
+        self.learner().is_some_and(|(_, learner)| learner.is_observer() != self.membership.is_observer(self.options.me))
+    }
+
+    /// Goes to the `designated` leader once the change `zxid` is applied, and everything up to `proposed` is durable.
+    pub(super) fn plan_handover(&mut self, designated: ServerId, zxid: Zxid, proposed: Zxid) {
+        self.handover = Some(Handover { designated, unapplied: Some(zxid), proposed });
+    }
+
+    pub(super) fn hand_over_if_due(&mut self, now: Duration, out: &mut Vec<Action>) {
+        if let Some(handover) = self.handover.filter(|it| it.unapplied.is_none() && it.proposed <= self.durable) {
+            self.hand_over(now, handover.designated, out);
+        }
+    }
+
+    fn hand_over(&mut self, now: Duration, designated: ServerId, out: &mut Vec<Action>) {
+        let why = format!("a reconfiguration has changed the roles, and server {designated} is the designated leader");
+        tracing::info!("{why}");
+        // The learners must still get the activation, which may be queued.
+        let links = self.learner_master().into_iter().flat_map(|leadership| leadership.served());
+        out.extend(links.map(|link| Action::Drop(link, why.clone())));
+        self.leave(now, Some(designated), &why, out);
+    }
+}
+
+fn parse(text: &[u8]) -> Result<Configuration, String> {
+    let text = str::from_utf8(text).map_err(|_| "the leader's configuration is not UTF-8")?;
+    Configuration::parse(text).map_err(|error| format!("the leader's configuration is invalid: {error}"))
+}
+
+fn log_activation(me: ServerId, before: &Configuration, after: &Configuration) {
+    let version = after.version().0;
+    tracing::info!("configuration {version:x} is active: {}", after.lines().join(", "));
+    if before.servers().contains_key(&me) && !after.servers().contains_key(&me) {
+        match before.version() {
+            Zxid::ZERO => tracing::warn!(
+                "this server is not in configuration {version:x}. It follows without a vote until a reconfiguration adds it"
+            ),
+            _ => tracing::warn!(
+                "this server was removed from the ensemble by configuration {version:x}. It follows without a vote, and can be stopped"
+            ),
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! The transitions between the roles of a peer: leaving a role, the election, and connecting to the leader.
+//!
+//! **Invariant**: every role ends in `leave`, which closes its links and takes back the history in memory.
+//!
+//! **Not here**: what a peer does as a leader ([`super::leading`]) or as a learner ([`super::following`]).
+
+use super::following::Following;
+use super::leading::Leading;
+use super::{LogState, Peer, Role};
+use crate::action::{Action, PeerPort, Transition};
+use crate::coverage::Probe;
+use crate::election::{Elected, LOST_HISTORY, Outbox};
+use crate::leadership::{Leadership, LinkId};
+use crate::learner::Learner;
+use corral_proto::ServerId;
+use corral_proto::peer::{Notification, PeerState};
+use std::time::Duration;
+
+/// How often a member tries to connect to the leader that it has elected, and the unit of the pauses in between. The pauses double
+/// each time. They start short, because the leader usually learns of its election only a moment later. (Apache tries five times,
+/// 100 ms apart.)
+const TRIES: u32 = 11;
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// The attempts to connect to a leader, or to an observer master.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Connecting {
+    /// The member and the port of the current attempt.
+    target: (ServerId, PeerPort),
+    tries: u32,
+    again_at: Option<Duration>,
+    by: Duration,
+}
+
+impl Connecting {
+    pub(super) fn deadline(&self) -> Duration {
+        self.again_at.map_or(self.by, |at| at.min(self.by))
+    }
+}
+
+impl Peer {
+    /// Leaves the current role, for this reason, and looks for a leader.
+    pub fn start_election(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
+        match self.role {
+            Role::Leading(_) => tracing::warn!("no longer leading: {why}"),
+            Role::Following(_) => tracing::warn!("no longer following: {why}"),
+            _ => tracing::info!("looking for a leader again: {why}"),
+        }
+        self.leave(now, None, why, out);
+    }
+
+    /// Ends the current role. The next one begins with the `designated` leader, or else with an election.
+    pub(super) fn leave(&mut self, now: Duration, designated: Option<ServerId>, why: &str, out: &mut Vec<Action>) {
+        let learner_master = match std::mem::replace(&mut self.role, Role::AwaitingLog(designated)) {
+            Role::Leading(leading) => Some(leading),
+            Role::Following(following) => {
+                out.push(Action::Drop(following.link, why.to_owned()));
+                following.observers
+            }
+            _ => None,
+        };
+        if let Some(leading) = learner_master {
+            out.push(Action::Listen(None));
+            let (history, uncommitted) = leading.leadership.into_history();
+            self.history = history;
+            self.unapplied.extend(uncommitted);
+        }
+        (self.serving, self.handover) = (false, None);
+        out.push(Action::Transition(Transition::Left));
+        self.resume_if_ready(now, out);
+    }
+
+    /// Begins the next role if everything in the log is durable and the disk is not full.
+    pub(super) fn resume_if_ready(&mut self, now: Duration, out: &mut Vec<Action>) {
+        if self.durable < self.epochs.last || self.log_state.is_full {
+            return;
+        }
+        let is_candidate = !self.is_diverged || !self.has_rivals();
+        let (mut votes, current) = (Outbox::new(), self.epochs.current);
+        if let Role::AwaitingLog(Some(leader)) = self.role
+            && (leader != self.options.me || is_candidate && !self.is_lost)
+        {
+            let elected = self.election.designate(leader, self.membership.version(), current.into(), &mut votes);
+            notify(votes, out);
+            return self.elected(now, elected, out);
+        }
+        self.role = Role::Looking;
+        out.push(Action::Transition(Transition::Looking));
+        self.election.set_candidate(is_candidate);
+        self.election.start(
+            now,
+            if self.is_lost { LOST_HISTORY } else { self.epochs.last },
+            current.into(),
+            &mut votes,
+        );
+        let round = self.election.round();
+        match self.is_lost {
+            false => tracing::info!("LOOKING: round {round}, epoch {current}, {}", self.epochs.last),
+            true => tracing::warn!(
+                "LOOKING: round {round}, epoch {current}. This server does not vote: its data is lost. It waits for a \
+                 leader that a quorum of the other servers elects"
+            ),
+        }
+        if let Some(pending) = self.membership.pending().filter(|_| self.membership.changes_quorums()) {
+            tracing::info!(
+                "a reconfiguration is pending, so a leader needs a quorum of the participants {} and one of {}",
+                list(self.membership.ensemble().voters(), ", "),
+                list(pending.ensemble().voters(), ", ")
+            );
+        }
+        notify(votes, out);
+    }
+
+    /// Reports the state of the log's disk. A leader whose disk completes no writes gives up. A member that cannot log does not vote.
+    pub fn log_is(&mut self, now: Duration, state: LogState, out: &mut Vec<Action>) {
+        if std::mem::replace(&mut self.log_state, state) == state {
+            return;
+        }
+        match self.role {
+            Role::Looking if state.is_full => {
+                Probe::FullLogStopsVoting.hit();
+                tracing::warn!(
+                    "this server does not vote while its log disk is full or refuses new files, because it could not \
+                     lead"
+                );
+                self.role = Role::AwaitingLog(None);
+            }
+            Role::AwaitingLog(_) if !state.is_full => self.resume_if_ready(now, out),
+            _ => {}
+        }
+    }
+
+    /// Handles a notification that arrived on the election port.
+    ///
+    /// A prospective leader gives up if a voter without which it has no quorum has started a later election round, and the grace
+    /// period for followers to connect (half a tick by default) is over.
+    pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>, out: &mut Vec<Action>) {
+        self.learn_configuration(now, from, notification.config, out);
+        if let Role::Leading(leading) = &self.role
+            && notification.state == PeerState::Looking
+            && notification.round > self.election.round()
+            && self.membership.is_voter(from)
+            && leading.leadership.needs_for_quorum(from)
+            && leading.timeouts.is_connect_grace_over(now)
+        {
+            out.push(Action::Transition(Transition::Abandons));
+            self.start_election(
+                now,
+                &format!("no quorum has connected, and server {from} is looking for a leader again"),
+                out,
+            );
+        }
+        // It does not vote yet, and what it would reply may be out of date.
+        if matches!(self.role, Role::AwaitingLog(_)) {
+            return;
+        }
+        let mut votes = Outbox::new();
+        let elected = self.election.on_notification(now, from, notification, &mut votes);
+        notify(votes, out);
+        elected.into_iter().for_each(|elected| self.elected(now, elected, out));
+    }
+
+    /// The process of another member has ended.
+    pub fn has_gone(&mut self, now: Duration, member: ServerId) {
+        self.election.has_gone(now, member);
+    }
+
+    /// Handles expired timers.
+    pub fn tick(&mut self, now: Duration, out: &mut Vec<Action>) {
+        match &mut self.role {
+            Role::AwaitingLog(_) => {}
+            Role::Looking => {
+                let mut votes = Outbox::new();
+                let before = self.election.missing_voters();
+                let elected = self.election.tick(now, &mut votes);
+                let missing = self.election.missing_voters();
+                if missing != before && !missing.is_empty() {
+                    warn_of_missing(missing);
+                }
+                notify(votes, out);
+                elected.into_iter().for_each(|elected| self.elected(now, elected, out));
+            }
+            Role::Connecting(Connecting { target: (to, port), again_at, by, .. }) => {
+                if now >= *by {
+                    let (leader, limit) = (self.election.vote().leader, self.options.connect_limit);
+                    let why =
+                        format!("server {leader} was elected, but could not be reached in {limit} ticks (initLimit)");
+                    self.start_election(now, &why, out);
+                } else if again_at.take_if(|at| *at <= now).is_some() {
+                    out.push(Action::Dial(*to, *port));
+                }
+            }
+            Role::Following(_) => self.tick_following(now, out),
+            Role::Leading(_) if self.options.is_standalone => {}
+            Role::Leading(_) => self.tick_learners(now, out),
+        }
+    }
+
+    /// The earliest time at which [`Peer::tick`] has something to do. `None` if no timer is running.
+    pub fn deadline(&self) -> Option<Duration> {
+        match &self.role {
+            Role::AwaitingLog(_) => None,
+            Role::Looking => self.election.deadline(),
+            Role::Connecting(connecting) => Some(connecting.deadline()),
+            Role::Following(following) => following.deadline(self.serving, self.lease_end()),
+            Role::Leading(_) if self.options.is_standalone => None,
+            Role::Leading(leading) => Some(leading.deadline()),
+        }
+    }
+
+    fn elected(&mut self, now: Duration, Elected { state, vote }: Elected, out: &mut Vec<Action>) {
+        out.push(Action::Transition(Transition::Elected(vote.leader, state)));
+        if state != PeerState::Leading {
+            let (target, by) = (self.target(0), now + self.options.tick * self.options.connect_limit);
+            self.role = Role::Connecting(Connecting { target, tries: 0, again_at: None, by });
+            return out.push(Action::Dial(target.0, target.1));
+        }
+        self.remember_unapplied(self.epochs.last);
+        let mut leadership =
+            Leadership::new(self.options.me, self.membership.clone(), self.epochs, std::mem::take(&mut self.history));
+        leadership.set_sync_limits(self.options.sync_limits);
+        if self.options.reconfig.is_some() {
+            leadership.enable_reconfiguration();
+        }
+        self.role = Role::Leading(Box::new(Leading::new(leadership, &self.options, now)));
+        out.push(Action::Listen(Some(PeerPort::Quorum)));
+        self.lead(now, out, |leading, actions| leading.leadership.discover(actions));
+    }
+
+    /// Where a learner connects after this many failed attempts. An observer tries the observer masters in turn, starting with one
+    /// that its id and the round select, so that the observers spread. Its last attempts go to the leader, in case no follower serves.
+    fn target(&self, tries: u32) -> (ServerId, PeerPort) {
+        let (me, leader) = (self.options.me, self.election.vote().leader);
+        let uses_masters = self.options.has_observer_masters && self.membership.is_observer(me) && tries < TRIES - 2;
+        let masters: Vec<ServerId> =
+            self.membership.ensemble().voters().filter(|voter| uses_masters && *voter != leader).collect();
+        let turn = me.0.wrapping_add(self.election.round()).wrapping_add(tries.into());
+        match turn.checked_rem_euclid(masters.len() as i64) {
+            Some(index) => (masters[index as usize], PeerPort::Observer),
+            None => (leader, PeerPort::Quorum),
+        }
+    }
+
+    /// Reports the result of [`Action::Dial`]. `link` is `None` if it failed.
+    pub fn dialed(&mut self, now: Duration, to: ServerId, link: Option<LinkId>, out: &mut Vec<Action>) {
+        let connecting = match &self.role {
+            Role::Connecting(connecting) if connecting.target.0 == to => connecting,
+            _ => return out.extend(link.map(|link| Action::Drop(link, "it is no longer needed".to_owned()))),
+        };
+        let (tries, by) = (connecting.tries + 1, connecting.by);
+        match link {
+            Some(link) => self.start_following(now, link, out),
+            None if tries < TRIES => {
+                let again_at = Some(now + PAUSE * (1 << tries));
+                self.role = Role::Connecting(Connecting { target: self.target(tries), tries, again_at, by });
+            }
+            None => self.start_election(now, &format!("server {to} was elected, but cannot be reached"), out),
+        }
+    }
+
+    fn start_following(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
+        let me = self.options.me;
+        let learner = Learner::new(self.membership.is_observer(me), self.epochs);
+        // A member does not count towards the quorum that establishes the epoch if it has lost its data (`is_lost`), or if it has
+        // never had any data and a voter missed the election (`may_count` is false).
+        let is_excluded_from_quorum = self.is_lost || !self.election.may_count();
+        let learner = if is_excluded_from_quorum { learner.with_lost_history() } else { learner };
+        let learner = match self.history.iter().next_back().filter(|(zxid, _)| *zxid == self.epochs.last) {
+            _ if self.is_diverged || self.needs_snapshot_from == Some(self.election.vote().leader) => {
+                learner.requesting_snapshot()
+            }
+            // The checksum is sent in `ACKEPOCH`, so that the leader can detect a different transaction with the same zxid.
+            Some((_, record)) if !is_excluded_from_quorum => learner.with_last_txn_checksum(record),
+            _ => learner,
+        };
+        out.push(Action::Transition(Transition::Connected(link)));
+        let version = self.options.reconfig.map(|_| self.membership.version());
+        out.push(Action::Send(link, learner.first_packet(me, version.unwrap_or_default())));
+        self.role = Role::Following(Box::new(Following::new(learner, link, &self.options, now)));
+    }
+
+    /// The tree differs from the leader's. The peer leaves its role, and stays out of the lead until a leader has replaced the tree.
+    pub fn diverged(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.is_diverged = true;
+        self.start_election(now, "it needs a snapshot, because its tree differs from the leader's", out);
+    }
+}
+
+fn notify(votes: Outbox, out: &mut Vec<Action>) {
+    out.extend(votes.into_iter().map(|(to, notification)| Action::Notify(to, notification)));
+}
+
+fn list(ids: impl IntoIterator<Item = ServerId>, separator: &str) -> String {
+    ids.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// Logs why members without data do not elect a leader.
+fn warn_of_missing(voters: Vec<ServerId>) {
+    tracing::warn!(
+        "no leader is elected yet: this server and the others that vote have no data, and server {} may have it, but does \
+         not take part in this election. Start it if it is not running. If the whole ensemble is new, set \
+         db.autocreate=true or create a file named initialize in dataDir, and restart this server",
+        list(voters, " or server ")
+    );
+}
