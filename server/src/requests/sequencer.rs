@@ -300,7 +300,8 @@ impl Sequencer {
         self.check_quota(tree, &path, 1, request.data.map_or(0, <[u8]>::len) as i64)?;
         let before = parent.stat;
         parent.stat.created = parent.stat.created.saturating_add(1);
-        parent.stat.pzxid = context.zxid;
+        // The tree does the same once the counter is at its maximum.
+        parent.stat.pzxid = if before.created == i32::MAX { context.zxid.max(before.pzxid) } else { context.zxid };
         parent.num_children += 1;
         let parent_cversion = parent.stat.created;
         let owner = match lifetime {

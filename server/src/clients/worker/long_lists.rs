@@ -166,17 +166,17 @@ impl Worker {
         if is_too_long {
             let header = ReplyHeader { xid, zxid, error: ErrorCode::MarshallingError.code() };
             self.answer(now, since, slot, request.op, header, &Response::Empty);
-        } else {
-            if request.op == OpCode::GetChildren2 {
-                stat.encode(&mut frame);
-            }
-            end_frame(&mut frame[headroom..]);
-            if is_oversized {
-                self.long_lists.oversized = Some(slot);
-            }
-            self.conns[slot as usize].out.append(frame, headroom);
-            self.count_answer(now, since, slot, request.op, xid, zxid);
+            return self.release_events(slot, &events, has_new_watch.then_some(&request.path));
         }
+        if request.op == OpCode::GetChildren2 {
+            stat.encode(&mut frame);
+        }
+        end_frame(&mut frame[headroom..]);
+        if is_oversized {
+            self.long_lists.oversized = Some(slot);
+        }
+        self.conns[slot as usize].out.append(frame, headroom);
+        self.count_answer(now, since, slot, request.op, xid, zxid);
         self.conns[slot as usize].out.extend(events.rest());
     }
 
