@@ -114,11 +114,7 @@ fn missing_features_that_cannot_be_ignored_are_refused() {
         "electionAlg=0",
         "zoo.cfg:3: electionAlg: only algorithm 3, fast leader election, is supported; allowed: 3",
     );
-    for (key, bad, good) in [("standaloneEnabled", "false", "true"), ("electionAlg", "0", "3")] {
-        let error = with(&format!("{BASE}{key}={bad}"), &[]).unwrap_err();
-        assert!(matches!(error, ConfigError::Refused { .. }), "{error}");
-        assert_eq!(warnings(&format!("{key}={good}")), [""; 0], "{key}");
-    }
+    assert_eq!(warnings("electionAlg=3"), [""; 0]);
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! Parses the `server.N=…` lines: the members of the ensemble and their addresses, which of them this server
 //! is, and where it serves clients (its own line may contain the client address).
 //!
-//! A configuration that lists a single server is valid and means standalone, as with Apache, unless `standaloneEnabled` is false. Some deployments
-//! write such a line also for a single server, and the official container image sets the client port only
-//! there.
+//! A configuration that lists a single server means standalone, as with Apache, unless `standaloneEnabled` is false. Some
+//! deployments write such a line also for a single server, and the official container image sets the client port only there.
 //!
 //! **Invariants**: a member of an ensemble knows its own server id, and has a line. That is in the configuration, unless a
 //! reconfiguration has left it out ([`super::membership_files`]).
@@ -487,7 +486,7 @@ mod tests {
         assert_eq!(
             members.config_text,
             "server.1=a:2888:3888:participant\nserver.2=b:2888:3888:participant;0.0.0.0:2182\n\
-             server.3=[::1]:2888:3888:participant\nserver.9=d:2888:3888:observer\nversion=0"
+             server.3=[0:0:0:0:0:0:0:1]:2888:3888:participant\nserver.9=d:2888:3888:observer\nversion=0"
         );
         assert_eq!(warnings, [""; 0]);
         // The client port in another server's line does not apply to this server.
@@ -506,14 +505,19 @@ mod tests {
         let (config, warnings) = member("3", &format!("clientPort=1\n{two}\npeerType=Observer")).unwrap();
         let members = config.members.unwrap();
         assert!(members.all[&ServerId(3)].is_observer && !members.all[&ServerId(1)].is_observer);
-        assert!(members.config_text.contains("participant;0.0.0.0:2181\nserver.2=b:1:2:participant;[::1]:2181\n"));
+        assert!(
+            members
+                .config_text
+                .contains("participant;0.0.0.0:2181\nserver.2=b:1:2:participant;[0:0:0:0:0:0:0:1]:2181\n")
+        );
         assert!(warnings.iter().all(|warning| !warning.contains("peerType")), "{warnings:?}");
         let tls = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
         assert!(!warnings.iter().any(|it| it == tls) && member("1", two).unwrap().1.iter().any(|it| it == tls));
         // Without effect, because there are two participants.
         assert!(member("1", &format!("{two}\nstandaloneEnabled=false")).is_ok());
-        let alone = with(Some("server.1=a:1:2;2181\nstandaloneEnabled=false"), &[]).unwrap_err();
-        assert!(alone.contains("an ensemble with a single server"), "{alone}");
+        assert!(member("1", "server.1=a:1:2;2181\nstandaloneEnabled=false").unwrap().0.members.is_some());
+        let nobody = with(Some("clientPort=2181\nstandaloneEnabled=false"), &[]).unwrap_err();
+        assert!(nobody.contains("there is no participant"), "{nobody}");
         let line = "server.1=h:2888:3888;10.0.0.1:2181";
         serves(Some(&format!("{line}\nclientPortAddress=0.0.0.0")), &[], Some("10.0.0.1"), 2181);
         serves(Some(line), &["clientPortAddress=0.0.0.0"], Some("0.0.0.0"), 2181);
@@ -527,7 +531,9 @@ mod tests {
             members.ensemble.is_quorum(|id| id != ServerId(2)) && !members.ensemble.is_quorum(|id| id == ServerId(1))
         );
         assert!(
-            members.config_text.contains("participant\ngroup.1=1:2\ngroup.2=3\nweight.2=0\nversion=0"),
+            members
+                .config_text
+                .contains("participant\ngroup.1=1:2\ngroup.2=3\nweight.1=1\nweight.2=0\nweight.3=1\nversion=0"),
             "{}",
             members.config_text
         );
@@ -570,7 +576,7 @@ mod tests {
             (
                 "1",
                 "clientPort=1\nserver.1=a:1:2|b:1:2\nserver.2=b:3:4",
-                "zoo.cfg:3: server.1: several addresses for one server are not supported yet; allowed: one address",
+                "zoo.cfg:3: server.1: the server has several addresses; allowed: one address, or multiAddress.enabled=true",
             ),
             (
                 "1",
@@ -584,10 +590,10 @@ mod tests {
 
     #[test]
     fn ignored_ensemble_keys_are_reported_only_in_an_ensemble() {
-        let text = "clientPort=2181\nobserverMasterPort=2222\nmultiAddress.enabled=false";
+        let text = "clientPort=2181\noraclePath=/o\nmultiAddress.enabled=false";
         assert_eq!(with(Some(text), &[]).unwrap().1, [""; 0]);
-        let (_, warnings) = member("1", &format!("{THREE}\nobserverMasterPort=2222")).unwrap();
-        assert_eq!(warnings, ["not supported yet, ignored: observerMasterPort"]);
+        let (_, warnings) = member("1", &format!("{THREE}\noraclePath=/o")).unwrap();
+        assert_eq!(warnings, ["not supported yet, ignored: oraclePath"]);
         let off = format!("{THREE}\nreconfigEnabled=false\nmultiAddress.enabled=False\nlocalSessionsEnabled=false");
         assert_eq!(member("1", &off).unwrap().1, [""; 0]);
     }

@@ -5,10 +5,10 @@ pub(super) mod dedicated;
 mod log_writer;
 pub mod logging;
 pub mod manuals;
+pub(super) mod moving_port;
 pub(super) mod pinning;
 pub(super) mod progress;
 pub(super) mod resolver;
-pub(super) mod retrying;
 pub mod usage;
 
 use crate::config::{Defaults, Environment};

@@ -11,8 +11,8 @@ use super::ports;
 use super::socket::PeerSocket;
 use crate::config::{Config, Members};
 use crate::machine::{Attempt, PeerEvent, PeerPort, VoteConns, VoteEnvironment, VoteOptions};
+use crate::process::host::moving_port::MovingPort;
 use crate::process::host::resolver::Resolver;
-use crate::process::host::retrying::Retrying;
 use crate::process::host::spawn;
 use crate::process::shared::Shared;
 use corral_net::WakeUp;
@@ -64,8 +64,7 @@ pub(crate) struct ElectionHandle {
     /// Whether learners must complete a handshake.
     needs_inbound_handshake: bool,
     changes: Arc<Mutex<Changes>>,
-    /// The addresses of the election port, and the attempts to open it after they have changed.
-    port: (Vec<Endpoint>, Option<Retrying>),
+    port: MovingPort,
     listens_on_all: bool,
     thread: Option<JoinHandle<()>>,
 }
@@ -124,7 +123,7 @@ impl ElectionHandle {
             learners,
             needs_inbound_handshake,
             changes,
-            port: (members.own.election_endpoints(), None),
+            port: MovingPort::new(members.own.election_endpoints()),
             listens_on_all: shared.config.quorum_listen_on_all,
             thread: Some(thread),
         })
@@ -133,23 +132,16 @@ impl ElectionHandle {
     /// Uses these members from the next vote on. The election port moves if its address has changed.
     pub(crate) fn set_members(&mut self, members: &Members) {
         self.changes.lock().members = Some(members.clone());
-        let wanted = members.own.election_endpoints();
-        if wanted != self.port.0 {
-            if wanted.iter().any(|new| self.port.0.iter().any(|old| old.port == new.port)) {
-                self.changes.lock().listener = Some(None);
-            }
-            let (changes, wake_up, me, on_all) =
-                (self.changes.clone(), self.wake_up.clone(), members.me, self.listens_on_all);
-            let endpoints = wanted.clone();
-            let attempts = Retrying::start(move || {
-                let listener = ports::listen(&ports::resolve(&endpoints, on_all)?, me, "election")?;
-                changes.lock().listener = Some(Some(listener));
-                wake_up.wake();
-                Ok(())
-            });
-            self.port = (wanted, Some(attempts));
-        }
         self.wake_up.wake();
+        let (changes, wake_up, me, on_all) =
+            (self.changes.clone(), self.wake_up.clone(), members.me, self.listens_on_all);
+        self.port.move_to(members.own.election_endpoints(), move |wanted| {
+            let open = || ports::listen(&ports::resolve(wanted, on_all)?, me, "election");
+            let listener = (!wanted.is_empty()).then(open).transpose()?;
+            changes.lock().listener = Some(listener);
+            wake_up.wake();
+            Ok(())
+        });
     }
 
     /// Sends a vote to a member. The vote is lost if the queue is full.

@@ -14,6 +14,7 @@ mod expiry;
 mod figures;
 mod hostile;
 mod identity;
+mod membership;
 mod moved;
 mod one_of_three;
 mod read_only;

@@ -500,8 +500,7 @@ fn a_leader_that_is_a_quorum_by_itself_needs_no_lease() {
         Ensemble::new([(ME, corral_zab::ensemble::Voter { weight: 1, group: None })], [ServerId(9)]).unwrap();
     let mut leader = TestMember::with(ReplicaOptions { membership: Membership::of(&ensemble), ..of_the_first_of(3) });
     leader.pass(Duration::from_secs(1));
-    assert!(leader.replica.peer().serves());
-    leader.replica.serve(&mut leader.tree, leader.now);
+    assert!(leader.replica.state().is_some());
     assert_eq!(leader.replica.lease_end(), None);
 }
 

@@ -259,6 +259,27 @@ fn zookeeper_2052_a_failed_multi_changes_nothing() {
     }
 }
 
+/// Regression: the sequencer predicted another digest than the tree, which ends a leader. A fuzzy snapshot that was imported without
+/// its log can have such a pzxid.
+#[test]
+fn a_parent_with_its_last_number_keeps_a_pzxid_from_the_future() {
+    let mut rig = Rig::new();
+    rig.ask(create("/q", 0));
+    rig.apply();
+    let mut imported = corral_engine::tree::image::Builder::new(1);
+    rig.tree.walk(0, usize::MAX, |path, mut image| {
+        if path == "/q" {
+            (image.stat.created, image.stat.pzxid) = (i32::MAX, Zxid(1000));
+        }
+        imported.node(path, &image).is_ok()
+    });
+    rig.tree = imported.finish_fuzzy(rig.tree.last_applied());
+    rig.tree.set_fuzzy(false);
+    rig.ask(create("/q/new", 0));
+    rig.apply();
+    assert_eq!(rig.stat("/q").pzxid, Zxid(1000));
+}
+
 /// Section 5.3 of the protocol reference: a version wraps like Java's `int`. The version -1 cannot be told from
 /// "any version".
 #[test]

@@ -108,6 +108,21 @@ fn a_list_above_the_largest_frame_is_refused_and_changes_no_watch() {
     }
 }
 
+/// Regression: the event of the watch that the list had set for itself was sent behind the refusal.
+#[test]
+fn a_refused_list_sends_no_event() {
+    let mut rig = five_children();
+    rig.worker.long_lists.size_limits = (30, 40);
+    let a = rig.connect();
+    rig.ask(a, 1, children("/p"));
+    rig.worker.run_long_work_slice(&rig.tree, Duration::ZERO);
+    assert!(rig.worker.has_long_work());
+    rig.elsewhere(create("/p/f"));
+    rig.hand_over();
+    rig.settle();
+    assert_eq!(rig.received(a), ["1: MarshallingError @6"]);
+}
+
 /// Regression: a list of more than 64 MiB was refused, so nobody could delete the node.
 #[test]
 fn few_children_with_very_long_names_are_listed_in_steps() {

@@ -1,0 +1,52 @@
+//! What a replica adds to the protocol when members change, and what a leader allows local sessions.
+
+use super::hostile::{create_session, forwarded, info, promise};
+use super::one_of_three::{START, TestMember, of_the_first_of};
+use super::*;
+use corral_proto::peer::PacketKind;
+use corral_zab::Configuration;
+
+#[test]
+fn only_a_recent_change_in_the_log_becomes_pending_at_startup() {
+    let configuration = |version: Zxid| Configuration::parse("server.1=a:1:2").unwrap().with_version(version);
+    let pending = |stored: Zxid, (logged, modified): (Zxid, Zxid), epoch: u32| {
+        let mut tree = Tree::new(1);
+        tree.set_config_at(&configuration(logged).to_string(), modified);
+        let stored = Membership::new(Arc::new(configuration(stored)), None);
+        with_logged_change(stored, &tree, epoch).pending().map(|pending| pending.version())
+    };
+    let (first, change) = (Zxid::new(1, 0), Zxid::new(2, 5));
+    assert_eq!(pending(first, (change, change), 2), Some(change));
+    assert_eq!(pending(change, (change, change), 2), None, "it is committed");
+    assert_eq!(pending(first, (change, change), 3), None, "a later leader has decided it");
+    assert_eq!(pending(Zxid::ZERO, (change, change), 2), None, "the operator has gone back to static members");
+    assert_eq!(pending(first, (change, Zxid::new(2, 9)), 2), None, "a client has written the text");
+}
+
+/// Apache's leaders cannot tell a closed session from a local one, so a client that has lost its lock can still write.
+#[test]
+fn a_learners_local_session_may_write_but_a_closed_session_may_not() {
+    let mut leader =
+        TestMember::with(ReplicaOptions { local_sessions: LocalSessions::WithUpgrade, ..of_the_first_of(3) });
+    leader.elect(ServerId(1), (1, START));
+    let link = leader.connected();
+    for message in [info(2), promise(START), Message::about(PacketKind::Ack, Zxid::new(2, 0))] {
+        leader.on_message(link, message);
+    }
+    let mut is_carried_out = |request: Message| {
+        leader.on_message(link, request);
+        let proposal = leader.sent.iter().rfind(|message| message.kind == PacketKind::Proposal).unwrap().clone();
+        leader.on_message(link, Message::about(PacketKind::Ack, proposal.zxid));
+        leader.apply();
+        !matches!(TxnEntry::decode(proposal.bytes()).unwrap().txn, Txn::Error(_))
+    };
+    let create = |session, path, flags| {
+        let request = Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags });
+        forwarded(SessionId(session), OpCode::Create, &request.to_vec())
+    };
+    assert!(is_carried_out(create(5, "/persistent", 0)));
+    assert!(!is_carried_out(create(5, "/ephemeral", 1)));
+    assert!(is_carried_out(create_session()) && is_carried_out(create(77, "/ephemeral", 1)));
+    assert!(is_carried_out(forwarded(SessionId(77), OpCode::CloseSession, &[])));
+    assert!(!is_carried_out(create(77, "/late", 0)));
+}
