@@ -51,13 +51,13 @@ fn is_foreign(error: &io::Error) -> bool {
 pub struct Listener(Vec<TcpListener>);
 
 impl Listener {
-    /// Listens on those of the `addresses` that this machine has. They all have the same port. For the other parameters
-    /// see [`listen`].
+    /// Listens on those of the `addresses` that this machine has. Those with port 0 all get the same free port. For the
+    /// other parameters see [`listen`].
     pub fn new(addresses: &[SocketAddr], shared: bool, backlog: i32) -> io::Result<Listener> {
         let (mut sockets, mut port, mut missing) = (Vec::new(), None, ErrorKind::AddrNotAvailable.into());
         let is_new = |(at, address): &(usize, &SocketAddr)| !addresses[..*at].contains(address);
         for (_, address) in addresses.iter().enumerate().filter(is_new) {
-            let address = SocketAddr::new(address.ip(), port.unwrap_or(address.port()));
+            let address = SocketAddr::new(address.ip(), port.filter(|_| address.port() == 0).unwrap_or(address.port()));
             match listen(address, shared, backlog) {
                 Ok(socket) => {
                     port = Some(socket.local_addr()?.port());
