@@ -165,6 +165,8 @@ fn parse_host(text: &str) -> Option<String> {
     let host = text.strip_prefix('[').map_or(Some(text), |rest| rest.strip_suffix(']'))?;
     let is_valid =
         (1..=HOST_MAX).contains(&host.len()) && host.chars().all(|c| c.is_alphanumeric() || "-._:%".contains(c));
+    // Only an IPv6 address has colons. It may have a zone.
+    let is_valid = is_valid && (!host.contains(':') || host.split('%').next()?.parse::<Ipv6Addr>().is_ok());
     is_valid.then(|| host.parse::<Ipv6Addr>().map_or_else(|_| host.to_owned(), |address| address.to_string()))
 }
 
@@ -189,7 +191,7 @@ mod tests {
 
     #[test]
     fn malformed_lines_are_refused() {
-        let injections = ["a\nskipACL=yes\nb:1:2", "a\\:1:2", "a:1:2;b c:3"];
+        let injections = ["a\nskipACL=yes\nb:1:2", "a\\:1:2", "a:1:2;b c:3", "a:1:2;b:3:4"];
         let others = ["", "a", "a:1", "a:1:x", "a:0:2", "a:1:65536", ":1:2", "a:1:2:king", "a:1:2;3;4;5", "[::1:1:2"];
         for text in injections.into_iter().chain(others).chain(["a:1:2:observer|b:1:2:participant"]) {
             assert_eq!(ServerSpec::parse(text), None, "{text:?}");
