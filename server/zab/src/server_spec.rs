@@ -97,6 +97,8 @@ impl ServerSpec {
             role = role.or(is_observer);
             addresses.push(address);
         }
+        // Apache sorts them by host, too. Otherwise a line that one of its leaders has printed would look like a change.
+        addresses.sort_by(|one, other| one.quorum.cmp(&other.quorum));
         // As with Apache, nothing behind a semicolon is the same as no semicolon.
         let mut client =
             || parts.next().filter(|part| !part.is_empty()).map_or(Some(None), |part| Endpoint::parse(part).map(Some));
@@ -182,6 +184,7 @@ mod tests {
             ("zk1:2888:3888;", "zk1:2888:3888:participant"),
             ("[::1]:1:2;[::1]:3", "[0:0:0:0:0:0:0:1]:1:2:participant;[0:0:0:0:0:0:0:1]:3"),
             ("a:1:2:observer|b:3:4;c:5", "a:1:2|b:3:4:observer;c:5"),
+            ("b:1:2|a:3:4", "a:3:4|b:1:2:participant"),
             ("a:1:2;;2182", "a:1:2:participant;;0.0.0.0:2182"),
         ] {
             let spec = ServerSpec::parse(typed).unwrap();
