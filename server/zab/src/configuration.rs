@@ -26,6 +26,9 @@ pub enum ConfigurationError {
     /// An id, a weight or a version is not a number.
     #[error("{0:?} is not a number")]
     NotANumber(String),
+    /// A port is a number, but not one of 16 bits.
+    #[error("port {0} is out of range")]
+    PortOutOfRange(i32),
     /// Something else is wrong with the text.
     #[error("{0}")]
     Invalid(String),
@@ -196,7 +199,13 @@ pub(crate) fn server_id(text: &str) -> Result<ServerId, ConfigurationError> {
 }
 
 pub(crate) fn server_spec(text: &str) -> Result<ServerSpec, ConfigurationError> {
-    ServerSpec::parse(text).ok_or_else(|| invalid(format!("{text:?} does not have the form {}", ServerSpec::SYNTAX)))
+    ServerSpec::parse(text).ok_or_else(|| {
+        let mut numbers = text.split([':', ';', '|']).filter_map(|part| part.trim().parse::<i32>().ok());
+        match numbers.find(|number| u16::try_from(*number).is_err()) {
+            Some(port) => ConfigurationError::PortOutOfRange(port),
+            None => invalid(format!("{text:?} does not have the form {}", ServerSpec::SYNTAX)),
+        }
+    })
 }
 
 fn number<T: std::str::FromStr>(text: &str) -> Result<T, ConfigurationError> {

@@ -5,6 +5,7 @@
 //! **Not here**: the checks that need the leader's state ([`crate::Peer::check_reconfig`]), and the ACL.
 
 use crate::configuration::{Configuration, ConfigurationError, invalid, server_id, server_spec};
+use crate::ensemble::EnsembleError;
 use crate::server_spec::{Endpoint, ServerSpec};
 use corral_proto::ErrorCode;
 use corral_proto::request::ReconfigRequest;
@@ -36,7 +37,7 @@ impl Refusal {
 
 impl From<ConfigurationError> for Refusal {
     fn from(error: ConfigurationError) -> Refusal {
-        let is_number = matches!(error, ConfigurationError::NotANumber(_));
+        let is_number = matches!(error, ConfigurationError::NotANumber(_) | ConfigurationError::PortOutOfRange(_));
         Refusal::new(if is_number { ErrorCode::MarshallingError } else { ErrorCode::BadArguments }, error.to_string())
     }
 }
@@ -56,7 +57,13 @@ pub(crate) fn requested(
         return Err(Refusal::new(ErrorCode::BadVersion, why));
     }
     let next = match request.members {
-        Some(members) => Configuration::parse(&members.replace(',', "\n"))?,
+        Some(members) => match Configuration::parse(&members.replace(',', "\n")) {
+            // With `standaloneEnabled=false`, Apache's parser throws before its leader counts the voters.
+            Err(ConfigurationError::Quorum(error @ EnsembleError::NobodyVotes)) if rules.voters_min == 1 => {
+                return Err(Refusal::new(ErrorCode::MarshallingError, error.to_string()));
+            }
+            parsed => parsed?,
+        },
         None => incremental(current, request)?,
     };
     if !rules.allows_multiple_addresses && next.servers().values().any(|spec| spec.addresses.len() > 1) {
