@@ -1,11 +1,12 @@
 //! Tests each rule of an election, then whole elections over a network that delays, loses and repeats
 //! messages.
 
-use super::super::ensemble::Voter;
 use super::*;
+use crate::ensemble::{Ensemble, Voter};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
+use std::sync::Arc;
 
 const NOW: Duration = Duration::from_secs(1);
 

@@ -2,6 +2,7 @@
 
 use super::LeaderAction::*;
 use super::*;
+use crate::{Ensemble, Membership};
 use bytes::Bytes;
 
 const ME: ServerId = ServerId(3);
@@ -42,7 +43,8 @@ impl Rig {
         (1..=3).map(|counter| Zxid::new(2, counter)).for_each(|zxid| recent.push(zxid, &bytes(zxid)));
         let epochs = MemberEpochs { accepted: 2, current: 2, last: Zxid::new(2, 3) };
         let mut out = vec![];
-        let leadership = Leadership::new(ME, Arc::new(ensemble), epochs, recent, &mut out);
+        let mut leadership = Leadership::new(ME, Membership::of(&ensemble), epochs, recent);
+        leadership.discover(&mut out);
         assert_eq!(out, [], "a single voter is no quorum");
         Rig(leadership)
     }
@@ -67,7 +69,7 @@ impl Rig {
     fn propose(&mut self, zxid: Zxid) -> Vec<LeaderAction> {
         let mut out = vec![];
         assert_eq!(self.0.assign_zxid(u32::MAX), Some(zxid));
-        self.0.propose(zxid, bytes(zxid).into(), &mut out);
+        self.0.propose(zxid, bytes(zxid).into(), &mut |link, message| out.push(Send(link, message)));
         out
     }
 
@@ -421,7 +423,7 @@ fn all_learners_share_the_memory_of_a_proposal() {
     let (one, data) = (Zxid::new(3, 1), bytes(Zxid::new(3, 1)));
     let mut out = vec![];
     assert_eq!(rig.0.assign_zxid(u32::MAX), Some(one));
-    rig.0.propose(one, data.clone().into(), &mut out);
+    rig.0.propose(one, data.clone().into(), &mut |link, message| out.push(Send(link, message)));
     let sent: Vec<*const u8> = out
         .iter()
         .map(|action| match action {
@@ -439,7 +441,7 @@ fn zookeeper_1277_an_epoch_that_is_used_up_ends() {
     assert_eq!(rig.0.assign_zxid(u32::MAX), Some(Zxid::new(3, u32::MAX)));
     assert_eq!(rig.0.assign_zxid(u32::MAX), None, "the counter never overflows into the epoch");
     // A standalone server starts the next epoch without an election.
-    let me = Arc::new(Ensemble::of_equals([ME]));
+    let me = Membership::of(&Ensemble::of_equals([ME]));
     let mut alone = Leadership::alone(ME, me, Zxid::new(3, u32::MAX - 1));
     assert_eq!(alone.assign_zxid(u32::MAX), Some(Zxid::new(3, u32::MAX)));
     assert_eq!(alone.assign_zxid(u32::MAX), Some(Zxid::new(4, 1)));
@@ -467,7 +469,7 @@ fn a_sync_is_answered_right_after_the_commit_that_it_waits_for() {
     let mut rig = Rig::established();
     let sync = |rig: &mut Rig| {
         let mut out = vec![];
-        rig.0.sync(A, &mut out);
+        rig.0.sync(A, None, &mut out);
         out
     };
     assert_eq!(sync(&mut rig), [Send(A, SYNCED)], "nothing is outstanding");
@@ -489,10 +491,10 @@ fn a_sync_is_answered_right_after_the_commit_that_it_waits_for() {
 
 #[test]
 fn a_standalone_server_commits_what_is_durable_on_its_own_disk() {
-    let mut alone = Leadership::alone(ME, Arc::new(Ensemble::of_equals([ME])), Zxid(5));
+    let mut alone = Leadership::alone(ME, Membership::of(&Ensemble::of_equals([ME])), Zxid(5));
     let mut out = vec![];
     assert_eq!((alone.assign_zxid(u32::MAX), alone.assign_zxid(u32::MAX)), (Some(Zxid(6)), Some(Zxid(7))));
-    [6, 7].into_iter().for_each(|zxid| alone.propose(Zxid(zxid), bytes(Zxid(zxid)).into(), &mut out));
+    [6, 7].into_iter().for_each(|zxid| alone.propose(Zxid(zxid), bytes(Zxid(zxid)).into(), &mut |_, _| unreachable!()));
     alone.durable(Durable::simulated(Zxid(6)), &mut out);
     assert_eq!(out, [Commit(Zxid(6))]);
 }

@@ -34,7 +34,7 @@ impl Rig {
     /// A member with the last transaction 0x400000009. It has promised epoch 4 and is told of epoch 5.
     fn new(is_observer: bool) -> Rig {
         let epochs = MemberEpochs { accepted: 4, current: 4, last: Zxid::new(4, 9) };
-        let mut rig = Rig(Learner::new(ServerId(1), is_observer, epochs, &mut vec![]));
+        let mut rig = Rig(Learner::new(is_observer, epochs));
         let actions = rig.on_message(about(PacketKind::LeaderInfo, z(0)));
         let answer = Message::with(PacketKind::AckEpoch, Zxid::new(4, 9), 4i32.to_be_bytes().to_vec());
         assert_eq!(actions, [Promise(EPOCH), Send(answer)], "it stores the promise before it replies");
@@ -83,7 +83,7 @@ fn transactions_that_are_committed_before_uptodate_go_to_the_log() {
     assert_eq!(rig.on_message(about(PacketKind::Commit, z(2))), [append(z(2))]);
     assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0))], "only the history delays the ACK");
     assert_eq!(rig.durable(z(2)), [CatchUp(z(2))]);
-    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), ack(z(2)), Serve]);
+    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [UpToDate, ack(z(0)), ack(z(2)), Serve]);
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn newleader_is_acknowledged_only_after_the_digests_were_compared() {
 #[test]
 fn the_promise_of_a_member_that_lost_its_history_does_not_count() {
     let epochs = MemberEpochs { accepted: 4, current: 4, last: Zxid::ZERO };
-    let mut rig = Rig(Learner::new(ServerId(1), false, epochs, &mut vec![]).with_lost_history());
+    let mut rig = Rig(Learner::new(false, epochs).with_lost_history());
     let actions = rig.on_message(about(PacketKind::LeaderInfo, z(0)));
     let answer = Message::with(PacketKind::AckEpoch, Zxid::ZERO, ALREADY_PROMISED.to_be_bytes().to_vec());
     assert_eq!(actions, [Promise(EPOCH), Send(answer)]);
@@ -114,7 +114,7 @@ fn the_promise_of_a_member_that_lost_its_history_does_not_count() {
         "it may have acknowledged this transaction before"
     );
     assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0))], "it has the leader's history now");
-    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), ack(z(1)), Serve]);
+    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [UpToDate, ack(z(0)), ack(z(1)), Serve]);
 }
 
 /// Also ZOOKEEPER-3911 and 3023: what a learner claims to have must be durable.
@@ -147,7 +147,7 @@ fn zookeeper_4394_what_is_not_committed_at_newleader_is_kept_and_a_commit_right_
     assert_eq!(rig.on_message(about(PacketKind::Commit, z(2))), [append(z(2))], "it does not serve clients yet");
     assert_eq!(rig.on_message(proposal(z(3))), []);
     let actions = rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
-    assert_eq!(actions, [ack(z(0)), append(z(3)), Commit(z(1))]);
+    assert_eq!(actions, [UpToDate, ack(z(0)), append(z(3)), Commit(z(1))]);
     assert_eq!(
         rig.durable(z(2)),
         [ack(z(2)), Commit(z(2)), Serve],
@@ -178,7 +178,7 @@ fn serving() -> Rig {
     let mut rig = Rig::new(false);
     rig.on_message(about(PacketKind::Diff, Zxid::new(4, 9)));
     assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0))), [AdoptEpoch(EPOCH), ack(z(0))]);
-    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [ack(z(0)), Serve]);
+    assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [UpToDate, ack(z(0)), Serve]);
     rig
 }
 
@@ -309,7 +309,10 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
 fn an_early_uptodate_counts_when_the_history_is_durable() {
     let mut rig = in_phase(Phase::Flushing);
     assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), []);
-    assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0)), ack(z(0)), append(z(2)), Commit(z(1)), Serve]);
+    assert_eq!(
+        rig.durable(z(1)),
+        [AdoptEpoch(EPOCH), ack(z(0)), UpToDate, ack(z(0)), append(z(2)), Commit(z(1)), Serve]
+    );
     goes_on(&mut rig);
 }
 
@@ -337,9 +340,9 @@ fn an_observer_may_get_a_proposal_and_an_inform_of_the_same_transaction() {
 #[test]
 fn a_leader_of_an_earlier_epoch_is_refused_and_one_of_the_promised_epoch_is_told_of_the_promise() {
     let epochs = MemberEpochs { accepted: 7, current: 3, last: Zxid::new(3, 1) };
-    let mut rig = Rig(Learner::new(ServerId(1), false, epochs, &mut vec![]));
+    let mut rig = Rig(Learner::new(false, epochs));
     rig.leaves(about(PacketKind::LeaderInfo, Zxid::new(6, 0)));
-    let mut rig = Rig(Learner::new(ServerId(1), false, epochs, &mut vec![]));
+    let mut rig = Rig(Learner::new(false, epochs));
     let answer = Message::with(PacketKind::AckEpoch, Zxid::new(3, 1), (-1i32).to_be_bytes().to_vec());
     assert_eq!(rig.on_message(about(PacketKind::LeaderInfo, Zxid::new(7, 0))), [Send(answer)]);
 }
@@ -395,15 +398,14 @@ fn an_observer_logs_informs_without_acknowledging_them() {
 /// The recorded packets of an Apache 3.9.5 leader, and the replies of its follower.
 #[test]
 fn it_replies_to_a_recorded_leader_as_apaches_learner_did() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../net/proto/tests/golden/diff-with-8-txns-3.9.5.json");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../net/proto/tests/golden/diff-with-8-txns-3.9.5.json");
     let recorded: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     let messages: Vec<(bool, Message)> = recorded["messages"].as_array().unwrap().iter().map(parse).collect();
     let last = messages.iter().find(|(_, message)| message.kind == PacketKind::AckEpoch).unwrap().1.zxid;
     let epochs = MemberEpochs { accepted: last.epoch(), current: last.epoch(), last };
-    let mut out = vec![];
     let info = LearnerInfo::decode(messages[0].1.bytes()).unwrap();
-    let mut rig = Rig(Learner::new(info.sid, false, epochs, &mut out));
-    let mut sent: Vec<Message> = vec![];
+    let mut rig = Rig(Learner::new(false, epochs));
+    let mut sent = vec![rig.0.first_packet(info.sid, Zxid(info.config_version))];
     let mut note = |actions: Vec<LearnerAction>| -> Vec<Zxid> {
         let mut appended = vec![];
         for action in actions {
@@ -416,7 +418,6 @@ fn it_replies_to_a_recorded_leader_as_apaches_learner_did() {
         }
         appended
     };
-    note(out);
     // Each write is durable at once.
     for (_, words) in messages.iter().filter(|(is_leader, words)| *is_leader && words.kind != PacketKind::Ping) {
         let appended = note(rig.on_message(words.clone()));

@@ -45,4 +45,8 @@ pub use peer::{LogState, Peer, PeerOptions, Phase, half_tick};
 #[cfg(test)]
 mod exhaustive;
 #[cfg(test)]
+mod harness;
+#[cfg(test)]
+mod scenarios;
+#[cfg(test)]
 mod tests;

@@ -25,9 +25,11 @@ mod voters;
 use self::voters::{EPOCH, State, Voter, Wire, id};
 use super::super::exhaustive::{check, is_thorough, panic_message};
 use super::*;
+use crate::Ensemble;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 /// The limits of a check: how often each kind of event may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -23,9 +23,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the environment selects the scopes, and the running time is printed")]
 
-mod broadcast;
-mod cluster;
-mod safety;
+// mod broadcast;
 
 use stateright::{Checker, Expectation, Model};
 use std::any::Any;

@@ -10,7 +10,9 @@
 
 use super::super::*;
 use super::Budget;
+use crate::Ensemble;
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 const NOW: Duration = Duration::ZERO;
 

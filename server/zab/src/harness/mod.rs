@@ -1,0 +1,521 @@
+//! An ensemble in memory, which can be copied, compared and hashed. It drives real [`Peer`]s, and simulates their disks, links and
+//! votes. The random test, the model checker and the scenario files differ only in how they choose the next [`Step`].
+//!
+//! A disk has a log, of which a part is durable, the epochs and the membership. A link keeps its order. Each end can be closed, and
+//! the other end may still read any part of what is in flight before it notices. TCP behaves like this when a process dies, a link
+//! is cut, or a timeout expires. Votes may be lost, and may overtake each other.
+//!
+//! **Invariants**: equal clusters behave alike. A step that violates a safety property panics ([`safety`]).
+//!
+//! **Not here**: the tree, sessions, and the files of the real log.
+
+mod safety;
+pub(crate) mod text;
+
+use crate::committed_log::{BYTES_MAX, CommittedLog};
+use crate::ensemble::Voter;
+use crate::log_range::{LogRange, LogRangeWalk};
+use crate::message::{MemberEpochs, Message};
+use crate::reconfig::{ReconfigRules, Refusal};
+use crate::{Action, Configuration, Ensemble, LinkId, Membership, Peer, PeerOptions, PeerPort, Transition};
+use bytes::Bytes;
+use corral_engine::txnlog::Durable;
+use corral_proto::peer::{Notification, PacketKind};
+use corral_proto::request::ReconfigRequest;
+use corral_proto::{Jute, ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+pub(crate) const RECONFIG: ReconfigRules = ReconfigRules { voters_min: 1, allows_multiple_addresses: false };
+
+pub(crate) type Entry = (Zxid, Bytes);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Disk {
+    /// The whole history, also the part that came in a snapshot.
+    pub(crate) log: Vec<Entry>,
+    /// The number of log entries that survive a crash.
+    pub(crate) durable: usize,
+    /// The zxid of the last snapshot that was loaded. It may be the start of an epoch.
+    snapshot: Zxid,
+    pub(crate) accepted: u32,
+    pub(crate) current: u32,
+    pub(crate) membership: Membership,
+}
+
+impl Disk {
+    fn last(&self) -> Zxid {
+        self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid).max(self.snapshot)
+    }
+
+    fn upto(&self, upto: Zxid) -> &[Entry] {
+        &self.log[..self.log.partition_point(|(zxid, _)| *zxid <= upto)]
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Member {
+    options: PeerOptions,
+    pub(crate) disk: Disk,
+    /// `None` while the member is down.
+    pub(crate) peer: Option<Peer>,
+    listens: Option<PeerPort>,
+    dials: Option<(ServerId, PeerPort)>,
+}
+
+/// An end of a link. The master is a leader or an observer master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum End {
+    Master,
+    Learner,
+}
+
+/// How the transfer of a snapshot or of a range of the log ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Transfer {
+    Complete,
+    FailedAtOnce,
+    FailedMidway,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Socket {
+    pub(crate) owner: ServerId,
+    pub(crate) is_open: bool,
+    /// The packets on their way to this end.
+    pub(crate) inbox: VecDeque<Message>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Link {
+    /// Indexed by [`End`].
+    pub(crate) ends: [Socket; 2],
+    /// The snapshot in flight, with its `/zookeeper/config`.
+    snapshot: Option<(Vec<Entry>, Arc<Configuration>)>,
+    transfer: Option<Transfer>,
+}
+
+impl Link {
+    pub(crate) fn carries(&self) -> bool {
+        self.ends.iter().all(|socket| socket.is_open)
+    }
+}
+
+/// A notification in flight, with the committed configuration of its sender.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Ballot {
+    pub(crate) from: ServerId,
+    pub(crate) to: ServerId,
+    pub(crate) notification: Notification<'static>,
+    pub(crate) configuration: Arc<Configuration>,
+}
+
+/// Something that happens in a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// A member starts, and reads this many of its newest transactions into memory.
+    Start(ServerId, usize),
+    /// A member crashes, and this many entries of its log survive.
+    Crash(ServerId, usize),
+    /// A member's log becomes durable up to this many entries.
+    Flush(ServerId, usize),
+    /// A member handles its expired timers.
+    Tick(ServerId),
+    /// A member leaves its role, as after a timeout.
+    GiveUp(ServerId),
+    /// A leader proposes a write.
+    Propose(ServerId),
+    /// The vote at this position arrives.
+    Vote(usize),
+    /// A member's attempt to connect succeeds, or fails.
+    Connect(ServerId, bool),
+    /// The next packet arrives at this end of a link.
+    Deliver(LinkId, End),
+    /// This end closes a link, or notices that the other end has closed it.
+    Close(LinkId, End),
+    /// The master has finished the transfer on a link.
+    Transferred(LinkId),
+}
+
+/// The circumstances of a step, and the record of what was done in it.
+#[derive(Default)]
+pub(crate) struct Run {
+    /// The member crashes after this many actions. Only the durable part of its log survives.
+    pub(crate) crashes_after: Option<usize>,
+    /// Learners may be sent the log on disk after this transaction.
+    pub(crate) log_reach: Option<Zxid>,
+    /// This many entries at the start of the log were deleted.
+    pub(crate) purged: usize,
+    /// Reading the log fails at this entry.
+    pub(crate) unreadable: Option<usize>,
+    pub(crate) actions: Vec<(ServerId, Action)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Cluster {
+    pub(crate) now: Duration,
+    pub(crate) members: BTreeMap<ServerId, Arc<Member>>,
+    pub(crate) links: BTreeMap<LinkId, Arc<Link>>,
+    pub(crate) votes: Vec<Ballot>,
+    /// The number of transactions that leaders have ordered. Each has its number as its `cxid`, so no two are equal.
+    pub(crate) ordered: i32,
+    /// Everything that was ever committed, in order.
+    pub(crate) committed: Vec<Entry>,
+    /// The epochs that were established.
+    pub(crate) established: BTreeSet<u32>,
+    /// The first configuration and all that were activated, oldest first.
+    pub(crate) configurations: Vec<Arc<Configuration>>,
+}
+
+/// A configuration with a simple majority, and without a version.
+pub(crate) fn configuration(voters: &[i64], observers: &[i64]) -> Configuration {
+    let voters = voters.iter().map(|id| (ServerId(*id), Voter { weight: 1, group: None }));
+    Configuration::without_addresses(&Ensemble::new(voters, observers.iter().copied().map(ServerId)).unwrap())
+}
+
+/// The configuration that a transaction proposes. `None` for an ordinary write.
+pub(crate) fn proposed_configuration(record: &[u8]) -> Option<Configuration> {
+    let Txn::Reconfig { data, .. } = TxnEntry::decode(record).unwrap().txn else { return None };
+    Some(Configuration::parse(str::from_utf8(data?).unwrap()).unwrap())
+}
+
+impl Cluster {
+    /// Servers that are down and have empty disks. A spare one is no member yet. Its own file lists it as an observer.
+    pub(crate) fn new(voters: &[i64], observers: &[i64], spares: &[i64], options: PeerOptions) -> Cluster {
+        let first = Arc::new(configuration(voters, observers));
+        let member = |id: &i64| {
+            let own = if spares.contains(id) { Arc::new(configuration(voters, &[*id])) } else { first.clone() };
+            let membership = Membership::new(own, None);
+            let disk = Disk { log: vec![], durable: 0, snapshot: Zxid::ZERO, accepted: 0, current: 0, membership };
+            let options = PeerOptions { me: ServerId(*id), ..options };
+            (options.me, Arc::new(Member { options, disk, peer: None, listens: None, dials: None }))
+        };
+        let members = [voters, observers, spares].into_iter().flatten().map(member).collect();
+        Cluster { members, configurations: vec![first], ..Cluster::default() }
+    }
+
+    pub(crate) fn peer(&self, id: ServerId) -> Option<&Peer> {
+        self.members[&id].peer.as_ref()
+    }
+
+    /// The peers that are up.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = (ServerId, &Peer)> {
+        self.members.iter().filter_map(|(id, member)| Some((*id, member.peer.as_ref()?)))
+    }
+
+    pub(crate) fn member(&mut self, id: ServerId) -> &mut Member {
+        Arc::make_mut(self.members.get_mut(&id).expect("the server exists"))
+    }
+
+    fn link(&mut self, link: LinkId) -> &mut Link {
+        Arc::make_mut(self.links.get_mut(&link).expect("the link exists"))
+    }
+
+    /// The steps that complete what is under way. None of them is a fault, except that an end may notice early that its link is closed.
+    pub(crate) fn pending(&self) -> Vec<Step> {
+        let mut steps: Vec<Step> = (0..self.votes.len()).map(Step::Vote).collect();
+        for (id, link) in &self.links {
+            steps.extend(link.transfer.map(|_| Step::Transferred(*id)));
+            for (socket, end) in link.ends.iter().zip([End::Master, End::Learner]) {
+                steps.extend((!socket.inbox.is_empty()).then_some(Step::Deliver(*id, end)));
+                steps.extend((socket.is_open && !link.carries()).then_some(Step::Close(*id, end)));
+            }
+        }
+        for (id, member) in &self.members {
+            steps.extend((member.disk.durable + 1..=member.disk.log.len()).rev().map(|upto| Step::Flush(*id, upto)));
+            steps.extend(member.dials.map(|(to, port)| Step::Connect(*id, self.members[&to].listens == Some(port))));
+        }
+        steps
+    }
+
+    /// Returns true if `step` closes a link on which packets have yet to arrive.
+    pub(crate) fn loses_packets(&self, step: Step) -> bool {
+        matches!(step, Step::Close(link, end) if !self.links[&link].ends[end as usize].inbox.is_empty())
+    }
+
+    /// The member that acts in `step`, and the one that it hears from.
+    pub(crate) fn parties(&self, step: Step) -> (ServerId, ServerId) {
+        let owner = |link: LinkId, end: usize| self.links[&link].ends[end].owner;
+        match step {
+            Step::Start(id, _) | Step::Crash(id, _) | Step::Flush(id, _) => (id, id),
+            Step::Tick(id) | Step::GiveUp(id) | Step::Propose(id) | Step::Connect(id, false) => (id, id),
+            Step::Connect(id, true) => (id, self.members[&id].dials.expect("it dials").0),
+            Step::Vote(at) => (self.votes[at].to, self.votes[at].from),
+            Step::Deliver(link, end) | Step::Close(link, end) => {
+                (owner(link, end as usize), owner(link, 1 - end as usize))
+            }
+            Step::Transferred(link) => (owner(link, 0), owner(link, 1)),
+        }
+    }
+
+    pub(crate) fn take(&mut self, step: Step, run: &mut Run) {
+        let (id, now) = (self.parties(step).0, self.now);
+        match step {
+            Step::Start(_, in_memory) => {
+                let Member { options, disk, peer, .. } = self.member(id);
+                let (mut history, mut out) = (CommittedLog::keeping(4, BYTES_MAX), vec![]);
+                let newest = &disk.log[disk.log.len().saturating_sub(in_memory)..];
+                newest.iter().for_each(|(zxid, record)| history.push(*zxid, record));
+                if history.newest() != Some(disk.last()) {
+                    history.forget();
+                }
+                let epochs = MemberEpochs { accepted: disk.accepted, current: disk.current, last: disk.last() };
+                *peer = Some(Peer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
+                self.carry_out(id, out, run);
+            }
+            Step::Crash(_, kept) => self.crash(id, kept),
+            Step::Flush(_, upto) => {
+                let disk = &mut self.member(id).disk;
+                disk.durable = upto;
+                let durable = Durable::simulated(disk.log[upto - 1].0);
+                self.call(id, run, |peer, out| peer.durable(now, durable, out));
+            }
+            Step::Tick(_) => self.call(id, run, |peer, out| peer.tick(now, out)),
+            Step::GiveUp(_) => self.call(id, run, |peer, out| peer.start_election(now, "a timeout has expired", out)),
+            Step::Propose(_) => self.order(id, None, run),
+            Step::Vote(at) => {
+                let ballot = self.votes.remove(at);
+                self.notify(&ballot, run);
+            }
+            Step::Connect(_, succeeds) => {
+                let (to, _) = self.member(id).dials.take().expect("it dials");
+                let link = succeeds.then(|| self.connect(to, id, run));
+                self.call(id, run, |peer, out| peer.dialed(now, to, link, out));
+            }
+            Step::Deliver(link, end) => {
+                let message = self.link(link).ends[end as usize].inbox.pop_front().expect("a packet is in flight");
+                let reach = run.log_reach;
+                self.call(id, run, |peer, out| {
+                    peer.set_log_reach(reach);
+                    peer.on_message(now, link, message, out);
+                });
+            }
+            Step::Close(link, _) => {
+                self.close(id, link);
+                self.call(id, run, |peer, out| peer.lost(now, link, "by the other end", out));
+            }
+            Step::Transferred(link) => match self.link(link).transfer.take().expect("a transfer is under way") {
+                Transfer::Complete => self.call(id, run, |peer, out| peer.streamed(now, link, out)),
+                Transfer::FailedAtOnce => self.call(id, run, |peer, out| peer.log_lacks(now, link, out)),
+                Transfer::FailedMidway => {
+                    self.close(id, link);
+                    self.call(id, run, |peer, out| peer.log_failed(now, link, "the log was purged", out));
+                }
+            },
+        }
+    }
+
+    /// Gives a member a vote, which need not be one that was sent.
+    pub(crate) fn notify(&mut self, ballot: &Ballot, run: &mut Run) {
+        let (now, member) = (self.now, &self.members[&ballot.to]);
+        // Printing is slow, and most votes have nothing new.
+        let is_known = Arc::ptr_eq(&ballot.configuration, member.disk.membership.committed());
+        let text = (!is_known).then(|| ballot.configuration.to_string());
+        let notification = Notification { config: text.as_deref(), ..ballot.notification };
+        self.call(ballot.to, run, |peer, out| peer.notified(now, ballot.from, &notification, out));
+    }
+
+    /// Asks a leader to replace all members.
+    pub(crate) fn reconfigure(&mut self, id: ServerId, next: &Configuration, run: &mut Run) -> Result<(), Refusal> {
+        let members = next.lines().join(",");
+        let request = ReconfigRequest { joining: None, leaving: None, members: Some(&members), version: -1 };
+        let next = self.peer(id).expect("the leader is up").check_reconfig(&request)?;
+        self.order(id, Some(next), run);
+        Ok(())
+    }
+
+    fn order(&mut self, id: ServerId, change: Option<Configuration>, run: &mut Run) {
+        self.ordered += 1;
+        let (now, cxid) = (self.now, Xid(self.ordered));
+        self.call(id, run, |peer, out| {
+            let Some(zxid) = peer.assign_zxid(now, out) else { return };
+            let change = change.map(|next| next.with_version(zxid));
+            let text = change.as_ref().map(Configuration::to_string);
+            change.into_iter().for_each(|next| peer.reconfigure(next, out));
+            let txn = match &text {
+                Some(text) => Txn::Reconfig { path: "/zookeeper/config", data: Some(text.as_bytes()), version: -1 },
+                None => Txn::SetData { path: "/", data: None, version: -1 },
+            };
+            let header = TxnHeader { session: SessionId(1), cxid, zxid, time_ms: 0 };
+            out.push(Action::Append(zxid, TxnEntry { header, txn, digest: None }.to_vec().into()));
+        });
+    }
+
+    fn connect(&mut self, master: ServerId, learner: ServerId, run: &mut Run) -> LinkId {
+        // Ids that are free are used again, which limits the number of different states.
+        let first = (master.0 * 10 + learner.0) as u64 * 100;
+        let link = (first..).map(LinkId).find(|link| !self.links.contains_key(link)).expect("an id is free");
+        let ends = [master, learner].map(|owner| Socket { owner, is_open: true, inbox: VecDeque::new() });
+        self.links.insert(link, Arc::new(Link { ends, snapshot: None, transfer: None }));
+        let now = self.now;
+        self.call(master, run, |peer, out| peer.accepted(now, link, out));
+        link
+    }
+
+    /// Closes a member's end of a link. What was on its way there is lost.
+    fn close(&mut self, id: ServerId, link: LinkId) {
+        let Some(open) = self.links.get_mut(&link).map(Arc::make_mut) else { return };
+        let end = usize::from(open.ends[0].owner != id);
+        open.ends[end] = Socket { owner: id, is_open: false, inbox: VecDeque::new() };
+        match end == End::Master as usize {
+            true => open.transfer = None,
+            false => open.snapshot = None,
+        }
+        if !open.ends[1 - end].is_open {
+            self.links.remove(&link);
+        }
+    }
+
+    fn close_all(&mut self, id: ServerId, end: End) {
+        let own = self.links.iter().filter(|(_, link)| link.ends[end as usize].owner == id);
+        own.map(|(link, _)| *link).collect::<Vec<_>>().into_iter().for_each(|link| self.close(id, link));
+    }
+
+    fn crash(&mut self, id: ServerId, kept: usize) {
+        [End::Master, End::Learner].into_iter().for_each(|end| self.close_all(id, end));
+        self.votes.retain(|ballot| ballot.to != id);
+        let member = self.member(id);
+        member.disk.log.truncate(kept);
+        (member.disk.durable, member.peer, member.listens, member.dials) = (kept, None, None, None);
+    }
+
+    fn call(&mut self, id: ServerId, run: &mut Run, call: impl FnOnce(&mut Peer, &mut Vec<Action>)) {
+        let mut out = vec![];
+        call(self.member(id).peer.as_mut().expect("the member is up"), &mut out);
+        self.carry_out(id, out, run);
+    }
+
+    fn carry_out(&mut self, id: ServerId, mut actions: Vec<Action>, run: &mut Run) {
+        while !actions.is_empty() {
+            for action in std::mem::take(&mut actions) {
+                if run.crashes_after.take_if(|left| *left == 0).is_some() {
+                    return self.crash(id, self.members[&id].disk.durable);
+                }
+                run.crashes_after = run.crashes_after.map(|left| left - 1);
+                run.actions.push((id, action.clone()));
+                self.check_action(id, &action);
+                self.act(id, action, run, &mut actions);
+            }
+        }
+    }
+
+    fn act(&mut self, id: ServerId, action: Action, run: &Run, out: &mut Vec<Action>) {
+        let now = self.now;
+        let member = Arc::make_mut(self.members.get_mut(&id).expect("the server exists"));
+        let (disk, peer) = (&mut member.disk, member.peer.as_mut().expect("the member is up"));
+        match action {
+            Action::Notify(to, notification) => {
+                let ballot = Ballot { from: id, to, notification, configuration: disk.membership.committed().clone() };
+                self.votes.extend(self.peer(to).is_some().then_some(ballot));
+            }
+            Action::Dial(to, port) => member.dials = Some((to, port)),
+            Action::Transition(Transition::Left) => member.dials = None,
+            Action::Listen(port) => {
+                member.listens = port;
+                self.close_all(id, End::Master);
+            }
+            Action::Send(link, message) => self.send(id, link, message),
+            Action::Drop(link, _) => self.close(id, link),
+            Action::Snapshot(link, upto) => {
+                let entries = disk.upto(upto).to_vec();
+                let applied = entries.iter().rev().find_map(|(_, record)| proposed_configuration(record));
+                let newer = applied.filter(|applied| applied.version() > disk.membership.version());
+                let configuration = newer.map_or_else(|| disk.membership.committed().clone(), Arc::new);
+                self.send(id, link, Message::about(PacketKind::Snap, upto));
+                let link = self.link(link);
+                link.snapshot = link.carries().then_some((entries, configuration));
+                link.transfer = Some(Transfer::Complete);
+            }
+            Action::SendLogRange(link, range) => {
+                let mut packets = vec![];
+                let transfer = match read_log(&disk.log[..disk.durable], range, run, &mut packets) {
+                    Ok(()) => Transfer::Complete,
+                    Err(_) if packets.is_empty() => Transfer::FailedAtOnce,
+                    Err(_) => Transfer::FailedMidway,
+                };
+                packets.into_iter().for_each(|packet| self.send(id, link, packet));
+                self.link(link).transfer = Some(transfer);
+            }
+            Action::Promise(epoch) => disk.accepted = epoch,
+            Action::AdoptEpoch(epoch) => disk.current = epoch,
+            Action::StoreMembership(membership) => disk.membership = membership,
+            Action::Append(zxid, record) => {
+                disk.log.push((zxid, record.clone()));
+                peer.logged(zxid, record.into(), out);
+            }
+            Action::Truncate(to) if disk.log.iter().any(|(zxid, _)| *zxid == to) => {
+                disk.log.truncate(disk.upto(to).len());
+                (disk.durable, disk.snapshot) = (disk.log.len(), disk.snapshot.min(to));
+                peer.truncated(to);
+            }
+            Action::Truncate(_) => peer.truncation_refused(now, disk.last(), "the log lacks that transaction", out),
+            Action::Load(link, zxid) => {
+                let snapshot = self.links.get_mut(&link).and_then(|link| Arc::make_mut(link).snapshot.take());
+                let (log, configuration) = snapshot.expect("a snapshot is in flight");
+                let mut first = vec![];
+                peer.snapshot_arrived(configuration.to_string().as_bytes(), &mut first);
+                // What the peer asks for now must be done before the snapshot is stored, so this action is repeated after it.
+                if !first.is_empty() {
+                    self.link(link).snapshot = Some((log, configuration));
+                    return out.extend(first.into_iter().chain([action]));
+                }
+                (disk.durable, disk.log, disk.snapshot) = (log.len(), log, zxid);
+                peer.loaded();
+            }
+            Action::Serve => peer.applied(now, peer.committed(), out),
+            Action::Commit(upto) => peer.applied(now, upto, out),
+            Action::Verify(..) => unreachable!("these leaders have no tree, and send no digest"),
+            Action::Deliver(..) | Action::Transition(_) => {}
+        }
+    }
+
+    fn send(&mut self, from: ServerId, link: LinkId, message: Message) {
+        let works = |link: &&mut Arc<Link>| link.carries() && link.transfer.is_none_or(|it| it == Transfer::Complete);
+        if let Some(link) = self.links.get_mut(&link).filter(works).map(Arc::make_mut) {
+            link.ends[usize::from(link.ends[0].owner == from)].inbox.push_back(message);
+        }
+    }
+
+    /// Takes the pending steps that `may` allows, and lets `duration` pass in between. `take` carries out each step.
+    pub(crate) fn stabilize(
+        &mut self,
+        duration: Duration,
+        may: impl Fn(&Cluster, Step) -> bool,
+        mut take: impl FnMut(&mut Cluster, Step),
+    ) {
+        let end = self.now + duration;
+        loop {
+            let is_next = |step: &Step| may(self, *step) && !self.loses_packets(*step);
+            if let Some(step) = self.pending().into_iter().find(is_next) {
+                take(self, step);
+                continue;
+            }
+            let timers = self.peers().filter(|(id, _)| may(self, Step::Tick(*id)));
+            match timers.filter_map(|(id, peer)| Some((peer.deadline()?, id))).min().filter(|(at, _)| *at <= end) {
+                Some((at, id)) => {
+                    self.now = self.now.max(at);
+                    take(self, Step::Tick(id));
+                }
+                None => return self.now = end,
+            }
+        }
+    }
+}
+
+/// Appends the packets for a range of `log` to `packets`.
+fn read_log(log: &[Entry], range: LogRange, run: &Run, packets: &mut Vec<Message>) -> Result<(), String> {
+    let purged = run.purged.min(log.partition_point(|(zxid, _)| *zxid <= range.have));
+    let mut walk = LogRangeWalk::new(range, log[..purged].last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
+    for (zxid, record) in log.iter().take(run.unreadable.unwrap_or(usize::MAX)).skip(purged) {
+        let step = walk.next(*zxid, record)?;
+        packets.extend(step.first);
+        if step.send {
+            packets.push(Message::with(PacketKind::Proposal, *zxid, record.clone()));
+            packets.push(Message::about(PacketKind::Commit, *zxid));
+        }
+    }
+    packets.extend(walk.end()?);
+    Ok(())
+}

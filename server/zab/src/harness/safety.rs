@@ -1,0 +1,98 @@
+//! The safety properties of ZAB, as assertions about every action and every state of a cluster.
+//!
+//! A transaction counts as committed as soon as one member is told so, and a configuration as soon as one member has activated it.
+//! From then on they must be kept in all states that follow.
+//!
+//! **Not here**: how a cluster reaches a state ([`super`]).
+
+use super::{Cluster, proposed_configuration};
+use crate::{Action, Configuration, PeerPort};
+use corral_proto::{ServerId, Zxid};
+
+impl Cluster {
+    /// The newest configuration that a member has activated.
+    pub(crate) fn configuration(&self) -> &Configuration {
+        self.configurations.last().expect("there is a first one")
+    }
+
+    /// Checks an action that member `id` is about to carry out.
+    pub(super) fn check_action(&mut self, id: ServerId, action: &Action) {
+        let member = &self.members[&id];
+        let (disk, leads) = (&member.disk, member.listens == Some(PeerPort::Quorum));
+        match action {
+            Action::Promise(epoch) => assert!(*epoch > disk.accepted, "{id} promises {epoch} after {}", disk.accepted),
+            Action::AdoptEpoch(epoch) => {
+                assert!((disk.current..=disk.accepted).contains(epoch), "{id} adopts {epoch} out of order");
+                assert!(*epoch == disk.accepted || disk.membership.is_observer(id), "{id} breaks its promise");
+                if leads {
+                    assert!(self.established.insert(*epoch), "{id} is the second leader of epoch {epoch}");
+                    // A late leader does not know yet what its successor has committed.
+                    let is_late = self.established.last() != Some(epoch);
+                    assert!(
+                        is_late || disk.log.starts_with(&self.committed),
+                        "leader {id} lacks committed transactions"
+                    );
+                }
+            }
+            Action::StoreMembership(membership) => {
+                let next = membership.committed();
+                assert!(next.version() >= disk.membership.version(), "{id} goes back to an older configuration");
+                if next.version() > Zxid::ZERO && !self.configurations.contains(next) {
+                    assert!(leads, "{id} activates a configuration that no leader has committed: {next}");
+                    assert!(next.version() > self.configuration().version(), "the configurations fork: {next}");
+                    self.configurations.push(next.clone());
+                }
+            }
+            Action::Append(zxid, _) => assert!(*zxid > disk.last(), "{id} appends {zxid} after {}", disk.last()),
+            Action::Serve if leads => self.commit(id, disk.last()),
+            Action::Serve => self.commit(id, member.peer.as_ref().expect("it is up").committed()),
+            Action::Commit(upto) => self.commit(id, *upto),
+            _ => {}
+        }
+    }
+
+    /// A member was told that its log is committed up to here.
+    fn commit(&mut self, id: ServerId, upto: Zxid) {
+        let member = &self.members[&id];
+        let known = member.disk.upto(upto);
+        // A quorum of others may be faster than the leader's own disk.
+        let is_durable = member.listens == Some(PeerPort::Quorum) || member.disk.durable >= known.len();
+        assert!(is_durable && upto <= member.disk.last(), "{id} applies {upto} before it is durable");
+        let common = known.len().min(self.committed.len());
+        assert!(known[..common] == self.committed[..common], "{id} commits other transactions up to {upto}");
+        for (zxid, record) in &known[common..] {
+            let is_activated = |next| self.configurations.iter().any(|activated| **activated == next);
+            assert!(proposed_configuration(record).is_none_or(is_activated), "{zxid} is committed, but not activated");
+        }
+        self.committed.extend_from_slice(&known[common..]);
+    }
+
+    /// Checks what must hold after every step.
+    pub(crate) fn check(&self) {
+        // The last entry stands for all, because a member's log is compared when it commits.
+        let has_all = |voter: ServerId| {
+            let disk = &self.members[&voter].disk;
+            self.committed.len() <= disk.durable && disk.log[..self.committed.len()].last() == self.committed.last()
+        };
+        assert!(self.configuration().ensemble().is_quorum(has_all), "what is committed is not durable on a quorum");
+        for (id, peer) in self.peers().filter(|(_, peer)| peer.accepts_proposals()) {
+            let epoch = peer.epochs().current;
+            let may_acknowledge = |voter: ServerId| self.members[&voter].disk.accepted <= epoch;
+            let is_replaced = self.established.last() != Some(&epoch);
+            assert!(
+                !is_replaced || !peer.membership().is_quorum(may_acknowledge),
+                "{id} and a later leader can both commit"
+            );
+        }
+    }
+
+    /// Returns true if all members of the newest configuration serve with it, and have exactly the committed transactions.
+    pub(crate) fn has_converged(&self) -> bool {
+        self.configuration().ensemble().members().all(|id| {
+            let disk = &self.members[&id].disk;
+            let is_current =
+                **disk.membership.committed() == *self.configuration() && disk.membership.pending().is_none();
+            self.peer(id).is_some_and(|peer| peer.serves()) && is_current && disk.log == self.committed
+        })
+    }
+}
