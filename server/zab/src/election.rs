@@ -327,7 +327,10 @@ impl Election {
         if !self.membership.ensemble().is_voter(from) || (self.state != PeerState::Looking && is_looking) || is_behind {
             self.answer(now, from, out);
         }
-        let counts = self.membership.is_voter(from) && self.membership.ensemble().is_voter(notification.vote.leader);
+        // A joining voter starts with a vote for nobody. Its round counts all the same, because it ignores votes of earlier ones.
+        let is_joining = is_looking && !self.membership.ensemble().is_voter(from);
+        let names_voter = self.membership.ensemble().is_voter(notification.vote.leader);
+        let counts = self.membership.is_voter(from) && (names_voter || is_joining);
         if self.state != PeerState::Looking || !counts || from == self.me {
             return None;
         }
