@@ -36,10 +36,12 @@ impl Leadership {
         out.push(LeaderAction::Membership(membership));
     }
 
-    /// Returns true if `id` is this leader, or a synchronized follower. A follower that does not vote yet counts, too.
+    /// Returns true if `id` is this leader, or a synchronized follower. A follower that does not vote yet counts, too, unless
+    /// the last change has made it an observer: then it is about to connect again as one.
     pub(crate) fn can_acknowledge(&self, id: ServerId) -> bool {
-        id == self.me
-            || self.learners.values().any(|it| it.sid == id && !it.is_observer && it.stage == Stage::Synchronized)
+        let follows =
+            self.learners.values().any(|it| it.sid == id && !it.is_observer && it.stage == Stage::Synchronized);
+        id == self.me || follows && !self.membership.is_observer(id)
     }
 
     /// The newest proposal that the followers were sent.
