@@ -248,8 +248,12 @@ impl Learner {
         let zxid = message.zxid;
         if matches!(message.kind, PacketKind::CommitAndActivate | PacketKind::InformAndActivate) {
             let (designated, commit) = split_activation(message)?;
+            let before = out.len();
             self.step(commit, out)?;
-            out.push(LearnerAction::Activate(zxid, designated));
+            // The activation follows the proposal in an `INFORM`, and comes before the transaction is applied.
+            let appended =
+                out[before..].iter().take_while(|action| matches!(action, LearnerAction::Append(..))).count();
+            out.insert(before + appended, LearnerAction::Activate(zxid, designated));
             return Ok(());
         }
         match (self.phase, message.kind) {
