@@ -61,9 +61,8 @@ impl Configuration {
     ) -> Result<Configuration, ConfigurationError> {
         let with_role =
             |is_observer| servers.iter().filter(move |(_, spec)| spec.is_observer == is_observer).map(|(id, _)| *id);
-        if let Some(id) =
-            with_role(false).find(|id| !groups.contains_key(id) && !(groups.is_empty() && weights.is_empty()))
-        {
+        let needs_groups = !groups.is_empty() || !weights.is_empty();
+        if let Some(id) = with_role(false).find(|id| needs_groups && !groups.contains_key(id)) {
             return Err(EnsembleError::Ungrouped(id).into());
         }
         if let Some((id, _)) = servers.iter().find(|(_, spec)| spec.has_port_conflict()) {

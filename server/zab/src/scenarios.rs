@@ -49,6 +49,18 @@ impl Command<'_> {
         self.run(cluster, output, |cluster, run| cluster.take(step, run));
     }
 
+    /// Returns true if `step` must wait, because of a slow disk or a packet that is held back.
+    fn holds(&self, cluster: &Cluster, step: Step) -> bool {
+        match step {
+            Step::Flush(id, _) => self.list("slow-disks=").contains(&id.0),
+            Step::Deliver(link, end) => {
+                let kind = format!("{:?}", cluster.links[&link].ends[end as usize].inbox[0].kind);
+                self.has(&format!("hold={}", kind.to_uppercase()))
+            }
+            _ => false,
+        }
+    }
+
     fn play(&self, cluster: &mut Cluster) -> Vec<String> {
         let (mut output, servers) = (vec![], self.list(""));
         let (voters, observers) = (self.list("voters="), self.list("observers="));
@@ -63,17 +75,18 @@ impl Command<'_> {
                 *cluster = Cluster::new(&voters, &observers, &self.list("spares="), options);
             }
             "stabilize" => {
-                let slow_disks = self.list("slow-disks=");
                 let may = |cluster: &Cluster, step| {
                     let (id, other) = cluster.parties(step);
                     let takes_part =
                         |id: ServerId| servers.is_empty() || servers.contains(&id.0) || cluster.peer(id).is_none();
-                    takes_part(id)
-                        && takes_part(other)
-                        && !(matches!(step, Step::Flush(..)) && slow_disks.contains(&id.0))
+                    takes_part(id) && takes_part(other) && !self.holds(cluster, step)
                 };
                 let duration = Duration::from_millis(self.number("ms=").unwrap_or(0) as u64);
                 cluster.stabilize(duration, may, |cluster, step| self.take(cluster, &mut output, step));
+            }
+            "elect" => {
+                let (id, leader) = (ServerId(servers[0]), ServerId(self.list("leader=")[0]));
+                self.run(cluster, &mut output, |cluster, run| cluster.elect(id, leader, usize::MAX, run));
             }
             "status" => output = text::status(cluster),
             "reconfig" => {

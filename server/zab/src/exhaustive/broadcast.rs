@@ -1,39 +1,55 @@
-//! Checks ZAB from discovery to broadcast in every order. Any member may try to lead, any member may follow a
-//! leader, and messages and disks may be arbitrarily slow. One member may crash and one link may break.
+//! Checks whole peers in every order of events. Messages and disks may be arbitrarily slow, members may crash, links may break, and
+//! a leader may propose a reconfiguration. The properties are those of the harness.
 //!
-//! The election is left out, and so are its guarantees. Any member may believe at any time that it was
-//! elected, and two may believe it at once. ZAB must be safe whatever an election returns.
+//! There are two kinds of scopes:
 //!
-//! A link breaks when one of its ends closes it without a reason. Losing messages before the other end
-//! notices is the same as reading them slowly.
+//! - With [`Real`], the peers exchange votes, so election, synchronization and broadcast are checked together. The
+//!   ensemble must also recover from every state in which nothing is in flight. Until then a member starts only while fewer than two
+//!   are up, because an election of three alone has a hundred thousand states.
+//! - With [`Forged`], any member may be told at any time that it was elected, or that any leader was. ZAB must be safe
+//!   whatever an election returns. A member without a role equals one that is down, so it starts only when it gets a role.
 //!
-//! Interchangeable servers are not tried one by one. If a step can happen to any of several such followers,
-//! the model tries only the first ([`Cluster::may_begin`]).
+//! Time stands still. The election's timeouts are zero, and [`Step::GiveUp`] stands for all others. A link breaks when one of its ends
+//! closes it without a reason. Of members that are still interchangeable, only the first one is tried.
 //!
-//! **Not here**: elections (see [`super::super::election`]), observers, and whether the ensemble recovers.
+//! **Not here**: faults of the election port in detail ([`crate::election`]), and observers.
 
-use super::super::Ensemble;
-use super::super::leadership::LinkId;
-use super::cluster::{Cluster, Role};
-use super::safety::SafetyProperty;
-use bytes::Bytes;
-use corral_proto::peer::PacketKind;
+use self::Elections::{Forged, Real};
+use super::panic_message;
+use crate::election::{ElectionTimeouts, Newcomer};
+use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration};
+use crate::{Action, PeerOptions, Phase, Transition};
+use corral_proto::peer::{PacketKind, PeerState, Vote};
+use corral_proto::{ServerId, TxnEntry};
 use stateright::{Model, Property};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Elections {
+    Real,
+    Forged,
+}
 
 /// The limits of a check: how often each kind of event may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
+    /// A member begins to lead.
     leaderships: u8,
     proposals: u8,
     crashes: u8,
     breaks: u8,
 }
 
-struct Zab {
-    ensemble: Arc<Ensemble>,
-    start: Cluster,
+#[derive(Clone, Copy, Debug)]
+struct Scope {
+    elections: Elections,
+    /// Servers 1 to this one vote at first.
+    voters: i64,
+    /// True if the check starts with an established epoch, led by the last voter. Otherwise the disks are empty.
+    is_established: bool,
+    /// The voters of the one reconfiguration. Empty if there is none.
+    change: &'static [i64],
     budget: Budget,
 }
 
@@ -41,195 +57,289 @@ struct Zab {
 struct State {
     cluster: Cluster,
     left: Budget,
+    may_reconfigure: bool,
+    /// The members to which nothing has happened alone, in the order in which they may begin.
+    interchangeable: Vec<ServerId>,
+    /// The message of the assertion that has failed.
+    broken: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Lead { member: usize, at_hand: usize },
-    Follow { member: usize, leader: usize },
-    ToLeader(LinkId),
-    ToLearner(LinkId),
-    LeaderNotices(LinkId),
-    LearnerNotices(LinkId),
-    LeaderCloses(LinkId),
-    LearnerCloses(LinkId),
-    Sync { member: usize, upto: usize },
-    Propose { leader: usize },
-    GiveUp { leader: usize },
-    Crash { member: usize, kept: usize },
+enum Event {
+    Step(Step),
+    Reconfigure(ServerId),
+    /// A member starts with this many transactions in memory, and is told that `leader` was elected.
+    Elect {
+        member: ServerId,
+        leader: ServerId,
+        in_memory: usize,
+    },
+    /// A member that has no role gets a vote with a newer configuration.
+    Hear {
+        member: ServerId,
+        from: ServerId,
+    },
 }
 
-impl Step {
-    /// The member that is no longer interchangeable with others after this step. For a step on a link this is
-    /// the learner.
-    fn concerns(self, cluster: &Cluster) -> usize {
-        match self {
-            Step::Lead { member, .. } | Step::Follow { member, .. } => member,
-            Step::Sync { member, .. } | Step::Crash { member, .. } => member,
-            Step::Propose { leader } | Step::GiveUp { leader } => leader,
-            Step::ToLeader(link) | Step::ToLearner(link) => cluster.links[&link].learner,
-            Step::LeaderNotices(link) | Step::LearnerNotices(link) => cluster.links[&link].learner,
-            Step::LeaderCloses(link) | Step::LearnerCloses(link) => cluster.links[&link].learner,
-        }
-    }
-}
-
-/// The proposals. Each is made at most once.
-const PROPOSALS: [&[u8]; 4] = [b"a", b"b", b"c", b"d"];
-
-impl Zab {
-    fn new(servers: usize, budget: Budget) -> Zab {
-        Zab { ensemble: Cluster::ensemble(servers), start: Cluster::new(servers), budget }
-    }
-
-    fn established(servers: usize, budget: Budget) -> Zab {
-        let ensemble = Cluster::ensemble(servers);
-        Zab { start: Cluster::established(servers, &ensemble), ensemble, budget }
-    }
-
-    fn take(&self, state: &mut State, step: Step) {
-        let State { cluster, left } = state;
-        cluster.begin(step.concerns(cluster));
-        match step {
-            Step::Lead { member, at_hand } => {
-                left.leaderships -= 1;
-                cluster.lead(member, at_hand, &self.ensemble);
-            }
-            Step::Follow { member, leader } => cluster.follow(member, leader),
-            Step::ToLeader(link) => cluster.deliver_to_leader(link),
-            Step::ToLearner(link) => cluster.deliver_to_learner(link),
-            Step::LeaderNotices(link) => cluster.leader_notices(link),
-            Step::LearnerNotices(link) => cluster.start_election(cluster.links[&link].learner),
-            Step::LeaderCloses(link) => {
-                left.breaks -= 1;
-                cluster.leader_notices(link);
-            }
-            Step::LearnerCloses(link) => {
-                left.breaks -= 1;
-                cluster.start_election(cluster.links[&link].learner);
-            }
-            Step::Sync { member, upto } => cluster.sync(member, upto),
-            Step::Propose { leader } => {
-                let made = self.budget.proposals - left.proposals;
-                left.proposals -= 1;
-                cluster.propose(leader, Bytes::from_static(PROPOSALS[usize::from(made)]));
-            }
-            Step::GiveUp { leader } => cluster.start_election(leader),
-            Step::Crash { member, kept } => {
-                left.crashes -= 1;
-                cluster.crash(member, kept);
+impl Scope {
+    fn start(&self) -> State {
+        let zero = Duration::ZERO;
+        let options = PeerOptions {
+            election_timeouts: ElectionTimeouts { finish: zero, repeat_min: zero, repeat_max: zero },
+            newcomer: Newcomer::IsNew,
+            reconfig: (!self.change.is_empty()).then_some(RECONFIG),
+            ..PeerOptions::new(ServerId(0), TICK)
+        };
+        let voters: Vec<i64> = (1..=self.voters).collect();
+        let spares: Vec<i64> = self.change.iter().copied().filter(|id| *id > self.voters).collect();
+        let mut cluster = Cluster::new(&voters, &[], &spares, options);
+        let (all, leader, run) =
+            (Vec::from_iter(cluster.members.keys().copied()), ServerId(self.voters), &mut Run::default());
+        if self.is_established {
+            for member in std::iter::once(leader).chain(all.iter().copied().filter(|id| *id != leader)) {
+                cluster.elect(member, leader, 0, run);
+                while let Some(step) = cluster.pending().first() {
+                    cluster.take(*step, run);
+                }
             }
         }
-        cluster.settle();
+        let is_symmetric = self.elections == Forged && self.change.is_empty();
+        let interchangeable =
+            all.into_iter().filter(|id| is_symmetric && !(self.is_established && *id == leader)).collect();
+        State { cluster, left: self.budget, may_reconfigure: !self.change.is_empty(), interchangeable, broken: None }
+    }
+
+    /// Returns false if this exceeds the budget.
+    fn take(&self, state: &mut State, event: Event) -> bool {
+        let (State { cluster, left, .. }, run) = (state, &mut Run::default());
+        match event {
+            Event::Step(step) => {
+                match step {
+                    Step::Propose(_) => left.proposals -= 1,
+                    Step::Crash(..) => left.crashes -= 1,
+                    Step::Close(link, _) if cluster.links[&link].carries() => left.breaks -= 1,
+                    _ => {}
+                }
+                cluster.take(step, run);
+            }
+            Event::Reconfigure(leader)
+                if cluster.reconfigure(leader, &configuration(self.change, &[]), run).is_err() =>
+            {
+                return false;
+            }
+            Event::Reconfigure(_) => {}
+            Event::Elect { member, leader, in_memory } => cluster.elect(member, leader, in_memory, run),
+            Event::Hear { member, from } => {
+                cluster.take(Step::Start(member, 0), run);
+                cluster.notify(&cluster.forge(from, member, Vote::NONE), run);
+            }
+        }
+        while let Some(step) = self.unobservable(cluster) {
+            cluster.take(step, run);
+        }
+        // The election port keeps only the newest vote for each member.
+        cluster.votes.retain(|_| self.elections == Real);
+        cluster.votes.reverse();
+        cluster.votes.sort_by_key(|ballot| (ballot.from, ballot.to));
+        cluster.votes.dedup_by_key(|ballot| (ballot.from, ballot.to));
+        cluster.check();
+        let leads = |action: &Action| matches!(action, Action::Transition(Transition::Elected(_, PeerState::Leading)));
+        let leaderships = run.actions.iter().filter(|(_, action)| leads(action)).count() as u8;
+        let is_within =
+            leaderships <= left.leaderships && cluster.peers().all(|(_, peer)| peer.election().round() <= ROUNDS_MAX);
+        left.leaderships = left.leaderships.saturating_sub(leaderships);
+        is_within
+    }
+
+    /// A step that can be taken at once, because no member can tell when it happens.
+    fn unobservable(&self, cluster: &Cluster) -> Option<Step> {
+        for (id, peer) in cluster.peers() {
+            // Leaving a role and crashing before the log is flushed equals crashing at once.
+            if self.elections == Forged && peer.phase() == Phase::Election {
+                return Some(Step::Crash(id, cluster.members[&id].disk.log.len()));
+            }
+        }
+        cluster.pending().into_iter().find(|step| match *step {
+            Step::Transferred(_) => true,
+            Step::Connect(_, succeeds) => succeeds && self.elections == Forged,
+            Step::Deliver(link, end) => {
+                let socket = &cluster.links[&link].ends[end as usize];
+                let (peer, message) = (cluster.peer(socket.owner).expect("its end is open"), &socket.inbox[0]);
+                match message.kind {
+                    // The leader ignores the second acknowledgement of an epoch.
+                    PacketKind::Ack => {
+                        message.zxid.counter() == 0 && peer.leadership().is_some_and(|it| it.is_synchronized(link))
+                    }
+                    // If a learner does not act on a packet, that changes only state which ends with the link.
+                    PacketKind::Diff | PacketKind::Proposal | PacketKind::Commit | PacketKind::NewLeader => {
+                        let mut actions = vec![];
+                        peer.clone().on_message(cluster.now, link, message.clone(), &mut actions);
+                        actions.is_empty()
+                    }
+                    _ => false,
+                }
+            }
+            _ => false,
+        })
+    }
+
+    fn events_of(&self, state: &State, id: ServerId, events: &mut Vec<Event>) {
+        let State { cluster, left, .. } = state;
+        let disk = &cluster.members[&id].disk;
+        let Some(peer) = cluster.peer(id) else {
+            if self.elections == Real {
+                return events
+                    .extend((cluster.peers().count() < 2).then_some(Event::Step(Step::Start(id, usize::MAX))));
+            }
+            let may_lead = |leader: ServerId| disk.membership.ensemble().may_lead(leader);
+            let elect = |leader, in_memory| Event::Elect { member: id, leader, in_memory };
+            events.extend((0..=disk.log.len()).filter(|_| may_lead(id) && left.leaderships > 0).map(|n| elect(id, n)));
+            let leaders = cluster.peers().filter(|(leader, peer)| peer.leadership().is_some() && may_lead(*leader));
+            events.extend(leaders.map(|(leader, _)| elect(leader, 0)));
+            let newer =
+                cluster.members.iter().filter(|(_, other)| other.disk.membership.version() > disk.membership.version());
+            return events.extend(newer.map(|(from, _)| Event::Hear { member: id, from: *from }));
+        };
+        let is_stuck = match peer.leadership() {
+            Some(leadership) => !leadership.is_established() || !leadership.has_quorum(),
+            None => cluster.pending().contains(&Step::Connect(id, false)),
+        };
+        let may = [
+            (peer.accepts_proposals() && left.proposals > 0, Event::Step(Step::Propose(id))),
+            (peer.accepts_proposals() && state.may_reconfigure, Event::Reconfigure(id)),
+            (peer.phase() == Phase::Election, Event::Step(Step::Tick(id))),
+            (is_stuck, Event::Step(Step::GiveUp(id))),
+        ];
+        events.extend(may.into_iter().filter(|(may, _)| *may).map(|(_, event)| event));
+        let kept = (disk.durable..=disk.log.len()).filter(|_| left.crashes > 0);
+        events.extend(kept.map(|kept| Event::Step(Step::Crash(id, kept))));
     }
 }
 
-impl Model for Zab {
+/// Members that give up again and again would make the number of states infinite.
+const ROUNDS_MAX: i64 = 2;
+
+/// The member that is no longer interchangeable with others after `event`. For a step on a link this is the learner.
+fn concerned(cluster: &Cluster, event: Event) -> ServerId {
+    match event {
+        Event::Step(Step::Deliver(link, _) | Step::Close(link, _)) => {
+            cluster.links[&link].ends[End::Learner as usize].owner
+        }
+        Event::Step(step) => cluster.parties(step).0,
+        Event::Reconfigure(member) | Event::Elect { member, .. } | Event::Hear { member, .. } => member,
+    }
+}
+
+/// Returns true if the members soon serve together, once all are up and timeouts are longer than the delivery of messages.
+fn recovers(mut cluster: Cluster) -> bool {
+    let run = &mut Run::default();
+    for _ in 0..100 {
+        if cluster.has_converged() {
+            return true;
+        }
+        cluster.now += TICK / 2;
+        for id in Vec::from_iter(cluster.members.keys().copied()) {
+            cluster.take(if cluster.peer(id).is_some() { Step::Tick(id) } else { Step::Start(id, usize::MAX) }, run);
+            cluster.stabilize(
+                Duration::ZERO,
+                |_, step| !matches!(step, Step::Tick(_)),
+                |cluster, step| cluster.take(step, run),
+            );
+        }
+    }
+    false
+}
+
+const COMMITTED: &str = "all proposals are committed";
+const ESTABLISHED: &str = "the last leadership is established";
+/// With one proposal, no other can take its place.
+const LOST: &str = "an uncommitted transaction is lost";
+const TRUNC: &str = "a learner truncates its log";
+const SNAP: &str = "a learner gets a snapshot";
+/// Not reachable if a quorum needs both servers, or if a scope has too few faults.
+const TWO: &str = "two leaders at once";
+const COMPLETED: &str = "a later leader activates a change that nobody has applied";
+const DROPPED: &str = "a later leader drops the change";
+
+impl Model for Scope {
     type State = State;
-    type Action = Step;
+    type Action = Event;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State { cluster: self.start.clone(), left: self.budget }]
+        vec![self.start()]
     }
 
-    fn actions(&self, State { cluster, left }: &State, steps: &mut Vec<Step>) {
-        if cluster.broken.is_some() {
+    fn actions(&self, state: &State, events: &mut Vec<Event>) {
+        let cluster = &state.cluster;
+        if state.broken.is_some() {
             return;
         }
-        for (id, link) in &cluster.links {
-            let id = *id;
-            let may = [
-                (!link.to_leader.is_empty(), Step::ToLeader(id)),
-                (!link.to_learner.is_empty(), Step::ToLearner(id)),
-                (link.leader_may_notice(), Step::LeaderNotices(id)),
-                (link.learner_may_notice(), Step::LearnerNotices(id)),
-                (link.carries() && left.breaks > 0, Step::LeaderCloses(id)),
-                (link.carries() && left.breaks > 0, Step::LearnerCloses(id)),
-            ];
-            steps.extend(may.into_iter().filter(|(may, _)| *may).map(|(_, step)| step));
+        events.extend(
+            cluster.pending().into_iter().filter(|step| !matches!(step, Step::Connect(_, false))).map(Event::Step),
+        );
+        for (link, _) in cluster.links.iter().filter(|(_, link)| link.carries() && state.left.breaks > 0) {
+            events.extend([End::Master, End::Learner].map(|end| Event::Step(Step::Close(*link, end))));
         }
-        let leaders = cluster.members.iter().enumerate().filter(|(_, member)| matches!(member.role, Role::Leading(_)));
-        let leaders: Vec<usize> = leaders.map(|(leader, _)| leader).collect();
-        for (index, member) in cluster.members.iter().enumerate() {
-            let len = member.disk.log.len();
-            steps.extend((member.disk.durable + 1..=len).map(|upto| Step::Sync { member: index, upto }));
-            if left.crashes > 0 && !matches!(member.role, Role::Looking) {
-                steps.extend((member.disk.durable..=len).map(|kept| Step::Crash { member: index, kept }));
-            }
-            match &member.role {
-                Role::Looking => {
-                    if left.leaderships > 0 {
-                        steps.extend((0..=len).map(|at_hand| Step::Lead { member: index, at_hand }));
-                    }
-                    steps.extend(leaders.iter().map(|leader| Step::Follow { member: index, leader: *leader }));
-                }
-                Role::Following(..) => {}
-                Role::Leading(leadership) => {
-                    let established = leadership.is_established();
-                    if established && left.proposals > 0 {
-                        steps.push(Step::Propose { leader: index });
-                    }
-                    if !established || !leadership.has_quorum() {
-                        steps.push(Step::GiveUp { leader: index });
-                    }
-                }
-            }
-        }
-        steps.retain(|step| cluster.may_begin(step.concerns(cluster)));
+        cluster.members.keys().for_each(|id| self.events_of(state, *id, events));
+        events.retain(|event| !state.interchangeable.iter().skip(1).any(|id| *id == concerned(cluster, *event)));
     }
 
-    fn next_state(&self, before: &State, step: Step) -> Option<State> {
+    fn next_state(&self, before: &State, event: Event) -> Option<State> {
         let mut state = before.clone();
-        // A failed assertion of a state machine is reported like any other violation.
-        if let Err(why) = catch_unwind(AssertUnwindSafe(|| self.take(&mut state, step))) {
-            let why = super::panic_message(why.as_ref());
-            state = before.clone();
-            state.cluster.fail(SafetyProperty::Sound, || why);
+        state.interchangeable.retain(|id| *id != concerned(&before.cluster, event));
+        state.may_reconfigure &= !matches!(event, Event::Reconfigure(_));
+        match catch_unwind(AssertUnwindSafe(|| self.take(&mut state, event))) {
+            Ok(is_within_budget) => is_within_budget.then_some(state),
+            Err(panic) => Some(State { broken: Some(panic_message(panic.as_ref())), ..before.clone() }),
         }
-        Some(state)
     }
 
-    fn properties(&self) -> Vec<Property<Zab>> {
-        fn keeps(state: &State, property: SafetyProperty) -> bool {
-            state.cluster.broken.as_ref().is_none_or(|(broken, _)| *broken != property)
-        }
+    fn properties(&self) -> Vec<Property<Scope>> {
         fn sends(state: &State, kind: PacketKind) -> bool {
-            state.cluster.links.values().any(|link| link.to_learner.iter().any(|message| message.kind == kind))
+            let mut sockets = state.cluster.links.values().flat_map(|link| &link.ends);
+            sockets.any(|socket| socket.inbox.iter().any(|message| message.kind == kind))
         }
-        vec![
-            Property::always("a leader has all earlier commits", |_, state| keeps(state, SafetyProperty::Complete)),
-            Property::always("an epoch has one leader", |_, state| keeps(state, SafetyProperty::Unique)),
-            Property::always("only transactions on a quorum are committed", |_, state| {
-                keeps(state, SafetyProperty::Quorum)
+        let mut properties = vec![
+            Property::always("the assertions of the harness and the peers hold", |_, state: &State| {
+                state.broken.is_none()
             }),
-            Property::always("all commit the same in the same order", |_, state| {
-                keeps(state, SafetyProperty::Agreement)
+            Property::always("the ensemble recovers", |scope: &Scope, State { cluster, .. }: &State| {
+                scope.elections == Forged || !cluster.pending().is_empty() || recovers(cluster.clone())
             }),
-            Property::always("applied transactions are durable", |_, state| keeps(state, SafetyProperty::Durable)),
-            Property::always("the assertions of the state machines hold", |_, state| {
-                keeps(state, SafetyProperty::Sound)
+            // The following states must be reached. This shows that the properties above were not checked on trivial states only.
+            Property::sometimes(COMMITTED, |scope: &Scope, state: &State| {
+                state.cluster.committed.len() == usize::from(scope.budget.proposals) + scope.change.len().min(1)
             }),
-            Property::always("committed transactions stay durable on a quorum", |_, state: &State| {
-                state.cluster.keeps_what_is_committed()
+            Property::sometimes(ESTABLISHED, |scope: &Scope, state: &State| {
+                state.cluster.established.last()
+                    == Some(&(scope.budget.leaderships + u8::from(scope.is_established)).into())
             }),
-            // The following states must be reached. This shows that the properties above were not checked on
-            // trivial states only.
-            Property::sometimes("all proposals are committed", |model: &Zab, state: &State| {
-                state.cluster.committed.len() == usize::from(model.budget.proposals)
+            Property::sometimes(LOST, |_, state: &State| {
+                state
+                    .cluster
+                    .committed
+                    .first()
+                    .is_some_and(|(_, record)| TxnEntry::decode(record).unwrap().header.cxid.0 > 1)
             }),
-            Property::sometimes("the last leadership is established", |model: &Zab, state: &State| {
-                state.cluster.established.last() == Some(&model.budget.leaderships.into())
+            Property::sometimes(TRUNC, |_, state| sends(state, PacketKind::Trunc)),
+            Property::sometimes(SNAP, |_, state| sends(state, PacketKind::Snap)),
+            Property::sometimes(TWO, |_, state: &State| {
+                state.cluster.peers().filter(|(_, peer)| peer.accepts_proposals()).count() > 1
             }),
-            Property::sometimes("an uncommitted transaction is lost", |_, state: &State| {
-                state.cluster.committed.first().is_some_and(|(_, bytes)| bytes != PROPOSALS[0])
-            }),
-            Property::sometimes("a learner truncates its log", |_, state| sends(state, PacketKind::Trunc)),
-            Property::sometimes("a learner gets a snapshot", |_, state| sends(state, PacketKind::Snap)),
-            Property::sometimes("two leaders at once", |_, state: &State| {
-                let leads = |role: &Role| matches!(role, Role::Leading(leadership) if leadership.is_established());
-                state.cluster.members.iter().filter(|member| leads(&member.role)).count() > 1
-            }),
-        ]
+        ];
+        if !self.change.is_empty() {
+            properties.push(Property::sometimes(COMPLETED, |_, State { cluster, .. }: &State| {
+                let version = cluster.configuration().version();
+                version.counter() > 0
+                    && cluster.established.len() > 1
+                    && cluster.committed.iter().all(|(zxid, _)| *zxid != version)
+            }));
+            properties.push(Property::sometimes(DROPPED, |_, state: &State| {
+                let is_unchanged = state.cluster.configuration().version().counter() == 0;
+                !state.may_reconfigure && is_unchanged && state.cluster.has_converged()
+            }));
+        }
+        properties
     }
 }
 
@@ -237,33 +347,43 @@ const fn budget(leaderships: u8, proposals: u8, crashes: u8, breaks: u8) -> Budg
     Budget { leaderships, proposals, crashes, breaks }
 }
 
-fn check(model: Zab, never: &[&str]) {
-    let Budget { leaderships, proposals, crashes, breaks } = model.budget;
-    let begins = if model.start.established.is_empty() { "empty logs" } else { "an established epoch" };
-    let scope = format!(
-        "ZAB, {} servers from {begins}: {leaderships} leaderships, {proposals} proposals, {crashes} crashes, {breaks} breaks",
-        model.start.members.len()
-    );
-    super::check(&scope, model, never, |state| format!("{:?}", state.cluster.broken));
+const fn empty(elections: Elections, voters: i64, budget: Budget) -> Scope {
+    Scope { elections, voters, is_established: false, change: &[], budget }
 }
 
-/// Not reachable if a quorum needs both servers, or if a scope has too few faults.
-const TWO_LEAD: &str = "two leaders at once";
-/// With one proposal, no other can take its place.
-const LOST: &str = "an uncommitted transaction is lost";
-const CUT_BACK: &str = "a learner truncates its log";
+const fn established(elections: Elections, voters: i64, change: &'static [i64], budget: Budget) -> Scope {
+    Scope { elections, voters, is_established: true, change, budget }
+}
+
+fn check(scope: Scope, never: &[&str]) {
+    super::check(&format!("{scope:?}"), scope, never, |state| format!("{:?}", state.broken));
+}
 
 #[test]
 fn two_servers_never_lose_committed_transactions() {
-    check(Zab::new(2, budget(2, 2, 1, 1)), &[TWO_LEAD]);
+    check(empty(Forged, 2, budget(2, 2, 1, 1)), &[TWO]);
 }
 
 #[test]
 fn three_servers_never_lose_committed_transactions() {
-    check(Zab::new(3, budget(2, 1, 0, 0)), &[TWO_LEAD, LOST, CUT_BACK]);
-    check(Zab::established(3, budget(1, 2, 1, 0)), &[TWO_LEAD]);
-    check(Zab::established(3, budget(1, 1, 1, 1)), &[LOST, CUT_BACK]);
-    check(Zab::established(3, budget(2, 1, 1, 0)), &[LOST, CUT_BACK, TWO_LEAD]);
+    check(empty(Forged, 3, budget(2, 1, 0, 0)), &[TWO, LOST, TRUNC]);
+    check(established(Forged, 3, &[], budget(1, 2, 1, 0)), &[TWO]);
+    check(established(Forged, 3, &[], budget(1, 1, 0, 2)), &[LOST, TRUNC]);
+}
+
+#[test]
+fn election_synchronization_and_broadcast_work_together() {
+    check(empty(Real, 2, budget(2, 1, 1, 0)), &[TWO, LOST, TRUNC]);
+    check(established(Real, 3, &[], budget(1, 1, 1, 0)), &[TWO, LOST, TRUNC]);
+}
+
+#[test]
+fn a_reconfiguration_survives_a_crash() {
+    // The ensemble grows from one voter.
+    check(established(Real, 1, &[1, 2], budget(1, 1, 1, 0)), &[TWO, DROPPED]);
+    // The leader leaves.
+    check(established(Real, 2, &[1], budget(1, 1, 1, 0)), &[TWO, COMPLETED]);
+    check(established(Forged, 3, &[1, 2], budget(1, 0, 1, 0)), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
@@ -271,10 +391,14 @@ fn larger_scopes_never_lose_committed_transactions() {
     if !super::is_thorough() {
         return;
     }
-    check(Zab::new(2, budget(3, 2, 1, 1)), &[TWO_LEAD]);
-    check(Zab::new(3, budget(2, 1, 1, 0)), &[LOST, CUT_BACK]);
-    check(Zab::new(3, budget(2, 1, 0, 1)), &[LOST, CUT_BACK]);
-    check(Zab::new(3, budget(2, 2, 1, 0)), &[]);
-    check(Zab::established(3, budget(2, 2, 1, 0)), &[TWO_LEAD]);
-    check(Zab::established(3, budget(1, 2, 1, 1)), &[]);
+    check(established(Forged, 2, &[2, 3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+    check(established(Forged, 2, &[3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+    check(established(Forged, 3, &[], budget(1, 1, 1, 1)), &[LOST, TRUNC]);
+    check(established(Forged, 3, &[], budget(2, 1, 1, 0)), &[LOST, TRUNC, TWO]);
+    check(empty(Forged, 2, budget(3, 2, 1, 1)), &[TWO]);
+    check(empty(Forged, 3, budget(2, 1, 1, 0)), &[LOST, TRUNC]);
+    check(empty(Forged, 3, budget(2, 1, 0, 1)), &[LOST, TRUNC]);
+    check(empty(Forged, 3, budget(2, 2, 1, 0)), &[]);
+    check(established(Forged, 3, &[], budget(2, 2, 1, 0)), &[TWO]);
+    check(established(Forged, 3, &[], budget(1, 2, 1, 1)), &[]);
 }

@@ -1,16 +1,16 @@
 //! Model checking of small ensembles: every order of messages, disk writes, crashes and broken links.
 //!
 //! The models provide a network, disks and faults. The members run the state machines of the production code
-//! ([`super::Election`], [`super::leadership`], [`super::learner`]). The scopes are small: two or three
+//! (whole peers in `broadcast`, the election alone in `election`). The scopes are small: two or three
 //! servers, a few proposals, and one fault of each kind. Nearly every mistake that such a protocol can have
 //! shows up in a scope of this size, and the search leaves nothing to chance. `tests` has the large ensembles
 //! and the long runs, driven by a seed.
 //!
-//! With `CORRAL_EXHAUSTIVE=1` in the environment, the larger scopes are checked too. This takes about three
-//! minutes and 100 MB in the release profile. Each check prints its scope and the number of states:
+//! With `CORRAL_EXHAUSTIVE=1` in the environment, the larger scopes are checked too. This takes several
+//! minutes in the release profile. Each check prints its scope and the number of states:
 //!
 //! ```text
-//! CORRAL_EXHAUSTIVE=1 cargo test --release -p corral-server --lib exhaustive -- --nocapture --test-threads 1
+//! CORRAL_EXHAUSTIVE=1 cargo test --release -p corral-zab exhaustive -- --nocapture --test-threads 1
 //! ```
 //!
 //! States are identified by 64-bit hashes. Among many millions of states, a few may collide. The hash
@@ -19,11 +19,11 @@
 //! **Invariants**: a check that passes has visited all states of its scope. It has also reached the states
 //! that prove that the scope is not trivial.
 //!
-//! **Not here**: observers, reconfiguration, time.
+//! **Not here**: observers and time.
 
 #![expect(clippy::disallowed_methods, reason = "the environment selects the scopes, and the running time is printed")]
 
-// mod broadcast;
+mod broadcast;
 
 use stateright::{Checker, Expectation, Model};
 use std::any::Any;

@@ -20,7 +20,8 @@ use crate::reconfig::{ReconfigRules, Refusal};
 use crate::{Action, Configuration, Ensemble, LinkId, Membership, Peer, PeerOptions, PeerPort, Transition};
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
-use corral_proto::peer::{Notification, PacketKind};
+use corral_proto::peer::vote::VERSION;
+use corral_proto::peer::{Notification, PacketKind, PeerState, Vote};
 use corral_proto::request::ReconfigRequest;
 use corral_proto::{Jute, ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -315,6 +316,25 @@ impl Cluster {
         let text = (!is_known).then(|| ballot.configuration.to_string());
         let notification = Notification { config: text.as_deref(), ..ballot.notification };
         self.call(ballot.to, run, |peer, out| peer.notified(now, ballot.from, &notification, out));
+    }
+
+    /// A vote of the first round that `from` has not sent.
+    pub(crate) fn forge(&self, from: ServerId, to: ServerId, vote: Vote) -> Ballot {
+        let notification = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
+        Ballot { from, to, notification, configuration: self.members[&from].disk.membership.committed().clone() }
+    }
+
+    /// Starts a member, and tells it that all voters vote for `leader`. These votes have no newer configuration.
+    pub(crate) fn elect(&mut self, id: ServerId, leader: ServerId, in_memory: usize, run: &mut Run) {
+        self.take(Step::Start(id, in_memory), run);
+        let (membership, vote) =
+            (self.members[&id].disk.membership.clone(), Vote { leader, zxid: Zxid::ZERO, epoch: i64::MAX });
+        for from in membership.voters().filter(|from| *from != id) {
+            self.notify(&Ballot { configuration: membership.committed().clone(), ..self.forge(from, id, vote) }, run);
+        }
+        self.take(Step::Tick(id), run);
+        self.votes.retain(|ballot| ballot.from != id);
+        assert_eq!(self.peer(id).and_then(Peer::leader), Some(leader), "the forged election has ended");
     }
 
     /// Asks a leader to replace all members.
