@@ -148,9 +148,10 @@ impl Peer {
     fn offer(&mut self, next: Arc<Configuration>, out: &mut Vec<Action>) {
         let Role::Following(following) = &mut self.role else { return };
         let is_newest = following.offered.as_ref().is_none_or(|offered| offered.version() <= next.version());
-        // A leader establishes a version before the first change. So the changes in a history that has none belong to another
+        // A leader establishes a version before the first change. So the changes from before that version belong to another
         // ensemble, whose backup was restored.
-        let is_foreign = self.membership.version() == Zxid::ZERO && next.version().epoch() < following.learner.epoch();
+        let first = self.membership.pending().map_or(Zxid::new(following.learner.epoch(), 0), |first| first.version());
+        let is_foreign = self.membership.version() == Zxid::ZERO && next.version() < first;
         if self.options.reconfig.is_none() || next.version() <= self.membership.version() || !is_newest || is_foreign {
             return;
         }
