@@ -443,6 +443,7 @@ impl Leadership {
     }
 
     fn step(&mut self, link: LinkId, message: Message, out: &mut Vec<LeaderAction>) -> Result<(), String> {
+        let is_established = self.is_established();
         let learner = self.learners.get_mut(&link).expect("looked at just now");
         match (learner.stage, message.kind) {
             (Stage::New, PacketKind::FollowerInfo | PacketKind::ObserverInfo) => {
@@ -456,6 +457,12 @@ impl Leadership {
                 }
                 if self.is_reconfigurable && Zxid(info.config_version) > self.membership.version() {
                     return Err(format!("server {} has the newer configuration {:x}", info.sid, info.config_version));
+                }
+                // It would store the pending configuration beside an older one, and could complete the change without the quorum of
+                // the one in between. This leader's next vote tells it that one.
+                let is_undecided = self.membership.pending().is_some() && !is_established;
+                if is_undecided && Zxid(info.config_version) < self.membership.version() {
+                    return Err(format!("server {} lacks the configuration before the pending one", info.sid));
                 }
                 learner.sid = info.sid;
                 learner.is_observer = message.kind == PacketKind::ObserverInfo;
@@ -539,7 +546,7 @@ impl Leadership {
             }
             // Correct learners send these only after `UPTODATE`, when the epoch is established.
             (Stage::Synchronized, PacketKind::Ping | PacketKind::Request | PacketKind::Revalidate)
-                if self.is_established() =>
+                if is_established =>
             {
                 out.push(LeaderAction::Pass(link, message));
             }

@@ -10,7 +10,8 @@
 //!    is on a quorum of members that know the new configuration.
 //! 4. Votes carry the committed configuration, and a member that looks for a leader adopts a newer one. A leader refuses a learner
 //!    with a newer one. With rule 3, a leader for which the change is still pending gets no joint quorum after such a transaction.
-//! 5. A pending configuration is a part of the history: a learner replaces its own by the leader's when it adopts the epoch.
+//! 5. A pending configuration is a part of the history: a learner replaces its own by the leader's when it adopts the epoch. A leader that has
+//!    yet to complete a change refuses a learner with an older committed configuration, so that no member skips a joint quorum.
 //!
 //! A member whose disk was replaced may have acknowledged transactions that only one other member still has, so it counts for the
 //! first quorum of an epoch only if all voters take part ([`crate::election`]). That also holds while voters change. The other
