@@ -10,7 +10,7 @@
 //! CORRAL_EXHAUSTIVE=1 cargo test --release -p corral-lab exhaustive -- --nocapture --test-threads 1
 //! ```
 //!
-//! **Not here**: ZAB. The server's own tests check it in the same way (`server/src/consensus/exhaustive`).
+//! **Not here**: ZAB. Its own tests check it in the same way (`server/zab/src/exhaustive`).
 
 #![expect(clippy::disallowed_methods, reason = "the environment selects the scopes")]
 

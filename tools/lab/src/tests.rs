@@ -17,7 +17,7 @@ use crate::simulation::{Settings, Simulation, Weather};
 use crate::three_phase::ThreePhase;
 use crate::two_phase::TwoPhase;
 use crate::zab::Zab;
-use corral_server::mutation as server;
+use corral_zab::mutation as zab;
 
 /// Plays a scenario with several seeds, and checks each run.
 fn play<P: Subject>(name: &str, check: impl Fn(&Simulation<P>)) {
@@ -208,10 +208,10 @@ fn seeds_break_three_phase_commit_only_if_the_network_does() {
 
 #[test]
 fn seeds_find_broken_rules_of_zab() {
-    for rule in [server::Mutation::CommitsNeedNoQuorum, server::Mutation::HistoriesAreIgnored] {
-        server::set(Some(rule));
+    for rule in [zab::Mutation::CommitsNeedNoQuorum, zab::Mutation::HistoriesAreIgnored] {
+        zab::set(Some(rule));
         let broken = first_broken::<Zab>(1..=300);
-        server::set(None);
+        zab::set(None);
         assert!(broken.is_some(), "{rule:?} is not noticed");
     }
 }

@@ -1,4 +1,4 @@
-//! ZAB, run by the code of Corral's server: [`Election`], [`Leadership`] and [`Learner`].
+//! ZAB, run by the code of Corral's server: a [`Peer`].
 //!
 //! 1. **Election**: members exchange votes until a majority names the one with the newest history.
 //! 2. **Discovery**: that member starts an *epoch* later than all that a majority has promised.
@@ -6,27 +6,24 @@
 //!    a majority has the history on its disks, all of it is committed.
 //! 4. **Broadcast**: the leader proposes, the others acknowledge what is on their disks, and a majority commits.
 //!
-//! This file only connects the server's state machines to a network and a log. They expect connections like TCP's, in
-//! order and without gaps, so it also numbers the packets of each `Link` and closes a link that has fallen silent.
+//! This file only connects the peer to a network and a log. It expects connections like TCP's, in order and without gaps,
+//! so this file also numbers the packets of each `Link`.
 //!
 //! Paper: Junqueira, Reed, Serafini, *Zab: High-performance broadcast for primary-backup systems*, 2011.
 //!
-//! **Not here**: the protocol, which is in `server/src/consensus`.
+//! **Not here**: the protocol, which is in `server/zab`.
 
 use crate::member::{Answer, Id, MemberConfig, Outbox, Protocol, Write};
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::{Notification, PacketKind};
-use corral_proto::{ServerId, Zxid};
-use corral_server::consensus::Ensemble;
-use corral_server::consensus::committed_log::CommittedLog;
-use corral_server::consensus::election::{Elected, Election, ElectionTimeouts};
-use corral_server::consensus::leadership::{LeaderAction, Leadership, LinkId};
-use corral_server::consensus::learner::{Learner, LearnerAction};
-use corral_server::consensus::message::{MemberEpochs, Message as Packet};
+use corral_proto::{Jute, ServerId, SessionId, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_zab::committed_log::CommittedLog;
+use corral_zab::election::{ElectionTimeouts, Newcomer};
+use corral_zab::message::{MemberEpochs, Message as Packet};
+use corral_zab::{Action, Ensemble, LinkId, Membership, Peer, PeerOptions, Phase};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A transaction: its zxid and the write.
@@ -50,8 +47,6 @@ pub enum Body {
     Packet(Packet),
     /// A snapshot of everything up to a transaction.
     Snapshot(Zxid, Vec<Txn>),
-    /// Keeps the link alive.
-    Ping,
 }
 
 impl fmt::Display for Message {
@@ -64,13 +59,12 @@ impl fmt::Display for Message {
             Message::Packet(.., Body::Packet(packet)) => {
                 f.write_str(&format!("{:?}", packet.kind).to_uppercase())?;
                 match packet.kind {
-                    PacketKind::UpToDate => Ok(()),
+                    PacketKind::UpToDate | PacketKind::Ping => Ok(()),
                     PacketKind::Proposal => write!(f, " {} {}", Shown(packet.zxid), decode(packet.bytes())),
                     _ => write!(f, " {}", Shown(packet.zxid)),
                 }
             }
             Message::Packet(.., Body::Snapshot(upto, _)) => write!(f, "SNAP {}", Shown(*upto)),
-            Message::Packet(.., Body::Ping) => f.write_str("PING"),
             Message::Closed(_) => f.write_str("connection closed"),
         }
     }
@@ -112,77 +106,62 @@ impl fmt::Display for Record {
     }
 }
 
-fn encode(write: Write) -> Bytes {
-    Bytes::from([write.key.to_be_bytes(), write.value.to_be_bytes()].concat())
+/// The record of a write: a `setData` with the key and the value.
+fn encode((zxid, write): Txn) -> Bytes {
+    let data = [write.key.to_be_bytes(), write.value.to_be_bytes()].concat();
+    let header = TxnHeader { session: SessionId(0), cxid: Xid(0), zxid, time_ms: 0 };
+    let txn = corral_proto::Txn::SetData { path: "/", data: Some(&data), version: 0 };
+    TxnEntry { header, txn, digest: None }.to_vec().into()
 }
 
-fn decode(bytes: &[u8]) -> Write {
-    let number = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
+fn decode(record: &[u8]) -> Write {
+    let Ok(corral_proto::Txn::SetData { data: Some(data), .. }) = TxnEntry::decode(record).map(|entry| entry.txn)
+    else {
+        unreachable!("all records are writes")
+    };
+    let number = |at: usize| u32::from_be_bytes(data[at..at + 4].try_into().expect("four bytes"));
     Write { key: number(0), value: number(4) }
 }
 
 /// One end of a connection. It passes packets on in order, each once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Link {
-    peer: Id,
-    id: u64,
+    other: Id,
     sent: u32,
     received: u32,
     early: BTreeMap<u32, Body>,
-    /// Ticks since the last packet that was in order.
-    silence: u32,
 }
 
 impl Link {
-    fn new(peer: Id, id: u64) -> Link {
-        Link { peer, id, sent: 0, received: 0, early: BTreeMap::new(), silence: 0 }
+    fn new(other: Id) -> Link {
+        Link { other, sent: 0, received: 0, early: BTreeMap::new() }
     }
 
-    fn send(&mut self, body: Body) -> Message {
-        self.sent += 1;
-        Message::Packet(self.id, self.sent - 1, body)
+    fn next(&mut self) -> Option<Body> {
+        let body = self.early.remove(&self.received)?;
+        self.received += 1;
+        Some(body)
     }
-
-    fn receive(&mut self, number: u32, body: Body) -> Vec<Body> {
-        if number >= self.received {
-            self.early.insert(number, body);
-        }
-        let mut ready = Vec::new();
-        while let Some(body) = self.early.remove(&self.received) {
-            (self.received, self.silence) = (self.received + 1, 0);
-            ready.push(body);
-        }
-        ready
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Role {
-    /// The elected leader, if the election is over and only this member's own disk is not ready.
-    Looking(Option<Id>),
-    Leading(Box<Leadership>, BTreeMap<LinkId, Link>),
-    Following(Box<Learner>, Link),
 }
 
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Zab {
     config: MemberConfig,
-    ensemble: Arc<Ensemble>,
-    election: Election,
-    role: Role,
+    peer: Peer,
+    links: BTreeMap<LinkId, Link>,
+    /// First packets that have arrived during the election. A leader may hear of its election later than its followers.
+    backlog: BTreeMap<Id, Message>,
     log: Vec<Txn>,
-    accepted: u32,
-    current: u32,
+    /// The snapshot that is about to be loaded.
+    snapshot: Vec<Txn>,
     /// Nothing leaves this member before so many records are durable.
     barrier: u64,
     /// Transactions that are not durable yet, with the number of their record.
     unflushed: VecDeque<(u64, Zxid)>,
     committed: usize,
     clients: BTreeMap<Zxid, Write>,
-    /// Ticks since the start, and since the last change of the role.
-    ticks: u32,
-    in_role: u32,
+    now: Duration,
     /// The newest link of each learner, and the number of links that this member opened.
     newest: BTreeMap<Id, u64>,
     opened: u32,
@@ -190,7 +169,7 @@ pub struct Zab {
 
 type Out = Outbox<Message, Record>;
 
-/// The server's election counts in time, not in ticks.
+/// A peer counts in time, not in the lab's ticks.
 const TICK: Duration = Duration::from_millis(10);
 
 fn server(id: Id) -> ServerId {
@@ -201,354 +180,200 @@ fn member(id: ServerId) -> Id {
     Id(id.0 as u8)
 }
 
+/// The number of transactions of `log` up to this one.
+fn upto(log: &[Txn], zxid: Zxid) -> usize {
+    log.partition_point(|(known, _)| *known <= zxid)
+}
+
 impl Protocol for Zab {
     type Message = Message;
     type Record = Record;
 
-    fn start(config: MemberConfig, log: &[Record], out: &mut Out) -> Zab {
-        let ensemble = Arc::new(Ensemble::of_equals(config.all().map(server)));
-        let timeouts = ElectionTimeouts {
-            finish: TICK * (config.timeout_ticks / 3),
-            repeat_min: TICK * config.timeout_ticks,
-            repeat_max: TICK * config.timeout_ticks * 4,
+    fn start(config: MemberConfig, records: &[Record], out: &mut Out) -> Zab {
+        let (mut log, mut accepted, mut current) = (Vec::new(), 0, 0);
+        for record in records {
+            match record {
+                Record::Promised(epoch) => accepted = *epoch,
+                Record::Adopted(epoch) => current = *epoch,
+                Record::Txn(txn) => log.push(*txn),
+                Record::Truncated(zxid) => log.truncate(upto(&log, *zxid)),
+                Record::Replaced(txns) => log.clone_from(txns),
+            }
+        }
+        let timeout = TICK * config.timeout_ticks;
+        let options = PeerOptions {
+            init_limit: 3,
+            sync_limit: 3,
+            connect_limit: 9,
+            election_timeouts: ElectionTimeouts { finish: timeout / 3, repeat_min: timeout, repeat_max: timeout * 4 },
+            newcomer: Newcomer::IsNew,
+            ..PeerOptions::new(server(config.me), timeout / 3)
         };
+        let membership = Membership::of(&Ensemble::of_equals(config.all().map(server)));
+        let epochs = MemberEpochs { accepted, current, last: log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid) };
+        let (mut history, mut actions) = (CommittedLog::new(), Vec::new());
+        log.iter().for_each(|txn| history.push(txn.0, &encode(*txn)));
         let mut zab = Zab {
             config,
-            election: Election::new(server(config.me), corral_server::consensus::Membership::of(&ensemble), timeouts),
-            ensemble,
-            role: Role::Looking(None),
-            log: Vec::new(),
-            accepted: 0,
-            current: 0,
+            peer: Peer::new(options, membership, epochs, history, Duration::ZERO, &mut actions),
+            links: BTreeMap::new(),
+            backlog: BTreeMap::new(),
+            log,
+            snapshot: Vec::new(),
             barrier: 0,
             unflushed: VecDeque::new(),
             committed: 0,
             clients: BTreeMap::new(),
-            ticks: 0,
-            in_role: 0,
+            now: Duration::ZERO,
             newest: BTreeMap::new(),
             opened: 0,
         };
-        for record in log {
-            match record {
-                Record::Promised(epoch) => zab.accepted = *epoch,
-                Record::Adopted(epoch) => zab.current = *epoch,
-                Record::Txn(txn) => zab.log.push(*txn),
-                Record::Truncated(zxid) => zab.log.truncate(zab.upto(*zxid)),
-                Record::Replaced(txns) => zab.log.clone_from(txns),
-            }
-        }
-        zab.start_election(out);
+        zab.carry_out(actions, out);
         zab
     }
 
     fn request(&mut self, write: Write, out: &mut Out) {
-        match &mut self.role {
-            Role::Leading(leadership, _) if leadership.is_established() => {
-                let zxid = leadership.assign_zxid(u32::MAX).expect("no epoch is used up here");
-                let mut actions = Vec::new();
-                leadership.propose(zxid, encode(write).into(), &mut |link, packet| {
-                    actions.push(LeaderAction::Send(link, packet))
-                });
-                self.clients.insert(zxid, write);
-                self.append((zxid, write), out);
-                self.lead(actions, out);
-            }
-            Role::Following(_, link) => out.reply(write, Answer::NotLeader(Some(link.peer))),
-            _ => out.reply(write, Answer::NotLeader(None)),
+        if !self.leads() {
+            let leader = self.peer.learner().and(self.peer.leader());
+            return out.reply(write, Answer::NotLeader(leader.map(member)));
         }
+        let zxid = self.peer.assign_zxid(self.now, &mut Vec::new()).expect("no epoch is used up here");
+        self.clients.insert(zxid, write);
+        self.carry_out(vec![Action::Append(zxid, encode((zxid, write)))], out);
     }
 
     fn message(&mut self, from: Id, message: Message, out: &mut Out) {
         match message {
             Message::Vote(vote) => {
-                let mut votes = Vec::new();
-                let elected = self.election.on_notification(self.now(), server(from), &vote, &mut votes);
-                self.vote(votes, elected, out);
+                self.call(out, |peer, now, actions| peer.notified(now, server(from), &vote, actions))
             }
-            Message::Packet(link, number, body) => self.packet(from, link, number, body, out),
-            Message::Closed(closed) => match &mut self.role {
-                // A leader that has heard of its election later than this member refuses the first link.
-                Role::Following(_, link) if link.id == closed && link.received > 0 => self.start_election(out),
-                Role::Leading(..) => self.disconnected(LinkId(closed), out),
-                _ => {}
-            },
+            Message::Packet(_, 0, _) if self.peer.phase() == Phase::Election => _ = self.backlog.insert(from, message),
+            Message::Packet(link, number, body) => self.packet(from, LinkId(link), number, body, out),
+            Message::Closed(link) => {
+                self.backlog.retain(|_, first| !matches!(first, Message::Packet(id, ..) if *id == link));
+                if self.links.remove(&LinkId(link)).is_some() {
+                    self.call(out, |peer, now, actions| peer.lost(now, LinkId(link), "by the other end", actions));
+                }
+            }
         }
     }
 
     fn tick(&mut self, out: &mut Out) {
-        self.begin(out);
-        (self.ticks, self.in_role) = (self.ticks + 1, self.in_role + 1);
-        let timeout_ticks = self.config.timeout_ticks;
-        let mut votes = Vec::new();
-        let elected = self.election.tick(self.now(), &mut votes);
-        self.vote(votes, elected, out);
-        let beats = self.ticks.is_multiple_of(self.config.heartbeat());
-        let mut pings = Vec::new();
-        match &mut self.role {
-            Role::Looking(_) => {}
-            Role::Following(_, link) => {
-                link.silence += 1;
-                if link.silence > timeout_ticks || self.in_role > timeout_ticks && link.received == 0 {
-                    return self.start_election(out);
-                }
-                if link.received == 0 && self.in_role.is_multiple_of(2 * self.config.heartbeat()) {
-                    self.role = Role::Looking(Some(link.peer));
-                    return self.begin(out);
-                }
-                pings.extend(beats.then(|| (link.peer, link.send(Body::Ping))));
-            }
-            Role::Leading(leadership, links) => {
-                links.values_mut().for_each(|link| link.silence += 1);
-                let is_late = match leadership.is_established() {
-                    true => !leadership.has_quorum(),
-                    false => self.in_role > 3 * timeout_ticks,
-                };
-                if is_late {
-                    return self.start_election(out);
-                }
-                if beats {
-                    pings.extend(links.values_mut().map(|link| (link.peer, link.send(Body::Ping))));
-                }
-                let silent = links.iter().filter(|(_, link)| link.silence > timeout_ticks).map(|(id, _)| *id);
-                silent.collect::<Vec<_>>().into_iter().for_each(|link| self.disconnected(link, out));
-            }
-        }
-        pings.into_iter().for_each(|(to, ping)| out.send_after(self.barrier, to, ping));
+        self.now += TICK;
+        self.call(out, Peer::tick);
     }
 
     fn flushed(&mut self, out: &mut Out) {
-        let mut upto = None;
-        while let Some((_, zxid)) = self.unflushed.pop_front_if(|(record, _)| *record <= out.durable()) {
-            upto = Some(Durable::simulated(zxid));
-        }
-        match (&mut self.role, upto) {
-            (Role::Leading(leadership, _), Some(upto)) => {
-                let mut actions = Vec::new();
-                leadership.durable(upto, &mut actions);
-                self.lead(actions, out);
-            }
-            (Role::Following(learner, _), Some(upto)) => {
-                let mut actions = Vec::new();
-                learner.durable(upto, &mut actions);
-                self.follow(actions, None, out);
-            }
-            _ => self.begin(out),
+        let flushed = std::iter::from_fn(|| self.unflushed.pop_front_if(|(record, _)| *record <= out.durable()));
+        if let Some((_, zxid)) = flushed.last() {
+            self.call(out, |peer, now, actions| peer.durable(now, Durable::simulated(zxid), actions));
         }
     }
 
     fn leads(&self) -> bool {
-        matches!(&self.role, Role::Leading(leadership, _) if leadership.is_established())
+        self.peer.accepts_proposals()
     }
 
     fn is_heartbeat(message: &Message) -> bool {
-        matches!(message, Message::Packet(.., Body::Ping))
+        matches!(message, Message::Packet(.., Body::Packet(packet)) if packet.kind == PacketKind::Ping)
     }
 }
 
 impl Zab {
-    fn now(&self) -> Duration {
-        TICK * self.ticks
-    }
-
-    /// The number of transactions up to this one.
-    fn upto(&self, zxid: Zxid) -> usize {
-        self.log.partition_point(|(known, _)| *known <= zxid)
-    }
-
-    /// Closes all links and looks for a leader.
-    fn start_election(&mut self, out: &mut Out) {
-        let closed = match std::mem::replace(&mut self.role, Role::Looking(None)) {
-            Role::Looking(_) => Vec::new(),
-            Role::Leading(_, links) => links.into_values().collect(),
-            Role::Following(_, link) => vec![link],
-        };
-        closed.into_iter().for_each(|link| out.send(link.peer, Message::Closed(link.id)));
-        self.unflushed.clear();
-        let (last, mut votes) = (self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid), Vec::new());
-        self.election.start(self.now(), last, self.current.into(), &mut votes);
-        self.vote(votes, None, out);
-    }
-
-    fn vote(&mut self, votes: Vec<(ServerId, Notification<'static>)>, elected: Option<Elected>, out: &mut Out) {
-        votes.into_iter().for_each(|(to, vote)| out.send(member(to), Message::Vote(vote)));
-        if let Some(elected) = elected {
-            self.in_role = 0;
-            self.role = Role::Looking(Some(member(elected.vote.leader)));
-            // A learner waits for the next tick, because the leader may hear of its election a little later.
-            if elected.vote.leader == server(self.config.me) {
-                self.begin(out);
-            }
+    fn packet(&mut self, from: Id, link: LinkId, number: u32, body: Body, out: &mut Out) {
+        let is_new = number == 0 && self.newest.get(&from).is_none_or(|newest| *newest < link.0);
+        if is_new && self.peer.leadership().is_some() && link.0 >> 56 == u64::from(from.0) {
+            self.newest.insert(from, link.0);
+            self.links.insert(link, Link::new(from));
+            self.call(out, |peer, now, actions| peer.accepted(now, link, actions));
         }
-    }
-
-    /// Leads or follows, as soon as everything in the own log is durable.
-    fn begin(&mut self, out: &mut Out) {
-        let Role::Looking(Some(leader)) = self.role else { return };
-        if out.durable() < out.appended() {
-            return;
+        let Some(open) = self.links.get_mut(&link) else { return out.send(from, Message::Closed(link.0)) };
+        if number >= open.received {
+            open.early.insert(number, body);
         }
-        let last = self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let epochs = MemberEpochs { accepted: self.accepted, current: self.current, last };
-        if leader == self.config.me {
-            let (mut history, mut actions) = (CommittedLog::new(), Vec::new());
-            self.log.iter().for_each(|(zxid, write)| history.push(*zxid, &encode(*write)));
-            let mut leadership = Leadership::new(
-                server(leader),
-                corral_server::consensus::Membership::of(&self.ensemble),
-                epochs,
-                history,
-            );
-            leadership.discover(&mut actions);
-            self.role = Role::Leading(Box::new(leadership), BTreeMap::new());
-            self.lead(actions, out);
-        } else {
-            self.opened += 1;
-            let id = u64::from(self.config.me.0) << 56 | u64::from(self.config.life) << 24 | u64::from(self.opened);
-            let mut actions = Vec::new();
-            let learner = Learner::new(false, epochs);
-            actions.push(LearnerAction::Send(learner.first_packet(server(self.config.me), Zxid::ZERO)));
-            self.role = Role::Following(Box::new(learner), Link::new(leader, id));
-            self.follow(actions, None, out);
-        }
-    }
-
-    fn disconnected(&mut self, link: LinkId, out: &mut Out) {
-        if let Role::Leading(leadership, links) = &mut self.role
-            && let Some(gone) = links.remove(&link)
-        {
-            out.send(gone.peer, Message::Closed(gone.id));
-            let mut actions = Vec::new();
-            leadership.disconnected(link, &mut actions);
-            self.lead(actions, out);
-        }
-    }
-
-    fn packet(&mut self, from: Id, id: u64, number: u32, body: Body, out: &mut Out) {
-        let link = LinkId(id);
-        let bodies = match &mut self.role {
-            Role::Following(_, own) if own.id == id => own.receive(number, body),
-            Role::Leading(leadership, links) => {
-                if number == 0 && self.newest.get(&from).is_none_or(|newest| *newest < id) {
-                    self.newest.insert(from, id);
-                    leadership.connected(link);
-                    links.insert(link, Link::new(from, id));
+        while let Some(body) = self.links.get_mut(&link).and_then(Link::next) {
+            let packet = match body {
+                Body::Packet(packet) => packet,
+                Body::Snapshot(zxid, txns) => {
+                    self.snapshot = txns;
+                    Packet::about(PacketKind::Snap, zxid)
                 }
-                match links.get_mut(&link) {
-                    Some(link) => link.receive(number, body),
-                    None => return out.send(from, Message::Closed(id)),
-                }
-            }
-            _ => return out.send(from, Message::Closed(id)),
-        };
-        for body in bodies {
-            let (packet, snapshot) = match body {
-                Body::Packet(packet) => (packet, None),
-                Body::Snapshot(upto, txns) => (Packet::about(PacketKind::Snap, upto), Some(txns)),
-                Body::Ping => continue,
             };
-            match &mut self.role {
-                Role::Leading(leadership, _) => {
-                    let mut actions = Vec::new();
-                    leadership.on_message(link, packet, &mut actions);
-                    self.lead(actions, out);
-                }
-                Role::Following(learner, _) => {
-                    let mut actions = Vec::new();
-                    learner.on_message(packet, &mut actions);
-                    self.follow(actions, snapshot, out);
-                }
-                Role::Looking(_) => return,
-            }
+            self.call(out, |peer, now, actions| peer.on_message(now, link, packet, actions));
         }
     }
 
-    /// Carries out what the server's leader asks for.
-    fn lead(&mut self, actions: Vec<LeaderAction>, out: &mut Out) {
-        for action in actions {
-            match action {
-                LeaderAction::Send(link, packet) => self.send(link, Body::Packet(packet), out),
-                LeaderAction::Snapshot(link, upto) => {
-                    let txns = self.log[..self.upto(upto)].to_vec();
-                    self.send(link, Body::Snapshot(upto, txns), out);
-                    if let Role::Leading(leadership, _) = &mut self.role {
-                        let mut actions = Vec::new();
-                        leadership.streamed(link, &mut actions);
-                        self.lead(actions, out);
-                    }
-                }
-                LeaderAction::Membership(_) | LeaderAction::HandOver(..) => {}
-                LeaderAction::Promise(epoch) => self.promise(epoch, out),
-                LeaderAction::AdoptEpoch(epoch) => self.adopt(epoch, out),
-                LeaderAction::Serve(epoch) => {
-                    self.election.established(epoch.into());
-                    self.commit(self.log.len(), out);
-                }
-                LeaderAction::Commit(upto) => self.commit(self.upto(upto), out),
-                LeaderAction::GiveUp(_) => return self.start_election(out),
-                LeaderAction::Drop(link, _) => {
-                    if let Role::Leading(_, links) = &mut self.role
-                        && let Some(link) = links.remove(&link)
-                    {
-                        out.send(link.peer, Message::Closed(link.id));
-                    }
-                }
-                LeaderAction::SendLogRange(..) => unreachable!("the log on the disk is not offered"),
-                LeaderAction::Pass(..) => {}
-            }
+    /// Gives the peer an input, and carries out what it asks for.
+    fn call(&mut self, out: &mut Out, input: impl FnOnce(&mut Peer, Duration, &mut Vec<Action>)) {
+        let mut actions = Vec::new();
+        input(&mut self.peer, self.now, &mut actions);
+        self.carry_out(actions, out);
+        if self.peer.phase() != Phase::Election {
+            std::mem::take(&mut self.backlog).into_iter().for_each(|(from, first)| self.message(from, first, out));
         }
     }
 
-    /// Carries out what the server's learner asks for.
-    fn follow(&mut self, actions: Vec<LearnerAction>, mut snapshot: Option<Vec<Txn>>, out: &mut Out) {
-        for action in actions {
-            let Role::Following(learner, link) = &mut self.role else { return };
-            match action {
-                LearnerAction::Send(packet) => {
-                    out.send_after(self.barrier, link.peer, link.send(Body::Packet(packet)));
-                }
-                LearnerAction::Configuration(_) | LearnerAction::UpToDate | LearnerAction::Activate(..) => {}
-                LearnerAction::Promise(epoch) => self.promise(epoch, out),
-                LearnerAction::AdoptEpoch(epoch) => self.adopt(epoch, out),
-                LearnerAction::Truncate(to) => {
-                    self.log.truncate(self.upto(to));
-                    self.append_first(Record::Truncated(to), out);
-                }
-                LearnerAction::Load(_) => {
-                    learner.loaded();
-                    self.log = snapshot.take().expect("it came with the packet");
-                    self.append_first(Record::Replaced(self.log.clone()), out);
-                }
-                LearnerAction::Append(zxid, bytes) => self.append((zxid, decode(&bytes)), out),
-                LearnerAction::Commit(upto) => self.commit(self.upto(upto), out),
-                LearnerAction::Serve => {
-                    let (epoch, upto) = (learner.epoch(), learner.applicable());
-                    self.election.established(epoch.into());
-                    self.commit(self.upto(upto), out);
-                }
-                LearnerAction::Leave(_) => return self.start_election(out),
-                LearnerAction::Verify(..) => unreachable!("these leaders have no tree, and send no digest"),
-                LearnerAction::CatchUp(_) | LearnerAction::Pass(_) => {}
+    fn carry_out(&mut self, mut actions: Vec<Action>, out: &mut Out) {
+        while !actions.is_empty() {
+            std::mem::take(&mut actions).into_iter().for_each(|action| self.act(action, &mut actions, out));
+        }
+    }
+
+    /// Carries out one action. The peer may ask for `more`.
+    fn act(&mut self, action: Action, more: &mut Vec<Action>, out: &mut Out) {
+        match action {
+            Action::Notify(to, vote) => out.send_after(self.barrier, member(to), Message::Vote(vote)),
+            Action::Dial(to, _) => {
+                self.opened += 1;
+                let id = u64::from(self.config.me.0) << 56 | u64::from(self.config.life) << 24 | u64::from(self.opened);
+                self.links.insert(LinkId(id), Link::new(member(to)));
+                self.peer.dialed(self.now, to, Some(LinkId(id)), more);
             }
+            Action::Listen(_) => self.close(|_| true, out),
+            Action::Drop(link, _) => self.close(|id| id == link, out),
+            Action::Send(link, packet) => self.send(link, Body::Packet(packet), out),
+            Action::Snapshot(link, zxid) => {
+                self.send(link, Body::Snapshot(zxid, self.log[..upto(&self.log, zxid)].to_vec()), out);
+                self.peer.streamed(self.now, link, more);
+            }
+            Action::Promise(epoch) => self.append_first(Record::Promised(epoch), out),
+            Action::AdoptEpoch(epoch) => self.append_first(Record::Adopted(epoch), out),
+            Action::Append(zxid, record) => {
+                let txn = (zxid, decode(&record));
+                self.log.push(txn);
+                out.append(Record::Txn(txn));
+                self.unflushed.push_back((out.appended(), zxid));
+                self.peer.logged(zxid, record.into(), more);
+            }
+            Action::Truncate(to) => {
+                self.log.truncate(upto(&self.log, to));
+                self.append_first(Record::Truncated(to), out);
+                self.peer.truncated(to);
+            }
+            Action::Load(..) => {
+                self.log = std::mem::take(&mut self.snapshot);
+                self.append_first(Record::Replaced(self.log.clone()), out);
+                self.peer.loaded();
+            }
+            Action::Serve => self.commit(self.peer.committed(), more, out),
+            Action::Commit(zxid) => self.commit(zxid, more, out),
+            Action::SendLogRange(..) | Action::Verify(..) | Action::StoreMembership(_) => {
+                unreachable!("these members offer no log on the disk, have no tree, and never change")
+            }
+            Action::Deliver(..) | Action::Transition(_) => {}
         }
     }
 
     fn send(&mut self, link: LinkId, body: Body, out: &mut Out) {
-        if let Role::Leading(_, links) = &mut self.role
-            && let Some(link) = links.get_mut(&link)
-        {
-            out.send_after(self.barrier, link.peer, link.send(body));
+        if let Some(open) = self.links.get_mut(&link) {
+            out.send_after(self.barrier, open.other, Message::Packet(link.0, open.sent, body));
+            open.sent += 1;
         }
     }
 
-    fn promise(&mut self, epoch: u32, out: &mut Out) {
-        self.accepted = epoch;
-        self.append_first(Record::Promised(epoch), out);
-    }
-
-    fn adopt(&mut self, epoch: u32, out: &mut Out) {
-        self.current = epoch;
-        self.append_first(Record::Adopted(epoch), out);
+    fn close(&mut self, which: impl Fn(LinkId) -> bool, out: &mut Out) {
+        let closed = self.links.extract_if(.., |link, _| which(*link));
+        closed.for_each(|(link, open)| out.send(open.other, Message::Closed(link.0)));
     }
 
     /// Appends a record that must be durable before anything else leaves this member.
@@ -557,14 +382,8 @@ impl Zab {
         self.barrier = out.appended();
     }
 
-    fn append(&mut self, txn: Txn, out: &mut Out) {
-        self.log.push(txn);
-        out.append(Record::Txn(txn));
-        self.unflushed.push_back((out.appended(), txn.0));
-    }
-
-    fn commit(&mut self, upto: usize, out: &mut Out) {
-        while self.committed < upto {
+    fn commit(&mut self, last: Zxid, more: &mut Vec<Action>, out: &mut Out) {
+        while self.committed < upto(&self.log, last) {
             let (zxid, write) = self.log[self.committed];
             self.committed += 1;
             out.commit(self.committed as u64, Some(write));
@@ -572,5 +391,6 @@ impl Zab {
                 out.reply(write, Answer::Committed);
             }
         }
+        self.peer.applied(self.now, last, more);
     }
 }
