@@ -20,7 +20,7 @@
 //!
 //! A member whose tree is known to be wrong is no candidate, but it still has acknowledged transactions in its log. So it
 //! starts with a placeholder that nobody adopts, and then supports only a history that is at least as new as its own
-//! ([`Election::set_candidate`]).
+//! (`Election::set_candidate`).
 //!
 //! While a reconfiguration is pending, an election needs a joint quorum. The voters that it adds are no candidates yet, but support
 //! the best vote. To join a leader that others have elected, the committed configuration is enough: that leader may not have the change.
@@ -90,15 +90,15 @@ pub enum Newcomer {
 
 /// The result of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Elected {
+pub(crate) struct Elected {
     /// The new role of this member: leading, following or observing.
-    pub state: PeerState,
+    pub(crate) state: PeerState,
     /// The winning vote.
-    pub vote: Vote,
+    pub(crate) vote: Vote,
 }
 
 /// Notifications to send. The transport layer adds the ensemble configuration (ZooKeeper's `QuorumVerifier` string) to each.
-pub type Outbox = Vec<(ServerId, Notification<'static>)>;
+pub(crate) type Outbox = Vec<(ServerId, Notification<'static>)>;
 
 /// The fields of a peer's latest notification that the election uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -169,7 +169,7 @@ pub struct Election {
 
 impl Election {
     /// A member that has not started an election yet.
-    pub fn new(me: ServerId, membership: impl Into<Membership>, timeouts: ElectionTimeouts) -> Election {
+    pub(crate) fn new(me: ServerId, membership: impl Into<Membership>, timeouts: ElectionTimeouts) -> Election {
         Election {
             me,
             membership: membership.into(),
@@ -194,7 +194,7 @@ impl Election {
     }
 
     /// Declares the whole ensemble new ([`Newcomer::IsNew`]), so that a quorum of newcomers may elect one of themselves.
-    pub fn declare_new(&mut self) {
+    pub(crate) fn declare_new(&mut self) {
         self.is_declared_new = true;
     }
 
@@ -210,7 +210,7 @@ impl Election {
     }
 
     /// Sets whether this member may be elected, from its next [`Election::start`] on.
-    pub fn set_candidate(&mut self, is_candidate: bool) {
+    pub(crate) fn set_candidate(&mut self, is_candidate: bool) {
         self.is_candidate = is_candidate;
     }
 
@@ -290,7 +290,7 @@ impl Election {
 
     /// Starts a new round. `last` is the newest transaction in this member's log. `epoch` is the epoch of its
     /// history.
-    pub fn start(&mut self, now: Duration, last: Zxid, epoch: i64, out: &mut Outbox) {
+    pub(crate) fn start(&mut self, now: Duration, last: Zxid, epoch: i64, out: &mut Outbox) {
         self.state = PeerState::Looking;
         self.round += 1;
         self.own = match self.membership.ensemble().is_voter(self.me) {
@@ -309,13 +309,13 @@ impl Election {
     }
 
     /// The elected leader has established `epoch`. Notifications carry this epoch from now on.
-    pub fn established(&mut self, epoch: i64) {
+    pub(crate) fn established(&mut self, epoch: i64) {
         assert!(self.state != PeerState::Looking, "an epoch is established after the election");
         self.vote.epoch = epoch;
     }
 
     /// Handles a notification from another member. Returns the result if this ends the election.
-    pub fn on_notification(
+    pub(crate) fn on_notification(
         &mut self,
         now: Duration,
         from: ServerId,
@@ -361,7 +361,7 @@ impl Election {
     }
 
     /// The process of this voter has ended, so there is no vote of it to wait for.
-    pub fn has_gone(&mut self, now: Duration, voter: ServerId) {
+    pub(crate) fn has_gone(&mut self, now: Duration, voter: ServerId) {
         if self.state == PeerState::Looking && voter != self.me {
             self.gone.insert(voter);
             self.finish_at = self.finish_at.map(|at| at.min(now + self.wait()));
@@ -379,7 +379,7 @@ impl Election {
     }
 
     /// Handles expired timers. Returns the result if this ends the election.
-    pub fn tick(&mut self, now: Duration, out: &mut Outbox) -> Option<Elected> {
+    pub(crate) fn tick(&mut self, now: Duration, out: &mut Outbox) -> Option<Elected> {
         if self.state != PeerState::Looking {
             return None;
         }
@@ -399,7 +399,7 @@ impl Election {
         None
     }
 
-    /// The earliest time at which [`Election::tick`] has something to do. `None` if no election is running.
+    /// The earliest time at which `Election::tick` has something to do. `None` if no election is running.
     pub fn deadline(&self) -> Option<Duration> {
         let looking = self.state == PeerState::Looking;
         looking.then(|| self.finish_at.map_or(self.repeat_at, |at| at.min(self.repeat_at)))

@@ -46,7 +46,7 @@ pub struct LinkId(pub u64);
 /// An instruction to the caller. Instructions are carried out in order. Each is complete before the next
 /// starts; what it writes is durable by then.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LeaderAction {
+pub(crate) enum LeaderAction {
     /// Send this packet to a learner.
     Send(LinkId, Message),
     /// Send a learner a snapshot of the tree. The tree must have this transaction, and may have later ones. Then call
@@ -173,13 +173,8 @@ pub struct Leadership {
 impl Leadership {
     /// Starts the leadership of a member that was elected. `history` has the newest transactions of its log,
     /// as many as are in memory. Call `discover` next.
-    pub fn new(
-        me: ServerId,
-        membership: impl Into<Membership>,
-        epochs: MemberEpochs,
-        history: CommittedLog,
-    ) -> Leadership {
-        Leadership::begin(me, membership.into(), epochs, history, Phase::Discovery)
+    pub(crate) fn new(me: ServerId, membership: Membership, epochs: MemberEpochs, history: CommittedLog) -> Leadership {
+        Leadership::begin(me, membership, epochs, history, Phase::Discovery)
     }
 
     /// Starts to serve observers on a follower of `epoch` that has applied everything up to `applied`.
@@ -357,7 +352,7 @@ impl Leadership {
 
     /// Assigns the next zxid. Returns `None` when the epoch has used `most` zxids and a new epoch must be
     /// elected (ZOOKEEPER-1277). A standalone server starts a new epoch without an election.
-    pub fn assign_zxid(&mut self, most: u32) -> Option<Zxid> {
+    pub(crate) fn assign_zxid(&mut self, most: u32) -> Option<Zxid> {
         assert!(
             self.accepts_proposals(),
             "nothing is proposed before the epoch is established, or after its last change"
@@ -379,7 +374,7 @@ impl Leadership {
     }
 
     /// Records that the leader's own log is durable up to `durable`. This is the leader's acknowledgement.
-    pub fn durable(&mut self, durable: Durable, out: &mut Vec<LeaderAction>) {
+    pub(crate) fn durable(&mut self, durable: Durable, out: &mut Vec<LeaderAction>) {
         assert!(durable.upto() <= self.proposed, "only what was proposed is logged");
         self.durable = self.durable.max(durable.upto());
         self.quorum.ack(self.me, durable.upto());
@@ -388,7 +383,7 @@ impl Leadership {
     }
 
     /// Adds a learner that has connected.
-    pub fn connected(&mut self, link: LinkId) {
+    pub(crate) fn connected(&mut self, link: LinkId) {
         // No server has this id: the decoder of its first packet refuses negative ones.
         let (sid, is_observer, votes) = (ServerId(-1), true, false);
         let (stage, have, have_crc) = (Stage::New, Zxid::ZERO, None);
@@ -415,7 +410,7 @@ impl Leadership {
     /// members that have left could establish it, and the leader would serve outdated data. If the lost voter
     /// had promised the epoch and there is no quorum without it, the leader gives up: that voter looks for a
     /// leader again and needs this member to elect one.
-    pub fn disconnected(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
+    pub(crate) fn disconnected(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
         if let Some(gone) = self.learners.remove(&link)
             && !self.is_established()
         {
@@ -432,7 +427,7 @@ impl Leadership {
     }
 
     /// Handles a packet from a learner. An invalid packet closes the link.
-    pub fn on_message(&mut self, link: LinkId, message: Message, out: &mut Vec<LeaderAction>) {
+    pub(crate) fn on_message(&mut self, link: LinkId, message: Message, out: &mut Vec<LeaderAction>) {
         if !self.learners.contains_key(&link) {
             return;
         }
@@ -573,7 +568,7 @@ impl Leadership {
     /// Starts the epoch when a quorum has connected. The epoch is newer than all that this quorum has
     /// promised, so no earlier leader can get a quorum any more.
     /// Call it once at the start.
-    pub fn discover(&mut self, out: &mut Vec<LeaderAction>) {
+    pub(crate) fn discover(&mut self, out: &mut Vec<LeaderAction>) {
         let promised = &self.promised;
         if self.phase != Phase::Discovery || !self.membership.is_quorum(|voter| promised.contains_key(&voter)) {
             return;

@@ -37,7 +37,7 @@ use std::collections::VecDeque;
 /// An instruction to the caller. Instructions are carried out in order. Each is complete before the next
 /// starts; what it writes is durable by then.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LearnerAction {
+pub(crate) enum LearnerAction {
     /// Send this packet to the leader.
     Send(Message),
     /// Store the promise never to follow the leader of an epoch before this one.
@@ -173,7 +173,7 @@ impl Learner {
     }
 
     /// The packet with which member `me` opens the link. `version` is that of its committed configuration.
-    pub fn first_packet(&self, me: ServerId, version: Zxid) -> Message {
+    pub(crate) fn first_packet(&self, me: ServerId, version: Zxid) -> Message {
         let kind = if self.is_observer { PacketKind::ObserverInfo } else { PacketKind::FollowerInfo };
         let info = LearnerInfo { sid: me, protocol: PROTOCOL, config_version: version.0 };
         Message::with(kind, Zxid::new(self.epochs.accepted, 0), info.to_vec())
@@ -186,14 +186,14 @@ impl Learner {
 
     /// Marks the learner as one that has lost its history and does not know what it has acknowledged. The
     /// leader then does not count its promise, and the learner takes everything that the leader has.
-    pub fn with_lost_history(self) -> Learner {
+    pub(crate) fn with_lost_history(self) -> Learner {
         Learner { has_history: false, ..self }
     }
 
     /// Sends the leader the checksum of the last transaction, whose `record` is given. It follows the bytes
     /// that Apache's leaders read. With it the leader detects a different transaction under the same zxid,
     /// for example after a quorum has restarted with empty disks.
-    pub fn with_last_txn_checksum(self, record: &[u8]) -> Learner {
+    pub(crate) fn with_last_txn_checksum(self, record: &[u8]) -> Learner {
         Learner { last_crc: Some(crc32c::crc32c(record)), ..self }
     }
 
@@ -202,7 +202,7 @@ impl Learner {
     /// The learner reports an empty history. Apache's leaders then send a snapshot. A Corral leader would
     /// send all transactions if it has them. The checksum of an empty record tells it to send a snapshot
     /// instead.
-    pub fn requesting_snapshot(self) -> Learner {
+    pub(crate) fn requesting_snapshot(self) -> Learner {
         Learner { wants_all: true, ..self.with_last_txn_checksum(&[]) }
     }
 
@@ -238,7 +238,7 @@ impl Learner {
     }
 
     /// Handles a packet from the leader.
-    pub fn on_message(&mut self, message: Message, out: &mut Vec<LearnerAction>) {
+    pub(crate) fn on_message(&mut self, message: Message, out: &mut Vec<LearnerAction>) {
         if let Err(why) = self.step(message, out) {
             out.push(LearnerAction::Leave(why));
         }
@@ -342,20 +342,20 @@ impl Learner {
     }
 
     /// The snapshot requested by [`LearnerAction::Load`] is durable and is the whole history now.
-    pub fn loaded(&mut self) {
+    pub(crate) fn loaded(&mut self) {
         let Phase::Loading(upto) = self.phase else { panic!("no snapshot was requested") };
         self.begin_at(upto);
         self.repeated_upto = Some(upto);
     }
 
     /// The tree was compared as [`LearnerAction::Verify`] asked, and the learner may acknowledge `NEWLEADER`.
-    pub fn verified(&mut self, out: &mut Vec<LearnerAction>) {
+    pub(crate) fn verified(&mut self, out: &mut Vec<LearnerAction>) {
         assert!(self.phase == Phase::Verifying, "a comparison was requested");
         self.acknowledge_history(out);
     }
 
     /// The log is durable up to `durable`.
-    pub fn durable(&mut self, durable: Durable, out: &mut Vec<LearnerAction>) {
+    pub(crate) fn durable(&mut self, durable: Durable, out: &mut Vec<LearnerAction>) {
         self.durable = self.durable.max(durable.upto());
         match self.phase {
             Phase::Flushing => self.acknowledge_history(out),

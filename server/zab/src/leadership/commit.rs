@@ -51,7 +51,7 @@ impl Leadership {
     }
 
     /// Sends the followers a transaction whose zxid was assigned. The log is about to write the same bytes.
-    pub fn propose(&mut self, zxid: Zxid, record: Record, send: &mut impl FnMut(LinkId, Message)) {
+    pub(crate) fn propose(&mut self, zxid: Zxid, record: Record, send: &mut impl FnMut(LinkId, Message)) {
         assert!(zxid > self.proposed && zxid <= self.ordered, "{zxid} is proposed after {}", self.proposed);
         self.proposed = zxid;
         if self.phase == Phase::Alone {

@@ -49,19 +49,19 @@ impl Default for SyncLimits {
 
 impl Leadership {
     /// Sets how many learners are synchronized at the same time.
-    pub fn set_sync_limits(&mut self, limits: SyncLimits) {
+    pub(crate) fn set_sync_limits(&mut self, limits: SyncLimits) {
         self.sync_limits = limits;
     }
 
     /// Sets how much of the log on disk may be sent to learners: every transaction after `reach`. `None`
     /// means none of it.
-    pub fn set_log_reach(&mut self, reach: Option<Zxid>) {
+    pub(crate) fn set_log_reach(&mut self, reach: Option<Zxid>) {
         self.reach = reach;
     }
 
     /// The log does not have the range that was to be sent on `link`, and nothing of it was sent yet. The learner
     /// gets a snapshot instead. If it has a part of the history already, it must connect again for that.
-    pub fn log_lacks(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
+    pub(crate) fn log_lacks(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
         Probe::SyncLogLacksRange.hit();
         self.log_failed(link);
         match self.learners.get(&link) {
@@ -77,7 +77,7 @@ impl Leadership {
 
     /// The transfer from the log failed on `link` after something was sent, so the link is closed. Next time
     /// this server gets a snapshot.
-    pub fn log_failed(&mut self, link: LinkId) {
+    pub(crate) fn log_failed(&mut self, link: LinkId) {
         self.log_sync_failed.extend(self.learners.get(&link).map(|learner| learner.sid));
     }
 
@@ -179,7 +179,7 @@ impl Leadership {
     }
 
     /// A snapshot or a range of the log has left on `link`. The learner is sent what was committed since.
-    pub fn streamed(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
+    pub(crate) fn streamed(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
         if let Some(learner) = self.learners.get_mut(&link)
             && let Some(upto) = learner.streams_to.take()
         {
