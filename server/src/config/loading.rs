@@ -240,4 +240,31 @@ mod tests {
         assert!(listed.allows("ruok") && listed.allows("srvr") && !listed.allows("stat"));
         assert!(FourLetterWords::All.allows("stat"));
     }
+
+    /// Regression: with a `zoo.cfg` that was generated anew, the first server of a grown ensemble elected itself.
+    #[test]
+    fn the_stored_members_override_older_ones_unless_they_are_another_ensembles() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, defaults) = (dir.path().join("zoo.cfg"), Defaults { cores: 1 });
+        let start_with = |line: &str| {
+            let text =
+                format!("dataDir={}\nreconfigEnabled=true\nstandaloneEnabled=false\n{line}", dir.path().display());
+            std::fs::write(&file, text).unwrap();
+            load(Some(&file), &[], &defaults).map(|(config, _)| config)
+        };
+        std::fs::write(dir.path().join("myid"), "1").unwrap();
+        let first = start_with("server.1=a:1:2;3").unwrap().members.unwrap();
+        // The new line of this server has no client port, and a group names a server that has left.
+        let grown =
+            corral_zab::Configuration::parse("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1:2:7\nversion=5").unwrap();
+        let grown = corral_zab::Membership::new(grown.into(), None);
+        let mut files = super::super::MembershipFiles::new(corral_engine::disk::files::real(), &first, dir.path());
+        files.store(&first.changed_to(&grown)).unwrap();
+        let rewritten = load(Some(&file), &[], &defaults).unwrap().0;
+        for config in [rewritten, start_with("server.1=a:1:2;3").unwrap()] {
+            assert_eq!((config.members.unwrap().membership, config.client_port), (grown.clone(), Some(3)));
+        }
+        let error = start_with("server.1=elsewhere:1:2;3").unwrap_err().to_string();
+        assert!(error.contains("the data belongs to an ensemble with other members"), "{error}");
+    }
 }

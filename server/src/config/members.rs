@@ -2,8 +2,8 @@
 //!
 //! **Not here**: reading the members (`server_lines`), and changing them ([`corral_zab::membership`]).
 
-use corral_proto::ServerId;
-use corral_zab::server_spec::ServerSpec;
+use corral_proto::{ServerId, Zxid};
+use corral_zab::server_spec::{PeerAddress, ServerSpec};
 use corral_zab::{Configuration, Ensemble, Membership};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,14 +22,14 @@ pub struct Members {
     pub config_text: String,
     /// The committed and the pending configuration.
     pub membership: Membership,
-    /// The line of this server. If it is not a member, the last one that it had.
+    /// The line with which this server listens ([`Members::changed_on_host`]).
     pub own: ServerSpec,
-    /// The configuration file, if the members come from it or from its dynamic file, so that a reconfiguration can rewrite it.
-    pub rewritable_file: Option<PathBuf>,
+    /// The configuration file and the version of its members. `None` if they are given on the command line.
+    pub rewritable_file: Option<(PathBuf, Zxid)>,
 }
 
 impl Members {
-    /// The view of member `me`. `own` is its line if `membership` has none.
+    /// The view of member `me`. It listens as `own` says.
     pub fn new(me: ServerId, membership: Membership, own: ServerSpec) -> Members {
         let committed = membership.committed();
         Members {
@@ -37,18 +37,53 @@ impl Members {
             all: committed.servers().iter().map(|(id, spec)| (*id, MemberAddress::of(spec))).collect(),
             ensemble: committed.ensemble().clone(),
             config_text: Configuration::clone(committed).without_secure_ports().to_string(),
-            own: committed.servers().get(&me).cloned().unwrap_or(own),
+            own,
             membership,
             rewritable_file: None,
         }
     }
 
-    /// This member's view after a change.
+    /// This member's view after a change, if every host in its line is its own.
     pub fn changed_to(&self, membership: &Membership) -> Members {
-        Members {
-            rewritable_file: self.rewritable_file.clone(),
-            ..Members::new(self.me, membership.clone(), self.own.clone())
-        }
+        self.changed_on_host(membership, |_| true)
+    }
+
+    /// This member's view after a change. `is_local` says whether a host name or address belongs to this machine.
+    ///
+    /// The server keeps its line if it is not listed, or if the new one has only other machines: it may be about to replace the member
+    /// with its id. It also keeps a client port that the new line leaves out.
+    ///
+    /// In containers, each member's own line may have a wildcard, and the leader's line is then sent to all. So a member keeps its own
+    /// wildcard, and the hosts under which it knows the others.
+    pub fn changed_on_host(&self, membership: &Membership, is_local: impl Fn(&str) -> bool) -> Members {
+        let with_known_hosts = |configuration: &Arc<Configuration>| {
+            Arc::new(Configuration::clone(configuration).with_hosts(|id, spec| {
+                let known = if id == self.me { Some(&self.own) } else { self.membership.server(id) };
+                known.filter(|_| spec.is_wildcard()).map(|known| known.addresses[0].quorum.host.clone())
+            }))
+        };
+        let membership =
+            Membership::new(with_known_hosts(membership.committed()), membership.pending().map(with_known_hosts));
+        let is_own = |address: &PeerAddress| {
+            self.own.addresses.iter().any(|own| own.quorum.host == address.quorum.host)
+                || is_local(&address.quorum.host)
+        };
+        let mut own = match membership.committed().servers().get(&self.me) {
+            Some(listed) if self.own.is_wildcard() => listed.clone().with_host(&self.own.addresses[0].quorum.host),
+            Some(listed) if listed.addresses.iter().any(is_own) => listed.clone(),
+            Some(listed) => {
+                tracing::warn!(
+                    "server.{}={listed} is not on this host, so this server keeps listening as {}",
+                    self.me,
+                    self.own
+                );
+                self.own.clone()
+            }
+            None => self.own.clone(),
+        };
+        own.client = own.client.or_else(|| self.own.client.clone());
+        own.secure_client = own.secure_client.or_else(|| self.own.secure_client.clone());
+        Members { rewritable_file: self.rewritable_file.clone(), ..Members::new(self.me, membership, own) }
     }
 
     /// The first address of this server.
@@ -106,5 +141,40 @@ impl MemberAddress {
     fn with_port(&self, port: u16) -> String {
         let host = &self.host;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The line of server 1 and the committed lines after a change.
+    fn changed(before: &str, after: &str) -> (String, String) {
+        let membership =
+            |text: &str| Membership::new(Arc::new(Configuration::parse(&text.replace(' ', "\n")).unwrap()), None);
+        let own = membership(before).server(ServerId(1)).unwrap().clone();
+        let members = Members::new(ServerId(1), membership(before), own)
+            .changed_on_host(&membership(after), |host| host == "here");
+        let short = |text: String| text.replace(":participant", "");
+        (short(members.own.to_string()), short(members.membership.committed().lines().join(" ")))
+    }
+
+    #[test]
+    fn a_server_listens_only_where_it_can() {
+        for (after, own) in [
+            ("server.1=here:4:5;a:6", "here:4:5;a:6"),
+            ("server.1=a:4:5", "a:4:5;a:3"),
+            ("server.1=dead:1:2;dead:3", "a:1:2;a:3"),
+            ("server.2=b:1:2", "a:1:2;a:3"),
+        ] {
+            assert_eq!(changed("server.1=a:1:2;a:3", after).0, own, "{after}");
+        }
+    }
+
+    /// Regression: the followers stored the leader's wildcard, and could not reach it after a restart.
+    #[test]
+    fn wildcards_stay_with_their_own_server() {
+        let (own, lines) = changed("server.1=0.0.0.0:1:2 server.2=b:1:2", "server.1=a:1:4 server.2=0.0.0.0:1:5");
+        assert_eq!((&*own, &*lines), ("0.0.0.0:1:4", "server.1=a:1:4 server.2=b:1:5"));
     }
 }

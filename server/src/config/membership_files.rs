@@ -1,6 +1,10 @@
 //! The files in which a member keeps its membership across restarts.
 //!
-//! They are Apache's, so that operators' scripts work and a directory can change hands. `C` is the configuration file:
+//! `<dataDir>/membership` has the committed and the pending configuration, because they belong to the history: the configuration file
+//! may be read-only, or be generated anew at each start. It also has the server's own line while that differs from the committed one.
+//!
+//! Apache's files are written as well if that is possible, so that operators' scripts work and a directory can change hands. `C` is the
+//! configuration file:
 //!
 //! | file | contents |
 //! |---|---|
@@ -9,9 +13,6 @@
 //! | `C.dynamic.<version>` | the members of a committed configuration |
 //! | `C.dynamic.next` | the members and the version of the pending one |
 //!
-//! If these cannot be written, or the members are given on the command line, `<dataDir>/membership` has the committed and the pending
-//! configuration instead. A server that is not in the committed configuration always keeps its own line there, so that it can start.
-//!
 //! **Invariants**: each file is replaced atomically, and is durable when [`MembershipFiles::store`] returns. A crash in between leaves
 //! the old or the new committed configuration, and the pending one is removed last.
 //!
@@ -19,13 +20,13 @@
 
 use super::file::{self, Setting};
 use super::server_lines::is_member_key;
-use super::{ConfigError, text};
+use super::{ConfigError, Members, text};
 use corral_engine::StorageError;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
-use corral_proto::{ServerId, Zxid};
+use corral_proto::Zxid;
+use corral_zab::Configuration;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
-use corral_zab::{Configuration, Membership};
 use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, fchown};
@@ -75,85 +76,75 @@ pub(super) fn read_configuration(
 #[derive(Debug)]
 pub struct MembershipFiles {
     files: Arc<dyn Files>,
-    me: ServerId,
-    /// The newest line of this server.
-    own: ServerSpec,
-    /// The configuration file. `None` once the membership is kept in `dir`.
-    config_file: Option<PathBuf>,
     dir: PathBuf,
-    /// The version that a restart finds as the committed one.
+    /// The version of the committed configuration in `dir`, as far as this process has written it.
     stored: Zxid,
+    /// The configuration file, and the version that it names. `None` if it cannot be rewritten.
+    config_file: Option<(PathBuf, Zxid)>,
 }
 
 impl MembershipFiles {
     /// The files of a server that has started with these `members`.
-    pub fn new(files: Arc<dyn Files>, members: &super::Members, data_dir: &Path) -> MembershipFiles {
-        let config_file = members.rewritable_file.as_deref().and_then(|path| std::path::absolute(path).ok());
-        let (me, own, stored) = (members.me, members.own.clone(), members.membership.version());
-        MembershipFiles { files, me, own, config_file, dir: data_dir.join(DIR), stored }
+    pub fn new(files: Arc<dyn Files>, members: &Members, data_dir: &Path) -> MembershipFiles {
+        let absolute = |(path, version): &(PathBuf, Zxid)| Some((std::path::absolute(path).ok()?, *version));
+        let config_file = members.rewritable_file.as_ref().and_then(absolute);
+        MembershipFiles { files, dir: data_dir.join(DIR), stored: Zxid::ZERO, config_file }
     }
 
-    /// Makes `membership` durable.
+    /// Makes the membership of `members` durable, with this server's line.
     ///
     /// # Errors
     /// The data directory cannot be written.
-    pub fn store(&mut self, membership: &Membership) -> Result<(), StorageError> {
-        let committed = membership.committed();
-        match committed.servers().get(&self.me) {
-            Some(own) => self.own = own.clone(),
-            None if committed.version() > self.stored => {
-                self.write_in_dir(OWN_LINE, &format!("server.{}={}\n", self.me, self.own))?
+    pub fn store(&mut self, members: &Members) -> Result<(), StorageError> {
+        let (committed, pending) = (members.membership.committed(), members.membership.pending());
+        if self.stored == Zxid::ZERO {
+            make_dir(&*self.files, &self.dir)?;
+        }
+        if committed.version() > self.stored {
+            if committed.servers().get(&members.me) != Some(&members.own) {
+                let own = format!("server.{}={}\nversion={:x}", members.me, members.own, committed.version().0);
+                self.replace(&self.dir.join(OWN_LINE), own.as_bytes(), None)?;
             }
-            None => {}
-        }
-        if let Some(config_file) = &self.config_file {
-            match self.store_beside(config_file, membership) {
-                Ok(()) => {
-                    self.stored = committed.version();
-                    return Ok(());
-                }
-                Err(error) => tracing::warn!("{error}; the members are kept in {} instead", self.dir.display()),
-            }
-            // From now on, only the files in the directory count.
-            (self.config_file, self.stored) = (None, Zxid::ZERO);
-        }
-        // The first committed configuration there hides a pending one beside the configuration file, so that is copied before.
-        let is_first = !self.dir.join(COMMITTED).exists() || self.stored == Zxid::ZERO;
-        let write_pending =
-            |it: &Self| membership.pending().map_or(Ok(()), |next| it.write_in_dir(PENDING, &next.to_string()));
-        if is_first {
-            write_pending(self)?;
-        }
-        if committed.version() > self.stored || is_first && committed.version() > Zxid::ZERO {
-            self.write_in_dir(COMMITTED, &committed.to_string())?;
+            self.replace(&self.dir.join(COMMITTED), committed.to_string().as_bytes(), None)?;
             self.stored = committed.version();
         }
-        if !is_first {
-            write_pending(self)?;
+        self.store_pending(&self.dir.join(PENDING), pending.map(|pending| &**pending))?;
+        if let Some((path, version)) = self.config_file.take() {
+            match self.store_beside(&path, version, members) {
+                Ok(()) => self.config_file = Some((path, committed.version())),
+                Err(error) => tracing::warn!("{error}; the members are kept only in {}", self.dir.display()),
+            }
         }
-        if membership.pending().is_none() { self.remove(&self.dir.join(PENDING)) } else { Ok(()) }
+        Ok(())
     }
 
-    fn store_beside(&self, config_file: &Path, membership: &Membership) -> Result<(), StorageError> {
-        let committed = membership.committed();
-        if committed.version() > self.stored {
+    /// Writes Apache's files. `named` is the version that the configuration file has.
+    fn store_beside(&self, config_file: &Path, named: Zxid, members: &Members) -> Result<(), StorageError> {
+        let committed = members.membership.committed();
+        if committed.version() > named {
             let dynamic_file = with_suffix(config_file, &format!(".dynamic.{:x}", committed.version().0));
             self.replace(&dynamic_file, sorted_lines(committed).as_bytes(), None)?;
-            self.point_to(config_file, &dynamic_file)?;
+            self.point_to(config_file, &dynamic_file, &members.own)?;
         }
-        match membership.pending() {
-            Some(pending) => {
-                let text = format!("{}\nversion={:x}", sorted_lines(pending), pending.version().0);
-                self.replace(&pending_beside(config_file), text.as_bytes(), None)?;
-            }
-            None => self.remove(&pending_beside(config_file))?,
+        self.store_pending(&pending_beside(config_file), members.membership.pending().map(|pending| &**pending))
+    }
+
+    fn store_pending(&self, path: &Path, pending: Option<&Configuration>) -> Result<(), StorageError> {
+        if let Some(pending) = pending {
+            let text = format!("{}\nversion={:x}", sorted_lines(pending), pending.version().0);
+            return self.replace(path, text.as_bytes(), None);
         }
-        // It may be left from a time when the configuration file was read-only.
-        self.remove(&self.dir.join(PENDING))
+        let Ok(text) = text::read(path) else { return Ok(()) };
+        self.files.remove(path).map_err(StorageError::io("delete", path))?;
+        // A change that is committed may come back after a crash, because startup ignores it.
+        match Configuration::version_in(&text).is_some_and(|version| version <= self.stored) {
+            true => Ok(()),
+            false => sync_dir(&*self.files, path.parent().unwrap_or(path)),
+        }
     }
 
     /// Rewrites the configuration file, so that it names `dynamic_file`. A symbolic link stays one.
-    fn point_to(&self, config_file: &Path, dynamic_file: &Path) -> Result<(), StorageError> {
+    fn point_to(&self, config_file: &Path, dynamic_file: &Path, own: &ServerSpec) -> Result<(), StorageError> {
         let unreadable = StorageError::io("read", config_file);
         let real_file = config_file.canonicalize().map_err(unreadable)?;
         let (before, metadata) =
@@ -167,12 +158,7 @@ impl MembershipFiles {
         if settings.iter().any(|setting| is_member_key(&setting.key)) {
             self.replace(&with_suffix(config_file, ".bak"), &before, Some(&metadata))?;
         }
-        self.replace(&real_file, &rewritten(&before, &settings, &self.own, name), Some(&metadata))
-    }
-
-    fn write_in_dir(&self, name: &str, text: &str) -> Result<(), StorageError> {
-        make_dir(&*self.files, &self.dir)?;
-        self.replace(&self.dir.join(name), text.as_bytes(), None)
+        self.replace(&real_file, &rewritten(&before, &settings, own, name), Some(&metadata))
     }
 
     /// Replaces a file atomically. It gets the owner and the permissions of `like` before its contents, which may have passwords.
@@ -188,14 +174,6 @@ impl MembershipFiles {
             self.files.rename(&unfinished, path)
         });
         written.inspect_err(|_| _ = self.files.remove(&unfinished)).map_err(StorageError::io("write", path))?;
-        sync_dir(&*self.files, path.parent().unwrap_or(path))
-    }
-
-    fn remove(&self, path: &Path) -> Result<(), StorageError> {
-        if !path.exists() {
-            return Ok(());
-        }
-        self.files.remove(path).map_err(StorageError::io("delete", path))?;
         sync_dir(&*self.files, path.parent().unwrap_or(path))
     }
 }
@@ -223,6 +201,13 @@ fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file
         "secureClientPortAddress" => is_other_host(&own.secure_client, value),
         key => is_member_key(key),
     };
+    for Setting { key, value, .. } in
+        settings.iter().filter(is_outdated).filter(|setting| setting.key.ends_with("Address"))
+    {
+        tracing::warn!(
+            "{key}={value} is removed from the configuration file, because this server's line now names another address"
+        );
+    }
     let outdated: Vec<usize> = settings.iter().filter(is_outdated).filter_map(Setting::line).collect();
     let decoded = text::decode(before);
     let is_plain =

@@ -4,8 +4,8 @@
 //! A configuration that lists a single server means standalone, as with Apache, unless `standaloneEnabled` is false. Some
 //! deployments write such a line also for a single server, and the official container image sets the client port only there.
 //!
-//! **Invariants**: a member of an ensemble knows its own server id, and has a line. That is in the configuration, unless a
-//! reconfiguration has left it out ([`super::membership_files`]).
+//! **Invariants**: a member of an ensemble knows its own server id, and has a line. That is in the configuration, or else in
+//! the data directory ([`super::membership_files`]).
 //!
 //! **Not here**: resolving host names, the definition of a quorum ([`corral_zab::ensemble`]).
 
@@ -32,12 +32,14 @@ pub(super) fn is_member_key(key: &str) -> bool {
 pub(super) struct Stored {
     /// The version of the committed configuration.
     version: Zxid,
+    /// It comes from the data directory, because the configured one is older.
+    is_from_data_dir: bool,
     /// The files that may have a pending configuration.
     pending: Vec<PathBuf>,
-    /// The line that this server had before a reconfiguration left it out.
+    /// The line with which this server listens, if that is not the committed one.
     own_line: Option<Setting>,
     /// See [`Members::rewritable_file`].
-    rewritable_file: Option<PathBuf>,
+    rewritable_file: Option<(PathBuf, Zxid)>,
 }
 
 /// Adds the members from the file that `dynamicConfigFile` names, or replaces them by newer ones from the data directory.
@@ -63,35 +65,56 @@ pub(super) fn with_stored_members(
         version = named.value.rsplit_once('.').and_then(|(_, end)| parse_version(end)).unwrap_or_default();
     }
     let dir = data_dir.join(membership_files::DIR);
-    let rewritable_file = file.filter(|_| !is_overridden).map(Path::to_owned);
+    let rewritable_file = file.filter(|_| !is_overridden).map(|file| (file.to_owned(), version));
     let pending =
         file.map(membership_files::pending_beside).into_iter().chain([dir.join(membership_files::PENDING)]).collect();
-    let mut stored = Stored { version, pending, own_line: None, rewritable_file };
+    let mut stored = Stored { version, is_from_data_dir: false, pending, own_line: None, rewritable_file };
     if members.is_empty() && !settings.iter().any(is_member) {
         return Ok((settings, stored));
     }
     let path = dir.join(membership_files::COMMITTED);
-    if let Some(kept) = read_configuration(&path, &read)?.filter(|kept| kept.version() >= version) {
-        warnings.push(format!(
-            "the members are those in {}, because a reconfiguration could not rewrite the configuration file; delete {} to use \
-             the configured ones",
-            path.display(),
-            dir.display()
-        ));
+    let own_path = dir.join(membership_files::OWN_LINE);
+    let own_text = read_optional(&own_path, &read)?.unwrap_or_default();
+    let own_line = member_settings(&own_path, &own_text)?.pop();
+    if let Some(kept) = read_configuration(&path, &read)?.filter(|kept| kept.version() > version) {
+        let configured = settings
+            .iter()
+            .chain(&members)
+            .filter_map(|setting| member(setting).ok().filter(|_| setting.key.starts_with("server.")));
+        let configured: Vec<ServerLine<'_>> = configured.collect();
+        let known =
+            kept.servers().values().cloned().chain(own_line.iter().filter_map(|line| ServerSpec::parse(&line.value)));
+        let known: Vec<Endpoint> = known.flat_map(|spec| spec.quorum_endpoints()).collect();
+        let advice = format!("delete {} to use the configured ones", dir.display());
+        // A copy of the data must not join the ensemble that it was taken from.
+        if let Some(line) = configured.first()
+            && !configured
+                .iter()
+                .flat_map(|line| line.spec.quorum_endpoints())
+                .any(|it| !it.is_wildcard() && known.contains(&it))
+            && !configured.iter().all(|line| kept.servers().get(&line.id) == Some(&line.spec))
+        {
+            let wrong = format!("the data belongs to an ensemble with other members, which are in {}", path.display());
+            return Err(bad(line.setting, wrong, &format!("those members; or {advice}")));
+        }
+        if !configured
+            .iter()
+            .map(|line| (line.id, &line.spec))
+            .collect::<BTreeMap<_, _>>()
+            .into_iter()
+            .eq(kept.servers().iter().map(|(id, spec)| (*id, spec)))
+        {
+            warnings.push(format!(
+                "the members are those in {}, which are newer than the configured ones; {advice}",
+                path.display()
+            ));
+        }
         settings.retain(|setting| !is_member(setting));
         members = member_settings(&path, &kept.to_string())?;
-        stored = Stored {
-            version: kept.version(),
-            pending: vec![dir.join(membership_files::PENDING)],
-            own_line: None,
-            rewritable_file: None,
-        };
+        (stored.version, stored.is_from_data_dir) = (kept.version(), true);
     }
-    let path = dir.join(membership_files::OWN_LINE);
-    stored.own_line = read_optional(&path, &read)?
-        .map(|text| member_settings(&path, &text))
-        .transpose()?
-        .and_then(|mut lines| lines.pop());
+    stored.own_line = own_line
+        .filter(|_| stored.version > Zxid::ZERO && Configuration::version_in(&own_text) >= Some(stored.version));
     let end_of_files = settings.iter().take_while(|setting| setting.is_from_file()).count();
     settings.splice(end_of_files..end_of_files, members);
     Ok((settings, stored))
@@ -172,10 +195,10 @@ pub(super) fn own_line<'a>(
     let Some(id) = server_id(value) else {
         return Err(wrong_id(path, format!("{value:?} is not a server number"), listed));
     };
-    let remembered = stored.own_line.as_ref().filter(|_| stored.version > Zxid::ZERO).map(member).transpose()?;
-    let own = listed.iter().cloned().chain(remembered).find(|line| line.id == id);
+    let remembered = stored.own_line.as_ref().map(member).transpose()?;
+    let own = remembered.into_iter().chain(listed.iter().cloned()).find(|line| line.id == id);
     let own = own.ok_or_else(|| wrong_id(path, format!("server {id} is not in the list of servers"), listed))?;
-    Ok(Some(ServerLine { is_reconfigured: stored.version > Zxid::ZERO && stored.rewritable_file.is_none(), ..own }))
+    Ok(Some(ServerLine { is_reconfigured: stored.is_from_data_dir, ..own }))
 }
 
 fn wrong_id(path: PathBuf, wrong: String, listed: &[ServerLine<'_>]) -> ConfigError {
@@ -249,7 +272,9 @@ pub(super) fn members(
     } else if let Some(setting) = given.get("peerType").filter(|setting| !setting.value.eq_ignore_ascii_case(role)) {
         warnings.push(format!("peerType={} is ignored: server.{me} is listed as {role}", setting.value));
     }
-    let (groups, weights) = (groups(given, listed)?, weights(given, listed)?);
+    // Apache's servers accept groups and weights of servers that have left.
+    let may_name = |id: &ServerId| is_established || listed.iter().any(|member| member.id == *id);
+    let (groups, weights) = (groups(given, may_name)?, weights(given, may_name)?);
     if let Some(setting) = given.family("weight.").next().filter(|_| groups.is_empty()) {
         let wrong = "a weight counts only in a group, and there is none".to_owned();
         return Err(bad(setting, wrong, "lines group.G=server:server… with all participants, or no weights"));
@@ -296,7 +321,10 @@ fn check_addresses(
 }
 
 /// The group of each server, from the lines `group.G=1:2:3`. Empty if there are no groups.
-fn groups(given: &EffectiveSettings, listed: &[ServerLine<'_>]) -> Result<BTreeMap<ServerId, u32>, ConfigError> {
+fn groups(
+    given: &EffectiveSettings,
+    may_name: impl Fn(&ServerId) -> bool,
+) -> Result<BTreeMap<ServerId, u32>, ConfigError> {
     let mut groups = BTreeMap::new();
     for setting in given.family("group.") {
         let allowed = "group.G=server:server…, each server in one group";
@@ -304,7 +332,7 @@ fn groups(given: &EffectiveSettings, listed: &[ServerLine<'_>]) -> Result<BTreeM
             return Err(bad(setting, "is not a group number".into(), allowed));
         };
         for text in setting.value.split(':') {
-            let id = server_id(text).filter(|id| listed.iter().any(|member| member.id == *id));
+            let id = server_id(text).filter(&may_name);
             let Some(id) = id else { return Err(bad(setting, format!("{text:?} is not listed"), allowed)) };
             if groups.insert(id, group).is_some() {
                 return Err(bad(setting, format!("server.{id} is also in another group"), allowed));
@@ -314,11 +342,14 @@ fn groups(given: &EffectiveSettings, listed: &[ServerLine<'_>]) -> Result<BTreeM
     Ok(groups)
 }
 
-fn weights(given: &EffectiveSettings, listed: &[ServerLine<'_>]) -> Result<BTreeMap<ServerId, u32>, ConfigError> {
+fn weights(
+    given: &EffectiveSettings,
+    may_name: impl Fn(&ServerId) -> bool,
+) -> Result<BTreeMap<ServerId, u32>, ConfigError> {
     let weight = |setting: &Setting| {
         let allowed = "weight.N=a whole number, of a server N that is listed";
         let id = server_id(&setting.key["weight.".len()..]);
-        let id = id.filter(|id| listed.iter().any(|member| member.id == *id));
+        let id = id.filter(&may_name);
         match (id, setting.value.parse()) {
             (Some(id), Ok(weight)) => Ok((id, weight)),
             _ => Err(bad(setting, format!("{:?} is not a valid weight of a listed server", setting.value), allowed)),

@@ -178,9 +178,7 @@ impl<S: PeerStream> VoteConns<S> {
         };
         let before = std::mem::take(&mut self.members);
         for (id, spec) in membership.configurations().flat_map(Configuration::servers) {
-            // In containers, each member's own line may have a wildcard, and the leader's line is then sent to all.
-            let is_wildcard = spec.addresses.iter().all(|address| address.election.is_wildcard());
-            self.members.entry(*id).or_insert_with(|| before.get(id).filter(|_| is_wildcard).unwrap_or(spec).clone());
+            self.members.entry(*id).or_insert_with(|| spec.clone());
         }
         for (id, old) in before {
             let new = self.members.get(&id);

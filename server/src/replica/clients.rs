@@ -259,6 +259,9 @@ impl Replica {
                 // this packet. The leader would order them after requests that the client has sent through
                 // other servers in the meantime.
                 let before = following.clients.remove(&id);
+                if self.options.peer.has_observer_masters {
+                    following.session_links.insert(id, following.link);
+                }
                 following.renewals.entry(id).or_default().push_back(Asker::Client((conn, timeout_ms)));
                 let asked = ActiveSession { session: id, timeout_ms }.to_vec();
                 let message = Message::with(PacketKind::Revalidate, Zxid(-1), asked);
@@ -294,6 +297,9 @@ impl Replica {
         let Some(asker) = waiting.pop_front() else { return };
         if waiting.is_empty() {
             following.renewals.remove(&session);
+        }
+        if !valid {
+            following.session_links.remove(&session);
         }
         let (conn, timeout_ms) = match asker {
             Asker::Client(client) => client,

@@ -55,6 +55,8 @@ pub(super) struct FollowerState {
     pub(super) synced: VecDeque<(Zxid, PendingClient, Option<Box<str>>)>,
     /// Sessions that were active since the last report to the leader, with their timeouts in ms.
     pub(super) touched_sessions: BTreeMap<SessionId, i32>,
+    /// On an observer master: the link behind which each resumed session is. That is `link` for its own clients.
+    pub(super) session_links: BTreeMap<SessionId, LinkId>,
     /// When the leader has begun to synchronize this learner.
     pub(super) synchronizes_since: Option<Duration>,
 }
@@ -80,6 +82,7 @@ impl FollowerState {
             syncs: VecDeque::new(),
             synced: VecDeque::new(),
             touched_sessions: BTreeMap::new(),
+            session_links: BTreeMap::new(),
             synchronizes_since: None,
         }
     }
@@ -135,6 +138,7 @@ impl FollowerState {
 
     /// Forgets the requests of a session that has ended. If a leader has left one of them unanswered, its charge ends here.
     pub(super) fn forget(&mut self, session: SessionId) {
+        self.session_links.remove(&session);
         let requests = self.forwarded.remove(&session).unwrap_or_default();
         self.forwarded_charge -= requests.iter().map(|request| request.charge).sum::<usize>();
     }

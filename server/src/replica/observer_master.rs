@@ -3,21 +3,25 @@
 //! The leader takes them for this follower's own. A write comes back in the stream of transactions. The replies to `sync` and to
 //! a session's revalidation come in order, so they are matched with the queues of this follower's own clients.
 //!
+//! **Invariant**: a request is not carried out if its session has moved, also between this member and its observers, which the leader
+//! cannot tell apart. (Apache's observer masters forward it.)
+//!
 //! **Not here**: relaying transactions ([`corral_zab`]).
 
 use super::following::Asker;
 use super::{Replica, Role};
 use crate::clients::delivery::Item;
-use corral_proto::OpCode;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
+use corral_proto::request::PathVersion;
+use corral_proto::{Jute, OpCode, Request};
 use corral_zab::message::Message;
 use corral_zab::{Action, LinkId};
 use std::time::Duration;
 
 impl Replica {
     /// Handles an observer's packet about sessions or requests.
-    pub(super) fn on_observer_request(&mut self, now: Duration, link: LinkId, message: Message) {
+    pub(super) fn on_observer_request(&mut self, now: Duration, link: LinkId, mut message: Message) {
         let Role::Following(following) = &mut self.role else { return };
         let mut moved_from = None;
         match message.kind {
@@ -29,12 +33,19 @@ impl Replica {
                 let Ok(ActiveSession { session, .. }) = ActiveSession::decode(message.bytes()) else {
                     return self.refuse(now, link, "a REVALIDATE that cannot be decoded");
                 };
-                // The leader cannot tell that the session has left this member.
+                following.session_links.insert(session, link);
                 moved_from = following.clients.remove(&session);
                 following.renewals.entry(session).or_default().push_back(Asker::Observer(link));
             }
             _ => match ForwardedRequest::decode(message.bytes()) {
                 Ok(request) if request.op == OpCode::Sync.code() => following.forward_observers_sync(link),
+                // The observer waits for a transaction. Every leader turns the deletion of an invalid path into an error.
+                Ok(request) if following.session_links.get(&request.session).is_some_and(|owner| *owner != link) => {
+                    let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();
+                    let failing = ForwardedRequest { op: OpCode::Delete.code(), body: &body, ..request }.to_vec();
+                    message =
+                        Message { auth: message.auth, ..Message::with(PacketKind::Request, message.zxid, failing) };
+                }
                 Ok(_) => {}
                 Err(_) => return self.refuse(now, link, "a request that cannot be decoded"),
             },

@@ -18,7 +18,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// Upper bound for the text of a configuration, in bytes.
-const TEXT_MAX: usize = FRAME_MAX / 2;
+pub(crate) const TEXT_MAX: usize = FRAME_MAX / 2;
 
 /// Why a text is no configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -130,6 +130,14 @@ impl Configuration {
     /// The same members at another version.
     pub fn with_version(self, version: Zxid) -> Configuration {
         Configuration { version, ..self }
+    }
+
+    /// The same members, with another host for those for which `host` returns one.
+    pub fn with_hosts(mut self, host: impl Fn(ServerId, &ServerSpec) -> Option<String>) -> Configuration {
+        for (id, spec) in &mut self.servers {
+            host(*id, spec).into_iter().for_each(|host| *spec = spec.clone().with_host(&host));
+        }
+        self
     }
 
     /// The same members without the ports for clients with TLS, which Apache 3.9 cannot parse.

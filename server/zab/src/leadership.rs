@@ -104,6 +104,8 @@ struct LearnerHandler {
     /// Its acknowledgements count. (A follower that is not in the configuration gets all packets, but does
     /// not vote.)
     votes: bool,
+    /// It takes no part in reconfigurations.
+    has_static_members: bool,
     stage: Stage,
     /// Its last transaction, including what it was sent by streams.
     have: Zxid,
@@ -392,6 +394,7 @@ impl Leadership {
             sid,
             is_observer,
             votes,
+            has_static_members: false,
             stage,
             have,
             streams_to,
@@ -517,6 +520,7 @@ impl Leadership {
             }
             (Stage::Sent, PacketKind::Ack) if message.zxid == Zxid::new(self.epochs.accepted, 0) => {
                 learner.stage = Stage::Synchronized;
+                learner.has_static_members = message.extension(Extension::StaticMembers).is_some();
                 if learner.votes {
                     self.synchronized.insert(learner.sid);
                     self.quorum.ack(learner.sid, learner.history_end);

@@ -35,6 +35,8 @@ pub enum Extension {
     TreeDigest,
     /// In a learner's `PING` and its `ACK` of an epoch: its clock in µs. In a leader's `PING`: the newest of these.
     Stamp,
+    /// In a learner's `ACK` of an epoch: it has ignored the leader's configuration, because it has `reconfigEnabled=false`.
+    StaticMembers,
 }
 
 impl Extension {
@@ -43,6 +45,7 @@ impl Extension {
             Extension::LogEnd => "corral-log-end",
             Extension::TreeDigest => "corral-digest",
             Extension::Stamp => "corral-stamp",
+            Extension::StaticMembers => "corral-static-members",
         }
     }
 }
@@ -69,9 +72,12 @@ impl Message {
         Message { kind, zxid, data: Some(record.bytes), auth: None, held: record.held }
     }
 
-    /// The same packet with an extension.
+    /// The same packet with one more extension.
     pub fn with_extension(self, extension: Extension, value: u64) -> Message {
-        let ids = encode_ids([(extension.scheme(), format!("{value:x}").as_str())].into_iter());
+        let value = format!("{value:x}");
+        let others =
+            self.auth.as_deref().and_then(|ids| IdList::from_encoded(ids).ok()).into_iter().flat_map(|ids| ids.iter());
+        let ids = encode_ids(others.chain([(extension.scheme(), value.as_str())]).collect::<Vec<_>>().into_iter());
         Message { auth: Some(ids.into()), ..self }
     }
 

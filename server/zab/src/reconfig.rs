@@ -4,12 +4,15 @@
 //!
 //! **Not here**: the checks that need the leader's state ([`crate::Peer::check_reconfig`]), and the ACL.
 
-use crate::configuration::{Configuration, ConfigurationError, invalid, server_id, server_spec};
+use crate::configuration::{Configuration, ConfigurationError, TEXT_MAX, invalid, server_id, server_spec};
 use crate::ensemble::EnsembleError;
 use crate::server_spec::{Endpoint, ServerSpec};
 use corral_proto::ErrorCode;
 use corral_proto::request::ReconfigRequest;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The reason for a refusal quotes the client's text, so it is cut to this many characters.
+const WHY_MAX: usize = 300;
 
 /// Which changes the operator allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,7 +34,7 @@ pub struct Refusal {
 
 impl Refusal {
     pub(crate) fn new(code: ErrorCode, why: impl Into<String>) -> Refusal {
-        Refusal { code, why: why.into() }
+        Refusal { code, why: why.into().chars().take(WHY_MAX).collect() }
     }
 }
 
@@ -56,6 +59,12 @@ pub(crate) fn requested(
         );
         return Err(Refusal::new(ErrorCode::BadVersion, why));
     }
+    // Any client can make the leader parse this, on the thread that orders all writes.
+    if [request.joining, request.leaving, request.members].iter().flatten().map(|text| text.len()).sum::<usize>()
+        > TEXT_MAX
+    {
+        return Err(invalid(format!("the request is longer than {TEXT_MAX} bytes")).into());
+    }
     let next = match request.members {
         Some(members) => match Configuration::parse(&members.replace(',', "\n")) {
             // With `standaloneEnabled=false`, Apache's parser throws before its leader counts the voters.
@@ -68,6 +77,9 @@ pub(crate) fn requested(
     };
     if !rules.allows_multiple_addresses && next.servers().values().any(|spec| spec.addresses.len() > 1) {
         return Err(invalid("a member with several addresses needs multiAddress.enabled=true".to_owned()).into());
+    }
+    if let Some((id, _)) = next.servers().iter().find(|(_, spec)| uses_a_port_twice(spec)) {
+        return Err(invalid(format!("server.{id} has the same port for clients and for members")).into());
     }
     if next.ensemble().voters().len() < rules.voters_min {
         return Err(invalid("fewer than two participants need standaloneEnabled=false".to_owned()).into());
@@ -89,6 +101,7 @@ fn incremental(current: &Configuration, request: &ReconfigRequest<'_>) -> Result
             Err(_) => {}
         }
     }
+    let mut joined = BTreeSet::new();
     for line in items(request.joining) {
         let Some((key, value)) = line.split_once('=').filter(|(key, value)| !key.is_empty() && !value.is_empty())
         else {
@@ -98,26 +111,31 @@ fn incremental(current: &Configuration, request: &ReconfigRequest<'_>) -> Result
         if spec.client.is_none() && spec.secure_client.is_none() {
             return Err(invalid(format!("server.{id} has no client port")));
         }
-        servers.remove(&id);
-        // Members on different hosts may all have the same wildcard or loopback address.
-        let is_taken = |own: &&Endpoint| {
-            !own.is_wildcard()
-                && !own.is_loopback()
-                && servers.values().flat_map(ServerSpec::endpoints).any(|other| other == *own)
-        };
-        if let Some(taken) = spec.endpoints().find(is_taken) {
-            return Err(invalid(format!("server.{id} has the address {taken} of another member")));
-        }
-        if servers.len() >= JOINING_MAX.max(current.servers().len() + 1) {
-            return Err(invalid(format!("one request can grow an ensemble to at most {JOINING_MAX} members")));
-        }
         servers.insert(id, spec);
+        joined.insert(id);
+    }
+    let mut users = BTreeMap::new();
+    for (id, endpoint) in servers.iter().flat_map(|(id, spec)| spec.endpoints().map(move |endpoint| (id, endpoint))) {
+        // Members on different hosts may all have the same wildcard or loopback address.
+        if let Some(other) = users
+            .insert(endpoint, id)
+            .filter(|other| *other != id && !endpoint.is_wildcard() && !endpoint.is_loopback())
+            && (joined.contains(id) || joined.contains(other))
+        {
+            return Err(invalid(format!("server.{other} and server.{id} both have the address {endpoint}")));
+        }
     }
     Configuration::new(servers, BTreeMap::new(), BTreeMap::new())
 }
 
-/// Each joining member is compared with all others, on the thread that orders all writes.
-const JOINING_MAX: usize = 255;
+/// Returns true if a member could not open a port for clients beside its ports for other members.
+fn uses_a_port_twice(spec: &ServerSpec) -> bool {
+    let collides = |client: &Endpoint, peer: &Endpoint| {
+        client.port == peer.port && (client.host == peer.host || client.is_wildcard() || peer.is_wildcard())
+    };
+    let mut clients = spec.client.iter().chain(&spec.secure_client);
+    clients.any(|client| spec.addresses.iter().any(|it| collides(client, &it.quorum) || collides(client, &it.election)))
+}
 
 fn items(list: Option<&str>) -> impl Iterator<Item = &str> {
     list.unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty())
@@ -152,11 +170,14 @@ mod tests {
     #[test]
     fn invalid_requests_get_apaches_error_codes() {
         assert_eq!(change(Some("nonsense"), None, None, 6), Err(ErrorCode::BadVersion));
-        for joining in ["nonsense", "3=c:1:2", "3=a:2:5;6", "3=c:1:1;3", "3=c:1:2|d:1:2;3", "2=b:1:2:observer;3"] {
+        for joining in
+            ["nonsense", "3=c:1:2;2", "3=c:1:2", "3=a:2:5;6", "3=c:1:1;3", "3=c:1:2|d:1:2;3", "2=b:1:2:observer;3"]
+        {
             assert_eq!(change(Some(joining), None, None, -1), Err(ErrorCode::BadArguments), "{joining}");
         }
         assert_eq!(change(Some("x=c:1:2;3"), None, None, -1), Err(ErrorCode::MarshallingError));
         assert_eq!(change(None, Some("x"), None, -1), Err(ErrorCode::MarshallingError));
+        assert_eq!(change(Some(&"3=c:1:2;3,".repeat(30_000)), None, None, -1), Err(ErrorCode::BadArguments));
         assert_eq!(change(None, Some("2"), None, -1), Err(ErrorCode::BadArguments));
         assert_eq!(change(None, None, Some(""), -1), Err(ErrorCode::BadArguments));
     }

@@ -112,6 +112,19 @@ impl ServerSpec {
         self.addresses.iter().any(|address| address.quorum.port == address.election.port)
     }
 
+    /// Returns true if no address names a host that other members could dial.
+    pub fn is_wildcard(&self) -> bool {
+        self.addresses.iter().all(|address| address.quorum.is_wildcard())
+    }
+
+    /// The same line with this host in its addresses for other members.
+    pub fn with_host(mut self, host: &str) -> ServerSpec {
+        for PeerAddress { quorum, election } in &mut self.addresses {
+            (quorum.host, election.host) = (host.to_owned(), host.to_owned());
+        }
+        self
+    }
+
     /// The addresses at which it accepts learners.
     pub fn quorum_endpoints(&self) -> Vec<Endpoint> {
         self.addresses.iter().map(|address| address.quorum.clone()).collect()

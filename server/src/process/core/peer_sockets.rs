@@ -8,6 +8,7 @@
 use crate::config::{Members, MembershipFiles};
 use crate::machine::PeerPort;
 use crate::process::clients::rebinding::ClientPorts;
+use crate::process::host::moving_port::is_local;
 use crate::process::peers::election::ElectionHandle;
 use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::{self, Ports};
@@ -16,6 +17,7 @@ use crate::process::shared::{LINKS, Shared};
 use corral_engine::StorageError;
 use corral_engine::disk::files;
 use corral_net::listener::Listener;
+use corral_proto::Zxid;
 use corral_zab::Membership;
 use mio::{Interest, Registry, Token};
 use std::io::ErrorKind;
@@ -44,11 +46,16 @@ impl PeerSockets {
         ports: Ports,
         handshake: PeerHandshake,
     ) -> Result<PeerSockets, String> {
+        let mut files = MembershipFiles::new(files::real(), &members, &shared.config.data_dir);
+        // Apache's files may be behind those in the data directory, or the other way round.
+        if shared.config.reconfig.is_some() && members.membership.version() > Zxid::ZERO {
+            files.store(&members).unwrap_or_else(|error| tracing::warn!("{error}"));
+        }
         Ok(PeerSockets {
             shared: shared.clone(),
             registry,
             election: ElectionHandle::start(shared, &members, ports.election, handshake)?,
-            files: MembershipFiles::new(files::real(), &members, &shared.config.data_dir),
+            files,
             client_ports: ClientPorts::new(shared, &members.own),
             members,
             quorum: Some(ports.quorum),
@@ -58,8 +65,8 @@ impl PeerSockets {
 
     /// Stores a membership, and makes this server act on it.
     pub(super) fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError> {
-        self.files.store(membership)?;
-        let members = self.members.changed_to(membership);
+        let members = self.members.changed_on_host(membership, is_local);
+        self.files.store(&members)?;
         self.shared.config.hosts.replace(members.hosts());
         self.shared.update_facts(|facts| facts.set_members(&members));
         if members.own.quorum_endpoints() != self.members.own.quorum_endpoints() {
@@ -94,11 +101,8 @@ impl PeerSockets {
         });
         match listening {
             Ok(listener) => self.listener = Some(listener),
-            // Startup has checked this port, so the host has changed under the server.
-            Err(error) if port == PeerPort::Quorum && self.quorum.is_some() => return Err(error),
-            Err(error) if port == PeerPort::Quorum => {
-                tracing::error!("{error}; reconfigure server.{} with an address of this host", self.members.me)
-            }
+            // A member that cannot lead must not win the next election, too.
+            Err(error) if port == PeerPort::Quorum => return Err(error),
             Err(error) => tracing::error!(
                 "{error}; this server is no observer master. Each member needs observerMasterPort on an address of its own"
             ),

@@ -2,8 +2,7 @@
 //! be in use for some time.
 //!
 //! **Invariants**: a port that has not changed is not touched. The old sockets stay open until the new ones are, unless they have the
-//! same port and the new address is one of this host. (A server that replaces another under the same id finds the old host in its line
-//! at first.)
+//! same port and the new address is one of this host.
 //!
 //! **Not here**: opening sockets, and the threads that accept on them.
 
@@ -19,6 +18,11 @@ use std::time::Duration;
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(30));
 /// Failures are logged from this pause on.
 const WARN_FROM: Duration = Duration::from_millis(300);
+
+/// Returns true if this machine can listen on a host name or address.
+pub(crate) fn is_local(host: &str) -> bool {
+    TcpListener::bind((host, 0)).is_ok()
+}
 
 /// Where a port should be, and where it is.
 pub(crate) struct MovingPort {
@@ -54,7 +58,7 @@ impl MovingPort {
                 return Ok(());
             }
             let shares_port = wanted.iter().any(|new| bound.iter().any(|old| old.port == new.port));
-            if shares_port && wanted.iter().any(|new| TcpListener::bind((&*new.host, 0)).is_ok()) {
+            if shares_port && wanted.iter().any(|new| is_local(&new.host)) {
                 rebind(&[])?;
                 bound.clear();
             }

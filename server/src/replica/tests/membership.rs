@@ -4,7 +4,9 @@ use super::hostile::{create_session, forwarded, info, promise};
 use super::one_of_three::{START, TestMember, of_the_first_of};
 use super::*;
 use corral_proto::peer::PacketKind;
+use corral_proto::request::ReconfigRequest;
 use corral_zab::Configuration;
+use corral_zab::reconfig::ReconfigRules;
 
 #[test]
 fn only_a_recent_change_in_the_log_becomes_pending_at_startup() {
@@ -49,4 +51,26 @@ fn a_learners_local_session_may_write_but_a_closed_session_may_not() {
     assert!(is_carried_out(create_session()) && is_carried_out(create(77, "/ephemeral", 1)));
     assert!(is_carried_out(forwarded(SessionId(77), OpCode::CloseSession, &[])));
     assert!(!is_carried_out(create(77, "/late", 0)));
+}
+
+/// Regression: such voters acknowledged their own removal, and then elected a second leader.
+#[test]
+fn a_voter_without_reconfiguration_says_so_and_its_leader_refuses_changes() {
+    let mut follower = TestMember::new();
+    let link = follower.follow(2, Message::about(PacketKind::Diff, START));
+    follower
+        .on_message(link, Message::with(PacketKind::NewLeader, Zxid::new(2, 0), "server.1=a:1:2\nversion=200000000"));
+    let acknowledgement = follower.sent.pop().unwrap();
+    for (ack, expected) in
+        [(acknowledgement, Some(ErrorCode::ReconfigDisabled)), (Message::about(PacketKind::Ack, Zxid::new(2, 0)), None)]
+    {
+        let reconfig = Some(ReconfigRules { voters_min: 1, allows_multiple_addresses: false });
+        let options = of_the_first_of(3);
+        let mut leader = TestMember::with(ReplicaOptions { peer: PeerOptions { reconfig, ..options.peer }, ..options });
+        leader.elect(ServerId(1), (1, START));
+        let link = leader.connected();
+        [info(2), promise(START), ack].into_iter().for_each(|message| leader.on_message(link, message));
+        let request = ReconfigRequest { joining: None, leaving: Some("3"), members: None, version: -1 };
+        assert_eq!(leader.replica.peer().check_reconfig(&request).err().map(|refusal| refusal.code), expected);
+    }
 }

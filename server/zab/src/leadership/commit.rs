@@ -44,6 +44,11 @@ impl Leadership {
         id == self.me || follows && !self.membership.is_observer(id)
     }
 
+    /// A connected voter that has `reconfigEnabled=false`.
+    pub(crate) fn static_voter(&self) -> Option<ServerId> {
+        self.learners.values().find(|learner| learner.votes && learner.has_static_members).map(|learner| learner.sid)
+    }
+
     /// The newest proposal that the followers were sent.
     pub fn proposed(&self) -> Zxid {
         let change = self.membership.pending().filter(|_| self.phase == Phase::Broadcast);

@@ -34,6 +34,8 @@ pub(super) struct Following {
     pub(super) link: LinkId,
     /// The newest configuration that has come over this link.
     pub(super) offered: Option<Arc<Configuration>>,
+    /// The leader has sent a configuration, and this peer is not allowed to use it.
+    pub(super) ignores_configuration: bool,
     /// The reconfigurations that an observer master has yet to relay, each with its designated leader.
     pub(super) activations: VecDeque<(Zxid, ServerId)>,
     /// Its observers, if it is an observer master.
@@ -56,6 +58,7 @@ impl Following {
             learner,
             link,
             offered: None,
+            ignores_configuration: false,
             activations: VecDeque::new(),
             observers: None,
             timeouts,
@@ -109,6 +112,11 @@ impl Peer {
         match action {
             // The `ACK` of `NEWLEADER` carries the learner's timestamp, which the leader echoes in its pings for the lease.
             LearnerAction::Send(message) if message.kind == PacketKind::Ack && message.zxid.counter() == 0 => {
+                let message = if following.ignores_configuration {
+                    message.with_extension(Extension::StaticMembers, 1)
+                } else {
+                    message
+                };
                 out.push(Action::Send(link, stamp(message, now)));
             }
             LearnerAction::Send(message) => out.push(Action::Send(link, message)),

@@ -50,6 +50,10 @@ impl Peer {
                 "a standalone server needs standaloneEnabled=false to grow",
             ));
         };
+        // Such voters would acknowledge the change, and could still elect a leader of the old members afterwards.
+        if let Some(voter) = leadership.static_voter() {
+            return Err(Refusal::new(ErrorCode::ReconfigDisabled, format!("server {voter} has reconfigEnabled=false")));
+        }
         if self.membership.pending().is_some() {
             return Err(Refusal::new(ErrorCode::ReconfigInProgress, "another reconfiguration is in progress"));
         }
@@ -165,6 +169,7 @@ impl Peer {
     pub(super) fn leaders_configuration(&mut self, text: &[u8]) -> Result<(), String> {
         let Role::Following(following) = &mut self.role else { return Ok(()) };
         if self.options.reconfig.is_none() {
+            following.ignores_configuration = true;
             if str::from_utf8(text)
                 .ok()
                 .and_then(Configuration::version_in)
