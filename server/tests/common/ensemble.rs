@@ -110,6 +110,8 @@ pub(crate) struct Ensemble {
     network: Option<Network>,
     /// Variables of the environment for all members.
     variables: Vec<(&'static str, PathBuf)>,
+    /// The program that Corral's members run.
+    pub(crate) corral: String,
 }
 
 impl Ensemble {
@@ -130,7 +132,8 @@ impl Ensemble {
         let dir = temp_dir();
         let members =
             (1..=count).map(|id| MemberProcess { dir: dir.path().join(id.to_string()), child: None }).collect();
-        let ensemble = Ensemble { net, members, observers, dir, network, variables: Vec::new() };
+        let corral = env!("CARGO_BIN_EXE_corral-server").to_owned();
+        let ensemble = Ensemble { net, members, observers, dir, network, variables: Vec::new(), corral };
         (1..=count).for_each(|id| ensemble.configure(id));
         ensemble
     }
@@ -138,6 +141,7 @@ impl Ensemble {
     fn configure(&self, id: usize) {
         let dir = &self.members[id - 1].dir;
         std::fs::create_dir_all(dir).expect("the build directory is writable");
+        std::fs::create_dir_all(self.config(id).with_file_name("")).expect("the build directory is writable");
         std::fs::write(dir.join("myid"), id.to_string()).expect("the directory exists");
         let mut text = format!(
             "tickTime={}\ninitLimit=40\nsyncLimit={SYNC_LIMIT}\ndataDir={}\nclientPort=2181\nclientPortAddress={}\n\
@@ -196,8 +200,14 @@ impl Ensemble {
         self.set_for_member(id, &format!("sasl.jaasFile={}\nfips-mode=false", jaas.display()));
     }
 
-    fn config(&self, id: usize) -> PathBuf {
-        self.dir.path().join(format!("{id}.cfg"))
+    /// The configuration file of a member. It has a directory of its own.
+    pub(crate) fn config(&self, id: usize) -> PathBuf {
+        self.dir.path().join(format!("conf-{id}/zoo.cfg"))
+    }
+
+    /// The ids of the members that run.
+    pub(crate) fn running(&self) -> Vec<usize> {
+        (1..=self.count()).filter(|id| self.members[id - 1].child.is_some()).collect()
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -244,7 +254,7 @@ impl Ensemble {
         };
         let mut command = match kind {
             Implementation::Corral => {
-                let mut command = program(env!("CARGO_BIN_EXE_corral-server"));
+                let mut command = program(&self.corral);
                 command.arg("--config").arg(self.config(id)).args(["-o", NO_TRIAL]);
                 command
             }
@@ -390,9 +400,7 @@ impl Ensemble {
 
     /// Waits until every member that runs serves.
     pub(crate) fn await_all(&self) {
-        (1..=self.count()).filter(|id| self.members[id - 1].child.is_some()).for_each(|id| {
-            self.await_serving(id);
-        });
+        self.running().into_iter().for_each(|id| _ = self.await_serving(id));
     }
 
     /// Checks for this long that no member serves.
@@ -418,7 +426,7 @@ impl Ensemble {
     /// one, and that no Corral member has logged a difference from its leader. (Apache's members do so briefly
     /// whenever they receive a snapshot during writes.)
     pub(crate) fn check_digests(&self) {
-        let running: Vec<usize> = (1..=self.count()).filter(|id| self.members[id - 1].child.is_some()).collect();
+        let running = self.running();
         let all = running.iter().map(|id| {
             self.await_serving(*id);
             assert!(!self.log_text(*id).contains("the tree differs from the leader's"), "{id}: {}", self.log_text(*id));
@@ -436,7 +444,7 @@ impl Ensemble {
     /// Checks that all members have the same tree, and that it contains every acknowledged write.
     pub(crate) fn check(&self, promised: &AcknowledgedWrites) {
         self.check_digests();
-        let mut trees = (1..=self.count()).filter(|id| self.members[id - 1].child.is_some()).map(|id| {
+        let mut trees = self.running().into_iter().map(|id| {
             self.await_serving(id);
             (id, dump(self.address(id)))
         });

@@ -11,8 +11,12 @@ pub(crate) mod http;
 pub(crate) mod identities;
 pub(crate) mod image;
 pub(crate) mod kdc;
+pub(crate) mod load;
+pub(crate) mod local_sessions;
+pub(crate) mod membership;
 pub(crate) mod network;
 pub(crate) mod sasl;
+pub(crate) mod sockets;
 pub(crate) mod tls;
 pub(crate) mod trials;
 
@@ -293,6 +297,14 @@ pub(crate) fn segments(dir: &Path) -> Vec<PathBuf> {
         .collect();
     paths.sort();
     paths
+}
+
+/// Returns true if a log file of this server, ours or Apache's, contains these bytes.
+pub(crate) fn is_logged(dir: &Path, bytes: &[u8]) -> bool {
+    let logs = ["corral-log", "version-2"].map(|name| dir.join(name));
+    let files = logs.iter().flat_map(|dir| std::fs::read_dir(dir).into_iter().flatten().flatten());
+    let mut paths = files.map(|file| file.path()).filter(|path| path.to_string_lossy().contains("/log"));
+    paths.any(|path| std::fs::read(path).unwrap_or_default().windows(bytes.len()).any(|window| window == bytes))
 }
 
 /// Overwrites a part of a file, to simulate damage on the disk.

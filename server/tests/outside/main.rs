@@ -19,7 +19,11 @@ mod mounts;
 mod oracle;
 mod partition;
 mod programs;
+mod reconfig;
+mod reconfig_clients;
+mod reconfig_oracle;
 mod released_program;
+mod replacement;
 mod rust_client;
 mod sasl;
 mod status_page;
@@ -39,6 +43,10 @@ fn main() -> ExitCode {
         ("oracle", oracle::tests()),
         ("programs", programs::tests()),
         ("mixed", mixed::tests()),
+        ("reconfig", reconfig::tests(mounts.as_ref())),
+        ("reconfig_clients", reconfig_clients::tests()),
+        ("reconfig_oracle", reconfig_oracle::tests()),
+        ("replacement", replacement::tests()),
         ("disks", disks::tests(mounts.as_ref())),
         ("learners", learners::tests(mounts.as_ref())),
         ("partition", partition::tests(network.as_ref())),

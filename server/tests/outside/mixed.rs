@@ -9,14 +9,12 @@ use crate::common::ensemble::{
 };
 use crate::common::identities::{self, check_identities};
 use crate::common::trials::{Test, test};
-use crate::common::{create, eventually, get, http};
+use crate::common::{create, eventually, http, is_logged};
 use corral_net::Endpoint;
-use corral_proto::request::{CreateRequest, ReconfigRequest, SetDataRequest};
-use corral_proto::response::Response;
+use corral_proto::request::{CreateRequest, SetDataRequest};
 use corral_proto::{AclList, ErrorCode, MultiOp, MultiRequest, Request};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A test. The argument is the Apache release that it uses.
@@ -27,7 +25,7 @@ type Scene = fn(&Implementation);
 const LIKE_3_8: [(&str, Scene); 1] =
     [("each_follows_the_other_and_no_acknowledged_write_is_lost", each_follows_the_other)];
 
-const SCENES: [(&str, Scene); 11] = [
+const SCENES: [(&str, Scene); 10] = [
     ("members_are_replaced_one_by_one_and_back", replaced_one_by_one),
     ("empty_corral_members_join_a_busy_apache_leader", joins_a_busy_leader),
     ("a_tail_that_no_quorum_has_is_truncated_by_either_leader", tails_disappear),
@@ -37,7 +35,6 @@ const SCENES: [(&str, Scene); 11] = [
     ("an_apache_learner_that_is_far_behind_is_sent_our_log", missed_more_than_memory),
     ("a_session_with_many_ephemerals_ends_under_a_corral_leader", many_ephemerals),
     ("a_corral_member_whose_tree_differs_takes_apaches_tree", altered_tree),
-    ("a_corral_member_keeps_following_after_a_reconfiguration", other_members),
     ("the_admin_servers_have_the_same_commands_and_fields", admin_servers),
 ];
 
@@ -481,45 +478,4 @@ fn many_ephemerals(apache: &Implementation) {
     }
     assert_eq!(ensemble.leader(), 3, "the leader must not change");
     ensemble.check_digests();
-}
-
-/// Apache's leader adds an observer to the ensemble. Our member logs and applies this txn, and keeps following
-/// with the member list of its own configuration.
-fn other_members(apache: &Implementation) {
-    let mut ensemble = Ensemble::new(3, 0);
-    for id in [2, 3] {
-        ensemble.set_for_member(id, "reconfigEnabled=true\nskipACL=yes");
-    }
-    ensemble.start_each(&[&CORRAL, apache, apache]);
-    let mut client = connect(&[ensemble.address(1)]);
-    let (member, port) = ("server.9=127.0.0.1:2888:3888:observer", ";127.0.0.1:2189");
-    let joining = &*format!("{member}{port}");
-    let request = ReconfigRequest { joining: Some(joining), leaving: None, members: None, version: -1 };
-    match client
-        .request(&Request::Reconfig(request))
-        .unwrap_or_else(|error| panic!("{error}: {}", ensemble.log_text(3)))
-    {
-        Response::Data(Some(data), _) => assert!(String::from_utf8_lossy(data).contains(member)),
-        other => panic!("{other:?}"),
-    }
-    for n in 0..200 {
-        create(&mut client, &format!("/after-{n}"), b"").expect("the server keeps serving");
-    }
-    for id in 1..=3 {
-        let mut client = connect(&[ensemble.address(id)]);
-        client.request(&Request::Sync(Some("/"))).expect("the server replies");
-        let text = String::from_utf8(get(&mut client, "/zookeeper/config").expect("the node exists"))
-            .expect("the configuration is UTF-8");
-        assert!(text.contains(member), "{id}: {text}");
-    }
-    assert!(!ensemble.log_text(1).contains("no longer following"), "{}", ensemble.log_text(1));
-    ensemble.check_digests();
-}
-
-/// Returns true if a log file of this server, ours or Apache's, contains these bytes.
-fn is_logged(dir: &Path, bytes: &[u8]) -> bool {
-    let logs = ["corral-log", "version-2"].map(|name| dir.join(name));
-    let files = logs.iter().flat_map(|dir| std::fs::read_dir(dir).into_iter().flatten().flatten());
-    let mut paths = files.map(|file| file.path()).filter(|path| path.to_string_lossy().contains("/log"));
-    paths.any(|path| std::fs::read(path).unwrap_or_default().windows(bytes.len()).any(|window| window == bytes))
 }

@@ -17,22 +17,15 @@ use std::process::Command;
 
 /// The tests of this module.
 pub(crate) fn tests() -> Vec<Test> {
-    let jars = std::env::var_os("CORRAL_TEST_ZOOKEEPER_JARS").map(PathBuf::from);
-    let jars = jars.filter(|jars| has(jars, "curator-recipes") && has(jars, "netty-handler"));
-    let java = jars.filter(|_| succeeds(Command::new("javac").arg("--version")));
+    let java = java_jars();
     let javascript = beside("node-clients/node_modules").filter(|_| succeeds(Command::new("node").arg("--version")));
     let go = Some(PathBuf::from("/usr/share/gocode"))
         .filter(|path| path.join("src/github.com/samuel/go-zookeeper").exists());
-    let python = beside("clients/bin/python");
-    let imports = |modules: &str| {
-        let program = format!("import {modules}");
-        python.clone().filter(|python| succeeds(Command::new(python).args(["-c", &program])))
-    };
     let has_openssl = succeeds(Command::new("openssl").arg("version"));
     vec![
         with_program(
             "kazoos_own_tests",
-            imports("kazoo, puresasl, pytest, xdist, pytest_timeout").filter(|_| has_openssl),
+            python_with(KAZOOS_IMPORTS).filter(|_| has_openssl),
             "openssl and kazoo[sasl,test]",
             kazoos_own_tests,
         ),
@@ -43,15 +36,31 @@ pub(crate) fn tests() -> Vec<Test> {
         test("a_client_in_rust", None, a_client_in_rust),
         with_program(
             "patroni",
-            imports("patroni, psycopg2").filter(|python| postgres_may_run(python)),
+            python_with("patroni, psycopg2").filter(|python| postgres_may_run(python)),
             "root, PostgreSQL and patroni",
             patroni,
         ),
     ]
 }
 
+/// What kazoo's own tests import.
+pub(crate) const KAZOOS_IMPORTS: &str = "kazoo, puresasl, pytest, xdist, pytest_timeout";
+
+/// The Python of the clients, if it has these modules.
+pub(crate) fn python_with(modules: &str) -> Option<PathBuf> {
+    let program = format!("import {modules}");
+    beside("clients/bin/python").filter(|python| succeeds(Command::new(python).args(["-c", &program])))
+}
+
+/// The directory with the jars of ZooKeeper, Curator and netty, if there is a compiler to use them.
+pub(crate) fn java_jars() -> Option<PathBuf> {
+    let jars = std::env::var_os("CORRAL_TEST_ZOOKEEPER_JARS").map(PathBuf::from);
+    let jars = jars.filter(|jars| has(jars, "curator-recipes") && has(jars, "netty-handler"));
+    jars.filter(|_| succeeds(Command::new("javac").arg("--version")))
+}
+
 /// A test that needs something installed at `location`. It is ignored if `location` is `None`.
-fn with_program(
+pub(crate) fn with_program(
     name: &str,
     location: Option<PathBuf>,
     needs: &str,
@@ -101,7 +110,7 @@ const NODE_TYPE_SETTINGS: &str = "extendedTypesEnabled=true\nznode.container.che
 
 /// Compiles `Suite.java` and the programs whose names begin with `prefix`, and runs `class`. All processes that it starts get the
 /// `options`, too.
-fn java(jars: &Path, prefix: &str, class: &str, servers: &str, options: &[String]) -> Result<(), Failed> {
+pub(crate) fn java(jars: &Path, prefix: &str, class: &str, servers: &str, options: &[String]) -> Result<(), Failed> {
     let classes = Path::new(env!("CARGO_TARGET_TMPDIR")).join(class);
     let class_path = format!("{}:{}/*", classes.display(), jars.display());
     let sources = std::fs::read_dir(program("java"))?.filter_map(|entry| {

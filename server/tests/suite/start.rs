@@ -76,7 +76,7 @@ fn apaches_sample_configuration_is_accepted_with_one_warning() {
     let config = dir.path().join("zoo.cfg");
     let text = format!(
         "# The number of milliseconds of each tick\ntickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort=0\n\
-         clientPortAddress=127.0.0.1\nautopurge.snapRetainCount=3\nautopurge.purgeInterval=1\nlocalSessionsEnabled=true\n\
+         clientPortAddress=127.0.0.1\nautopurge.snapRetainCount=3\nautopurge.purgeInterval=1\nensembleAuthName=blue\n\
          emulate353TTLNodes=true\n",
         dir.path().join("data").display()
     );
@@ -98,7 +98,7 @@ fn apaches_sample_configuration_is_accepted_with_one_warning() {
     std::io::Read::read_to_string(&mut child.stderr.take().unwrap(), &mut stderr).unwrap();
     let warnings: Vec<_> = stderr.lines().filter(|line| line.contains("WARN")).collect();
     assert_eq!(warnings.len(), 1, "{stderr}");
-    assert!(["localSessionsEnabled", "emulate353TTLNodes"].iter().all(|key| warnings[0].contains(key)), "{stderr}");
+    assert!(["ensembleAuthName", "emulate353TTLNodes"].iter().all(|key| warnings[0].contains(key)), "{stderr}");
 }
 
 #[test]

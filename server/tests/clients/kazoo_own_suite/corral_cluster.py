@@ -11,7 +11,9 @@ the harness gives its Java servers in `zoo.cfg` and as system properties. Every 
 ensemble. The tests themselves are unchanged. `exceptions.py` lists those that are left out, with the reasons.
 
 The same plugin can run the suite against Apache's server, for comparison. Set ZOOKEEPER_CLASSPATH to its jars
-and leave CORRAL_SERVER unset.
+and leave CORRAL_SERVER unset. For a mixed ensemble set both, and list the ids of Apache's members in APACHE_MEMBERS,
+separated by commas. KAZOO_TESTS selects a part of the suite, such as `kazoo.tests.test_client::TestReconfig`, which then
+runs in one process.
 
 Invariant: no process outlives the pytest process that started it, and all files are in one temporary directory.
 
@@ -40,6 +42,7 @@ import exceptions
 HERE = os.path.dirname(os.path.abspath(__file__))
 CORRAL = os.environ.get("CORRAL_SERVER")
 JAVA_CLASSPATH = os.environ.get("ZOOKEEPER_CLASSPATH")
+APACHE_MEMBERS = os.environ.get("APACHE_MEMBERS", "").split(",")
 FILES = "CORRAL_KAZOO_DIR"  # This variable names the directory of all files to the workers.
 CLIENT_PORT, SECURE_PORT, QUORUM_PORT, ELECTION_PORT = 2181, 2281, 2888, 3888
 SERVING_SECONDS = 30
@@ -54,13 +57,15 @@ class Server:
         self.number, self.host, self.client_port = number, host, CLIENT_PORT
         self.address, self.secure_address = f"{host}:{CLIENT_PORT}", f"{host}:{SECURE_PORT}"
         self.process = None
+        self._is_corral = CORRAL and str(number) not in APACHE_MEMBERS
         self._settings, self._properties = settings, properties
         self._dir = tempfile.mkdtemp(prefix=f"server-{number}-", dir=os.environ[FILES])
         self._config, self._data, self._log = (os.path.join(self._dir, name) for name in ("zoo.cfg", "data", "log"))
         # Users for SASL. Corral finds the file as Apache's scripts do: by the flags in `java.env`.
-        self._jaas_flag = f"-Djava.security.auth.login.config={self._dir}/jaas.conf"
+        jaas_flag = f"-Djava.security.auth.login.config={self._dir}/jaas.conf"
+        self._jaas_flags = [jaas_flag] if jaas else []
         if jaas:
-            for name, text in [("jaas.conf", jaas), ("java.env", f'export SERVER_JVMFLAGS="{self._jaas_flag}"')]:
+            for name, text in [("jaas.conf", jaas), ("java.env", f'export SERVER_JVMFLAGS="{jaas_flag}"')]:
                 with open(os.path.join(self._dir, name), "w") as file:
                     file.write(text + "\n")
 
@@ -80,7 +85,7 @@ class Server:
         if self.running:
             return
         self._configure()
-        if CORRAL:
+        if self._is_corral:
             command = [CORRAL, "--config", self._config]
             for name, value in self._properties.items():
                 command += ["-o", f"{name}={value}"]
@@ -88,7 +93,7 @@ class Server:
             command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8"]
             command += ["-XX:-UsePerfData", "-Xshare:auto"]
             command += [f"-Dzookeeper.{name}={value}" for name, value in self._properties.items()]
-            command += [self._jaas_flag, "-Dreadonlymode.enabled=true", "-Dorg.apache.logging.log4j.level=INFO", "-cp", JAVA_CLASSPATH]
+            command += [*self._jaas_flags, "-Dreadonlymode.enabled=true", "-Dorg.apache.logging.log4j.level=INFO", "-cp", JAVA_CLASSPATH]
             command += ["org.apache.zookeeper.server.quorum.QuorumPeerMain", self._config]
         # The kernel kills the server when the thread that started it ends.
         command = ["setpriv", "--pdeathsig", "KILL", "--", *command]
@@ -103,7 +108,7 @@ class Server:
         lines = [f"dataDir={self._data}", f"clientPort={CLIENT_PORT}", f"clientPortAddress={self.host}", "tickTime=2000", "initLimit=4",
                  "syncLimit=2", "maxClientCnxns=0", "admin.enableServer=false",
                  "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", *self._settings]
-        if CORRAL:
+        if self._is_corral:
             lines += ["readonlymode.enabled=true", "preAllocSize=1024"]
         with open(self._config, "w") as file:
             file.write("\n".join(lines) + "\n")
@@ -281,7 +286,9 @@ def main(arguments):
     options = ["-p", "corral_cluster", "-p", "no:cacheprovider", "-c", os.devnull, "--rootdir", HERE]
     options += ["-q", "-ra", "--disable-warnings", "--timeout", "120", "--pyargs"]
     failures = Failures()
-    result = pytest.main([*options, "-n", "4", "--dist", "loadscope", "kazoo.tests", *arguments], plugins=[failures])
+    part = os.environ.get("KAZOO_TESTS")
+    selection = ["-n", "0", part] if part else ["-n", "4", "--dist", "loadscope", "kazoo.tests"]
+    result = pytest.main([*options, *selection, *arguments], plugins=[failures])
     # Some of these tests give a server only 100 ms to reply. So those that failed get another chance, one after the other.
     if result == pytest.ExitCode.TESTS_FAILED and len(failures.names) <= 3:
         result = pytest.main([*options, "-n", "0", *sorted(failures.names)])

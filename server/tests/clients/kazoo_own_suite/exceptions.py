@@ -5,7 +5,6 @@ A key is a part of pytest's name `file::class::test`. A shorter key covers sever
 
 # Tests of features that Corral does not have, and reports as missing, or that a standalone server does not have.
 CANNOT_APPLY = {
-    "test_client.py::TestReconfig": "dynamic reconfiguration: the server replies as if the feature were disabled",
     "test_sasl.py::TestSASLGSSAPIAuthentication": "Kerberos: its key tab is for 127.0.0.1, where these servers are not",
 }
 
