@@ -24,6 +24,7 @@ pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSi
     };
     let what = match &config.members {
         None => "standalone".to_owned(),
+        Some(members) if !members.all.contains_key(&members.me) => format!("server.{}, not a member", members.me),
         Some(members) => format!("server.{} of {}", members.me, members.all.len()),
     };
     line("serving", format!("{}, {what}, {} core threads", server.address(), config.host.core_threads));

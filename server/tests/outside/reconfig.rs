@@ -107,7 +107,6 @@ fn relayed(kinds: [&Implementation; 3]) {
     let mut ensemble = Ensemble::new(3, 1);
     ensemble.set(&format!("{WITH_UPGRADE}\nobserverMasterPort=2191\nreconfigEnabled=true\nskipACL=yes\nsyncLimit=40"));
     for id in 1..=3 {
-        // Our observer turns to the leader if no follower serves it soon.
         if id == 3 && *kinds[2] == CORRAL {
             ensemble.await_all();
         }

@@ -228,10 +228,10 @@ impl Peer {
     }
 
     /// Where a learner connects after this many failed attempts. An observer tries the observer masters in turn, starting with one
-    /// that its id and the round select, so that the observers spread. Its last attempts go to the leader, in case no follower serves.
+    /// that its id and the round select, so that the observers spread. It goes to the leader only if that is the only voter.
     fn target(&self, tries: u32) -> (ServerId, PeerPort) {
         let (me, leader) = (self.options.me, self.election.vote().leader);
-        let uses_masters = self.options.has_observer_masters && self.membership.is_observer(me) && tries < TRIES - 2;
+        let uses_masters = self.options.has_observer_masters && self.membership.is_observer(me);
         let masters: Vec<ServerId> =
             self.membership.ensemble().voters().filter(|voter| uses_masters && *voter != leader).collect();
         let turn = me.0.wrapping_add(self.election.round()).wrapping_add(tries.into());
