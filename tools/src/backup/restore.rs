@@ -74,12 +74,16 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
              snapshot that has later changes; try a later transaction"
         ));
     }
+    // A standalone server would keep showing the old members, and clients that follow that node would move to them.
+    if !server.tree.config().0.is_empty() {
+        server.tree.set_config_at("", Zxid::ZERO);
+    }
+    // Without the note, a server could take a reconfiguration in this history for a pending one of its own ensemble.
+    from_backup::note(&RealFiles, to, server.tree.last_applied())?;
     let tree = server.finish(None, None)?;
     let (nodes, sessions) = (counted(tree.len() as u64, "node"), counted(tree.sessions().len() as u64, "session"));
     let time = time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms)));
     let last = tree.last_applied();
-    // The note is only a help.
-    let _ = from_backup::note(&RealFiles, to, last);
     writeln!(out, "{}: {nodes} and {sessions}, up to transaction {last}{time}", to.display())?;
     if last.epoch() > 0 {
         notes(&format!(

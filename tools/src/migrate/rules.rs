@@ -7,6 +7,7 @@ use super::server::ServerView;
 use crate::log::counted;
 use corral_server::config::keys::{self, KeySupport};
 use corral_server::config::{self, ConfigError, Defaults, Environment, Origin, Setting};
+use corral_zab::server_spec::ServerSpec;
 use serde::Serialize;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -126,19 +127,7 @@ fn of_settings(
         }
     }
     settings.extend(from_java);
-    // A server reads this file where it is. Here the members are known from the ensemble.
-    let has_own_file = settings.iter().any(|setting| setting.key == "dynamicConfigFile");
-    if !settings.iter().any(|setting| setting.key.starts_with("server.")) {
-        let listed = config::parse(Path::new("/zookeeper/config"), members).unwrap_or_default();
-        let listed: Vec<Setting> = listed.into_iter().filter(|setting| setting.key != "version").collect();
-        if !listed.is_empty() && !has_own_file {
-            let lines: Vec<String> = listed.iter().map(|Setting { key, value, .. }| format!("{key}={value}")).collect();
-            let what = "the configuration does not list the members";
-            found.push(Finding::new(Weight::Change, what, format!("add to zoo.cfg: {}", lines.join(" "))));
-        }
-        settings.extend(listed);
-    }
-    settings.retain(|setting| setting.key != "dynamicConfigFile");
+    add_members(&mut settings, local.map(|_| path), members, &mut found);
     let is_set = |key: &str, value: Option<&str>| {
         settings.iter().any(|setting| setting.key == key && value.is_none_or(|value| value == setting.value))
     };
@@ -147,9 +136,7 @@ fn of_settings(
         let action = "add admin.serverAddress=0.0.0.0 to zoo.cfg if other hosts need access";
         found.push(Finding::new(Weight::Note, what, action));
     }
-    found.extend(local_sessions(&mut settings));
-    let first = settings.iter().find_map(|setting| setting.key.strip_prefix("server.")?.parse().ok());
-    let id = server.id.or(first);
+    let id = server.id.or_else(|| likely_id(&settings, local.is_some()));
     let read = |path: &Path| match id {
         Some(id) if path.ends_with("myid") => Ok(id.to_string()),
         _ if local.is_some() && !path.ends_with("myid") => config::text::read(path),
@@ -163,22 +150,53 @@ fn of_settings(
     found
 }
 
-/// Takes out the setting that turns on local sessions, and says what it means. Only the server of a client knows its local
-/// session, and a leader of Apache's accepts the writes of sessions that it does not know.
-fn local_sessions(settings: &mut Vec<Setting>) -> Option<Finding> {
-    const KEY: &str = "localSessionsEnabled";
-    let is_ensemble = settings.iter().filter(|setting| setting.key.starts_with("server.")).count() > 1;
-    let last = settings.iter().rfind(|setting| setting.key == KEY)?;
-    if !is_ensemble || !last.value.eq_ignore_ascii_case("true") {
-        return None;
+/// Replaces `dynamicConfigFile` by the members: those in that file if the `local` configuration file leads to it, or else those of
+/// the running ensemble.
+fn add_members(settings: &mut Vec<Setting>, local: Option<&Path>, members: &str, found: &mut Vec<Finding>) {
+    let named = settings.iter().rfind(|setting| setting.key == "dynamicConfigFile").map(|it| PathBuf::from(&it.value));
+    settings.retain(|setting| setting.key != "dynamicConfigFile");
+    if settings.iter().any(|setting| setting.key.starts_with("server.")) {
+        return;
     }
-    let location = location(&last.origin, KEY);
-    settings.retain(|setting| setting.key != KEY);
-    let what = format!(
-        "{location}: while a Corral server leads, writes of local sessions fail: the leader does not know them"
-    );
-    let action = "set it to false on all members, and perform a rolling restart before replacing the first one";
-    Some(Finding::new(Weight::Blocks, what, action))
+    // Both files may have been copied from their host.
+    let places = named
+        .iter()
+        .zip(local)
+        .flat_map(|(named, local)| [local.with_file_name(named.file_name().unwrap_or_default()), named.clone()]);
+    let own_file = places.into_iter().find_map(|path| Some((config::text::read(&path).ok()?, path)));
+    let (text, path) = own_file.unwrap_or_else(|| (members.to_owned(), "/zookeeper/config".into()));
+    let mut listed = config::parse(&path, &text).unwrap_or_default();
+    listed.retain(|setting| setting.key != "version");
+    match (named, listed.is_empty()) {
+        (Some(named), true) => {
+            let what = format!("the members were not checked, because {} cannot be read here", named.display());
+            found.push(Finding::new(Weight::Note, what, "copy it beside the file of --config, or use --check"));
+            // The other settings are checked as those of a standalone server, whose port is not in a line.
+            settings.retain(|setting| setting.key != "standaloneEnabled");
+            if !settings.iter().any(|setting| setting.key == "clientPort") {
+                listed = config::parse(&named, "clientPort=2181").unwrap_or_default();
+            }
+        }
+        (None, false) => {
+            let lines: Vec<String> = listed.iter().map(|Setting { key, value, .. }| format!("{key}={value}")).collect();
+            let what = "the configuration does not list the members";
+            found.push(Finding::new(Weight::Change, what, format!("add to zoo.cfg: {}", lines.join(" "))));
+        }
+        _ => {}
+    }
+    settings.extend(listed);
+}
+
+/// The id of the server that has these settings: that in its `myid` if it `is_local`, that of the line with its client port, or the
+/// first one.
+fn likely_id(settings: &[Setting], is_local: bool) -> Option<i64> {
+    let value = |key: &str| settings.iter().rfind(|setting| setting.key == key).map(|setting| &setting.value);
+    let lines = || settings.iter().filter_map(|it| Some((it.key.strip_prefix("server.")?.parse().ok()?, &it.value)));
+    let in_file = || config::text::read(&Path::new(value("dataDir")?).join("myid")).ok()?.trim().parse().ok();
+    let port = |line: &str| Some(ServerSpec::parse(line)?.client?.port.to_string());
+    let with_port = lines().find(|(_, line)| port(line).as_ref() == value("clientPort"));
+    let listed = is_local.then(in_file).flatten().filter(|own: &i64| lines().any(|(id, _)| id == *own));
+    listed.or_else(|| Some(with_port.or_else(|| lines().next())?.0))
 }
 
 /// The properties of a Java process that are settings here and are not in the file.
@@ -308,20 +326,29 @@ mod tests {
     }
 
     #[test]
-    fn local_sessions_are_in_the_way_of_an_ensemble() {
-        let members = "server.1=a:1:2:participant\nserver.2=b:1:2:participant";
-        let about_sessions = |setting: &str, members: &str| {
-            let found = findings(&format!("initLimit=5\nsyncLimit=2\n{setting}\n{members}"), &[], "");
-            found.into_iter().filter(|(_, what, _)| what.contains("localSessionsEnabled")).collect::<Vec<_>>()
-        };
-        let found = about_sessions("localSessionsEnabled=true", members);
-        let [(Weight::Blocks, what, action)] = &found[..] else { panic!("{found:?}") };
-        assert!(what.starts_with("zoo.cfg:6: localSessionsEnabled: ") && what.contains("writes"), "{what}");
-        assert!(action.contains("false"), "{action}");
-        for (setting, members) in [("localSessionsEnabled=true", ""), ("localSessionsEnabled=false", members)] {
-            let found = about_sessions(setting, members);
-            assert!(found.iter().all(|(weight, ..)| *weight == Weight::Note), "{found:?}");
-        }
+    fn the_features_of_ensembles_need_no_change() {
+        let settings = "initLimit=5\nsyncLimit=2\nreconfigEnabled=true\nstandaloneEnabled=false\nobserverMasterPort=2191\n\
+            localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\nmultiAddress.enabled=true\n\
+            dynamicConfigFile=/zoo.cfg.dynamic.100000000";
+        // Only the second line has the client port of this server.
+        let members = "server.1=a:1:2|b:1:2:observer;2182\nserver.2=c:1:2|d:1:2;2181\nversion=100000000";
+        assert_eq!(findings(settings, &[], members), []);
+    }
+
+    #[test]
+    fn client_ports_may_be_in_the_dynamic_file() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let text = "dataDir=/d\ninitLimit=5\nsyncLimit=2\nadmin.enableServer=false\nstandaloneEnabled=false\n\
+            dynamicConfigFile=/elsewhere/zoo.cfg.dynamic.100000000";
+        let check = || of_file(&dir.path().join("zoo.cfg"), text, "", &Environment::new());
+        let found = check();
+        assert!(found[0].what.starts_with("the members were not checked"), "{found:#?}");
+        assert!(found.iter().all(|finding| finding.weight == Weight::Note), "{found:#?}");
+        let dynamic = dir.path().join("zoo.cfg.dynamic.100000000");
+        std::fs::write(&dynamic, "server.1=a:1:2;2181").unwrap();
+        assert_eq!(check(), []);
+        std::fs::write(&dynamic, "server.1=a:1:2").unwrap();
+        assert!(check()[0].what.contains("clientPort"), "{:#?}", check());
     }
 
     #[test]
