@@ -92,15 +92,20 @@ fn refusal(f: &mut fmt::Formatter<'_>, code: i32, path: &str) -> fmt::Result {
         Some(ErrorCode::BadArguments) => "Arguments are not valid : ",
         Some(ErrorCode::BadVersion) => "version No is not valid : ",
         Some(ErrorCode::QuotaExceeded) => "Quota has exceeded : ",
+        Some(ErrorCode::NewConfigNoQuorum) => {
+            "No quorum of new config is connected and up-to-date with the leader of last commmitted config - try \
+             invoking reconfiguration after new servers are connected and synced"
+        }
+        Some(ErrorCode::ReconfigInProgress) => {
+            "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)"
+        }
         other => {
             let name = match other {
                 Some(ErrorCode::NoWatcher) => "No such watcher",
                 Some(ErrorCode::ReconfigDisabled) => "Reconfig is disabled",
                 Some(ErrorCode::ThrottledOp) => "Op throttled due to high load",
+                Some(ErrorCode::EphemeralOnLocalSession) => "Ephemeral node on local session",
                 Some(other) => other.name(),
-                // Only Apache's servers send these two.
-                None if code == -13 => "NewConfigNoQuorum",
-                None if code == -14 => "ReconfigInProgress",
                 None => return write!(f, "KeeperErrorCode = {code} for {path}"),
             };
             f.write_str("KeeperErrorCode = ")?;

@@ -7,6 +7,7 @@ use super::remote::Remote;
 use super::words::Arguments;
 use corral_proto::request::ReconfigRequest;
 use corral_server::config::text;
+use corral_zab::Configuration;
 use serde_json::json;
 use std::path::Path;
 
@@ -39,16 +40,11 @@ fn config(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Er
     out.answer(&json, with_stat(shown, &stat, arguments.has("s")))
 }
 
-/// The version of a configuration, and where its members serve clients.
-fn client_addresses(config: &str) -> (&str, Vec<String>) {
-    let pairs = || config.lines().filter_map(|line| line.split_once('='));
-    let version = pairs().find(|(key, _)| *key == "version").map_or("", |(_, version)| version);
-    let clients =
-        pairs().filter(|(key, _)| key.starts_with("server.")).filter_map(|(_, server)| server.split_once(';'));
-    // Only a port means all addresses of the host.
-    let address =
-        |(_, client): (&str, &str)| if client.contains(':') { client.to_owned() } else { format!("0.0.0.0:{client}") };
-    (version, clients.map(address).collect())
+/// The version of a configuration, and where its members serve clients. A standalone server has neither.
+fn client_addresses(config: &str) -> (String, Vec<String>) {
+    let Ok(config) = Configuration::parse(config) else { return Default::default() };
+    let clients = config.servers().values().filter_map(|spec| Some(spec.client.as_ref()?.to_string()));
+    (format!("{:x}", config.version().0), clients.collect())
 }
 
 fn reconfigure(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {
@@ -64,7 +60,9 @@ fn reconfigure(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(
         }
     };
     let from_file = file.map(read_members).transpose()?;
-    let members = from_file.as_deref().or(members);
+    // ZooKeeper's shell does the same.
+    let [members, joining] = [members, joining].map(|text| text.map(str::to_lowercase));
+    let (members, joining) = (from_file.as_deref().or(members.as_deref()), joining.as_deref());
     let (config, stat) = remote.reconfigure(ReconfigRequest { joining, leaving, members, version })?;
     let config = String::from_utf8_lossy(&config);
     let text = with_stat(format_args!("Committed new configuration:\n{config}"), &stat, arguments.has("s"));
@@ -89,9 +87,9 @@ mod tests {
 
     #[test]
     fn client_addresses_are_behind_the_semicolon() {
-        let config = "server.1=a:1:2:participant;2181\nserver.2=b:1:2:observer;10.0.0.2:2182\nversion=100000000";
+        let config = "server.1=a:1:2:participant;2181\nserver.2=b:1:2:observer;10.0.0.2:2182;2183\nversion=100000000";
         let addresses = vec!["0.0.0.0:2181".to_owned(), "10.0.0.2:2182".to_owned()];
-        assert_eq!(client_addresses(config), ("100000000", addresses));
-        assert_eq!(client_addresses(""), ("", Vec::new()));
+        assert_eq!(client_addresses(config), ("100000000".to_owned(), addresses));
+        assert_eq!(client_addresses(""), (String::new(), Vec::new()));
     }
 }
