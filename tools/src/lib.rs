@@ -6,7 +6,7 @@
 //! - [`mod@import`] and [`export`] exchange data with Apache ZooKeeper, whose files are in [`apache`].
 //! - [`migrate`] says what must change before Corral replaces the servers of a running ensemble.
 //! - [`backup`] copies the log and snapshots of a running server, and restores them to a point in time.
-//! - [`ensemble`] runs several servers on this machine, and performs a rolling restart of any ensemble.
+//! - [`ensemble`] runs several servers on this machine, and restarts or changes the members of any ensemble.
 //! - [`sim`] runs the simulator, [`corral_sim`].
 //! - [`notices`] prints the licences of all linked libraries, for packages.
 //!

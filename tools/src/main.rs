@@ -26,7 +26,7 @@ struct Cli {
 enum Tool {
     /// Back up a running or stopped server; later runs are incremental
     Backup(backup::Options),
-    /// Run an ensemble on this machine, or perform a rolling restart of any ensemble
+    /// Run an ensemble on this machine, or restart, add, remove and replace the members of any ensemble
     Ensemble(ensemble::Options),
     /// Export the data of a stopped server in Apache ZooKeeper's format
     Export(export::Options),

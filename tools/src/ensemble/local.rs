@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: only processes that this tool started are ever signalled.
 //!
-//! **Not here**: the configuration of a new ensemble, and what is done to several members ([`super`]).
+//! **Not here**: what is done to several members ([`super`]).
 
 use super::admin::{Admin, Way};
 use super::roll::Target;
@@ -10,14 +10,20 @@ use super::view::{ANSWER, Counts, View, mode_and_zxid};
 use crate::failure::Failure;
 use clap::Args;
 use corral_net::client::four_letter_word;
+use corral_proto::ServerId;
+use corral_server::requests::scheme::{DigestOptions, Hash};
+use corral_zab::configuration::{Configuration, parse_version};
+use corral_zab::server_spec::ServerSpec;
+use rand::TryRngCore;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::net::SocketAddr;
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[derive(Debug, Args)]
 pub(super) struct Location {
@@ -32,12 +38,19 @@ const LAST_WORDS: u64 = 4096;
 /// Pause between two checks of a member.
 pub(super) const STEP: Duration = Duration::from_millis(20);
 
+/// How long to wait for members to serve, or to stop.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The file in the directory of an ensemble with `user:password` of its super user. Only its owner can read it.
+const SUPER_USER: &str = "super-user";
+
 /// One member, as its files describe it.
 #[derive(Debug)]
 pub(super) struct LocalMember {
     pub(super) id: u8,
     dir: PathBuf,
     pub(super) client: SocketAddr,
+    pub(super) is_observer: bool,
     admin: Option<SocketAddr>,
 }
 
@@ -82,6 +95,11 @@ impl LocalMember {
         Pid::from_raw(pid).filter(|_| is_ours)
     }
 
+    /// Its client address, if it is running. Otherwise another program may have its port.
+    pub(super) fn address(&self) -> Result<String, String> {
+        self.pid().map(|_| self.client.to_string()).ok_or_else(|| "is down".to_owned())
+    }
+
     /// Its role (`leader`, `follower` or `observer`) and newest zxid, if it serves.
     pub(super) fn mode(&self) -> Option<(String, String)> {
         self.pid()?;
@@ -115,9 +133,67 @@ impl LocalMember {
         kill_process(pid, signal)
             .map_err(|error| Failure::Failed(format!("member {}: cannot signal process {pid:?}: {error}", self.id)))
     }
+
+    /// Waits until its process has ended.
+    pub(super) fn await_end(&self) -> Result<(), Failure> {
+        let late = Instant::now() + TIMEOUT;
+        while self.pid().is_some() {
+            if Instant::now() > late {
+                return Err(Failure::Failed(format!(
+                    "member {} is still running after 30 s; kill it with `corral-tool ensemble kill`",
+                    self.id
+                )));
+            }
+            std::thread::sleep(STEP);
+        }
+        Ok(())
+    }
+
+    /// Stops it, and renames its directory, so that it is no member any more. Returns the new path.
+    pub(super) fn retire(&self) -> Result<PathBuf, Failure> {
+        self.signal(Signal::TERM)?;
+        self.await_end()?;
+        let mut names = (1..u32::MAX).map(|number| self.dir.with_extension(format!("removed-{number}")));
+        let to = names.find(|path| !path.exists()).expect("no directory has that many entries");
+        std::fs::rename(&self.dir, &to)
+            .map_err(|error| Failure::Failed(format!("{}: cannot be renamed: {error}", self.dir.display())))?;
+        Ok(to)
+    }
+
+    /// Reads the member `id` in the directory of an ensemble. `None` if there is none.
+    fn read(ensemble: &Path, id: u8) -> Option<Result<LocalMember, Failure>> {
+        let dir = ensemble.join(id.to_string());
+        let text = std::fs::read_to_string(dir.join("zoo.cfg")).ok()?;
+        let port = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.parse::<u16>().ok());
+        let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
+        // A server may move its client port from zoo.cfg into its line.
+        let line = newest_line(&dir, id);
+        let client = line.as_ref().and_then(|line| Some(line.client.as_ref()?.port)).or_else(|| port("clientPort="));
+        let Some(client) = client.map(at) else {
+            let why = format!("{}/zoo.cfg: clientPort is missing or not a port number", dir.display());
+            return Some(Err(Failure::Failed(why)));
+        };
+        let is_observer = line.is_some_and(|line| line.is_observer);
+        Some(Ok(LocalMember { id, dir, client, is_observer, admin: port("admin.serverPort=").map(at) }))
+    }
 }
 
-/// The members in `dir`, numbered from 1 without gaps.
+/// The line of member `id` in the newest of its dynamic files that has one.
+fn newest_line(dir: &Path, id: u8) -> Option<ServerSpec> {
+    let lines = std::fs::read_dir(dir).ok()?.flatten().filter_map(|file| {
+        let version = parse_version(file.file_name().to_str()?.strip_prefix("zoo.cfg.dynamic.")?)?;
+        let members = Configuration::parse(&std::fs::read_to_string(file.path()).ok()?).ok()?;
+        Some((version, members.servers().get(&ServerId(id.into()))?.clone()))
+    });
+    lines.max_by_key(|(version, _)| *version).map(|(_, line)| line)
+}
+
+/// Returns true if `dir` has a member.
+pub(super) fn exists(dir: &Path) -> bool {
+    (1..=u8::MAX).any(|id| LocalMember::read(dir, id).is_some())
+}
+
+/// The members in `dir`, in the order of their ids. There is at least one.
 pub(super) fn members(dir: &Path) -> Result<Vec<LocalMember>, Failure> {
     let missing = || {
         Failure::Usage(format!(
@@ -126,35 +202,92 @@ pub(super) fn members(dir: &Path) -> Result<Vec<LocalMember>, Failure> {
         ))
     };
     let dir = dir.canonicalize().map_err(|_| missing())?;
-    let mut members = Vec::new();
-    for id in 1..=u8::MAX {
-        let Ok(text) = std::fs::read_to_string(dir.join(id.to_string()).join("zoo.cfg")) else { break };
-        let port = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.parse::<u16>().ok());
-        let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
-        let Some(client) = port("clientPort=").map(at) else {
-            return Err(Failure::Failed(format!(
-                "{}/{id}/zoo.cfg: clientPort is missing or not a port number",
-                dir.display()
-            )));
-        };
-        members.push(LocalMember {
-            id,
-            dir: dir.join(id.to_string()),
-            client,
-            admin: port("admin.serverPort=").map(at),
-        });
-    }
+    let members: Vec<_> = (1..=u8::MAX).filter_map(|id| LocalMember::read(&dir, id)).collect::<Result<_, _>>()?;
     if members.is_empty() { Err(missing()) } else { Ok(members) }
 }
 
 pub(super) fn chosen(all: Vec<LocalMember>, ids: &[u8]) -> Result<Vec<LocalMember>, Failure> {
     if let Some(unknown) = ids.iter().find(|id| !all.iter().any(|member| member.id == **id)) {
-        return Err(Failure::Usage(format!(
-            "there is no member {unknown}; the ensemble has members 1 to {}",
-            all.len()
-        )));
+        let all: Vec<String> = all.iter().map(|member| member.id.to_string()).collect();
+        return Err(Failure::Usage(format!("there is no member {unknown}; the ensemble has {}", all.join(", "))));
     }
     Ok(all.into_iter().filter(|member| ids.is_empty() || ids.contains(&member.id)).collect())
+}
+
+/// The client port that member 1 of this ensemble has, or had.
+pub(super) fn first_port(members: &[LocalMember]) -> u16 {
+    members[0].client.port().saturating_sub(u16::from(members[0].id) - 1).clamp(1, FIRST_PORT_MAX)
+}
+
+/// Above this first port, the admin ports of some members would not exist.
+pub(super) const FIRST_PORT_MAX: u16 = 60_000;
+
+/// The line of the voter `id` in an ensemble whose client ports begin at `first`.
+pub(super) fn line(first: u16, id: u8) -> ServerSpec {
+    let port = first + u16::from(id) - 1;
+    let line = format!("127.0.0.1:{}:{};127.0.0.1:{port}", port + 1000, port + 2000);
+    ServerSpec::parse(&line).expect("the line is valid")
+}
+
+/// Writes the files of a new ensemble. `options` are more lines for each member.
+pub(super) fn create(dir: &Path, servers: u8, first: u16, options: &[String]) -> std::io::Result<()> {
+    std::fs::create_dir_all(dir)?;
+    let dir = dir.canonicalize()?;
+    let random = || rand::rngs::OsRng.try_next_u64().map_err(std::io::Error::other);
+    let auth = format!("super:{:016x}{:016x}", random()?, random()?);
+    // A file that is already there may have other permissions.
+    let _ = std::fs::remove_file(dir.join(SUPER_USER));
+    writeln!(File::options().write(true).create_new(true).mode(0o600).open(dir.join(SUPER_USER))?, "{auth}")?;
+    let algorithm = options.iter().rev().find_map(|line| line.strip_prefix("DigestAuthenticationProvider.digestAlg="));
+    let hash = Hash::ALL.into_iter().find(|hash| Some(hash.name()) == algorithm).unwrap_or_default();
+    let digest = DigestOptions { hash, super_digest: None }.identity(&auth);
+    let common =
+        "tickTime=2000 initLimit=10 syncLimit=5 4lw.commands.whitelist=* reconfigEnabled=true standaloneEnabled=false";
+    let mut lines: Vec<String> = common.split(' ').map(str::to_owned).collect();
+    lines.push(format!("DigestAuthenticationProvider.superDigest={digest}"));
+    lines.extend((1..=servers).map(|id| format!("server.{id}={}", line(first, id))));
+    lines.extend_from_slice(options);
+    for id in 1..=servers {
+        // Nobody has data, so the first members need not wait for the others.
+        std::fs::write(write_member(&dir, first, id, &lines)?.join("initialize"), "")?;
+    }
+    Ok(())
+}
+
+/// Writes the files of a server that joins the ensemble in `dir`, with these lines of members and the other settings of a present
+/// member. What an earlier server with this id has left is moved away.
+pub(super) fn create_joiner(dir: &Path, id: u8, servers: &[String]) -> Result<LocalMember, Failure> {
+    let all = members(dir)?;
+    let model = all.iter().find(|member| member.pid().is_some()).unwrap_or(&all[0]);
+    let dir = model.dir.parent().expect("it is in the directory of the ensemble");
+    let failed = |error| Failure::Failed(format!("{}: cannot create member {id}: {error}", dir.display()));
+    let text = std::fs::read_to_string(model.config()).map_err(failed)?;
+    let own = ["dataDir=", "clientPort=", "clientPortAddress=", "admin.serverPort=", "dynamicConfigFile=", "server."];
+    let common = text.lines().filter(|line| !own.iter().any(|key| line.starts_with(key)));
+    let lines: Vec<String> = common.map(str::to_owned).chain(servers.iter().cloned()).collect();
+    all.iter().filter(|member| member.id == id).try_for_each(|old| old.retire().map(drop))?;
+    write_member(dir, first_port(&all), id, &lines).map_err(failed)?;
+    LocalMember::read(dir, id).unwrap_or_else(|| Err(failed(std::io::ErrorKind::NotFound.into())))
+}
+
+/// Creates the directory of a member, and returns it. `lines` follow its own settings.
+fn write_member(ensemble: &Path, first: u16, id: u8, lines: &[String]) -> std::io::Result<PathBuf> {
+    let (dir, port) = (ensemble.join(id.to_string()), first + u16::from(id) - 1);
+    std::fs::create_dir_all(&dir)?;
+    std::fs::write(dir.join("myid"), format!("{id}\n"))?;
+    let text = format!(
+        "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.serverPort={}\n{}\n",
+        dir.display(),
+        port + 3000,
+        lines.join("\n")
+    );
+    std::fs::write(dir.join("zoo.cfg"), text)?;
+    Ok(dir)
+}
+
+/// The credentials of the super user of the ensemble in `dir`. `None` if it has none, or they cannot be read.
+pub(super) fn super_user(dir: &Path) -> Option<String> {
+    Some(std::fs::read_to_string(dir.join(SUPER_USER)).ok()?.trim().to_owned())
 }
 
 /// The server program: the given one, or the one next to this tool.
@@ -189,8 +322,7 @@ impl Target for Local {
     }
 
     fn ask(&self) -> Result<View, String> {
-        // Another program may have its port now.
-        self.member.pid().ok_or_else(|| "is down".to_owned())?;
+        self.member.address()?;
         View::ask(self.member.client)
     }
 

@@ -1,30 +1,37 @@
-//! `corral-tool ensemble`: runs several servers on this machine, to try out an ensemble and its failures, and performs a
-//! rolling restart of any ensemble.
+//! `corral-tool ensemble`: runs several servers on this machine, to try out an ensemble and its failures. It also performs a
+//! rolling restart of any ensemble, and changes its members.
 //!
 //! All state of an ensemble on this machine is in one directory: for each member its configuration, data, server log and
 //! process id. A member counts as running if the process with that id was started with that configuration.
 //!
-//! **Not here**: a single member (`local`, `remote`), the order and the waits of a rolling restart (`roll`), and how clients
-//! are spread over the members (`spread`).
+//! **Not here**: a single member (`local`, `remote`), the order and the waits of a rolling restart (`roll`) and of a change of
+//! members (`change`), and how clients are spread over the members (`spread`).
 
 #![expect(clippy::disallowed_methods, reason = "waiting for processes needs a clock")]
 
 mod admin;
+mod change;
 mod local;
+mod probe;
 mod remote;
 mod roll;
+mod site;
 mod spread;
 mod view;
 
 use crate::failure::Failure;
 use crate::time::parse_duration;
+use change::{Change, Named};
 use clap::{Args, Subcommand};
 use corral_net::ClientSecurity;
+use corral_proto::ServerId;
 use corral_server::process::client_options::ClientOptions;
-use local::{Local, LocalMember, Location, STEP, chosen, members, server_program};
+use local::{Local, LocalMember, Location, STEP, TIMEOUT, chosen, members, server_program};
+use probe::Access;
 use remote::{AdminEndpoint, Host, Remote};
 use roll::Target;
 use rustix::process::Signal;
+use site::Site;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -53,6 +60,67 @@ enum Action {
     Spread(Spread),
     /// Show the address, process id, role and newest zxid of each member
     Status(Location),
+    /// Add a member once it has caught up, or change the role of a member
+    Add {
+        /// Its id, or with --hosts its line, like '4=zk4:2888:3888;2181' [default: the next id]
+        #[arg(value_name = "MEMBER")]
+        new: Option<Named>,
+        /// Make it an observer instead of a voter
+        #[arg(long)]
+        observer: bool,
+        #[command(flatten)]
+        joiner: JoinerOptions,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+    /// Remove a member, unless the others would have no quorum
+    Remove {
+        /// The id of the member
+        #[arg(value_name = "MEMBER")]
+        old: u32,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+    /// Replace a member by a new one, which has a new id or the same one
+    Replace {
+        /// The id of the member that leaves
+        old: u32,
+        /// The id of the new member, or with --hosts its line, like '4=zk4:2888:3888;2181' [default: the next id]
+        new: Option<Named>,
+        #[command(flatten)]
+        joiner: JoinerOptions,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+}
+
+/// Which ensemble is changed, and by whom.
+#[derive(Debug, Args)]
+struct ChangeOptions {
+    #[command(flatten)]
+    location: Location,
+    /// The client addresses of one or more members, if they are not on this machine
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', conflicts_with = "dir")]
+    hosts: Vec<Host>,
+    #[command(flatten)]
+    client: ClientOptions,
+    /// Credentials with write permission on /zookeeper/config [default on this machine: those in DIR/super-user]
+    #[arg(long, value_name = "USER:PASSWORD")]
+    auth: Option<String>,
+    /// How long to wait for each step, such as a new member catching up
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    timeout: Duration,
+}
+
+/// How a new member is started or reached.
+#[derive(Debug, Default, Args)]
+struct JoinerOptions {
+    /// The server binary [default: the corral-server next to this tool]
+    #[arg(long, value_name = "FILE", conflicts_with = "hosts")]
+    server: Option<PathBuf>,
+    /// The client address of the new member, if this tool cannot reach it at the one in its line
+    #[arg(long, value_name = "HOST:PORT", requires = "hosts")]
+    new_host: Option<Host>,
 }
 
 #[derive(Debug, Args)]
@@ -63,11 +131,11 @@ struct Start {
     #[arg(value_name = "MEMBER")]
     members: Vec<u8>,
     /// Number of members of a new ensemble [default: 3]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(2..=9))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     servers: Option<u8>,
     /// Client port of the first member of a new ensemble [default: 2181]; the others get the next ports. Quorum, election
     /// and admin ports are 1000, 2000 and 3000 higher
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=60_000))]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(local::FIRST_PORT_MAX)))]
     port: Option<u16>,
     /// A setting for the configuration file of every member of a new ensemble; may be repeated
     #[arg(short = 'o', long = "option", value_name = "KEY=VALUE")]
@@ -171,9 +239,6 @@ impl AdminOptions {
     }
 }
 
-/// How long to wait for members to serve, or to stop.
-const TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Runs `ensemble`.
 ///
 /// # Errors
@@ -186,43 +251,38 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         Action::Roll(options) => roll(options, out),
         Action::Spread(options) => spread(options, out),
         Action::Status(location) => status(&members(&location.dir)?, out),
+        Action::Add { new, observer, joiner, options } => change(options, joiner, out)?.add(new.as_ref(), *observer),
+        Action::Remove { old, options } => {
+            change(options, &JoinerOptions::default(), out)?.remove(ServerId((*old).into()))
+        }
+        Action::Replace { old, new, joiner, options } => {
+            change(options, joiner, out)?.replace(ServerId((*old).into()), new.as_ref())
+        }
     }
+}
+
+/// Finds the ensemble that is to be changed.
+fn change<'a>(options: &ChangeOptions, joiner: &JoinerOptions, out: &'a mut dyn Write) -> Result<Change<'a>, Failure> {
+    let ChangeOptions { location: Location { dir }, hosts, client, auth, timeout } = options;
+    let auth = auth.clone().or_else(|| hosts.is_empty().then(|| local::super_user(dir)).flatten());
+    let access = Access { security: security(hosts, client)?, auth };
+    let found = match &hosts[..] {
+        [] => Site::local(dir.clone(), joiner.server.clone(), &access)?,
+        hosts => Site::remote(hosts, joiner.new_host.clone(), &access)?,
+    };
+    Change::new(found, access, *timeout, out)
 }
 
 /// Writes the configurations of a new ensemble.
 fn make(start: &Start) -> Result<(), Failure> {
     let dir = &start.location.dir;
-    let failed =
-        |error: std::io::Error| Failure::Failed(format!("{}: cannot create an ensemble: {error}", dir.display()));
-    std::fs::create_dir_all(dir).map_err(failed)?;
-    let dir = dir.canonicalize().map_err(failed)?;
-    let (servers, first) = (start.servers.unwrap_or(3), start.port.unwrap_or(2181));
-    for id in 1..=servers {
-        let own = dir.join(id.to_string());
-        std::fs::create_dir_all(&own).map_err(failed)?;
-        std::fs::write(own.join("myid"), format!("{id}\n")).map_err(failed)?;
-        // Nobody has data, so the first members need not wait for the others.
-        std::fs::write(own.join("initialize"), "").map_err(failed)?;
-        let port = first + u16::from(id) - 1;
-        let mut text = format!(
-            "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n\
-             4lw.commands.whitelist=*\nadmin.serverPort={}\n",
-            own.display(),
-            port + 3000
-        );
-        for other in 1..=servers {
-            let port = first + u16::from(other) - 1;
-            text += &format!("server.{other}=127.0.0.1:{}:{}\n", port + 1000, port + 2000);
-        }
-        start.options.iter().for_each(|option| text += &format!("{option}\n"));
-        std::fs::write(own.join("zoo.cfg"), text).map_err(failed)?;
-    }
-    Ok(())
+    local::create(dir, start.servers.unwrap_or(3), start.port.unwrap_or(2181), &start.options)
+        .map_err(|error| Failure::Failed(format!("{}: cannot create an ensemble: {error}", dir.display())))
 }
 
 /// Refuses options for a new ensemble that the existing one does not have.
 fn refuse_other(start: &Start, members: &[LocalMember]) -> Result<(), Failure> {
-    let port = members[0].client.port();
+    let port = local::first_port(members);
     let other = [
         start.port.is_some_and(|wanted| wanted != port).then_some("--port"),
         start.servers.is_some_and(|wanted| usize::from(wanted) != members.len()).then_some("--servers"),
@@ -240,7 +300,7 @@ fn start(start: &Start, out: &mut dyn Write) -> Result<(), Failure> {
     if let Some(option) = start.options.iter().find(|option| !option.contains('=')) {
         return Err(Failure::Usage(format!("option {option:?} must have the form KEY=VALUE")));
     }
-    if !start.location.dir.join("1/zoo.cfg").exists() {
+    if !local::exists(&start.location.dir) {
         make(start)?;
     }
     let server = server_program(start.server.as_deref())?;
@@ -252,9 +312,10 @@ fn start(start: &Start, out: &mut dyn Write) -> Result<(), Failure> {
     }
     let running = || all.iter().filter(|member| member.pid().is_some());
     let late = Instant::now() + TIMEOUT;
-    // Without a majority of running members, none of them ever serves.
-    while running().count() > all.len() / 2 && running().any(|member| member.mode().is_none()) && Instant::now() < late
-    {
+    let voters = all.iter().filter(|member| !member.is_observer).count();
+    // Without a majority of running voters, no member ever serves.
+    let has_quorum = || running().filter(|member| !member.is_observer).count() > voters / 2;
+    while has_quorum() && running().any(|member| member.mode().is_none()) && Instant::now() < late {
         std::thread::sleep(STEP);
     }
     status(&all, out)?;
@@ -273,16 +334,7 @@ fn signal_members(which: &Which, signal: Signal, out: &mut dyn Write) -> Result<
     for member in &doomed {
         member.signal(signal)?;
     }
-    let late = Instant::now() + TIMEOUT;
-    while let Some(member) = doomed.iter().find(|member| member.pid().is_some()) {
-        if Instant::now() > late {
-            return Err(Failure::Failed(format!(
-                "member {} is still running after 30 s; kill it with `corral-tool ensemble kill`",
-                member.id
-            )));
-        }
-        std::thread::sleep(STEP);
-    }
+    doomed.iter().try_for_each(LocalMember::await_end)?;
     status(&all, out)
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Host {
     /// `host:port`, with an IPv6 address in brackets.
     pub(super) name: String,
     host: String,
-    port: u16,
+    pub(super) port: u16,
 }
 
 impl FromStr for Host {

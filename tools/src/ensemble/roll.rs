@@ -47,8 +47,8 @@ pub(super) trait Target {
 }
 
 /// The first line about a wait comes after this time, and the others after further `REMINDER`s.
-const FIRST_REMINDER: Duration = Duration::from_secs(3);
-const REMINDER: Duration = Duration::from_secs(30);
+pub(super) const FIRST_REMINDER: Duration = Duration::from_secs(3);
+pub(super) const REMINDER: Duration = Duration::from_secs(30);
 
 /// An ensemble in which all members serve.
 pub(super) struct Complete {
@@ -191,10 +191,14 @@ fn restart(
             // If the output is closed, the next line after the restart fails, too, and ends the roll.
             let _ = report(out, &format!("member {name}: waiting for {}: {what}", seconds(waited)));
         }
-        // Servers log each question, so one that takes long is asked less often.
-        let pause = (waited / 10).clamp(Duration::from_millis(20), Duration::from_millis(500));
-        std::thread::sleep(pause.min(timeout - waited));
+        pause(waited, timeout);
     }
+}
+
+/// Sleeps between two questions. Servers log each question, so one that takes long is asked less often.
+pub(super) fn pause(waited: Duration, timeout: Duration) {
+    let pause = (waited / 10).clamp(Duration::from_millis(20), Duration::from_millis(500));
+    std::thread::sleep(pause.min(timeout - waited));
 }
 
 fn is_back(members: &[Box<dyn Target>], member: usize, before: &View) -> Result<Complete, Lack> {
@@ -217,6 +221,6 @@ pub(super) fn report(out: &mut dyn Write, text: &str) -> Result<(), Failure> {
         .map_err(|error| Failure::Failed(format!("the tool has stopped, because it cannot write its output: {error}")))
 }
 
-fn seconds(time: Duration) -> String {
+pub(super) fn seconds(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
 }

@@ -15,7 +15,9 @@ mod trials;
 mod apache;
 mod docs;
 mod ensemble;
+mod members;
 mod packages;
+mod reconfigured;
 mod released_names;
 mod roll;
 mod shell;
@@ -35,6 +37,8 @@ fn main() -> ExitCode {
         ("shell", shell::tests()),
         ("released_names", released_names::tests(docs::missing_program().as_ref())),
         ("ensemble", ensemble::tests()),
+        ("members", members::tests()),
+        ("reconfigured", reconfigured::tests()),
         ("roll", roll::tests()),
     ];
     run(None, modules)

@@ -2,14 +2,13 @@
 
 use crate::WAIT_MAX;
 use crate::common::{Run, run, tempdir};
-use crate::ensemble::{Running, first_port, missing_server, tool};
+use crate::ensemble::{Kind, Running, first_port, missing_server, tool};
 use crate::own_certificate::certify;
 use crate::trials::{Test, test};
 use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
 use corral_proto::request::{CreateRequest, PathWatch, Request};
 use corral_proto::{AclList, ErrorCode};
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,29 +23,25 @@ pub(crate) fn tests() -> Vec<Test> {
         ("members_are_asked_over_tls", members_are_asked_over_tls),
     ];
     let mut tests: Vec<Test> = tests.map(|(name, run)| test(name, missing_server(), run)).into();
-    let missing = !Path::new(APACHE).exists() || Command::new("java").arg("-version").output().is_err();
-    let missing = missing.then(|| "needs Java and Debian's zookeeper".to_owned());
+    let missing = Kind::Apache.missing();
     tests.push(test("apaches_servers_are_restarted_by_a_command", missing, apaches_servers_are_restarted_by_a_command));
     tests
 }
 
-/// Apache's server, from Debian's package.
-const APACHE: &str = "/usr/share/java/zookeeper.jar";
-
 /// A client with one session, which moves on to the next member when it loses its connection.
-struct Writer {
+pub(crate) struct Writer {
     members: Vec<SocketAddr>,
     client: BlockingClient,
 }
 
 impl Writer {
-    fn new(members: Vec<SocketAddr>) -> Writer {
+    pub(crate) fn new(members: Vec<SocketAddr>) -> Writer {
         let client = BlockingClient::connect(members[0], Session::new(WAIT_MAX), WAIT_MAX).unwrap();
         Writer { members, client }
     }
 
     /// Creates a node, and returns when that is acknowledged.
-    fn create(&mut self, path: &str, flags: i32) {
+    pub(crate) fn create(&mut self, path: &str, flags: i32) {
         let create = Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags });
         let mut is_first = true;
         while let Err(error) = self.client.request(&create).map(drop) {
@@ -336,24 +331,21 @@ fn members_are_asked_over_tls() {
     let mut spread = Command::new(env!("CARGO_BIN_EXE_corral-tool"));
     let output = run(spread.args(["ensemble", "spread", "--hosts", &hosts.join(",")]).args(client)).expect_success();
     assert!(steps(&output)[0].starts_with("clients of "), "{output}");
+    let auth = std::fs::read_to_string(dir.join("super-user")).unwrap();
+    let mut remove = Command::new(env!("CARGO_BIN_EXE_corral-tool"));
+    remove.args(["ensemble", "remove", "3", "--hosts", &hosts.join(","), "--auth", auth.trim()]).args(client);
+    let output = run(&mut remove).expect_success();
+    assert!(output.ends_with("the ensemble has voters 1, 2\n"), "{output}");
     let local = tool(&["spread", client[0], client[1]], &dir).unwrap_err();
     assert_eq!(local, "corral-tool: --client-configuration requires --hosts\n");
 }
 
 fn apaches_servers_are_restarted_by_a_command() {
     let dir = tempdir();
-    let (program, dir) = (dir.path().join("apache"), dir.path().join("ensemble"));
-    // The tool starts it as `apache --config FILE`.
-    let script = format!(
-        "#!/bin/sh\nexec java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Xshare:auto \
-         -cp '/usr/share/java/slf4j-simple.jar:{APACHE}:/usr/share/java/*' \
-         org.apache.zookeeper.server.quorum.QuorumPeerMain \"$2\"\n"
-    );
-    std::fs::write(&program, script).unwrap();
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let (program, dir) = (Kind::Apache.program(dir.path()), dir.path().join("ensemble"));
     let port = first_port(3);
     let _running = Running(&dir);
-    let program = program.to_str().unwrap();
+    let program = program.as_str();
     let settings = ["-o", "tickTime=500", "-o", "admin.enableServer=false"];
     tool(&[&["start", "--server", program, "--port", &port.to_string()], &settings[..]].concat(), &dir).unwrap();
     let started = processes(&dir);

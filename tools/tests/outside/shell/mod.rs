@@ -4,6 +4,7 @@
 //! Debian's packages. A test whose programs are missing is ignored, and its name says why.
 
 mod login;
+mod members;
 mod one_shot;
 mod reconnect;
 mod running;
@@ -11,6 +12,7 @@ mod terminal;
 mod transcript;
 
 use crate::docs::missing_program;
+use crate::ensemble::Kind;
 use crate::kdc::Kdc;
 use crate::trials::{Test, test};
 
@@ -22,7 +24,15 @@ pub(crate) fn tests() -> Vec<Test> {
     let no_kdc = missing_program().or_else(Kdc::missing);
     let apache = login::apaches_server();
     let no_apache = no_kdc.clone().or_else(|| apache.is_none().then(|| "needs Java and Debian's zookeeper".to_owned()));
+    let reconfigure = |kind: Kind, slot| {
+        let (name, shell) = (format!("both_shells_reconfigure_alike ({kind:?})"), shell.clone());
+        test(name, no_shell.clone().or_else(|| kind.missing()), move || {
+            members::both_shells_reconfigure_alike(&shell.expect("the test is not ignored"), kind, slot);
+        })
+    };
     vec![
+        reconfigure(Kind::Corral, 13),
+        reconfigure(Kind::Apache, 14),
         test("passwords_are_taken_from_a_jaas_file", None, login::passwords_are_taken_from_a_jaas_file),
         test("tickets_are_taken_from_kerberos", no_kdc, || login::tickets_are_taken_from_kerberos(None)),
         test("tickets_are_taken_from_kerberos (Apache's server)", no_apache, move || {

@@ -113,10 +113,11 @@ const SCRIPT: &[(&str, usize)] = &[
 const ONLY_THEIRS: &str = "absolute path is ";
 
 /// ZooKeeper's shell.
+#[derive(Clone)]
 pub(crate) struct Apaches {
     class_path: String,
     /// 3.8 has other texts in a few places.
-    is_old: bool,
+    pub(super) is_old: bool,
 }
 
 #[expect(clippy::disallowed_methods, reason = "the environment names the release")]
@@ -140,7 +141,7 @@ pub(crate) fn apaches_shell() -> Result<Apaches, &'static str> {
 }
 
 impl Apaches {
-    fn command(&self) -> Command {
+    pub(super) fn command(&self) -> Command {
         let mut command = Command::new("java");
         command.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xshare:auto"]);
         command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", &self.class_path]);
@@ -151,7 +152,7 @@ impl Apaches {
 
 /// Hides what differs between two runs: times, except for their format, and session ids. Also what 3.9 has changed, if
 /// `is_old` is set.
-fn normalize(line: &str, is_old: bool) -> String {
+pub(super) fn normalize(line: &str, is_old: bool) -> String {
     match line.split_once(" = ") {
         Some((key @ ("ctime" | "mtime"), time)) => {
             let digits = |c: char| if c.is_ascii_digit() { '9' } else { c };

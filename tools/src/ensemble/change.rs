@@ -1,0 +1,485 @@
+//! `corral-tool ensemble add`, `remove` and `replace`: changes the members of a running ensemble.
+//!
+//! A change is one reconfiguration, with two exceptions, in which a member is removed first and then added again. A server that
+//! takes over an id would otherwise be that voter before it has the data. And a leader does not count an observer for the quorum of
+//! a configuration that makes it a voter, but it does count a follower that is no member.
+//!
+//! **Invariants**: a server gets a vote only after it has caught up. A request is sent only while the synchronized members are a
+//! quorum before and after it. It names the version that it expects, so it can be repeated after a connection loss.
+//!
+//! **Not here**: starting and stopping servers ([`super::site`]), asking one ([`super::probe`]).
+
+use super::probe::{Access, Synchronized};
+use super::roll::{FIRST_REMINDER, REMINDER, pause, report, seconds};
+use super::site::Site;
+use crate::failure::Failure;
+use corral_net::client::ClientError;
+use corral_proto::request::ReconfigRequest;
+use corral_proto::{ErrorCode, ServerId, Zxid};
+use corral_zab::Configuration;
+use corral_zab::server_spec::ServerSpec;
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+/// A member on the command line: its id, or its whole line.
+#[derive(Clone, Debug)]
+pub(super) struct Named {
+    id: ServerId,
+    spec: Option<ServerSpec>,
+}
+
+impl FromStr for Named {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Named, String> {
+        let wrong = || "expected an id, or a line like '4=zk4:2888:3888;2181' in quotes".to_owned();
+        let (id, line) = text.split_once('=').map_or((text, None), |(id, line)| (id, Some(line)));
+        let id: u32 = id.trim_start_matches("server.").parse().map_err(|_| wrong())?;
+        let has_client = |spec: &ServerSpec| spec.client.is_some() || spec.secure_client.is_some();
+        let spec = line.map(|line| ServerSpec::parse(line).filter(has_client).ok_or_else(wrong));
+        Ok(Named { id: ServerId(id.into()), spec: spec.transpose()? })
+    }
+}
+
+/// A server that joins, with its line.
+type Joining = (ServerId, ServerSpec);
+
+/// What each server has answered: its state, or a phrase that follows its name.
+type Survey = BTreeMap<ServerId, Result<Synchronized, String>>;
+
+/// The result of one attempt: done, or what is missing for that.
+type Attempt<T> = Result<T, String>;
+
+/// An ensemble that is being changed.
+pub(super) struct Change<'a> {
+    site: Site,
+    access: Access,
+    /// The committed configuration. Only this tool is expected to change it.
+    now: Configuration,
+    /// The longest time for one wait.
+    timeout: Duration,
+    out: &'a mut dyn Write,
+}
+
+impl<'a> Change<'a> {
+    /// Refuses an ensemble that these commands cannot change.
+    pub(super) fn new(
+        (site, now): (Site, Configuration),
+        access: Access,
+        timeout: Duration,
+        out: &'a mut dyn Write,
+    ) -> Result<Change<'a>, Failure> {
+        // A leader with reconfigEnabled gives the configuration a version before it serves.
+        if now.version() == Zxid::ZERO {
+            return Err(unchanged(DISABLED));
+        }
+        if now.is_hierarchical() {
+            return Err(unchanged("the ensemble has groups; change it with `corral-cli reconfig -file FILE`"));
+        }
+        Ok(Change { site, access, now, timeout, out })
+    }
+
+    /// Adds a member, or changes its role.
+    pub(super) fn add(mut self, new: Option<&Named>, is_observer: bool) -> Result<(), Failure> {
+        let joining = self.joining(new, is_observer)?;
+        self.refuse_move(&joining)?;
+        self.carry_out(None, Some(&joining))
+    }
+
+    /// Removes a member.
+    pub(super) fn remove(mut self, id: ServerId) -> Result<(), Failure> {
+        // It was never added, or another program has removed it.
+        if !self.now.servers().contains_key(&id) && self.site.find(id).is_some() {
+            return report(self.out, &self.site.retire(id)?);
+        }
+        self.member(id)?;
+        self.carry_out(Some(id), None)
+    }
+
+    /// Replaces a member. A new member without a line gets the role of the old one.
+    pub(super) fn replace(mut self, old: ServerId, new: Option<&Named>) -> Result<(), Failure> {
+        let has_line = new.is_some_and(|new| new.spec.is_some());
+        let joining = self.joining(new, self.member(old)?.is_observer && !has_line)?;
+        if joining.0 != old {
+            self.refuse_move(&joining)?;
+        }
+        self.carry_out(Some(old), Some(&joining))
+    }
+
+    fn member(&self, id: ServerId) -> Result<&ServerSpec, Failure> {
+        let unknown = || format!("there is no member {id}; the ensemble has {}", describe(&self.now));
+        self.now.servers().get(&id).ok_or_else(|| Failure::Usage(unknown()))
+    }
+
+    /// The id and the line of the server that joins. By default, it gets the id after the highest one.
+    fn joining(&self, new: Option<&Named>, is_observer: bool) -> Result<Joining, Failure> {
+        let next = ServerId(self.now.servers().keys().last().map_or(1, |id| id.0 + 1));
+        let id = new.map_or(next, |new| new.id);
+        let present = self.now.servers().get(&id).filter(|spec| spec.client.is_some() || spec.secure_client.is_some());
+        let spec = match (new.and_then(|new| new.spec.clone()), &self.site) {
+            (Some(_), Site::Local { .. }) => {
+                return Err(Failure::Usage(format!("a line requires --hosts; on this machine, give only the id {id}")));
+            }
+            (Some(spec), _) => ServerSpec { is_observer: is_observer || spec.is_observer, ..spec },
+            (None, _) => ServerSpec { is_observer, ..present.cloned().map_or_else(|| self.site.line(id), Ok)? },
+        };
+        Ok((id, spec))
+    }
+
+    /// Refuses an id that belongs to a member at other addresses.
+    fn refuse_move(&self, (id, spec): &Joining) -> Result<(), Failure> {
+        let is_elsewhere = |present: &&ServerSpec| {
+            present.addresses != spec.addresses || present.client.is_some() && present.client != spec.client
+        };
+        match self.now.servers().get(id).filter(is_elsewhere) {
+            None => Ok(()),
+            Some(present) => Err(Failure::Usage(format!(
+                "member {id} exists, as {present}; choose another id, or use `corral-tool ensemble replace {id}`"
+            ))),
+        }
+    }
+
+    fn carry_out(&mut self, leaving: Option<ServerId>, joining: Option<&Joining>) -> Result<(), Failure> {
+        let target = changed(&self.now, leaving, joining)?;
+        let takes_over = joining.is_some_and(|(id, _)| leaving == Some(*id));
+        if !takes_over && target.has_same_members(&self.now) {
+            return report(self.out, &format!("nothing to change: the ensemble has {}", describe(&self.now)));
+        }
+        let survey = self.survey(&self.now);
+        let first = self.leaves_first(&survey, &target, takes_over, joining)?;
+        let newcomer = joining.filter(|(id, _)| takes_over || !self.now.servers().contains_key(id));
+        let between = first.map(|id| changed(&self.now, Some(id), None)).transpose()?;
+        let lack = [&self.now].into_iter().chain(&between).find_map(|it| lack_of_quorum(it, &survey, None));
+        if let Some(lack) = lack.or_else(|| lack_of_quorum(&target, &survey, newcomer.map(|(id, _)| *id))) {
+            return Err(unchanged(&format!("{lack}; bring the missing members back, or remove them first")));
+        }
+        // Members that verify each other's hosts accept a new one only when it is listed, and an observer needs no data for that.
+        let is_listed_first = leaving.is_none() && matches!(self.site, Site::Remote { .. });
+        if let Some((id, spec)) = newcomer.filter(|(_, spec)| is_listed_first && spec.is_observer) {
+            self.commit(None, joining)?;
+            let started = self.site.start(*id, spec, &self.now)?;
+            self.say(&started);
+            self.await_learner(*id, spec, "observer").map_err(|failure| {
+                Failure::Failed(format!("{failure}; it stays an observer until `corral-tool ensemble remove {id}`"))
+            })?;
+            return report(self.out, &format!("the ensemble has {}", describe(&self.now)));
+        }
+        let old = joining.filter(|_| takes_over).map(|new| self.predecessor(new, &survey)).transpose()?.flatten();
+        if first.is_some() {
+            self.commit(first, None)?;
+        }
+        let mut finish = || {
+            if let Some((id, spec)) = joining.filter(|_| newcomer.is_some() || first.is_some()) {
+                if takes_over {
+                    self.end_predecessor(*id, old.as_deref())?;
+                }
+                if newcomer.is_some() {
+                    let started = self.site.start(*id, spec, &self.now)?;
+                    self.say(&started);
+                }
+                self.await_learner(*id, spec, "follower")?;
+            }
+            self.commit(leaving.filter(|_| !takes_over), joining)
+        };
+        finish().map_err(|failure| match joining.filter(|(id, _)| !self.now.servers().contains_key(id)) {
+            Some((id, _)) if first.is_some() => Failure::Failed(format!(
+                "{failure}; member {id} has been removed, so finish with `corral-tool ensemble add`"
+            )),
+            Some((id, _)) if self.site.find(*id).is_some() => {
+                Failure::Failed(format!("{failure}; to discard the new server, run `corral-tool ensemble remove {id}`"))
+            }
+            _ => failure,
+        })?;
+        if let Some(id) = leaving.filter(|_| !takes_over) {
+            let retired = self.site.retire(id)?;
+            self.say(&retired);
+        }
+        report(self.out, &format!("the ensemble has {}", describe(&self.now)))
+    }
+
+    /// The member that must be removed before it is added.
+    fn leaves_first(
+        &self,
+        survey: &Survey,
+        target: &Configuration,
+        takes_over: bool,
+        joining: Option<&Joining>,
+    ) -> Result<Option<ServerId>, Failure> {
+        let Some((id, spec)) = joining else { return Ok(None) };
+        let is_promoted = !spec.is_observer && self.now.servers().get(id).is_some_and(|now| now.is_observer);
+        if takes_over || !is_promoted {
+            return Ok(takes_over.then_some(*id));
+        }
+        if let Err(what) = &survey[id] {
+            return Err(unchanged(&format!("member {id} {what}; it must catch up before it may vote")));
+        }
+        let is_needed = !target.ensemble().is_quorum(|voter| voter != *id && is_up(survey, voter));
+        Ok(is_needed.then_some(*id))
+    }
+
+    /// The address of a server on another host that still has the id of a new one, unless the new one gets that address, too.
+    fn predecessor(&self, (id, spec): &Joining, survey: &Survey) -> Result<Option<String>, Failure> {
+        let Site::Remote { .. } = self.site else { return Ok(None) };
+        let old = self.site.address(*id, &self.now.servers()[id]).ok();
+        if old != self.site.new_address(spec) {
+            return Ok(old);
+        }
+        // The tool could not tell the old server from the new one.
+        match is_up(survey, *id) {
+            true => {
+                Err(unchanged(&format!("member {id} still serves at the address of its replacement; stop it first")))
+            }
+            false => Ok(None),
+        }
+    }
+
+    /// Makes sure that the server at `old` does not compete with its successor for their id.
+    fn end_predecessor(&mut self, id: ServerId, old: Option<&str>) -> Result<(), Failure> {
+        let retired = self.site.retire(id)?;
+        self.say(&retired);
+        let Some(old) = old else { return Ok(()) };
+        self.wait(&format!("the old server {id} has stopped"), |this| {
+            Ok(this.access.probe(old).map_or(Ok(()), |_| Err(format!("it still serves at {old}"))))
+        })
+    }
+
+    /// Waits until a server without a vote serves in this `mode` and has caught up.
+    fn await_learner(&mut self, id: ServerId, spec: &ServerSpec, mode: &str) -> Result<(), Failure> {
+        let goal = format!("server {id} has caught up");
+        self.say(&format!("waiting until {goal}"));
+        self.wait(&goal, |this| {
+            let address = this.site.address(id, spec).map_err(|what| {
+                let what = this.site.find(id).map_or(what, |member| member.why_stopped());
+                Failure::Failed(format!("server {id} was not added: it {what}"))
+            })?;
+            let found = this.probe(id, &address, &this.now).and_then(|found| match found.mode == mode {
+                true => Ok(()),
+                false => Err(format!("serves as {}, not as {mode}", found.mode)),
+            });
+            Ok(found.map_err(|what| format!("it {what}")))
+        })
+    }
+
+    /// Makes one reconfiguration, and waits until the members that were synchronized serve with it.
+    fn commit(&mut self, leaving: Option<ServerId>, joining: Option<&Joining>) -> Result<(), Failure> {
+        let target = changed(&self.now, leaving, joining)?;
+        let (removed, added) =
+            (leaving.map(|id| id.to_string()), joining.map(|(id, spec)| format!("server.{id}={spec}")));
+        let (leaving, joining) = (removed.as_deref(), added.as_deref());
+        let request = ReconfigRequest { joining, leaving, members: None, version: self.now.version().0 };
+        let steps = [joining.map(|line| format!("adding {line}")), leaving.map(|id| format!("removing member {id}"))];
+        self.say(&steps.into_iter().flatten().collect::<Vec<_>>().join(", and "));
+        let mut before = None;
+        self.now = self.wait("the change is committed", |this| this.try_commit(request, &target, &mut before))?;
+        let before = before.unwrap_or_default();
+        let had_leader = before.values().flatten().any(|found| found.mode == "leader");
+        let leader = self.wait("all members use the new configuration", |this| {
+            let survey = this.survey(&this.now);
+            let leader = survey.iter().find(|(_, found)| found.as_ref().is_ok_and(|found| found.mode == "leader"));
+            for (id, found) in survey.iter().filter(|(id, _)| is_up(&before, **id)) {
+                match found {
+                    Err(what) => return Ok(Err(format!("member {id} {what}"))),
+                    Ok(found) if (found.mode == "observer") != this.now.servers()[id].is_observer => {
+                        return Ok(Err(format!("member {id} still serves as {}", found.mode)));
+                    }
+                    Ok(_) => {}
+                }
+            }
+            Ok(match leader {
+                None if had_leader => Err("none of them leads".to_owned()),
+                leader => Ok(leader.map_or(String::new(), |(id, _)| format!("; member {id} leads"))),
+            })
+        })?;
+        self.say(&format!("configuration {:x} is active{leader}", self.now.version().0));
+        Ok(())
+    }
+
+    /// Returns the new configuration if a member has it, and otherwise sends the request, if that is safe. So a lost reply is
+    /// handled like any other. `before` gets the state of the members when the request is first sent.
+    fn try_commit(
+        &self,
+        request: ReconfigRequest<'_>,
+        target: &Configuration,
+        before: &mut Option<Survey>,
+    ) -> Result<Attempt<Configuration>, Failure> {
+        let mut servers = target.servers().clone();
+        servers.extend(self.now.servers().clone());
+        let address = |id: &ServerId| self.site.address(*id, &servers[id]);
+        let ask = |id: &ServerId| (*id, address(id).and_then(|address| self.access.probe(&address)));
+        let survey: Survey = servers.keys().map(ask).collect();
+        let mut configurations = survey.values().flatten().map(|found| &found.configuration);
+        if let Some(newer) = configurations.find(|found| found.version() > self.now.version()) {
+            return match has_same_peers(newer, target) {
+                true => Ok(Ok(newer.clone())),
+                false => Err(Failure::Failed(format!(
+                    "another client has changed the ensemble, which now has {}; check whether your change is still needed",
+                    describe(newer)
+                ))),
+            };
+        }
+        let check = |(id, found): (ServerId, Attempt<_>)| (id, found.and_then(|found| belongs(found, id, &self.now)));
+        let survey: Survey = survey.into_iter().map(check).collect();
+        if let Some(lack) = [&self.now, target].into_iter().find_map(|it| lack_of_quorum(it, &survey, None)) {
+            return Ok(Err(lack));
+        }
+        // A member that keeps its role is the most likely to deliver the reply.
+        let up = self.now.servers().keys().filter(|id| is_up(&survey, **id));
+        let via = up.max_by_key(|id| target.servers().get(id) == servers.get(id)).expect("a quorum has a member");
+        before.get_or_insert(survey);
+        let error = match address(via).and_then(|address| self.access.reconfigure(&address, request)) {
+            Err(what) => return Ok(Err(format!("member {via} {what}"))),
+            Ok(Ok(())) => return Ok(Err("the leader has committed it, but no member shows it yet".to_owned())),
+            Ok(Err(error)) => error,
+        };
+        let refused = |why: &str| Err(Failure::Failed(format!("the leader has refused the change: {why}")));
+        match error.code() {
+            Some(ErrorCode::ReconfigDisabled) => refused(DISABLED),
+            Some(ErrorCode::NoAuth) => refused(
+                "it needs write permission on /zookeeper/config; give a super user's credentials (see \
+                 DigestAuthenticationProvider.superDigest) with --auth or --client-configuration",
+            ),
+            Some(ErrorCode::BadArguments) if target.ensemble().voters().len() == 1 => {
+                refused("a single voter needs standaloneEnabled=false; set it on all members, and restart them")
+            }
+            Some(ErrorCode::BadArguments) => {
+                refused("the new line is invalid, or has an address of another member; see the leader's log")
+            }
+            Some(ErrorCode::NewConfigNoQuorum) => Ok(Err("the leader sees no quorum of the new voters".to_owned())),
+            Some(ErrorCode::ReconfigInProgress) => Ok(Err("another reconfiguration is in progress".to_owned())),
+            Some(ErrorCode::BadVersion) => Ok(Err("the configuration has just changed".to_owned())),
+            _ if matches!(error, ClientError::Refused { .. }) => refused(&format!("{error}; see the leader's log")),
+            _ => Ok(Err(format!("the request got no reply, and may still be committed: {error}"))),
+        }
+    }
+
+    /// Asks all members of `configuration`.
+    fn survey(&self, configuration: &Configuration) -> Survey {
+        let ask = |id, spec| self.site.address(id, spec).and_then(|address| self.probe(id, &address, configuration));
+        configuration.servers().iter().map(|(id, spec)| (*id, ask(*id, spec))).collect()
+    }
+
+    fn probe(&self, id: ServerId, address: &str, configuration: &Configuration) -> Attempt<Synchronized> {
+        belongs(self.access.probe(address)?, id, configuration)
+    }
+
+    /// Repeats `attempt` until `goal` is reached, and says from time to time what is missing.
+    fn wait<T>(
+        &mut self,
+        goal: &str,
+        mut attempt: impl FnMut(&Self) -> Result<Attempt<T>, Failure>,
+    ) -> Result<T, Failure> {
+        let (began, mut reminder) = (Instant::now(), FIRST_REMINDER);
+        loop {
+            let missing = match attempt(self)? {
+                Ok(done) => return Ok(done),
+                Err(missing) => missing,
+            };
+            let waited = began.elapsed();
+            if waited >= self.timeout {
+                return Err(Failure::Failed(format!(
+                    "timeout after {} of waiting until {goal}: {missing}; check the servers' logs, or raise --timeout",
+                    seconds(waited)
+                )));
+            }
+            if waited >= reminder {
+                reminder = waited + REMINDER;
+                self.say(&format!("waiting for {} until {goal}: {missing}", seconds(waited)));
+            }
+            pause(waited, self.timeout);
+        }
+    }
+
+    /// Reports progress. A closed output does not stop a change halfway: it makes the last line fail.
+    fn say(&mut self, text: &str) {
+        let _ = report(self.out, text);
+    }
+}
+
+const DISABLED: &str = "reconfiguration is disabled; add reconfigEnabled=true to the zoo.cfg of every member, and \
+    restart them with `corral-tool ensemble roll`";
+
+fn unchanged(why: &str) -> Failure {
+    Failure::Failed(format!("nothing was changed, because {why}"))
+}
+
+/// What a request makes of `now`.
+fn changed(
+    now: &Configuration,
+    leaving: Option<ServerId>,
+    joining: Option<&Joining>,
+) -> Result<Configuration, Failure> {
+    let mut servers = now.servers().clone();
+    servers.retain(|id, _| Some(*id) != leaving);
+    servers.extend(joining.cloned());
+    if servers.values().all(|spec| spec.is_observer) {
+        return Err(unchanged("the ensemble would have no voter left; add another member first"));
+    }
+    Configuration::new(servers, BTreeMap::new(), BTreeMap::new()).map_err(|error| Failure::Usage(error.to_string()))
+}
+
+/// Checks that `found` is the server `id`, and follows the ensemble that has this configuration.
+fn belongs(found: Synchronized, id: ServerId, configuration: &Configuration) -> Attempt<Synchronized> {
+    let own = &found.configuration;
+    if !found.has_id(id) {
+        Err(format!("is not at its address, where a server with myid {} answers", found.id_byte()))
+    } else if own.version() != configuration.version() || !has_same_peers(own, configuration) {
+        Err(format!("has another configuration, version {:x} with {}", own.version().0, describe(own)))
+    } else {
+        Ok(found)
+    }
+}
+
+/// Compares all but the client addresses, which servers may leave out.
+fn has_same_peers(one: &Configuration, other: &Configuration) -> bool {
+    let mut lines = one.servers().values().zip(other.servers().values());
+    one.ensemble() == other.ensemble() && lines.all(|(one, other)| one.addresses == other.addresses)
+}
+
+fn is_up(survey: &Survey, id: ServerId) -> bool {
+    survey.get(&id).is_some_and(Result::is_ok)
+}
+
+/// Says why the synchronized voters of a configuration are no quorum. `expected` counts, although it has not joined yet.
+fn lack_of_quorum(configuration: &Configuration, survey: &Survey, expected: Option<ServerId>) -> Option<String> {
+    let (ensemble, counts) = (configuration.ensemble(), |id| Some(id) == expected || is_up(survey, id));
+    if ensemble.is_quorum(counts) {
+        return None;
+    }
+    let missing = ensemble.voters().filter(|id| !counts(*id));
+    let missing = missing.filter_map(|id| Some(format!("member {id} {}", survey.get(&id)?.as_ref().err()?)));
+    let (voters, missing) = (listed(ensemble.voters()), missing.collect::<Vec<_>>().join(", "));
+    Some(format!("the voters {voters} would have no quorum: {missing}"))
+}
+
+/// The members by role.
+fn describe(configuration: &Configuration) -> String {
+    let role = |name: &str, is_observer| {
+        let ids = configuration.servers().iter().filter(|(_, spec)| spec.is_observer == is_observer);
+        let ids: Vec<ServerId> = ids.map(|(id, _)| *id).collect();
+        let plural = if ids.len() == 1 { "" } else { "s" };
+        (!ids.is_empty()).then(|| format!("{name}{plural} {}", listed(ids)))
+    };
+    [role("voter", false), role("observer", true)].into_iter().flatten().collect::<Vec<_>>().join(" and ")
+}
+
+fn listed(ids: impl IntoIterator<Item = ServerId>) -> String {
+    ids.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_an_id_or_a_line_with_a_client_port() {
+        let parse = |text: &str| text.parse::<Named>().map(|it| (it.id.0, it.spec.map(|spec| spec.to_string())));
+        assert_eq!(parse("4"), Ok((4, None)));
+        assert_eq!(parse("server.4=a:1:2:observer;3"), Ok((4, Some("a:1:2:observer;0.0.0.0:3".to_owned()))));
+        // A shell cuts a line without quotes at the semicolon.
+        for text in ["", "-1", "a:1:2;3", "4=", "4=a:1:2", "4=a:1:2;3,5=b:1:2;3"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Sessions with single members, to see whether they have caught up and to send a reconfiguration.
+//!
+//! Only `srvr` and ordinary requests are used, so this works with any whitelist and without the admin server.
+//!
+//! **Not here**: what follows from the answers ([`super::change`]).
+
+use super::view::View;
+use corral_net::ClientSecurity;
+use corral_net::client::{BlockingClient, ClientError, Session, endpoints};
+use corral_proto::request::{PathWatch, ReconfigRequest, Request};
+use corral_proto::response::Response;
+use corral_proto::{ServerId, SessionId};
+use corral_zab::Configuration;
+use std::time::Duration;
+
+/// Timeout of a request. A member that needs longer for a `sync` has not caught up.
+const REQUEST: Duration = Duration::from_secs(5);
+const CONFIG: &str = "/zookeeper/config";
+
+/// How the tool connects to members.
+pub(super) struct Access {
+    pub(super) security: ClientSecurity,
+    /// `user:password` for the scheme `digest`.
+    pub(super) auth: Option<String>,
+}
+
+/// A server that has applied everything that its leader had committed when it was asked.
+pub(super) struct Synchronized {
+    /// `leader`, `follower` or `observer`.
+    pub(super) mode: String,
+    pub(super) configuration: Configuration,
+    session: SessionId,
+}
+
+impl Synchronized {
+    /// The lowest byte of its server id, with which the ids of its sessions begin.
+    pub(super) fn id_byte(&self) -> u8 {
+        self.session.0.to_be_bytes()[0]
+    }
+
+    /// Returns true if it may be the server with this id.
+    pub(super) fn has_id(&self, id: ServerId) -> bool {
+        self.id_byte() == id.0 as u8
+    }
+}
+
+impl Access {
+    /// Asks the server at `address` for its role, and for its configuration after a `sync`.
+    ///
+    /// # Errors
+    /// Why it is not synchronized, as a phrase that follows its name.
+    pub(super) fn probe(&self, address: &str) -> Result<Synchronized, String> {
+        let (mode, mut client) = self.connect(address)?;
+        let mut read = || {
+            client.request(&Request::Sync(Some(CONFIG)))?;
+            Ok(match client.request(&Request::GetData(PathWatch { path: CONFIG, watch: false }))? {
+                Response::Data(Some(text), _) => String::from_utf8_lossy(text).into_owned(),
+                _ => String::new(),
+            })
+        };
+        let text = read().map_err(|error: ClientError| format!("does not complete a sync: {error}"))?;
+        let session = client.session().id;
+        // Otherwise the session expires.
+        let _ = client.close();
+        let configuration = Configuration::parse(&text).map_err(|error| format!("has an invalid {CONFIG}: {error}"))?;
+        Ok(Synchronized { mode, configuration, session })
+    }
+
+    /// Sends a reconfiguration through the server at `address`. The inner error is that of the request.
+    ///
+    /// # Errors
+    /// Why nothing was sent, as a phrase that follows the server's name.
+    pub(super) fn reconfigure(
+        &self,
+        address: &str,
+        request: ReconfigRequest<'_>,
+    ) -> Result<Result<(), ClientError>, String> {
+        let (_, mut client) = self.connect(address)?;
+        let reply = client.request(&Request::Reconfig(request)).map(drop);
+        if matches!(reply, Ok(()) | Err(ClientError::Refused { .. })) {
+            let _ = client.close();
+        }
+        Ok(reply)
+    }
+
+    /// Opens a session with a server that serves as a part of an ensemble. Also returns its mode.
+    fn connect(&self, address: &str) -> Result<(String, BlockingClient), String> {
+        let endpoints = endpoints(address, &self.security).map_err(|error| format!("cannot be queried: {error}"))?;
+        let mut last = String::new();
+        for endpoint in &endpoints {
+            let opened = View::ask(endpoint).and_then(|view| {
+                let open = || {
+                    let mut client = BlockingClient::connect(endpoint, Session::new(REQUEST * 2), REQUEST)?;
+                    if let Some(auth) = &self.auth {
+                        client.request(&Request::Auth { scheme: Some("digest"), auth: Some(auth.as_bytes()) })?;
+                    }
+                    Ok((view.mode, client))
+                };
+                open().map_err(|error: ClientError| format!("does not open a session: {error}"))
+            });
+            match opened {
+                Ok(opened) => return Ok(opened),
+                Err(why) => last = why,
+            }
+        }
+        Err(last)
+    }
+}
