@@ -90,15 +90,12 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     RealFiles.rename(&unfinished, &final_path).map_err(StorageError::io("rename the data to", &final_path))?;
     sync_dir(&RealFiles, to)?;
     target.keep();
-    let members = from.join("membership/zoo.cfg.dynamic");
-    if members.exists() {
-        notes(&format!(
-            "the server could not rewrite its zoo.cfg, and has kept the members in {}, which ZooKeeper does not read; \
-             put the members from that file into ZooKeeper's configuration",
-            members.display()
-        ));
-    }
     let (nodes, sessions) = (counted(tree.len() as u64, "node"), counted(tree.sessions().len() as u64, "session"));
     writeln!(out, "{}: {nodes} and {sessions}, up to transaction {last}", to.display())?;
+    // The server's zoo.cfg may be read-only, and have older members.
+    let members = from.join("membership/zoo.cfg.dynamic");
+    if members.exists() {
+        writeln!(out, "ZooKeeper's configuration must list the members in {}", members.display())?;
+    }
     Ok(())
 }
