@@ -39,6 +39,10 @@ corral_engine::probes! {
     MultiReadInvalidated,
     /// A core with watches was not sent changes, because the watch filter had no match for it.
     ChangesFilteredOut,
+    /// A member could not rewrite its configuration file, and keeps its membership only in the data directory.
+    ConfigFileNotRewritten,
+    /// A server has announced an election address that the configuration does not have.
+    AddressAnnounced,
 }
 
 /// The name of every probe of the engine, the protocol and the server, with its hits in this thread since the last call.

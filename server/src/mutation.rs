@@ -60,6 +60,16 @@ mutations! {
         DivergedMembersLead,
         StaleLearnersServe,
         JoiningLearnersHoldProposals,
+        ChangesNeedOnlyTheOldQuorum,
+        ChangesNeedOnlyTheNewQuorum,
+        LeadersCountWhereTheyDoNotVote,
+        JoiningVotersDoNotCount,
+        ProposalsOvertakeAChange,
+        RemovedLeadersGoOn,
+        ElectionsIgnorePendingChanges,
+        StaleChangesSurviveANewLeader,
+        ConfigurationsInVotesAreIgnored,
+        EveryLeaderInventsAVersion,
     ]
     engine: [
         TruncationNeedsNoProof,
@@ -99,6 +109,11 @@ mutations! {
         SessionsExpireDuringShutdown,
         SlicedReadsIgnoreChanges,
         FiltersIgnoreRecursiveWatches,
+        PendingChangesAreNotStored,
+        PendingChangesAreForgottenAtStartup,
+        ChangesAreAppliedBeforeTheyAreActive,
+        TheConfigNodeIsNotPublished,
+        FormerMembersAreDialed,
     ]
 }
 

@@ -14,11 +14,12 @@ use corral_engine::disk::metered::Metered;
 use corral_server::budget::Bounds;
 use corral_server::mutation::{self, Mutation};
 use corral_sim::aim::{Crash, Restart, Step, Trigger, Victims};
+use corral_sim::change::{Change, Who};
 use corral_sim::coverage::Coverage;
 use corral_sim::enumeration::{self, Setup, SyncKind};
 use corral_sim::journal;
 use corral_sim::plan::{Fault, Kind, Loss, Plan, Size};
-use corral_sim::settings::Settings;
+use corral_sim::settings::{Reconfig, Settings};
 use corral_sim::{Counts, DEFAULT_STEPS, in_parallel, simulate};
 use std::iter::from_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -131,16 +132,15 @@ fn a_seed_gives_the_same_run_each_time() {
 
 /// Seeds that notice mutations which few seeds notice. After a change of the server another seed may notice them. The hunt
 /// finds it, which takes longer, and prints it with `--nocapture`.
-const KNOWN: [(Mutation, u64); 9] = [
+const KNOWN: [(Mutation, u64); 8] = [
     (Mutation::RequestsKeepTheirClientsNumbers, 249),
     (Mutation::EpochsAreEstablishedWithoutAQuorum, 22),
     (Mutation::TruncationIsSkipped, 22),
-    (Mutation::CoresReadBeforeTheyAreTold, 94),
-    (Mutation::SessionsHaveManyOwners, 26),
-    (Mutation::DamagedLogsAreDeletedWithoutASnapshot, 20),
+    (Mutation::CoresReadBeforeTheyAreTold, 119),
+    (Mutation::NewcomersElectEachOther, 67),
+    (Mutation::ClientsFromTheFutureAreServed, 8),
     (Mutation::BurstsCloseLinks, 41),
-    (Mutation::TruncationNeedsNoProof, 62),
-    (Mutation::ShutdownLeavesALogGap, 20),
+    (Mutation::TruncationNeedsNoProof, 34),
 ];
 
 /// A plan in which the faults that `round` returns, each with its duration in ms, happen every `every_ms`.
@@ -150,6 +150,14 @@ fn in_rounds(seed: u64, size: Size, every_ms: u64, round: impl Fn(usize) -> Vec<
     let faults =
         rounds.enumerate().map(|(number, (at, (kind, lasts)))| Fault { number, at: ms(at), kind, lasts: ms(lasts) });
     Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: faults.collect() }
+}
+
+/// A plan in which the operator asks for `changes` in turn, each after the faults that `round` returns.
+fn with_changes(seed: u64, changes: &[Change], round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
+    let reconfig = Some(Reconfig { spares: 3, is_standalone_enabled: false, keeps_redundancy: false });
+    let change = |count: usize| (Kind::Reconfigure(changes[count % changes.len()], None), 0);
+    let plan = in_rounds(seed, SIZE, 150, |count| [round(count), vec![change(count)]].concat());
+    Plan { settings: Settings { reconfig, ..Settings::PLAIN }, ..plan }
 }
 
 /// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would make
@@ -246,6 +254,18 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             let settings = Settings { snapshot_size_factor: None, committed_log: 1, ..small(20 << 10) };
             Plan { settings, ..in_rounds(seed, observed, 500, round) }
         }
+        Mutation::StaleLearnersServe => {
+            let round = |count| if count == 1 { vec![(Kind::SlowLink(3, 5_000), 60_000)] } else { Vec::new() };
+            in_rounds(seed, Size { observers: 1, steps: 16_000, ..SIZE }, 200, round)
+        }
+        // No periodic snapshot covers the damaged log.
+        Mutation::DamagedFilesStay | Mutation::DamagedLogsAreDeletedWithoutASnapshot => {
+            let round =
+                |count| vec![if count % 3 == 1 { (Kind::BitRot(member(0)), 0) } else { (Kind::Death(member(0)), 5) }];
+            let faults = in_rounds(seed, Size { steps: 16_000, ..SIZE }, 250, round);
+            let plan = Plan { settings: Settings { snapshot_after: 100_000, ..Settings::PLAIN }, ..faults };
+            if mutation == Mutation::DamagedFilesStay { plan.with_only(&[0]) } else { plan }
+        }
         Mutation::DivergedMembersLead => {
             in_rounds(seed, SIZE, 500, |_| vec![(Kind::WrongDigest(2), 5), (Kind::Death(0), 20), (Kind::Death(1), 20)])
         }
@@ -255,7 +275,35 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         }
         Mutation::ShutdownLeavesALogGap => {
             let settings = Settings { snapshot_after: 40, ..Settings::PLAIN };
-            Plan { settings, ..in_rounds(seed, SIZE, 150, |count| vec![(Kind::Shutdown(member(count)), 5)]) }
+            // One snapshot must release segments of the previous process and of the running one.
+            let size = Size { steps: 16_000, ..SIZE };
+            Plan {
+                settings,
+                ..in_rounds(seed, size, 20 + 15 * (seed % 8), |count| vec![(Kind::Shutdown(member(count)), 5)])
+            }
+        }
+        Mutation::ChangesNeedOnlyTheOldQuorum
+        | Mutation::ChangesNeedOnlyTheNewQuorum
+        | Mutation::LeadersCountWhereTheyDoNotVote
+        | Mutation::RemovedLeadersGoOn
+        | Mutation::EveryLeaderInventsAVersion
+        | Mutation::ChangesAreAppliedBeforeTheyAreActive
+        | Mutation::TheConfigNodeIsNotPublished => {
+            with_changes(seed, &[Change::ReplaceAll], |count| vec![(Kind::SlowDisk((seed as usize + count) % 6), 100)])
+        }
+        Mutation::ProposalsOvertakeAChange => with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]),
+        Mutation::JoiningVotersDoNotCount => with_changes(seed, &[Change::AddAll], |_| Vec::new()),
+        Mutation::PendingChangesAreNotStored
+        | Mutation::PendingChangesAreForgottenAtStartup
+        | Mutation::ElectionsIgnorePendingChanges
+        | Mutation::FormerMembersAreDialed
+        | Mutation::StaleChangesSurviveANewLeader
+        | Mutation::ConfigurationsInVotesAreIgnored => {
+            with_changes(seed, &[Change::ReplaceAll, Change::Replace(Who::Leader)], |count| {
+                let step = [Step::ChangeProposed, Step::ChangeActivated][count % 2];
+                let restart = [Restart::LeaderLast, Restart::Random][seed as usize % 2];
+                vec![(Kind::Aimed(vec![crash(step, restart)]), 60)]
+            })
         }
         _ => default_plan(seed),
     }

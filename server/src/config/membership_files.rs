@@ -21,6 +21,8 @@
 use super::file::{self, Setting};
 use super::server_lines::is_member_key;
 use super::{ConfigError, Members, text};
+use crate::coverage::Probe;
+use crate::mutation::{self, Mutation};
 use corral_engine::StorageError;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
@@ -112,7 +114,10 @@ impl MembershipFiles {
         if let Some((path, version)) = self.config_file.take() {
             match self.store_beside(&path, version, members) {
                 Ok(()) => self.config_file = Some((path, committed.version())),
-                Err(error) => tracing::warn!("{error}; the members are kept only in {}", self.dir.display()),
+                Err(error) => {
+                    Probe::ConfigFileNotRewritten.hit();
+                    tracing::warn!("{error}; the members are kept only in {}", self.dir.display());
+                }
             }
         }
         Ok(())
@@ -130,7 +135,7 @@ impl MembershipFiles {
     }
 
     fn store_pending(&self, path: &Path, pending: Option<&Configuration>) -> Result<(), StorageError> {
-        if let Some(pending) = pending {
+        if let Some(pending) = pending.filter(|_| !mutation::is_on(Mutation::PendingChangesAreNotStored)) {
             let text = format!("{}\nversion={:x}", sorted_lines(pending), pending.version().0);
             return self.replace(path, text.as_bytes(), None);
         }

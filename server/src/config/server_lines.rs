@@ -13,6 +13,7 @@ use super::effective::{EffectiveSettings, bad, missing};
 use super::file::{Origin, Setting};
 use super::membership_files::{self, read_configuration, read_optional};
 use super::{ConfigError, Members};
+use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use corral_zab::configuration::parse_version;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
@@ -284,7 +285,8 @@ pub(super) fn members(
         let setting = given.family("group.").chain(given.family("weight.")).next().unwrap_or(last.setting);
         bad(setting, why.to_string(), "each participant in one group, and weights above 0")
     })?;
-    let pending = stored.pending.iter().filter(|_| is_reconfigurable).map(|path| read_configuration(path, &read));
+    let has_pending = is_reconfigurable && !mutation::is_on(Mutation::PendingChangesAreForgottenAtStartup);
+    let pending = stored.pending.iter().filter(|_| has_pending).map(|path| read_configuration(path, &read));
     let pending = pending.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().max_by_key(Configuration::version);
     let membership = Membership::new(Arc::new(committed.with_version(stored.version)), pending.map(Arc::new));
     Ok(Some(Members {

@@ -56,6 +56,7 @@ pub use votes::{Attempt, PeerStream, VoteConns, VoteEnvironment, VoteOptions};
 
 use crate::budget::BudgetState;
 use crate::clients::worker::{Worker, WorkerOptions};
+use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
 use corral_engine::disk::Disk;
 use corral_engine::txnlog::group::RecordSlice;
@@ -247,7 +248,9 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             }
             let later = environment.now();
             member.complete(later, environment)?;
-            member.store_membership(later, environment)?;
+            if !mutation::is_on(Mutation::ChangesAreAppliedBeforeTheyAreActive) {
+                member.store_membership(later, environment)?;
+            }
             // The worker needs the list of tree changes only if it has watches or long reads in progress. The result
             // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
             let local_deliveries = member.apply(clients.worker.wants_changes(), later, environment);

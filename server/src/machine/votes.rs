@@ -21,6 +21,7 @@
 
 use super::PeerEvent;
 use super::unreached::Unreached;
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use bytes::{Buf, BufMut, BytesMut};
 use corral_proto::peer::vote::FRAME_MAX;
@@ -181,6 +182,9 @@ impl<S: PeerStream> VoteConns<S> {
             self.members.entry(*id).or_insert_with(|| spec.clone());
         }
         for (id, old) in before {
+            if mutation::is_on(Mutation::FormerMembersAreDialed) {
+                self.members.entry(id).or_insert_with(|| old.clone());
+            }
             let new = self.members.get(&id);
             if new.is_some_and(|new| new.election_endpoints() == old.election_endpoints()) {
                 continue;
@@ -220,6 +224,7 @@ impl<S: PeerStream> VoteConns<S> {
             if self.announced.len() == ANNOUNCED_MAX {
                 self.announced.pop_first().into_iter().for_each(|(id, _)| _ = self.queued.remove(&id));
             }
+            Probe::AddressAnnounced.hit();
             self.announced.insert(sid, addresses);
         }
     }

@@ -6,6 +6,7 @@
 
 use super::clients::Ordered;
 use super::{Now, Replica};
+use crate::mutation::{self, Mutation};
 use crate::requests::sequencer::TxnContext;
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
@@ -75,6 +76,7 @@ impl Replica {
         match options.reconfig {
             _ if options.is_standalone => {}
             None => tree.set_config(&Configuration::clone(committed).without_secure_ports().to_string()),
+            Some(_) if mutation::is_on(Mutation::TheConfigNodeIsNotPublished) => {}
             Some(_) if committed.version() <= tree.last_applied() => {
                 tree.set_config_at(&committed.to_string(), committed.version())
             }

@@ -39,4 +39,28 @@ corral_engine::probes! {
     LeaseExpired,
     /// A learner with a slow link has stopped serving until it has caught up.
     StaleLearnerKeepsItsLink,
+    /// A leader has sent the proposals that it had held back behind a reconfiguration.
+    HeldBackProposalsSent,
+    /// A leader has committed a reconfiguration that ends its leadership.
+    LeaderHandsOver,
+    /// A member has gone to the designated leader without an election.
+    DesignatedLeaderJoined,
+    /// A learner has found at the end of its synchronization that it has another role.
+    RoleChangedDuringSync,
+    /// A new leader has completed a pending reconfiguration.
+    PendingChangeCompleted,
+    /// The reconfiguration that a new leader has completed has ended its leadership.
+    CompletedChangeEndsLeadership,
+    /// A learner has dropped a pending reconfiguration that its leader does not have.
+    PendingChangeDropped,
+    /// A member has activated the configuration in a vote.
+    ConfigurationFromVote,
+    /// A learner has found a newer configuration in its leader's snapshot.
+    ConfigurationFromSnapshot,
+    /// A learner has activated a reconfiguration because it was sent the next one.
+    EarlierChangeActivated,
+    /// A leader has refused a learner with a newer configuration.
+    NewerConfigurationRefused,
+    /// An observer master has relayed a reconfiguration.
+    ChangeRelayed,
 }

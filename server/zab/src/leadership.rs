@@ -454,6 +454,7 @@ impl Leadership {
                     ));
                 }
                 if self.is_reconfigurable && Zxid(info.config_version) > self.membership.version() {
+                    Probe::NewerConfigurationRefused.hit();
                     return Err(format!("server {} has the newer configuration {:x}", info.sid, info.config_version));
                 }
                 // It would store the pending configuration beside an older one, and could complete the change without the quorum of
@@ -586,7 +587,8 @@ impl Leadership {
         out.push(LeaderAction::Promise(epoch));
         self.epochs.accepted = epoch;
         self.phase = Phase::Promising;
-        if self.is_reconfigurable && self.membership.latest().version() == Zxid::ZERO {
+        let invents = mutation::is_on(Mutation::EveryLeaderInventsAVersion) && self.membership.pending().is_none();
+        if self.is_reconfigurable && (self.membership.latest().version() == Zxid::ZERO || invents) {
             let first = self.membership.committed().as_ref().clone().with_version(Zxid::new(epoch, 0));
             self.change_membership(self.membership.with_pending(Some(Arc::new(first))), out);
         }
@@ -628,13 +630,14 @@ impl Leadership {
         self.epochs.current = self.epochs.accepted;
         let may_go_on = self.membership.keeps_leader(self.me);
         if let Some(next) = self.membership.pending() {
+            Probe::PendingChangeCompleted.hit_if(next.version().counter() > 0);
             self.change_membership(self.membership.activated(next), out);
         }
         self.phase = Phase::Broadcast;
         (self.ordered, self.proposed) = (beginning, beginning);
         (self.committed, self.durable) = (beginning, beginning);
         self.quorum = AckTracker::new(&self.membership, beginning);
-        if !may_go_on {
+        if Probe::CompletedChangeEndsLeadership.hit_if(!may_go_on) {
             // No packet can designate a successor here. The votes carry the new configuration.
             self.is_resigning = true;
             return out

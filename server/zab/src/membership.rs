@@ -27,6 +27,7 @@
 
 use crate::configuration::Configuration;
 use crate::ensemble::Ensemble;
+use crate::mutation::{self, Mutation};
 use crate::server_spec::ServerSpec;
 use corral_proto::{ServerId, Zxid};
 use std::sync::Arc;
@@ -118,6 +119,9 @@ impl Membership {
 
     /// Returns true if the voters for which `has` is true are a quorum in each configuration.
     pub fn is_quorum(&self, has: impl Fn(ServerId) -> bool) -> bool {
+        if mutation::is_on(Mutation::ElectionsIgnorePendingChanges) {
+            return self.ensemble().is_quorum(has);
+        }
         self.configurations().all(|configuration| configuration.ensemble().is_quorum(&has))
     }
 

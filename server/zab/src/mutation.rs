@@ -28,6 +28,16 @@ pub enum Mutation {
     DivergedMembersLead,
     StaleLearnersServe,
     JoiningLearnersHoldProposals,
+    ChangesNeedOnlyTheOldQuorum,
+    ChangesNeedOnlyTheNewQuorum,
+    LeadersCountWhereTheyDoNotVote,
+    JoiningVotersDoNotCount,
+    ProposalsOvertakeAChange,
+    RemovedLeadersGoOn,
+    ElectionsIgnorePendingChanges,
+    StaleChangesSurviveANewLeader,
+    ConfigurationsInVotesAreIgnored,
+    EveryLeaderInventsAVersion,
 }
 
 /// Returns true if `mutation` is on in this thread.

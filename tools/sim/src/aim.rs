@@ -31,6 +31,12 @@ pub enum Step {
     Serves,
     /// As a leader, it has a durable transaction that no other member has logged.
     Proposed,
+    /// As a leader, it has stored a new change of the members, and has sent its proposal.
+    ChangeProposed,
+    /// It has stored a change as pending.
+    ChangeStored,
+    /// It has stored the activation of a change.
+    ChangeActivated,
 }
 
 /// A sequence of file operations that changes what a restart finds.
@@ -44,6 +50,8 @@ pub enum Operation {
     Snapshot,
     /// The creation, reuse or deletion of a log segment.
     Segment,
+    /// The storing of a pending or an active configuration.
+    Membership,
 }
 
 /// What a crash waits for. The member at which it happens is the *subject* of the crash.
@@ -113,12 +121,26 @@ enum Target {
     Election,
     /// The synchronization that has to reconcile both.
     Synchronization,
+    /// A change of the members. A crash here leaves them with different views.
+    Change,
 }
 
 /// Draws a chain of crashes. Each mostly aims at the phase that the previous one has made interesting.
 pub(super) fn draw_chain(random: &mut SmallRng) -> Vec<Crash> {
     use Target::*;
-    let mut target = pick(random, &[Broadcast, Broadcast, Election, Synchronization]);
+    let target = pick(random, &[Broadcast, Broadcast, Election, Synchronization]);
+    draw_chain_from(random, target)
+}
+
+/// Draws a short chain of crashes that begins with a change of the members.
+pub(super) fn draw_chain_for_change(random: &mut SmallRng) -> Vec<Crash> {
+    let mut chain = draw_chain_from(random, Target::Change);
+    chain.truncate(random.random_range(1..=3));
+    chain
+}
+
+fn draw_chain_from(random: &mut SmallRng, mut target: Target) -> Vec<Crash> {
+    use Target::*;
     let draw = |_| {
         let crash = draw_crash(random, target);
         target = match (target, crash.restart) {
@@ -126,6 +148,7 @@ pub(super) fn draw_chain(random: &mut SmallRng) -> Vec<Crash> {
             (Broadcast, _) => pick(random, &[Broadcast, Synchronization, Synchronization]),
             (Election, _) => pick(random, &[Broadcast, Election, Synchronization, Synchronization]),
             (Synchronization, _) => pick(random, &[Broadcast, Election, Synchronization]),
+            (Change, _) => pick(random, &[Change, Change, Election, Synchronization]),
         };
         crash
     };
@@ -155,9 +178,14 @@ fn draw_crash(random: &mut SmallRng, target: Target) -> Crash {
         (Synchronization, 10..14) => (Trigger::After(Replaced), 1),
         (Synchronization, 14..16) => (Trigger::After(pick(random, &[Received, CaughtUp])), 4),
         (Synchronization, _) => (Trigger::Anything, 80),
+        (Change, 0..4) => (Trigger::After(ChangeProposed), 1),
+        (Change, 4..8) => (Trigger::After(ChangeStored), 4),
+        (Change, 8..13) => (Trigger::After(ChangeActivated), 3),
+        (Change, _) => (Trigger::During(Membership), pick(random, &[12, 60])),
     };
     let delay_us = match trigger {
         Trigger::After(Adopted | Serves | Elected) | Trigger::Probes(_) => pick(random, &[0, 0, 400, 1_500, 6_000]),
+        Trigger::After(ChangeProposed | ChangeStored | ChangeActivated) => pick(random, &[0, 0, 400, 3_000]),
         _ => 0,
     };
     let some = Victims::Members(random.random());
@@ -172,7 +200,7 @@ fn draw_crash(random: &mut SmallRng, target: Target) -> Crash {
         power: random.random(),
         corrupts: random.random_ratio(1, 6),
         restart: match target {
-            Broadcast => pick(random, &[Random, LeaderLast, LeaderLast, FollowersLast, FollowersLast]),
+            Broadcast | Change => pick(random, &[Random, LeaderLast, LeaderLast, FollowersLast, FollowersLast]),
             Election => pick(random, &[Random, LeaderLast, FollowersLast, FollowersLast]),
             Synchronization => pick(random, &[Random, LeaderLast, LeaderLast, FollowersLast]),
         },

@@ -35,6 +35,26 @@ corral_engine::probes! {
     WriteRetried,
     /// A member has completed a graceful shutdown.
     GracefulShutdown,
+    /// A crash has interrupted the storing of a membership.
+    CrashDuringMembershipWrite,
+    /// A new leader has completed a change that it had stored, but not logged.
+    ChangeActiveWithoutTransaction,
+    /// A change was refused, because another one was in progress.
+    ChangeRefusedAsConcurrent,
+    /// A change was refused, because its voters had no quorum.
+    ChangeRefusedWithoutQuorum,
+    /// A single voter has got others.
+    GrownFromOneVoter,
+    /// A change has left a single voter.
+    ShrunkToOneVoter,
+    /// A change has kept none of the voters.
+    AllVotersReplaced,
+    /// A change has led to other groups or weights.
+    GroupsChanged,
+    /// After a change, a server has started with an empty disk and its old configuration file.
+    WipedServerHasOldMembers,
+    /// The operator has helped a server that could find no member.
+    StrandedServerRestarted,
 }
 
 thread_local! {

@@ -10,6 +10,7 @@
 //!
 //! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
 //! - [`aim`]: targeted (*aimed*) crashes, which a protocol state transition triggers.
+//! - [`change`]: the reconfigurations that an operator asks for. `configurations`: what all members must agree on about them.
 //! - [`enumeration`]: tries every crash point during one synchronization of a learner.
 //! - [`coverage`]: which coverage markers (*probes*) in the production code the runs have reached.
 //! - `world`: the event queue with the virtual clock, and what each event does. `network`, `member` and `start` are its parts.
@@ -21,6 +22,7 @@
 //! **Not here**: threads, sockets and real disks (`server/tests` covers them).
 
 pub mod aim;
+pub mod change;
 pub mod coverage;
 pub mod enumeration;
 pub mod journal;
@@ -28,6 +30,7 @@ pub mod plan;
 pub mod settings;
 
 mod client;
+mod configurations;
 mod history;
 mod member;
 mod network;
@@ -97,6 +100,7 @@ impl Counts {
             (&mut self.steps, other.steps),
             (&mut self.commits, other.commits),
             (&mut self.epochs, other.epochs),
+            (&mut self.changes, other.changes),
             // Replies that the simulated clients received.
             (&mut self.answers, other.answers),
             (&mut self.process_crashes, other.process_crashes),

@@ -17,7 +17,8 @@
 //! - wall clocks that differ, and jump forwards and backwards.
 //!
 //! Each seed enables a random subset of these kinds, because some faults mask others: a member that is killed all the time
-//! never fills a queue. In some runs, one server with data grows into the ensemble.
+//! never fills a queue. In some runs, one server with data grows into the ensemble. In a third of the runs, an operator changes the
+//! members meanwhile ([`super::change`]).
 //!
 //! The clocks for timeouts always run at different speeds. A plan never contains a disk that loses synced data, two members
 //! without their data at the same time, flipped bits in the last batches of a log (which are indistinguishable from a torn
@@ -27,8 +28,9 @@
 //!
 //! **Not here**: how the faults are applied (`super::world`).
 
-use super::aim::{self, Crash};
-use super::settings::{Settings, pick};
+use super::aim::{self, Crash, Step};
+use super::change::Change;
+use super::settings::{Reconfig, Settings, pick};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::fmt;
@@ -115,12 +117,12 @@ pub enum Kind {
     FullDisk(usize),
     /// The network is slow and loses votes.
     SlowNetwork,
-    /// A member loses power and its history. Skipped with fewer than three voters, with weights or groups, and
-    /// while another member lacks its history.
+    /// A member loses power and its history. Skipped with fewer than three voters, with weights or groups, if a change may lead
+    /// to either, and while another member lacks its history. A server that was a quorum by itself keeps its disk.
     LostHistory(usize, Loss),
     /// A bit flips in the log or a snapshot of a running member. Skipped like [`Kind::LostHistory`].
     BitRot(usize),
-    /// The last observer restarts with one wrong value in its tree. Skipped without observers.
+    /// The last observer restarts with one wrong value in its tree. Skipped without observers, and if it could become a voter.
     WrongTree,
     /// A member restarts with a tree that does not match the digest in its history. Skipped like [`Kind::LostHistory`].
     WrongDigest(usize),
@@ -136,6 +138,8 @@ pub enum Kind {
     Growth(usize),
     /// A process dies, and something is wrong with its disks when it is restarted.
     BadStart(usize, StartFault),
+    /// The operator asks for a change of the members, at once or right after any member has taken a step.
+    Reconfigure(Change, Option<Step>),
 }
 
 /// What is wrong with a member's disks during one start.
@@ -248,6 +252,8 @@ impl fmt::Display for Kind {
             Kind::SlowLink(member, rate) => write!(f, "the links of server {} carry {rate} bytes/s", member + 1),
             Kind::Burst(writes) => write!(f, "every client sends {writes} large writes"),
             Kind::BadStart(member, fault) => write!(f, "server {} restarts with {fault}", member + 1),
+            Kind::Reconfigure(change, None) => write!(f, "the operator wants {change:?}"),
+            Kind::Reconfigure(change, Some(step)) => write!(f, "the operator wants {change:?} after {step:?}"),
         }
     }
 }
@@ -311,15 +317,27 @@ impl Plan {
         let pause_ms = pick(random, &[20, 60, 150, 400]);
         // The longest faults last fifteen times `syncLimit`.
         let durations: &[u64] = pick(random, &[&[5, 60, 150, 300, 900][..], &[5, 60, 150, 300], &[60, 900, 3000]]);
-        let members = size.servers + size.observers;
+        // The features have their own random numbers, so that they do not change the runs that lack them.
+        let features = &mut SmallRng::seed_from_u64(seed ^ 0x7265_636f);
+        settings.reconfig = features.random_ratio(1, 3).then(|| Reconfig {
+            spares: pick(features, &[1, 2, 2, 3]).max(3_usize.saturating_sub(size.servers)),
+            is_standalone_enabled: size.servers > 1 && features.random_ratio(1, 4),
+            keeps_redundancy: features.random_ratio(2, 5),
+        });
+        settings.has_observer_masters = features.random_ratio(1, 4);
+        settings.has_local_sessions = features.random_ratio(1, 10);
+        let members = size.servers + size.observers + settings.reconfig.map_or(0, |reconfig| reconfig.spares);
         let mut at = ms(pick(random, &[0, 100, 200, 400]));
         let faults = (0..FAULTS).map(|number| {
             at += ms(random.random_range(0..2 * pause_ms));
             let kind = pick(random, &kinds)(random.random_range(0..members), members, random);
             Fault { number, at, kind, lasts: ms(pick(random, durations) + random.random_range(0..100)) }
         });
-        let faults = faults.collect();
-        Plan { seed, size, grows: random.random_ratio(1, 8), settings, faults }
+        let mut faults = faults.collect();
+        if let Some(reconfig) = settings.reconfig {
+            add_changes(&mut faults, reconfig, members, features);
+        }
+        Plan { seed, size, grows: random.random_ratio(1, 8) && settings.reconfig.is_none(), settings, faults }
     }
 
     /// The same plan with only the faults that have these numbers.
@@ -327,6 +345,40 @@ impl Plan {
         self.faults.retain(|fault| numbers.contains(&fault.number));
         self
     }
+}
+
+/// Adds changes of the members to the faults of a run, and crashes and lost disks that aim at some of them.
+fn add_changes(faults: &mut Vec<Fault>, reconfig: Reconfig, servers: usize, random: &mut SmallRng) {
+    use Step::*;
+    let ms = Duration::from_millis;
+    // A change needs a leader and a joint quorum, which some runs would hardly ever have.
+    let kept = pick(random, &[0.0, 0.3, 1.0, 1.0]);
+    faults.retain(|_| random.random_bool(kept));
+    let (kinds, pause_ms) = (Change::draw_kinds(random), pick(random, &[10, 30, 100]));
+    let (aimed, crashing) = (pick(random, &[0.0, 0.3]), pick(random, &[0.0, 0.1, 0.5]));
+    let losing = if reconfig.keeps_redundancy { pick(random, &[0.0, 0.1, 0.4]) } else { 0.0 };
+    let steps = [Elected, Received, CaughtUp, Replaced, Serves, Proposed, ChangeProposed, ChangeActivated];
+    let mut at = ms(50);
+    for _ in 0..FAULTS {
+        at += ms(random.random_range(0..2 * pause_ms));
+        if random.random_bool(crashing) {
+            let lasts = ms(pick(random, &[5, 60, 300]));
+            faults.push(Fault { number: 0, at, kind: Kind::Aimed(aim::draw_chain_for_change(random)), lasts });
+        }
+        let kind = Kind::Reconfigure(pick(random, &kinds), random.random_bool(aimed).then(|| pick(random, &steps)));
+        faults.push(Fault { number: 0, at, kind, lasts: Duration::ZERO });
+        if random.random_bool(losing) {
+            let kind = Kind::LostHistory(random.random_range(0..servers), pick(random, &LOSSES));
+            faults.push(Fault {
+                number: 0,
+                at: at + Duration::from_micros(random.random_range(0..5_000)),
+                kind,
+                lasts: ms(5),
+            });
+        }
+    }
+    faults.sort_by_key(|fault| fault.at);
+    faults.iter_mut().enumerate().for_each(|(number, fault)| fault.number = number);
 }
 
 /// Draws a fault that makes one member lag behind the others.

@@ -45,6 +45,24 @@ pub struct Settings {
     pub client_retries: bool,
     /// Members have up to eight cores with a watch filter, and their readers often yield and execute long reads one node at a time.
     pub is_contended: bool,
+    /// With `None`, the members never change (`reconfigEnabled=false`).
+    pub reconfig: Option<Reconfig>,
+    /// Observers connect to followers (`observerMasterPort`).
+    pub has_observer_masters: bool,
+    /// A session is local until it creates an ephemeral node (`localSessionsEnabled` with upgrading).
+    pub has_local_sessions: bool,
+}
+
+/// The settings of a run in which an operator changes the members.
+#[derive(Clone, Copy, Debug)]
+pub struct Reconfig {
+    /// Number of further servers, which start as joiners.
+    pub spares: usize,
+    /// `standaloneEnabled`: a change must leave two voters.
+    pub is_standalone_enabled: bool,
+    /// The operator uses no groups, promotes no observer, and keeps three voters once it has them. Only then may members lose
+    /// their data.
+    pub keeps_redundancy: bool,
 }
 
 impl Settings {
@@ -78,6 +96,9 @@ impl Settings {
         client_moves: 200,
         client_retries: false,
         is_contended: false,
+        reconfig: None,
+        has_observer_masters: false,
+        has_local_sessions: false,
     };
 
     /// Draws the settings of a run. Large values cost processor time, so few runs have them.
@@ -105,6 +126,7 @@ impl Settings {
             client_moves: pick(random, &[40, 200, 1000]),
             client_retries: random.random(),
             is_contended: matches!(seed % 8, 0 | 7),
+            ..Settings::PLAIN
         }
     }
 

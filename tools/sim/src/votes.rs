@@ -3,10 +3,11 @@
 //! **Not here**: what the thread does with it (`world/votes.rs`).
 
 use super::network::Pipe;
+use super::settings::Settings;
 use corral_proto::ServerId;
 use corral_proto::peer::Notification;
+use corral_server::config::Members;
 use corral_server::machine::{PeerPort, VoteConns, VoteOptions};
-use corral_zab::Membership;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -15,35 +16,42 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(125);
 /// [`VoteOptions::retry`], in the same proportion.
 const RETRY: Duration = Duration::from_micros(12_500);
 
+/// `observerMasterPort`.
+pub(super) const OBSERVER_MASTER_PORT: u16 = 2191;
+
 /// What `core-0` orders.
 pub(super) enum VoteCommand {
     Send(ServerId, Notification<'static>),
     Dial(ServerId, PeerPort),
+    Members(Box<Members>),
 }
 
 /// The thread's connections, and what waits for it.
 pub(super) struct VoteThread {
     pub(super) conns: VoteConns<Pipe>,
+    /// The members as the thread knows them. It listens on the election port of its own line.
+    pub(super) members: Members,
     pub(super) commands: VecDeque<VoteCommand>,
     pub(super) called: Vec<Pipe>,
     pub(super) events: Vec<usize>,
-    /// Members whose names were looked up.
-    pub(super) found: Vec<(ServerId, PeerPort)>,
+    /// Members whose names were looked up, each with the numbers of the ports to try.
+    pub(super) found: Vec<(ServerId, PeerPort, Vec<u16>)>,
     /// When its timer fires next.
     pub(super) wakes_at: Duration,
 }
 
 impl VoteThread {
-    pub(super) fn new(me: ServerId, membership: &Membership) -> VoteThread {
+    pub(super) fn new(members: &Members, settings: &Settings) -> VoteThread {
         let options = VoteOptions {
-            me,
-            is_reconfigurable: false,
-            observer_master_port: None,
+            me: members.me,
+            is_reconfigurable: settings.reconfig.is_some(),
+            observer_master_port: settings.has_observer_masters.then_some(OBSERVER_MASTER_PORT),
             retry: RETRY,
             connect_timeout: CONNECT_TIMEOUT,
         };
         VoteThread {
-            conns: VoteConns::new(options, membership, membership.server(me).expect("it is a member")),
+            conns: VoteConns::new(options, &members.membership, &members.own),
+            members: members.clone(),
             commands: VecDeque::new(),
             called: Vec::new(),
             events: Vec::new(),

@@ -173,6 +173,7 @@ fn format_counts(counts: &Counts) -> String {
         steps,
         commits,
         epochs,
+        changes,
         answers,
         process_crashes,
         aimed_crashes,
@@ -189,7 +190,8 @@ fn format_counts(counts: &Counts) -> String {
     let (leader, back) = (counts.longest_election.as_secs_f64(), counts.longest_time_until_all_serve.as_secs_f64());
     format!(
         "{steps} steps, {time:.1} s of simulated time, {commits} commits in {epochs} epochs (longest gap \
-         {silence:.1} s), {answers} replies; {faults} faults, {process_crashes} crashes, {aimed_crashes} aimed crashes, \
+         {silence:.1} s), {changes} reconfigurations, {answers} replies; \
+         {faults} faults, {process_crashes} crashes, {aimed_crashes} aimed crashes, \
          {lost_histories} histories lost, {corrupted_files} files corrupted while in use ({repairs} repaired), \
          {truncations} truncations, {snapshots} snapshots and {stretches} logs sent; after the last fault a leader \
          within {leader:.2} s, all members within {back:.2} s; nothing violated"

@@ -8,8 +8,10 @@
 
 use super::{LeaderAction, Leadership, LinkId, Phase, SYNCED, Stage};
 use crate::configuration::Configuration;
+use crate::coverage::Probe;
 use crate::membership::Membership;
 use crate::message::{Message, Record};
+use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::sync::Arc;
@@ -26,8 +28,11 @@ impl Leadership {
         self.quorum.set_voters(&membership);
         self.learners
             .values_mut()
+            .filter(|_| !mutation::is_on(Mutation::JoiningVotersDoNotCount))
             .for_each(|learner| learner.votes = !learner.is_observer && membership.is_voter(learner.sid));
-        self.is_resigning |= self.phase == Phase::Broadcast && !membership.keeps_leader(self.me);
+        self.is_resigning |= self.phase == Phase::Broadcast
+            && !membership.keeps_leader(self.me)
+            && !mutation::is_on(Mutation::RemovedLeadersGoOn);
         self.membership = membership;
     }
 
@@ -51,7 +56,8 @@ impl Leadership {
 
     /// The newest proposal that the followers were sent.
     pub fn proposed(&self) -> Zxid {
-        let change = self.membership.pending().filter(|_| self.phase == Phase::Broadcast);
+        let holds_back = self.phase == Phase::Broadcast && !mutation::is_on(Mutation::ProposalsOvertakeAChange);
+        let change = self.membership.pending().filter(|_| holds_back);
         change.map_or(self.proposed, |change| change.version().min(self.proposed))
     }
 
@@ -82,9 +88,13 @@ impl Leadership {
         if !self.is_established() || self.is_resigning && self.membership.pending().is_none() {
             return;
         }
-        let mut upto = self.quorum.committed(self.membership.ensemble());
+        let deciding = match mutation::is_on(Mutation::ChangesNeedOnlyTheNewQuorum) {
+            true => self.membership.latest(),
+            false => self.membership.committed(),
+        };
+        let mut upto = self.quorum.committed(deciding.ensemble());
         if let Some(next) = self.membership.pending().filter(|next| upto >= next.version()).cloned() {
-            if self.quorum.committed(next.ensemble()) >= next.version() {
+            if self.has_new_quorum(&next) {
                 self.activate(&next, out);
                 return self.commit(out);
             }
@@ -93,15 +103,28 @@ impl Leadership {
         self.commit_upto(upto, None, out);
     }
 
+    /// Returns true if a quorum of its own voters has acknowledged a reconfiguration.
+    fn has_new_quorum(&self, next: &Configuration) -> bool {
+        let (voters, has) = (next.ensemble(), |voter| self.quorum.acknowledged(voter) >= Some(next.version()));
+        if mutation::is_on(Mutation::LeadersCountWhereTheyDoNotVote) && !voters.is_voter(self.me) {
+            return voters.voters().any(|extra| voters.is_quorum(|voter| voter == extra || has(voter)));
+        }
+        voters.is_quorum(has) || mutation::is_on(Mutation::ChangesNeedOnlyTheOldQuorum)
+    }
+
     /// Commits a reconfiguration. Then this leader hands over, or sends the proposals that it has held back.
     fn activate(&mut self, next: &Arc<Configuration>, out: &mut Vec<LeaderAction>) {
         let zxid = next.version();
         let designated = if self.is_resigning { self.successor(next) } else { self.me };
         self.change_membership(self.membership.activated(next), out);
         self.commit_upto(zxid, Some(designated), out);
-        if self.is_resigning {
+        if Probe::LeaderHandsOver.hit_if(self.is_resigning) {
             return out.push(LeaderAction::HandOver(zxid, designated));
         }
+        if mutation::is_on(Mutation::ProposalsOvertakeAChange) {
+            return;
+        }
+        Probe::HeldBackProposalsSent.hit_if(!self.outstanding.is_empty());
         for (zxid, record) in &self.outstanding {
             self.broadcast(*zxid, record, &mut |link, message| out.push(LeaderAction::Send(link, message)));
         }
@@ -139,6 +162,7 @@ impl Leadership {
     ) {
         assert!(self.phase == Phase::Relaying && zxid > self.committed, "transactions are relayed in order");
         (self.ordered, self.proposed, self.committed, self.durable) = (zxid, zxid, zxid, zxid);
+        Probe::ChangeRelayed.hit_if(designated.is_some() && self.served().next().is_some());
         self.announce(zxid, &record, designated, out);
         self.continue_pausing(out);
     }

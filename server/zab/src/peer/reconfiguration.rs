@@ -11,7 +11,9 @@
 use super::{Peer, Role};
 use crate::action::Action;
 use crate::configuration::Configuration;
+use crate::coverage::Probe;
 use crate::membership::Membership;
+use crate::mutation::{self, Mutation};
 use crate::reconfig::{self, Refusal};
 use corral_proto::request::ReconfigRequest;
 use corral_proto::{ErrorCode, ServerId, Zxid};
@@ -110,11 +112,13 @@ impl Peer {
         let is_newer =
             |text: &&str| Configuration::version_in(text).is_some_and(|version| version > self.membership.version());
         let is_open = matches!(self.role, Role::Looking) || self.leadership().is_some_and(|it| !it.is_established());
+        let is_open = is_open && !mutation::is_on(Mutation::ConfigurationsInVotesAreIgnored);
         let Some(text) = text.filter(|_| is_open && self.options.reconfig.is_some()).filter(is_newer) else { return };
         let next = match Configuration::parse(text) {
             Ok(next) => Arc::new(next),
             Err(error) => return tracing::warn!("the configuration in the vote of server {from} is ignored: {error}"),
         };
+        Probe::ConfigurationFromVote.hit();
         let restarts = !next.has_same_members(self.membership.committed()) || !matches!(self.role, Role::Looking);
         self.store_membership(self.membership.activated(&next), out);
         if restarts {
@@ -144,6 +148,7 @@ impl Peer {
     /// never be proposed.
     pub fn snapshot_arrived(&mut self, config: &[u8], out: &mut Vec<Action>) {
         if let Ok(configuration) = parse(config) {
+            Probe::ConfigurationFromSnapshot.hit_if(configuration.version() > self.membership.latest().version());
             self.offer(Arc::new(configuration), out);
         }
     }
@@ -161,6 +166,8 @@ impl Peer {
         }
         // There is one change at a time, so the one before is committed.
         let earlier = following.offered.replace(next.clone()).filter(|earlier| earlier.version() < next.version());
+        Probe::EarlierChangeActivated
+            .hit_if(earlier.as_ref().is_some_and(|it| it.version() > self.membership.version()));
         let membership = earlier.map_or_else(|| self.membership.clone(), |earlier| self.membership.activated(&earlier));
         self.set_membership(membership.with_pending(Some(next)), out);
     }
@@ -191,7 +198,12 @@ impl Peer {
     /// This learner has the leader's history. A pending change that the leader does not have is void.
     pub(super) fn adopt_leaders_membership(&mut self, out: &mut Vec<Action>) {
         if let Role::Following(following) = &self.role {
-            self.set_membership(self.membership.with_pending(following.offered.clone()), out);
+            let adopted = self.membership.with_pending(following.offered.clone());
+            let drops = adopted.latest().version() < self.membership.latest().version();
+            if !(Probe::PendingChangeDropped.hit_if(drops) && mutation::is_on(Mutation::StaleChangesSurviveANewLeader))
+            {
+                self.set_membership(adopted, out);
+            }
         }
     }
 
@@ -203,7 +215,7 @@ impl Peer {
         if let Some(next) = self.membership.pending().filter(|next| next.version() <= committed) {
             self.set_membership(self.membership.activated(next), out);
         }
-        if self.has_other_role() {
+        if Probe::RoleChangedDuringSync.hit_if(self.has_other_role()) {
             self.hand_over(now, self.election.vote().leader, out);
         }
     }

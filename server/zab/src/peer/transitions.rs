@@ -80,6 +80,7 @@ impl Peer {
         if let Role::AwaitingLog(Some(leader)) = self.role
             && (leader != self.options.me || is_candidate && !self.is_lost)
         {
+            Probe::DesignatedLeaderJoined.hit_if(leader != self.options.me);
             let elected = self.election.designate(leader, self.membership.version(), current.into(), &mut votes);
             notify(votes, out);
             return self.elected(now, elected, out);

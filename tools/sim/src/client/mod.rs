@@ -17,6 +17,9 @@
 //! Some clients accept a read-only server. Its tree must not change, and it must refuse writes. Some create one ephemeral
 //! node and then only send pings. In some runs, clients repeat the writes that a lost connection has left unanswered.
 //!
+//! The operator's client also changes the members. It must get the configuration that it has asked for, read no older one
+//! afterwards, and be refused an invalid request.
+//!
 //! **Invariant**: the client's behaviour depends only on its random source and on what it receives.
 //!
 //! **Not here**: which requests it sends (`requests`), the checks themselves (`replies`), and how its frames travel
@@ -27,11 +30,13 @@ mod requests;
 
 pub(super) use replies::own_number;
 
+use super::change::ChangeRequest;
 use super::coverage::Probe;
 use super::settings::Settings;
 use corral_proto::request::SetDataRequest;
 use corral_proto::response::Response;
 use corral_proto::{ConnectRequest, Jute, OpCode, Request, SessionId, Xid, Zxid};
+use corral_zab::Configuration;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -94,6 +99,9 @@ enum Purpose {
     /// Creates an ephemeral child of the newest of these nodes.
     Kid,
     Close,
+    Reconfigure(Box<ChangeRequest>),
+    /// Reads `/zookeeper/config`.
+    GetConfig,
 }
 
 /// A request without a reply.
@@ -208,6 +216,9 @@ pub(super) struct Client {
     read_only_zxid: Option<Zxid>,
     /// It sends no more requests, and is done when all are answered.
     pub(super) retires: bool,
+    /// The configurations in its replies that the simulator has yet to check, and the newest version among all.
+    configurations: Vec<Configuration>,
+    config_version: Zxid,
 }
 
 impl Client {
@@ -245,7 +256,24 @@ impl Client {
             sent_at: Duration::ZERO,
             mortals: 0,
             retires: false,
+            configurations: Vec::new(),
+            config_version: Zxid::ZERO,
         }
+    }
+
+    /// Makes this the operator's client, which always sends requests and needs a server that can write.
+    pub(super) fn for_operator(self) -> Client {
+        Client { accepts_read_only: false, is_quiet: false, ..self }
+    }
+
+    /// Plans a change of the members, and a read of them right behind it.
+    pub(super) fn plan_change(&mut self, request: ChangeRequest) {
+        self.planned.extend([Purpose::Reconfigure(Box::new(request)), Purpose::GetConfig]);
+    }
+
+    /// Takes the configurations that it was told of since the last call.
+    pub(super) fn take_configurations(&mut self) -> Vec<Configuration> {
+        std::mem::take(&mut self.configurations)
     }
 
     /// True if it is connected and no request is in flight.

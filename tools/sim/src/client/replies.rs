@@ -184,8 +184,27 @@ impl Client {
             (Purpose::WatchAll, Some(_)) => self.watches_from_now(&SHARED),
             (Purpose::WatchAgain(persistent), Some(_)) => self.watches_from_now(persistent),
             (Purpose::Close, Some(_)) => self.session = SessionId::NONE,
+            (Purpose::Reconfigure(request), Some(Response::Data(text, stat))) => {
+                assert!(!request.is_invalid, "membership: the invalid request {:?} has succeeded", request.body());
+                let told = self.check_configuration(text, &stat);
+                let is_wanted = request.result.as_ref().is_none_or(|wanted| wanted.has_same_members(&told));
+                assert!(is_wanted, "membership: the request {:?} has led to {:?}", request.body(), told.lines());
+            }
+            (Purpose::Reconfigure(request), _) => check_refusal(request, error),
+            (Purpose::GetConfig, Some(Response::Data(text, stat))) => _ = self.check_configuration(text, &stat),
             _ => {}
         }
+    }
+
+    /// Checks a reply with the contents of `/zookeeper/config`, and returns them.
+    fn check_configuration(&mut self, text: Option<&[u8]>, stat: &Stat) -> Configuration {
+        let told = Configuration::parse(&String::from_utf8_lossy(text.unwrap_or_default()));
+        let told = told.expect("membership: a reply has a valid configuration");
+        let (version, before) = (told.version(), std::mem::replace(&mut self.config_version, told.version()));
+        assert!(version == stat.mzxid, "membership: configuration {version} is reported as of {}", stat.mzxid);
+        assert!(version >= before, "R2: configuration {version} is seen after {before}");
+        self.configurations.push(told.clone());
+        told
     }
 
     fn watches_from_now(&mut self, persistent: &[&'static str]) {
@@ -218,6 +237,20 @@ impl Client {
             self.watches.insert(path, changed);
         }
     }
+}
+
+/// Checks why a change of the members was refused. A request that depends on the changes before it may have become invalid.
+fn check_refusal(request: &ChangeRequest, error: Option<ErrorCode>) {
+    use ErrorCode::*;
+    Probe::ChangeRefusedAsConcurrent.hit_if(error == Some(ReconfigInProgress));
+    Probe::ChangeRefusedWithoutQuorum.hit_if(error == Some(NewConfigNoQuorum) && !request.is_invalid);
+    let is_justified = match error {
+        Some(ReconfigInProgress | NewConfigNoQuorum | SessionExpired | SessionMoved) => true,
+        Some(BadVersion) => request.body().version != -1,
+        Some(BadArguments | MarshallingError) => request.is_invalid || request.result.is_none(),
+        _ => false,
+    };
+    assert!(is_justified, "membership: the request {:?} is refused with {error:?}", request.body());
 }
 
 fn check_twins(results: &[MultiResult<'_>]) {

@@ -4,6 +4,7 @@
 
 use super::super::settings::pick;
 use super::*;
+use corral_engine::tree::CONFIG;
 use corral_net::put_frame;
 use corral_proto::jute::{StrList, put_string};
 use corral_proto::multi::{MultiReadRequest, ReadOp};
@@ -134,6 +135,8 @@ impl Client {
                 Request::Create(create(&path, b"", 1))
             }
             Purpose::Close => Request::CloseSession,
+            Purpose::Reconfigure(request) => Request::Reconfig(request.body()),
+            Purpose::GetConfig => Request::GetData(PathWatch { path: CONFIG, watch: false }),
         };
         let (op, effect) = (request.op(), Effect::of(&request));
         let mut frame = Vec::new();

@@ -22,7 +22,10 @@ impl SimulatedMember {
     pub(in super::super) fn lose_history(&mut self, loss: Loss) -> bool {
         let segments = segment::list(&self.layout(false).log_dir()).expect(FINE);
         // The newest segment may be empty, and the two before it may have the last batches.
-        let Some(oldest) = segments.len().checked_sub(4) else { return false };
+        let Some(oldest) = segments.len().checked_sub(4) else {
+            // Runs with reconfiguration commit less, so they would hardly ever lose a disk.
+            return loss == Loss::EmptyDisk && self.settings.reconfig.is_some() && self.wipe();
+        };
         let (number, path) = &segments[self.random.random_range(0..=oldest)];
         match loss {
             Loss::OlderLog if *number < self.oldest_copy => return false,
@@ -36,15 +39,7 @@ impl SimulatedMember {
                 *byte ^= bit;
                 fs::write(path, bytes).expect(FINE);
             }
-            Loss::EmptyDisk => {
-                for dir in [&self.data_dir, &self.log_home] {
-                    fs::remove_dir_all(dir).expect(FINE);
-                    fs::create_dir(dir).expect(FINE);
-                }
-                self.entries.clear();
-                (self.durable, self.epochs, self.replacement) = (0, (0, 0), None);
-                self.newcomer = Some(Newcomer::Unknown);
-            }
+            Loss::EmptyDisk => return self.wipe(),
             Loss::BrokenLogDisk => {
                 if self.log_home == self.data_dir {
                     return false;
@@ -66,6 +61,19 @@ impl SimulatedMember {
         }
         self.sim_disk.settle();
         self.is_lost = true;
+        true
+    }
+
+    /// Empties its data directory and that of its log. That always succeeds.
+    fn wipe(&mut self) -> bool {
+        for dir in [&self.data_dir, &self.log_home] {
+            fs::remove_dir_all(dir).expect(FINE);
+            fs::create_dir(dir).expect(FINE);
+        }
+        self.sim_disk.settle();
+        self.entries.clear();
+        (self.durable, self.epochs, self.replacement) = (0, (0, 0), None);
+        (self.newcomer, self.config.stored, self.is_lost) = (Some(Newcomer::Unknown), None, true);
         true
     }
 

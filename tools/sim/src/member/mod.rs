@@ -5,8 +5,9 @@
 //! simulator compares that with what must be there ([`SimulatedMember::begin`]).
 //!
 //! **Not here**: how the simulator drives the state machines ([`super::world`]); how a member's disk is corrupted (`damage`);
-//! what a restart must find (`model`).
+//! what a restart must find (`model`); its configuration files (`config_files`).
 
+mod config_files;
 mod damage;
 mod model;
 mod process;
@@ -21,6 +22,7 @@ use super::plan::StartFault;
 use super::settings::Settings;
 use super::start::ActiveStartFault;
 use super::votes::VoteThread;
+use config_files::ConfigFiles;
 use corral_engine::StorageError;
 use corral_engine::Tree;
 use corral_engine::disk::files::Files;
@@ -33,6 +35,7 @@ use corral_engine::history::restore::Restored;
 use corral_engine::history::{DataLayout, History};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
+use corral_engine::tree::CONFIG;
 use corral_engine::txnlog::allocator::{SegmentAllocator, SegmentMaker};
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
@@ -40,8 +43,9 @@ use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
 use corral_server::budget::LargeRequests;
 use corral_server::clients::worker::{SliceLimits, WorkerOptions};
+use corral_server::config::{Members, MembershipFiles};
 use corral_server::machine::{CoreExchange, Machine, Member as Voter, MemberOptions, ScrubOptions};
-use corral_server::replica::{LocalSessions, Replica, ReplicaOptions};
+use corral_server::replica::{LocalSessions, Replica, ReplicaOptions, with_logged_change};
 use corral_server::requests::acl::AccessOptions;
 use corral_server::requests::reaper::ReaperOptions;
 use corral_server::requests::sequencer::SequencerOptions;
@@ -50,7 +54,8 @@ use corral_zab::committed_log::CommittedLog as Newest;
 use corral_zab::election::{ElectionTimeouts, Newcomer};
 use corral_zab::leadership::SyncLimits;
 use corral_zab::message::MemberEpochs;
-use corral_zab::{Ensemble, Membership, PeerOptions};
+use corral_zab::reconfig::ReconfigRules;
+use corral_zab::{Configuration, Membership, PeerOptions};
 use process::{Shared, WakeUps};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -83,6 +88,7 @@ pub(super) struct SimulatedMember {
     physical: BlockSize,
     pub(super) life: Option<Box<Life>>,
     lives: u64,
+    pub(super) config: ConfigFiles,
     /// The transactions of its log, on disk or still in memory.
     pub(super) entries: Vec<Entry>,
     /// Number of these that the disk has reported as durable.
@@ -168,6 +174,7 @@ impl SimulatedMember {
             physical,
             life: None,
             lives: 0,
+            config: ConfigFiles::new(ServerId(index as i64 + 1)),
             entries: Vec::new(),
             durable: 0,
             applied: 0,
@@ -231,16 +238,25 @@ impl SimulatedMember {
         }
     }
 
-    /// Starts a process, which restores what the previous one has left on the disk. `other`: the places of another member.
+    /// Starts a process, which restores what the previous one has left on the disk. `current`: the members that the operator
+    /// gives a server that has stored none. `other`: the places of another member.
     ///
     /// # Errors
     /// The server refuses to start because of its disks, as it should. The operator mends them, so the next start is fine.
-    pub(super) fn begin(&mut self, now: Duration, ensemble: Arc<Ensemble>, other: &DataLayout) -> Result<(), String> {
+    pub(super) fn begin(
+        &mut self,
+        now: Duration,
+        current: &Arc<Configuration>,
+        other: &DataLayout,
+    ) -> Result<(), String> {
         assert!(self.life.is_none(), "the previous process still runs");
         self.lives += 1;
         self.repaired_before = None;
-        let is_alone = ensemble.is_alone(self.id);
-        let mut layout = self.layout(is_alone);
+        let (members, rules) = match self.settings.reconfig.map(|reconfig| self.load_config(reconfig, current)) {
+            Some(config) => (config.members.expect("checked when it was loaded"), config.reconfig),
+            None => (Members::new(self.id, Membership::new(current.clone(), None), self.config.own.clone()), None),
+        };
+        let mut layout = self.layout(rules.is_none() && members.ensemble.is_alone(self.id));
         let fault = self.start_fault.take();
         let active_fault = fault.and_then(|fault| ActiveStartFault::begin(fault, &self.sim_disk, &mut layout, other));
         let account = Account::open();
@@ -258,7 +274,7 @@ impl SimulatedMember {
         };
         self.compare(&started);
         self.accept_loss = None;
-        account.run(|| self.live(now, ensemble, started, account));
+        account.run(|| self.live(now, (members, rules), started, account));
         Ok(())
     }
 
@@ -289,7 +305,8 @@ impl SimulatedMember {
     }
 
     /// Runs the process that has started.
-    fn live(&mut self, now: Duration, ensemble: Arc<Ensemble>, started: Started, account: Account) {
+    fn live(&mut self, now: Duration, view: (Members, Option<ReconfigRules>), started: Started, account: Account) {
+        let (mut members, rules) = view;
         let is_lost = started.is_lost();
         let Started { history, restored, epochs, log_options, factory } = started;
         let damage = restored.damage();
@@ -298,7 +315,7 @@ impl SimulatedMember {
         if let Some(how) = self.wrong_tree.take().filter(|_| !self.is_incomplete) {
             tree = damage::with_wrong_value(&tree, how);
         }
-        let is_alone = ensemble.is_alone(self.id);
+        let is_alone = epochs.is_none();
         let snapshot_dir = history.layout().snapshot_dir();
         let (log, maker) = open(&log_options, &self.sim_disk, &recovered);
         let Settings { bounds, committed_log, snapshot_after, snapshot_size_factor, is_contended, .. } = self.settings;
@@ -310,8 +327,11 @@ impl SimulatedMember {
         let member_epochs = MemberEpochs { accepted, current, last: recovered.last };
         let cores = self.random.random_range(1..=3);
         let cores = if is_contended { 1 << cores } else { cores };
-        let membership = Membership::of(&ensemble);
-        let replica = self.replica_options(membership.clone(), is_lost, cores);
+        if rules.is_some() {
+            members = members.changed_to(&with_logged_change(members.membership.clone(), &tree, current));
+        }
+        let replica = self.replica_options(members.membership.clone(), rules, is_lost, cores);
+        let access = replica.access.clone();
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
         let wake_ups = Arc::new(WakeUps::new(is_contended));
         let exchange = CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores);
@@ -347,7 +367,7 @@ impl SimulatedMember {
             throttled_after: None,
             bounds,
             large_requests: LargeRequests::none(),
-            access: AccessOptions::default(),
+            access: access.clone(),
             login: None,
         };
         let machines = (0..cores).map(|core| Machine::new(exchange.clone(), worker(core), voter.take(), TICK));
@@ -375,12 +395,15 @@ impl SimulatedMember {
                 maker,
                 is_supplying: false,
                 waits_for_disk: false,
+                is_prompted: false,
                 snapshots,
                 log_dir: log_options.dir,
                 snapshot_job: None,
                 job_events: VecDeque::new(),
-                is_listening: false,
-                votes: (!is_alone).then(|| VoteThread::new(self.id, &membership)),
+                learner_port: None,
+                votes: (!is_alone).then(|| VoteThread::new(&members, &self.settings)),
+                membership_files: MembershipFiles::new(log_options.files, &members, &self.data_dir),
+                members,
                 connected_learners: VecDeque::new(),
                 peer_events: VecDeque::new(),
                 transfers: BTreeMap::new(),
@@ -399,7 +422,13 @@ impl SimulatedMember {
 
     /// The settings of the replica. The session ids differ from those of earlier lives, as if the wall clock had never gone
     /// back: nothing else makes them unique.
-    fn replica_options(&self, membership: Membership, is_lost: bool, cores: usize) -> ReplicaOptions {
+    fn replica_options(
+        &self,
+        membership: Membership,
+        reconfig: Option<ReconfigRules>,
+        is_lost: bool,
+        cores: usize,
+    ) -> ReplicaOptions {
         let election_timeouts = ElectionTimeouts {
             finish: Duration::from_millis(20),
             repeat_min: Duration::from_millis(20),
@@ -407,7 +436,7 @@ impl SimulatedMember {
         };
         let is_strict = self.lives % 2 == 1;
         let peer = PeerOptions {
-            is_standalone: membership.ensemble().is_alone(self.id),
+            is_standalone: reconfig.is_none() && membership.ensemble().is_alone(self.id),
             init_limit: 8,
             connect_limit: 8,
             sync_limit: self.settings.sync_limit,
@@ -418,6 +447,8 @@ impl SimulatedMember {
             is_lost,
             newcomer: self.newcomer.unwrap_or_default(),
             epoch_max: self.settings.epoch_max,
+            reconfig,
+            has_observer_masters: self.settings.has_observer_masters,
             ..PeerOptions::new(self.id, TICK)
         };
         ReplicaOptions {
@@ -425,10 +456,15 @@ impl SimulatedMember {
             membership,
             leader_serves: true,
             read_only_after: self.read_only_after,
-            local_sessions: LocalSessions::Off,
+            local_sessions: if self.settings.has_local_sessions {
+                LocalSessions::WithUpgrade
+            } else {
+                LocalSessions::Off
+            },
             first_session: SessionId(session::first_id(self.id.0 as u8, 0).0 + ((self.lives as i64) << 16)),
             seed: 1,
-            access: AccessOptions::default(),
+            // Otherwise only a super user may reconfigure.
+            access: AccessOptions { skip: reconfig.is_some(), ..AccessOptions::default() },
             rules: SequencerOptions { ttl_nodes: true, ..SequencerOptions::default() },
             reaping: REAPING,
             throttle: None,
@@ -476,11 +512,14 @@ fn open(options: &LogOptions, sim_disk: &SimulatedDisk, recovered: &Recovered) -
     (log, maker)
 }
 
-/// The hash of a tree's contents, which does not depend on the internal ids of nodes.
+/// The hash of a tree's contents, which does not depend on the internal ids of nodes. `/zookeeper/config` is checked
+/// separately ([`super::configurations`]), because it can change without a transaction.
 pub(super) fn tree_fingerprint(tree: &Tree) -> u64 {
     let mut sum = 0u64;
     tree.walk(0, usize::MAX, |path, image| {
-        sum = sum.wrapping_add(fingerprint((path, image.data, image.acl.encoded(), image.stat.to_vec())));
+        if path != CONFIG {
+            sum = sum.wrapping_add(fingerprint((path, image.data, image.acl.encoded(), image.stat.to_vec())));
+        }
         true
     });
     sum.wrapping_add(fingerprint(tree.sessions().iter().map(|(id, ms)| (id.0, *ms)).collect::<Vec<_>>()))

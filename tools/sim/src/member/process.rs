@@ -13,6 +13,7 @@ use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::allocator::SegmentMaker;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_proto::Zxid;
+use corral_server::config::{Members, MembershipFiles};
 use corral_server::machine::{CoreExchange, Host, Job, JobEvent, Machine, PeerEvent, StreamPiece};
 use corral_server::replica::{Now, Replica};
 use corral_server::transfer::SnapshotEncoder;
@@ -59,7 +60,11 @@ pub(in super::super) struct ProcessState {
     pub(in super::super) snapshot_job: Option<Job>,
     /// What jobs have found or done.
     pub(in super::super) job_events: VecDeque<JobEvent>,
-    pub(in super::super) is_listening: bool,
+    /// The members as `core-0` has stored them last, and their files.
+    pub(in super::super) members: Members,
+    pub(in super::super) membership_files: MembershipFiles,
+    /// The number of the port on which it accepts learners.
+    pub(in super::super) learner_port: Option<u16>,
     /// The thread for votes. A server that runs alone has none.
     pub(in super::super) votes: Option<VoteThread>,
     /// Learners that have connected, and messages from the thread for votes.
@@ -77,6 +82,8 @@ pub(in super::super) struct ProcessState {
     pub(in super::super) busy_until: Vec<Duration>,
     /// The last turn of `core-0` has made a file operation on a disk that hangs.
     pub(in super::super) waits_for_disk: bool,
+    /// Another thread has prompted `core-0` while it was busy. Its next turn has that input, even if a timer begins it.
+    pub(in super::super) is_prompted: bool,
     /// When each core's timer fires next. `is_due`: a turn is planned anyway.
     pub(in super::super) wakes_at: Vec<Duration>,
     pub(in super::super) is_due: Vec<bool>,

@@ -25,6 +25,7 @@ impl World {
 
     /// A client connects, gives up its connection, or sends requests.
     pub(super) fn client_acts(&mut self, index: usize) {
+        self.instruct(index);
         let now = self.now;
         let (client, conn, last_received) = &mut self.clients[index];
         match (client.phase, *conn) {
@@ -150,8 +151,13 @@ impl World {
                 });
                 drop(scope);
                 let (client, own, _) = &self.clients[conn.client];
-                if let (Some(since), Some(session)) = (read_at_zxid, client.live_session().filter(|_| *own == Some(id)))
-                {
+                // A local session is in no tree, and may end with its connection.
+                let is_global = |session: &_| {
+                    !self.plan.settings.has_local_sessions
+                        || process.exchange.tree.read().sessions().contains_key(session)
+                };
+                let session = client.live_session().filter(|_| *own == Some(id)).filter(is_global);
+                if let (Some(since), Some(session)) = (read_at_zxid, session) {
                     self.live_sessions.touch(session, self.now, process.id, since);
                 }
             }

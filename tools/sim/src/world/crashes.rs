@@ -63,6 +63,11 @@ impl Crashes {
         self.armed.clear();
     }
 
+    /// True if the fuse has blown in the current turn.
+    pub(super) fn has_blown(&self) -> bool {
+        self.blown.is_some()
+    }
+
     fn waits_for_probes(&self) -> bool {
         self.armed.iter().any(|chain| matches!(chain.crashes[0].trigger, Trigger::Probes(_)))
     }
@@ -117,6 +122,7 @@ impl World {
                 Some(skip) if calls > *skip => {
                     self.crashes.blown = chain;
                     Probe::CrashDuringMetadataWrite.hit_if(operation == Operation::Metadata);
+                    Probe::CrashDuringMembershipWrite.hit_if(operation == Operation::Membership);
                     Probe::CrashDuringSnapshot.hit_if(operation == Operation::Snapshot);
                     Probe::CrashDuringSegmentWork.hit_if(operation == Operation::Segment);
                 }
@@ -132,6 +138,7 @@ impl World {
     /// Applies the crash that the last turn or job of `subject` has triggered, if any.
     pub(super) fn crash_if_due(&mut self, subject: usize) {
         let steps = std::mem::take(&mut self.crashes.steps);
+        self.trigger_changes(&steps);
         if let Some(chain) = self.crashes.blown.take() {
             let chain = self.crashes.armed.remove(chain);
             return self.crash(subject, chain, true);
@@ -183,11 +190,11 @@ impl World {
             Restart::Random => Vec::new(),
             Restart::LeaderLast => victims.iter().copied().filter(|victim| *victim == leader).collect(),
             Restart::FollowersLast => {
-                let voters = self.plan.size.servers;
-                let mut others: Vec<usize> =
-                    victims.iter().copied().filter(|victim| *victim != leader && *victim < voters).collect();
+                let ensemble = self.configurations.current().ensemble();
+                let is_follower = |victim: &usize| *victim != leader && ensemble.is_voter(self.members[*victim].id);
+                let mut others: Vec<usize> = victims.iter().copied().filter(is_follower).collect();
                 others.shuffle(&mut self.random);
-                others.truncate((voters - 1) / 2);
+                others.truncate((ensemble.voters().len() - 1) / 2);
                 others
             }
             Restart::Last(member) => vec![member],

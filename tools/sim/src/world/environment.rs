@@ -8,7 +8,7 @@ use super::super::client::{NEVER_CREATED, TWINS};
 use super::super::history::{Entry, fingerprint};
 use super::super::member::{KEEP, ProcessState, Replacement, Transfer, TransferSource, tree_fingerprint};
 use super::super::network::{LifeId, Pipe, Purpose};
-use super::super::votes::VoteCommand;
+use super::super::votes::{OBSERVER_MASTER_PORT, VoteCommand};
 use super::*;
 use corral_engine::StorageError;
 use corral_engine::disk::metered::Scope;
@@ -54,9 +54,9 @@ impl World {
             let position = self.members[index].applied;
             let entry = self.members[index].entries.get(position).copied();
             let Some((zxid, _)) = entry.filter(|(zxid, _)| *zxid <= upto) else { break };
-            let (ensemble, members) = (&self.ensemble, &self.members);
+            let (configurations, members) = (&self.configurations, &self.members);
             let has = |voter: ServerId| members[voter.0 as usize - 1].counts_for(zxid);
-            self.history.delivers(position, entry.expect("checked above"), || ensemble.is_quorum(has));
+            self.history.delivers(position, entry.expect("checked above"), || configurations.is_quorum_for(zxid, has));
             self.members[index].applied += 1;
         }
         if self.history.committed.len() > committed {
@@ -78,6 +78,7 @@ impl World {
             self.live_sessions
                 .check(self.now, leader, tree, |server| epoch(server) == Some(tree.last_applied().epoch()));
         }
+        self.check_active(index, tree);
         let member = &self.members[index];
         self.check_tree(tree, upto, (member.applied / 16) > (before / 16));
     }
@@ -95,19 +96,26 @@ impl World {
     fn serves(&mut self, index: usize, replica: &Replica, tree: &Tree) {
         let member = &mut self.members[index];
         member.applied = member.count_upto(tree.last_applied());
-        let (ensemble, members) = (&self.ensemble, &self.members);
-        let on_quorum = |zxid| ensemble.is_quorum(|voter: ServerId| members[voter.0 as usize - 1].counts_for(zxid));
+        let (configurations, members) = (&self.configurations, &self.members);
+        let on_quorum =
+            |zxid| configurations.is_quorum_for(zxid, |voter| members[voter.0 as usize - 1].counts_for(zxid));
         let member = &members[index];
         let served = &member.entries[..member.applied];
         match replica.state() {
             Some((PeerState::Leading, _)) => {
+                // The last transaction of a history that a new leader commits stands for those before it.
+                if let Some((last, _)) = served.get(self.history.committed.len()..).and_then(<[Entry]>::last) {
+                    assert!(on_quorum(*last), "commit: an epoch begins with {last}, which is not durable on a quorum");
+                }
                 self.history.established(replica.epochs().current, served);
+                self.check_deposed(replica.epochs().current);
             }
             _ => self.history.serves(served, on_quorum),
         }
         if let Some((last, _)) = served.last() {
             self.history.has_tree(*last, tree_fingerprint(tree));
         }
+        self.check_active(index, tree);
     }
 
     /// A member adopts an epoch.
@@ -128,7 +136,7 @@ pub(super) struct SimulatedEnvironment<'a> {
     pub(super) core: usize,
     /// The turn was caused by a timer alone.
     pub(super) by_timer: bool,
-    /// The turn replaces or truncates the history, or ends its loss.
+    /// The turn replaces or truncates the history, ends its loss, or stores a membership.
     pub(super) changes_history: bool,
     /// Number of calls on files that another thread makes in production.
     pub(super) elsewhere: u64,
@@ -141,12 +149,6 @@ impl SimulatedEnvironment<'_> {
 
     fn file_calls(&self) -> u64 {
         self.world.members[self.index()].sim_disk.file_calls()
-    }
-
-    fn command_votes(&mut self, command: VoteCommand) {
-        self.process.votes.as_mut().expect("only members of an ensemble have votes").commands.push_back(command);
-        let at = self.world.within(40);
-        self.world.at(at, Event::Votes(self.process.id));
     }
 
     fn begin_transfer(&mut self, learner: usize, what: TransferSource, pieces: Sender<StreamPiece>, wanted: Weak<()>) {
@@ -204,22 +206,26 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 notification.state, notification.round
             )
         });
-        self.command_votes(VoteCommand::Send(to, notification));
+        self.world.command_votes(self.process, VoteCommand::Send(to, notification));
     }
 
     fn dial(&mut self, leader: ServerId, port: PeerPort) -> bool {
         let _simulator = Scope::unmetered();
         self.world.trace(Some(self.index()), || format!("connects to server {leader}"));
-        self.command_votes(VoteCommand::Dial(leader, port));
+        self.world.command_votes(self.process, VoteCommand::Dial(leader, port));
         true
     }
 
-    fn store_membership(&mut self, _: &Membership) -> Result<(), StorageError> {
-        unreachable!("the members never change")
+    fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError> {
+        let _simulator = Scope::unmetered();
+        self.changes_history = true;
+        self.world.store_membership(self.process, membership)
     }
 
     fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String> {
-        self.process.is_listening = port.is_some();
+        let quorum = self.process.members.own.addresses[0].quorum.port;
+        self.process.learner_port =
+            port.map(|port| if port == PeerPort::Observer { OBSERVER_MASTER_PORT } else { quorum });
         self.process.connected_learners.clear();
         Ok(())
     }
@@ -266,6 +272,9 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
             TurnEvent::Logged(record, leads) => {
                 if leads && self.process.restarts_at.is_some() && record.zxid > self.process.ordered_before_shutdown {
                     shutdown::check_proposal(&record.bytes);
+                }
+                if leads || self.process.last_role == "follows" {
+                    world.check_logged(index, record.zxid, &record.bytes, leads);
                 }
                 world.logged(index, (record.zxid, fingerprint(&record.bytes[..])), leads)
             }

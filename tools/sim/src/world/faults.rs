@@ -21,7 +21,7 @@ impl World {
         match kind {
             // Under overload, a ping may wait for a long time behind the client's own writes.
             Kind::Burst(_) | Kind::Growth(_) => self.live_sessions.disturbed(until),
-            Kind::Aimed(_) => {}
+            Kind::Aimed(_) | Kind::Reconfigure(..) => {}
             _ => self.disturb(until),
         }
         match kind {
@@ -74,7 +74,7 @@ impl World {
                     }
                 }
             }
-            Kind::WrongTree if self.plan.size.observers == 0 => {}
+            Kind::WrongTree if self.plan.size.observers == 0 || self.plan.settings.reconfig.is_some() => {}
             Kind::WrongTree => {
                 let observer = self.members.len() - 1;
                 self.members[observer].wrong_tree = Some(WrongTree::Unnoticed);
@@ -98,6 +98,7 @@ impl World {
                 self.die(member, power, until);
             }
             Kind::Aimed(crashes) => self.arm(crashes, lasts),
+            Kind::Reconfigure(change, after) => self.plan_change(change, after),
             Kind::SlowLink(member, rate) => self.network.limit(Some(member), rate, until),
             Kind::Burst(writes) => {
                 for index in 0..self.clients.len() {
@@ -126,10 +127,15 @@ impl World {
 
     /// True if the ensemble can do without the history of this running member, and no operator is needed
     /// (docs/ensemble.md). A member that never had a leader's history votes only if it was declared new. But then a
-    /// second one must not come with an empty disk.
+    /// second one must not come with an empty disk. A server that was a quorum by itself must not either: a member that has missed the
+    /// later changes would tell it that it still is one ([`corral_zab::membership`]).
     fn can_lose_history(&self, member: usize, is_empty: bool) -> bool {
         let mut newcomers = self.members.iter().filter_map(|member| member.newcomer);
-        self.plan.size.servers >= 3
+        self.configurations.current().ensemble().voters().len() >= 3
+            && self.plan.settings.reconfig.is_none_or(|reconfig| {
+                reconfig.keeps_redundancy
+                    && !(is_empty && self.configurations.was_quorum_alone(self.members[member].id))
+            })
             && !self.is_weighted
             && newcomers.all(|newcomer| newcomer == Newcomer::IsNew && !is_empty)
             && !self.members.iter().any(|member| member.is_lost)
@@ -184,8 +190,16 @@ impl World {
             self.resume(index);
             self.at(self.now, Event::Start(index));
         }
+        if self.plan.settings.reconfig.is_some() {
+            self.at(self.now, Event::Inspection);
+        }
         // The clients send no more requests, and all requests in flight must be answered.
         self.clients.iter_mut().for_each(|(client, ..)| client.retires = true);
+    }
+
+    /// The members of the current configuration. The other servers need not serve.
+    fn current_members(&self) -> impl Iterator<Item = &SimulatedMember> {
+        self.members.iter().filter(|member| self.configurations.current().servers().contains_key(&member.id))
     }
 
     /// True if every member serves everything that was committed.
@@ -194,7 +208,7 @@ impl World {
         let serves = |member: &SimulatedMember| {
             member.serves() && member.applied == committed && member.entries.len() == committed
         };
-        self.members.iter().all(serves)
+        self.current_members().all(serves)
     }
 
     /// True if also no client waits, and no node is left that the leader must delete by itself.
@@ -207,7 +221,7 @@ impl World {
             })
         };
         let idle = |(client, ..): &(Client, Option<u64>, Duration)| client.is_idle();
-        self.is_complete() && self.members.iter().all(is_tidy) && self.clients.iter().all(idle)
+        self.is_complete() && self.current_members().all(is_tidy) && self.clients.iter().all(idle)
     }
 
     /// True if the disk of a member has a damaged file that a restart could need.
@@ -216,11 +230,13 @@ impl World {
     }
 
     pub(super) fn check_end(&mut self) {
-        for member in &self.members {
+        let current = self.configurations.current().clone();
+        for member in self.members.iter().filter(|member| current.servers().contains_key(&member.id)) {
             let life = member.life.as_ref().expect("it serves");
             let last = self.history.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
             let tree = life.process.exchange.tree.read();
             self.history.has_tree(last, tree_fingerprint(&tree));
+            self.configurations.check_node(&tree);
             for promise in self.clients.iter().flat_map(|(client, ..)| &client.promises) {
                 let number = tree.find(&promise.path).map_or(0, |id| own_number(tree.data(id)));
                 let fine = (promise.acknowledged..=promise.tried).contains(&number);

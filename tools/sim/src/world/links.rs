@@ -15,18 +15,21 @@ use std::io::ErrorKind;
 const CALL_AGAIN: Duration = Duration::from_millis(25);
 
 impl World {
-    /// A call from one member to another arrives, for the `tries`th time.
-    pub(super) fn call(&mut self, wire: WireId, tries: u32) {
+    /// A call from one member to another arrives, for the `tries`th time. It is answered on any of the ports with these `numbers`.
+    pub(super) fn call(&mut self, wire: WireId, numbers: Vec<u16>, tries: u32) {
         let wires = self.network.wires.clone();
         let looked_up = wires.borrow().get(wire).map(|it| (it.end(Side::Dialer), it.end(Side::Called).member, it.port));
         let Some((from, to, port)) = looked_up else { return };
         if !self.passes_both_ways(from.member, to) || self.members[to].is_dark {
-            return self.at(self.now + CALL_AGAIN * (1 << tries.min(8)), Event::Call(wire, tries + 1));
+            return self.at(self.now + CALL_AGAIN * (1 << tries.min(8)), Event::Call(wire, numbers, tries + 1));
         }
         let process = self.members[to].life.as_mut().map(|life| &mut life.process);
-        let answers = process.filter(|process| match port {
-            PeerPort::Election => process.votes.is_some(),
-            PeerPort::Quorum | PeerPort::Observer => process.is_listening,
+        let answers = process.filter(|process| {
+            let listener = match port {
+                PeerPort::Election => process.votes.as_ref().map(|votes| votes.members.own.addresses[0].election.port),
+                PeerPort::Quorum | PeerPort::Observer => process.learner_port,
+            };
+            listener.is_some_and(|number| numbers.contains(&number))
         });
         let result = match answers {
             Some(process) => {

@@ -11,6 +11,7 @@
 //! - `clients`: connections between clients and members.
 //! - `sessions`: what clients may expect of their sessions.
 //! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones. `shutdown`: graceful stops.
+//! - `operator`: asks for changes of the members. `membership`: checks what the servers make of them.
 //! - `script`: leads three members to a given synchronization.
 //!
 //! **Invariant**: the same plan gives the same events.
@@ -22,6 +23,8 @@ mod crashes;
 mod environment;
 mod faults;
 mod links;
+mod membership;
+mod operator;
 mod properties;
 mod resources;
 mod script;
@@ -33,7 +36,9 @@ mod votes;
 
 pub use script::{Setup, SyncKind};
 
+use super::change::Change;
 use super::client::{Client, TIMEOUT};
+use super::configurations::Configurations;
 use super::history::History;
 use super::journal;
 use super::member::{Life, SimulatedMember, TICK};
@@ -45,18 +50,18 @@ use corral_proto::peer::{Notification, PeerState};
 use corral_proto::{ServerId, Zxid};
 use corral_server::machine::PeerPort;
 use corral_server::replica::Now;
-use corral_zab::Ensemble;
 use corral_zab::LinkId;
 use corral_zab::election::Newcomer;
 use corral_zab::ensemble::Voter;
+use corral_zab::{Configuration, Ensemble};
 use crashes::{Chain, Crashes};
+use operator::Operator;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use sessions::LiveSessions;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 use steps::Cause;
 
@@ -108,9 +113,9 @@ enum Event {
     /// The thread for votes has something to do.
     Votes(LifeId),
     /// It learns the address of a member.
-    Found(LifeId, ServerId, PeerPort),
-    /// A member calls another one, for the given time.
-    Call(WireId, u32),
+    Found(LifeId, ServerId, PeerPort, Vec<u16>),
+    /// A member calls another one at the ports with these numbers, for the given time.
+    Call(WireId, Vec<u16>, u32),
     /// The caller learns whether the other one has answered.
     Opened(WireId, Result<(), ErrorKind>),
     Wire(WireId, Side),
@@ -126,6 +131,10 @@ enum Event {
     PowerLoss(usize, Duration),
     /// The delay of a crash that this member has triggered is over.
     Crash(usize, Chain),
+    /// The step has occurred for which this change has waited.
+    Change(Change),
+    /// The operator looks for servers that can find no member.
+    Inspection,
 }
 
 /// A client's connection to a server.
@@ -161,6 +170,8 @@ pub struct Counts {
     pub commits: u64,
     /// Number of established epochs.
     pub epochs: u64,
+    /// Number of reconfigurations that have become active.
+    pub changes: u64,
     /// Number of replies to clients.
     pub answers: u64,
     /// Number of processes that died.
@@ -198,7 +209,8 @@ pub(super) struct World {
     random: SmallRng,
     events: BTreeMap<(Duration, u64), Event>,
     number: u64,
-    ensemble: Arc<Ensemble>,
+    configurations: Configurations,
+    operator: Operator,
     members: Vec<SimulatedMember>,
     network: Network,
     clients: Vec<(Client, Option<u64>, Duration)>,
@@ -210,7 +222,7 @@ pub(super) struct World {
     /// The voters have weights or groups.
     is_weighted: bool,
     /// The first server runs alone, and will grow into this ensemble.
-    grows_into: Option<Arc<Ensemble>>,
+    grows_into: Option<Ensemble>,
     is_peace: bool,
     /// No fault has happened, and no epoch runs out of zxids: only load acts on the ensemble.
     is_undisturbed: bool,
@@ -240,15 +252,24 @@ impl World {
         let voters = voters(size.servers as i64, &mut random);
         let is_weighted = voters.iter().any(|(_, voter)| *voter != EQUAL);
         let observers = (size.servers as i64 + 1..=all).map(ServerId);
-        let mut ensemble = Arc::new(Ensemble::new(voters, observers).expect("an ensemble has members"));
+        let mut ensemble = Ensemble::new(voters, observers).expect("an ensemble has members");
         let mut grows_into = None;
         if plan.grows && all > 1 {
-            grows_into = Some(std::mem::replace(&mut ensemble, Arc::new(Ensemble::of_equals([ServerId(1)]))));
+            grows_into = Some(std::mem::replace(&mut ensemble, Ensemble::of_equals([ServerId(1)])));
         }
-        let members =
-            (0..all as usize).map(|index| SimulatedMember::new(index, dir, settings, random.random())).collect();
-        let clients = (0..size.clients).map(|number| {
-            (Client::new(number, settings, SmallRng::seed_from_u64(random.random())), None, Duration::ZERO)
+        let first = Configuration::without_addresses(&ensemble);
+        let servers = all as usize + settings.reconfig.map_or(0, |reconfig| reconfig.spares);
+        let mut members: Vec<_> =
+            (0..servers).map(|index| SimulatedMember::new(index, dir, settings, random.random())).collect();
+        if let Some(reconfig) = settings.reconfig {
+            let (founders, spares) = members.split_at_mut(all as usize);
+            founders.iter_mut().for_each(|founder| founder.install(reconfig, &first));
+            spares.iter_mut().for_each(|spare| spare.newcomer = Some(Newcomer::Unknown));
+        }
+        // The last client of a run with reconfiguration is the operator's.
+        let clients = (0..size.clients + usize::from(settings.reconfig.is_some())).map(|number| {
+            let client = Client::new(number, settings, SmallRng::seed_from_u64(random.random()));
+            (if number == size.clients { client.for_operator() } else { client }, None, Duration::ZERO)
         });
         let clients = clients.collect();
         let mut world = World {
@@ -258,7 +279,8 @@ impl World {
             random,
             events: BTreeMap::new(),
             number: 0,
-            ensemble,
+            configurations: Configurations::new(first),
+            operator: Operator::default(),
             members,
             network,
             clients,
@@ -279,7 +301,7 @@ impl World {
             stalled: Vec::new(),
             client_failover: (settings.client_timeout, settings.client_moves),
         };
-        let first = if world.grows_into.is_some() { 1 } else { all as usize };
+        let first = if world.grows_into.is_some() { 1 } else { servers };
         for index in 0..first {
             // Some members start late, when the others already have a history.
             let late = if index > 0 && world.random.random_ratio(1, 6) { 800_000 } else { 30_000 };
@@ -288,7 +310,7 @@ impl World {
         }
         let at = Duration::from_millis(200) + world.within(600_000);
         world.at(at, Event::Grow);
-        for index in 0..size.clients {
+        for index in 0..world.clients.len() {
             let at = world.within(100_000);
             world.at(at, Event::Client(index));
         }
@@ -333,6 +355,7 @@ impl World {
         self.counts.time = self.now;
         self.counts.commits = self.history.committed.len() as u64;
         self.counts.epochs = self.history.epochs() as u64;
+        self.counts.changes = self.configurations.changes() as u64;
         self.counts.answers = self.clients.iter().map(|(client, ..)| client.answers).sum();
         self.counts
     }
@@ -461,6 +484,8 @@ impl World {
     fn prompt(&mut self, id: LifeId) {
         if self.for_now(Event::Prompt(id)).is_some() {
             self.on_core(id.member, 0, Cause::Event, |_, _, _| ());
+        } else if let Some(life) = &mut self.members[id.member].life {
+            life.process.is_prompted = true;
         }
     }
 
@@ -488,8 +513,8 @@ impl World {
                 self.on_core(id.member, 0, Cause::Event, |_, machine, _| machine.learner_waiting());
             }
             Event::Votes(id) if self.is_alive(id) => self.votes_turn(id),
-            Event::Found(id, to, port) if self.is_alive(id) => self.found(id, to, port),
-            Event::Call(wire, tries) => self.call(wire, tries),
+            Event::Found(id, to, port, numbers) if self.is_alive(id) => self.found(id, to, port, numbers),
+            Event::Call(wire, numbers, tries) => self.call(wire, numbers, tries),
             Event::Opened(wire, result) => {
                 self.network.wires.borrow_mut().opened(wire, result);
                 self.plan_wires();
@@ -506,6 +531,8 @@ impl World {
                 self.die(member, true, back);
             }
             Event::Crash(subject, chain) if !self.is_peace => self.crash(subject, chain, false),
+            Event::Change(change) if !self.is_peace => self.plan_change(change, None),
+            Event::Inspection => self.help_stranded_servers(),
             _ => {}
         }
     }
@@ -514,7 +541,7 @@ impl World {
     fn grow(&mut self) {
         let Some(ensemble) = self.grows_into.take() else { return };
         self.trace(None, || "the server becomes a member of an ensemble".to_owned());
-        self.ensemble = ensemble;
+        self.configurations = Configurations::new(Configuration::without_addresses(&ensemble));
         let back = self.within(200_000);
         self.die(0, false, back);
         for index in 0..self.members.len() {
@@ -529,11 +556,11 @@ impl World {
         if life.is_some() || self.now < *held_until.max(in_repair_until) {
             return;
         }
-        let ensemble = self.ensemble.clone();
-        let is_alone = ensemble.is_alone(self.members[index].id);
+        let current = self.configurations.current().clone();
+        let is_alone = self.plan.settings.reconfig.is_none() && current.ensemble().is_alone(self.members[index].id);
         self.members[index].is_dark = false;
         let other = self.members[(index + 1) % self.members.len()].layout(false);
-        if let Err(why) = self.members[index].begin(self.now, ensemble, &other) {
+        if let Err(why) = self.members[index].begin(self.now, &current, &other) {
             self.trace(Some(index), || format!("does not start: {why}"));
             let at = self.within(100_000);
             return self.at(at, Event::Start(index));

@@ -60,8 +60,8 @@ impl World {
     }
 
     /// Checks that load alone closes no link between members that serve: clients must wait instead. The exception is a
-    /// learner that lags behind the quorum. Its leader may drop it, and goes on leading.
-    pub(super) fn check_backpressure(&mut self, index: usize, has_served: bool) {
+    /// learner that lags behind the quorum. Its leader may drop it, and goes on leading. If it was an observer master, its observers go, too.
+    pub(super) fn check_backpressure(&mut self, index: usize, has_served: bool, has_led: bool) {
         let closed = self.network.wires.borrow_mut().take_closed_links();
         if !self.is_undisturbed || !has_served {
             return;
@@ -69,7 +69,10 @@ impl World {
         for ClosedLink { by, learner } in closed {
             let (member, learner) = (&self.members[index], &self.members[learner]);
             assert!(by == Side::Called, "backpressure: without a fault, server {} leaves its leader", member.id);
-            assert!(member.leads(), "backpressure: without a fault, server {} stops leading", member.id);
+            if !has_led && !member.serves() {
+                continue;
+            }
+            assert!(member.serves(), "backpressure: without a fault, server {} stops leading", member.id);
             assert!(
                 !learner.serves() || learner.applied < self.history.committed.len(),
                 "backpressure: without a fault, server {} is dropped although it has everything that is committed",

@@ -38,7 +38,7 @@ impl World {
         // A core keeps the slots of closed connections.
         process.connections_max = process.connections_max.max(process.conns.iter().map(BTreeMap::len).sum());
         let shape = Shape {
-            learners: if process.is_listening { self.members.len() - 1 } else { 0 },
+            learners: if process.learner_port.is_some() { self.members.len() - 1 } else { 0 },
             cores: process.conns.len(),
             connections: process.connections_max,
             item: RECORD_MAX + self.plan.settings.value_max,

@@ -42,7 +42,7 @@ impl World {
         cause: Cause,
         happens: impl FnOnce(&mut World, &mut Machine<SimulatedDisk, Pipe>, &mut ProcessState),
     ) {
-        let has_served = self.members[index].serves();
+        let (has_served, has_led) = (self.members[index].serves(), self.members[index].leads());
         let Some(mut life) = self.members[index].life.take() else { return };
         let Life { cores, process } = &mut *life;
         let now = process.now(self.now);
@@ -54,6 +54,7 @@ impl World {
         }
         self.feed(machine, process, core, now);
         let is_due = std::mem::take(&mut process.is_due[core]);
+        let is_prompted = core == 0 && std::mem::take(&mut process.is_prompted);
         // A timer that fires at once counts like a wake-up: both can make a core spin.
         let follows_at_once = self.now - process.turned_at[core] < AT_ONCE;
         process.turned_at[core] = self.now;
@@ -81,7 +82,7 @@ impl World {
             world: self,
             process,
             core,
-            by_timer: cause == Cause::Timer && !is_due,
+            by_timer: cause == Cause::Timer && !is_due && !is_prompted,
             changes_history: false,
             elsewhere: 0,
         };
@@ -149,7 +150,7 @@ impl World {
         if core == 0 {
             self.committed_at.resize(self.history.committed.len(), began);
             self.check_staleness(index);
-            self.check_backpressure(index, has_served);
+            self.check_backpressure(index, has_served, has_led);
             self.crash_if_due(index);
         }
         self.exit_if_drained(index);

@@ -9,6 +9,7 @@ use super::super::votes::{VoteCommand, VoteThread};
 use super::environment::REMOTE;
 use super::*;
 use corral_server::machine::{Attempt, PeerPort, VoteEnvironment};
+use corral_zab::Membership;
 use corral_zab::server_spec::Endpoint;
 use std::io;
 
@@ -16,28 +17,33 @@ use std::io;
 struct Calls<'a> {
     world: &'a mut World,
     id: LifeId,
+    /// The members that the thread knows. `None` while it reads, because then it may call any server back.
+    known: Option<Membership>,
 }
 
 impl Calls<'_> {
-    fn open(&mut self, to: ServerId, port: PeerPort) -> Attempt<Pipe> {
+    fn open(&mut self, to: ServerId, port: PeerPort, numbers: Vec<u16>) -> Attempt<Pipe> {
         let world = &mut *self.world;
         let (wire, pipe) = world.network.dial(self.id, to.0 as usize - 1, port, &mut world.random);
         let at = world.now + world.network.delay(world.now, &mut world.random);
-        world.at(at, Event::Call(wire, 0));
+        world.at(at, Event::Call(wire, numbers, 0));
         Attempt::Opening(pipe, REMOTE)
     }
 }
 
 impl VoteEnvironment<Pipe> for Calls<'_> {
-    fn dial(&mut self, to: ServerId, port: PeerPort, _: Vec<Endpoint>) -> Attempt<Pipe> {
+    fn dial(&mut self, to: ServerId, port: PeerPort, addresses: Vec<Endpoint>) -> Attempt<Pipe> {
+        let is_known = self.known.as_ref().is_none_or(|known| known.server(to).is_some());
+        assert!(is_known, "membership: server {} dials server {to}, which is no member", self.id.member + 1);
+        let numbers = addresses.iter().map(|address| address.port).collect();
         match self.world.random.random_range(0..100) {
             0 => Attempt::Failed(io::Error::other("the name has no address")),
             1..4 => {
                 let at = self.world.within(20_000);
-                self.world.at(at, Event::Found(self.id, to, port));
+                self.world.at(at, Event::Found(self.id, to, port, numbers));
                 Attempt::LookingUp
             }
-            _ => self.open(to, port),
+            _ => self.open(to, port, numbers),
         }
     }
 
@@ -49,9 +55,16 @@ impl VoteEnvironment<Pipe> for Calls<'_> {
 
 impl World {
     /// A name was looked up for the thread.
-    pub(super) fn found(&mut self, id: LifeId, to: ServerId, port: PeerPort) {
-        self.votes_of(id).found.push((to, port));
+    pub(super) fn found(&mut self, id: LifeId, to: ServerId, port: PeerPort, numbers: Vec<u16>) {
+        self.votes_of(id).found.push((to, port, numbers));
         self.votes_turn(id);
+    }
+
+    /// `core-0` gives the thread an order.
+    pub(super) fn command_votes(&mut self, process: &mut ProcessState, command: VoteCommand) {
+        process.votes.as_mut().expect("only members of an ensemble have votes").commands.push_back(command);
+        let at = self.within(40);
+        self.at(at, Event::Votes(process.id));
     }
 
     fn votes_of(&mut self, id: LifeId) -> &mut VoteThread {
@@ -64,18 +77,24 @@ impl World {
         let mut life = self.members[id.member].life.take().expect("the caller has checked that the member runs");
         let now = life.process.now(self.now).uptime;
         let votes = life.process.votes.as_mut().expect("only members of an ensemble have votes");
-        let mut calls = Calls { world: self, id };
+        let mut calls = Calls { world: self, id, known: None };
         for conn in std::mem::take(&mut votes.events) {
             votes.conns.event(now, conn, &mut calls);
         }
+        calls.known = Some(votes.members.membership.clone());
         for command in std::mem::take(&mut votes.commands) {
             match command {
                 VoteCommand::Send(to, notification) => votes.conns.send(now, to, &notification, &mut calls),
                 VoteCommand::Dial(to, port) => votes.conns.dial(now, to, port, &mut calls),
+                VoteCommand::Members(members) => {
+                    votes.conns.set_membership(&members.membership, &members.own);
+                    calls.known = Some(members.membership.clone());
+                    votes.members = *members;
+                }
             }
         }
-        for (to, port) in std::mem::take(&mut votes.found) {
-            let attempt = calls.open(to, port);
+        for (to, port, numbers) in std::mem::take(&mut votes.found) {
+            let attempt = calls.open(to, port, numbers);
             votes.conns.looked_up(now, to, port, attempt, &mut calls);
         }
         for pipe in std::mem::take(&mut votes.called) {

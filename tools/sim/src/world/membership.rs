@@ -1,0 +1,124 @@
+//! Follows the membership that each server stores, and checks the rules of [`corral_zab::membership`] against the transactions.
+//!
+//! **Not here**: the chain of configurations ([`super::super::configurations`]), and who asks for changes (`operator`).
+
+use super::super::aim::{Operation, Step};
+use super::super::coverage::Probe;
+use super::super::member::ProcessState;
+use super::super::votes::VoteCommand;
+use super::*;
+use corral_engine::StorageError;
+use corral_proto::{Txn, TxnEntry};
+use corral_zab::Membership;
+
+impl World {
+    /// A server stores a membership, as `PeerSockets::store_membership` does in production. A crash may interrupt that.
+    pub(super) fn store_membership(
+        &mut self,
+        process: &mut ProcessState,
+        membership: &Membership,
+    ) -> Result<(), StorageError> {
+        let index = process.id.member;
+        self.begin_operation(index, Operation::Membership);
+        if self.crashes.has_blown() {
+            return Err(StorageError::Refused {
+                path: self.dir.clone().into(),
+                why: "the power has failed".to_owned(),
+            });
+        }
+        self.check_membership(index, membership);
+        let before = self.members[index].config.latest_version();
+        self.members[index].config.storing = Some(membership.clone());
+        let members = process.members.changed_to(membership);
+        let stored = process.membership_files.store(&members);
+        self.begin_operation(index, Operation::Metadata);
+        stored?;
+        process.members = members;
+        let config = &mut self.members[index].config;
+        self.crashes.steps.extend((membership.version() > config.version()).then_some(Step::ChangeActivated));
+        self.crashes
+            .steps
+            .extend(membership.pending().filter(|next| next.version() > before).map(|_| Step::ChangeStored));
+        (config.stored, config.own) = (config.storing.take(), process.members.own.clone());
+        self.command_votes(process, VoteCommand::Members(Box::new(process.members.clone())));
+        Ok(())
+    }
+
+    fn check_membership(&mut self, index: usize, membership: &Membership) {
+        self.trace(Some(index), || {
+            let pending =
+                membership.pending().map_or(String::new(), |next| format!(", and {} as pending", next.version()));
+            format!("stores configuration {}{pending}", membership.version())
+        });
+        let (members, version) = (&self.members, membership.version());
+        let knows = |id: ServerId| {
+            let member = &members[id.0 as usize - 1];
+            member.is_lost || member.config.latest_version() == version
+        };
+        if self.configurations.note_active(membership.committed(), knows) {
+            let is_logged = members[index].entries.iter().any(|(zxid, _)| *zxid == version);
+            Probe::ChangeActiveWithoutTransaction.hit_if(version.counter() > 0 && !is_logged);
+        }
+        if self.configurations.note_pending(membership) {
+            let (next, leader) = (membership.latest(), self.members[index].id);
+            self.trace(Some(index), || format!("proposes the members {}", next.lines().join(" ")));
+            self.crashes.steps.push(Step::ChangeProposed);
+            // Members reconnect only to a new leader or in a new role. Any other change must close no link.
+            let observes = |it: &Configuration, id| it.servers().get(&id).is_some_and(|spec| spec.is_observer);
+            let keeps_role = |member: &SimulatedMember| observes(next, member.id) == membership.is_observer(member.id);
+            if !membership.keeps_leader(leader) || !self.members.iter().all(keeps_role) {
+                self.disturb(self.now);
+            }
+        }
+    }
+
+    /// Checks a transaction that a member logs while it serves.
+    pub(super) fn check_logged(&self, index: usize, zxid: Zxid, record: &[u8], leads: bool) {
+        let member = &self.members[index];
+        if leads && self.plan.settings.reconfig.is_some() {
+            let is_change = matches!(TxnEntry::decode(record), Ok(TxnEntry { txn: Txn::Reconfig { .. }, .. }));
+            assert!(is_change == self.configurations.is_proposed(zxid), "membership: {zxid} is only half of a change");
+        }
+        let Some(change) = self.configurations.change_before(zxid) else { return };
+        let version = change.latest().version();
+        match leads {
+            true => assert!(
+                change.keeps_leader(member.id),
+                "membership: server {} proposes {zxid} after the change {version}, which ends its leadership",
+                member.id
+            ),
+            false => assert!(
+                member.config.version() >= version,
+                "membership: server {} logs {zxid} before it has stored the activation of {version}",
+                member.id
+            ),
+        }
+    }
+
+    /// Checks that a member has activated the configuration that its tree shows.
+    pub(super) fn check_active(&self, index: usize, tree: &Tree) {
+        let (member, version) = (&self.members[index], self.configurations.after(tree.last_applied()).version());
+        assert!(
+            member.config.version() >= version,
+            "membership: server {} serves the change {version} before it has stored the activation",
+            member.id
+        );
+        self.configurations.check_node(tree);
+    }
+
+    /// Checks that no leader of an earlier epoch can commit any more, now that `epoch` is established: the running members that have
+    /// not promised a later epoch must be no quorum in that leader's own view.
+    pub(super) fn check_deposed(&self, epoch: u32) {
+        let peers = || self.members.iter().filter_map(|member| Some((member, member.life.as_ref()?.replica().peer())));
+        for (rival, peer) in peers().filter(|(_, peer)| peer.accepts_proposals() && !peer.options().is_standalone) {
+            let own = peer.epochs().current;
+            let may_follow =
+                |id| peers().any(|(member, it)| member.id == id && !member.is_lost && it.epochs().accepted <= own);
+            assert!(
+                own > epoch || !peer.membership().ensemble().is_quorum(may_follow),
+                "two leaders: epoch {epoch} is established, but server {} can still commit in epoch {own}",
+                rival.id
+            );
+        }
+    }
+}
