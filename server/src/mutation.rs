@@ -114,6 +114,7 @@ mutations! {
         ChangesAreAppliedBeforeTheyAreActive,
         TheConfigNodeIsNotPublished,
         FormerMembersAreDialed,
+        MembershipIsNotSyncedAtStartup,
     ]
 }
 

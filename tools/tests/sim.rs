@@ -13,7 +13,7 @@ use common::Run;
 use corral_engine::disk::metered::Metered;
 use corral_server::budget::Bounds;
 use corral_server::mutation::{self, Mutation};
-use corral_sim::aim::{Crash, Restart, Step, Trigger, Victims};
+use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
 use corral_sim::change::{Change, Who};
 use corral_sim::coverage::Coverage;
 use corral_sim::enumeration::{self, Setup, SyncKind};
@@ -292,6 +292,14 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             with_changes(seed, &[Change::ReplaceAll], |count| vec![(Kind::SlowDisk((seed as usize + count) % 6), 100)])
         }
         Mutation::ProposalsOvertakeAChange => with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]),
+        // A process is killed between a rename and the sync of its directory, and its successor loses power.
+        Mutation::MembershipIsNotSyncedAtStartup => {
+            let loss = crash(Step::Elected, Restart::Random);
+            let kill = Crash { trigger: Trigger::During(Operation::Membership), skip: 6, power: false, ..loss };
+            let (kind, lasts) = (Kind::Aimed(vec![kill, loss]), Duration::from_millis(5));
+            let faults = vec![Fault { number: 0, at: Duration::ZERO, kind, lasts }];
+            Plan { faults, ..with_changes(seed, &[Change::Nothing], |_| Vec::new()) }
+        }
         Mutation::JoiningVotersDoNotCount => with_changes(seed, &[Change::AddAll], |_| Vec::new()),
         Mutation::PendingChangesAreNotStored
         | Mutation::PendingChangesAreForgottenAtStartup

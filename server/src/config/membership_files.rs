@@ -93,6 +93,23 @@ impl MembershipFiles {
         MembershipFiles { files, dir: data_dir.join(DIR), stored: Zxid::ZERO, config_file }
     }
 
+    /// Makes the membership that startup has read durable, and brings all files up to date if that is possible.
+    ///
+    /// # Errors
+    /// The data directory cannot be synced.
+    pub fn resume(&mut self, members: &Members) -> Result<(), StorageError> {
+        // A process that was killed may have renamed a file without syncing its directory. A power loss would then take back what this
+        // process acts on.
+        if self.dir.is_dir() && !mutation::is_on(Mutation::MembershipIsNotSyncedAtStartup) {
+            sync_dir(&*self.files, &self.dir)?;
+        }
+        // Apache's files may be behind those in the data directory, or the other way round.
+        if members.membership.version() > Zxid::ZERO {
+            self.store(members).unwrap_or_else(|error| tracing::warn!("{error}"));
+        }
+        Ok(())
+    }
+
     /// Makes the membership of `members` durable, with this server's line.
     ///
     /// # Errors

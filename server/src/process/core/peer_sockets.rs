@@ -17,7 +17,6 @@ use crate::process::shared::{LINKS, Shared};
 use corral_engine::StorageError;
 use corral_engine::disk::files;
 use corral_net::listener::Listener;
-use corral_proto::Zxid;
 use corral_zab::Membership;
 use mio::{Interest, Registry, Token};
 use std::io::ErrorKind;
@@ -47,9 +46,8 @@ impl PeerSockets {
         handshake: PeerHandshake,
     ) -> Result<PeerSockets, String> {
         let mut files = MembershipFiles::new(files::real(), &members, &shared.config.data_dir);
-        // Apache's files may be behind those in the data directory, or the other way round.
-        if shared.config.reconfig.is_some() && members.membership.version() > Zxid::ZERO {
-            files.store(&members).unwrap_or_else(|error| tracing::warn!("{error}"));
+        if shared.config.reconfig.is_some() {
+            files.resume(&members).map_err(|error| error.to_string())?;
         }
         Ok(PeerSockets {
             shared: shared.clone(),

@@ -327,8 +327,10 @@ impl SimulatedMember {
         let member_epochs = MemberEpochs { accepted, current, last: recovered.last };
         let cores = self.random.random_range(1..=3);
         let cores = if is_contended { 1 << cores } else { cores };
+        let mut membership_files = MembershipFiles::new(log_options.files.clone(), &members, &self.data_dir);
         if rules.is_some() {
             members = members.changed_to(&with_logged_change(members.membership.clone(), &tree, current));
+            membership_files.resume(&members).expect("the faults of a start have ended");
         }
         let replica = self.replica_options(members.membership.clone(), rules, is_lost, cores);
         let access = replica.access.clone();
@@ -402,7 +404,7 @@ impl SimulatedMember {
                 job_events: VecDeque::new(),
                 learner_port: None,
                 votes: (!is_alone).then(|| VoteThread::new(&members, &self.settings)),
-                membership_files: MembershipFiles::new(log_options.files, &members, &self.data_dir),
+                membership_files,
                 members,
                 connected_learners: VecDeque::new(),
                 peer_events: VecDeque::new(),
