@@ -70,6 +70,7 @@ mutations! {
         StaleChangesSurviveANewLeader,
         ConfigurationsInVotesAreIgnored,
         EveryLeaderInventsAVersion,
+        WipedServersBecomeTheOnlyVoter,
     ]
     engine: [
         TruncationNeedsNoProof,

@@ -300,6 +300,20 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             let faults = vec![Fault { number: 0, at: Duration::ZERO, kind, lasts }];
             Plan { faults, ..with_changes(seed, &[Change::Nothing], |_| Vec::new()) }
         }
+        // An observer misses that the only voter has got others. That voter loses its disk, and then reaches only the observer.
+        Mutation::WipedServersBecomeTheOnlyVoter => {
+            let round = |count| match count {
+                2 => vec![(Kind::Death(1), 2500), (Kind::Reconfigure(Change::AddAll, None), 0)],
+                4 => {
+                    let sides = (0..5).map(|member| member < 2).collect();
+                    vec![(Kind::LostHistory(0, Loss::EmptyDisk), 5), (Kind::Partition(sides), 60_000)]
+                }
+                _ => Vec::new(),
+            };
+            let reconfig = Some(Reconfig { spares: 3, is_standalone_enabled: false, keeps_redundancy: true });
+            let size = Size { servers: 1, observers: 1, clients: 1, steps: 30_000 };
+            Plan { settings: Settings { reconfig, ..Settings::PLAIN }, ..in_rounds(seed, size, 150, round) }
+        }
         Mutation::JoiningVotersDoNotCount => with_changes(seed, &[Change::AddAll], |_| Vec::new()),
         Mutation::PendingChangesAreNotStored
         | Mutation::PendingChangesAreForgottenAtStartup

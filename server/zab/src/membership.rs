@@ -19,7 +19,8 @@
 //! committed one, that member takes part, and no older history wins. If it has it as its pending one, it waits for the pending voters,
 //! too, and rule 4 applies. If it has an even older one, a quorum of its voters knows of a later change by rule 2, and all of them take
 //! part. The argument needs one member that remembers. So the only voter of an old configuration must not come back with an empty
-//! disk and that configuration: it has to join as a new member.
+//! disk and that configuration: it has to join as a new member. Nor does it adopt that configuration from the vote of a member that
+//! has missed the later changes.
 //!
 //! **Invariants**: the committed version never decreases, and a pending version is greater.
 //!

@@ -38,6 +38,7 @@ pub enum Mutation {
     StaleChangesSurviveANewLeader,
     ConfigurationsInVotesAreIgnored,
     EveryLeaderInventsAVersion,
+    WipedServersBecomeTheOnlyVoter,
 }
 
 /// Returns true if `mutation` is on in this thread.

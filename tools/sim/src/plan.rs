@@ -118,7 +118,7 @@ pub enum Kind {
     /// The network is slow and loses votes.
     SlowNetwork,
     /// A member loses power and its history. Skipped with fewer than three voters, with weights or groups, if a change may lead
-    /// to either, and while another member lacks its history. A server that was a quorum by itself keeps its disk.
+    /// to either, and while another member lacks its history.
     LostHistory(usize, Loss),
     /// A bit flips in the log or a snapshot of a running member. Skipped like [`Kind::LostHistory`].
     BitRot(usize),

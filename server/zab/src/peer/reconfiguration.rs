@@ -118,6 +118,15 @@ impl Peer {
             Ok(next) => Arc::new(next),
             Err(error) => return tracing::warn!("the configuration in the vote of server {from} is ignored: {error}"),
         };
+        // No configuration becomes active without a member that is a quorum alone. So this one had data then, and has lost it.
+        let would_lead_empty = self.epochs.current == 0 && next.ensemble().is_quorum_alone(self.options.me);
+        if would_lead_empty && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
+            return tracing::warn!(
+                "configuration {:x} in the vote of server {from} is ignored: it makes this server a quorum by itself, but this server \
+                 has no data",
+                next.version().0
+            );
+        }
         Probe::ConfigurationFromVote.hit();
         let restarts = !next.has_same_members(self.membership.committed()) || !matches!(self.role, Role::Looking);
         self.store_membership(self.membership.activated(&next), out);

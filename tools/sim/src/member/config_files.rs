@@ -122,12 +122,14 @@ impl SimulatedMember {
     }
 
     /// Reads the configuration as a starting server does. The operator sets a new or wiped server up first, with the `current`
-    /// members, unless it keeps the files that have survived the wipe.
+    /// members, unless it keeps the files that have survived the wipe. It does not keep files with which the server
+    /// cannot start, or would elect itself.
     pub(super) fn load_config(&mut self, rules: Reconfig, current: &Configuration) -> Config {
         if self.config.stored.is_none() {
             let keeps_files = self.config_file().exists() && (self.lives == 1 || self.random.random()) && {
                 self.write_id();
-                self.read_config().is_ok()
+                let members = self.read_config().ok().and_then(|config| config.members);
+                members.is_some_and(|members| self.lives == 1 || !members.ensemble.is_quorum_alone(self.id))
             };
             Probe::WipedServerHasOldMembers.hit_if(keeps_files && self.lives > 1 && current.version().counter() > 0);
             if !keeps_files {

@@ -127,15 +127,17 @@ impl World {
 
     /// True if the ensemble can do without the history of this running member, and no operator is needed
     /// (docs/ensemble.md). A member that never had a leader's history votes only if it was declared new. But then a
-    /// second one must not come with an empty disk. A server that was a quorum by itself must not either: a member that has missed the
-    /// later changes would tell it that it still is one ([`corral_zab::membership`]).
+    /// second one must not come with an empty disk. A server that was a quorum by itself must not either, as long as a voter may still need
+    /// it for a joint quorum ([`corral_zab::membership`]).
     fn can_lose_history(&self, member: usize, is_empty: bool) -> bool {
         let mut newcomers = self.members.iter().filter_map(|member| member.newcomer);
-        self.configurations.current().ensemble().voters().len() >= 3
-            && self.plan.settings.reconfig.is_none_or(|reconfig| {
-                reconfig.keeps_redundancy
-                    && !(is_empty && self.configurations.was_quorum_alone(self.members[member].id))
-            })
+        let current = self.configurations.current();
+        let is_needed = self.configurations.was_quorum_alone(self.members[member].id)
+            && self
+                .current_members()
+                .any(|it| current.ensemble().is_voter(it.id) && it.config.version() < current.version());
+        current.ensemble().voters().len() >= 3
+            && self.plan.settings.reconfig.is_none_or(|reconfig| reconfig.keeps_redundancy && !(is_empty && is_needed))
             && !self.is_weighted
             && newcomers.all(|newcomer| newcomer == Newcomer::IsNew && !is_empty)
             && !self.members.iter().any(|member| member.is_lost)
