@@ -30,7 +30,7 @@
 //! newest history.
 //!
 //! **Invariants**: rounds never go back. During an election, a member's vote only gets better within a round,
-//! and it supports no history that is older than its own. Members that do not vote never count.
+//! and it supports no history that is older than its own, unless it may not lead. Members that do not vote never count.
 //!
 //! Each `mutation::is_on` guards a deliberately injected bug, which mutation tests enable to check that it is detected.
 //!
@@ -424,7 +424,8 @@ impl Election {
         let ignores = mutation::is_on(Mutation::VotesIgnoreHistories) || mutation::is_on(Mutation::HistoriesAreIgnored);
         let is_better = match ignores {
             true => ballot.vote.leader > self.vote.leader,
-            false => ballot.vote > self.vote,
+            // A voter without weight can never win, but a pending change may need its support for another one.
+            false => ballot.vote > self.vote || !self.membership.ensemble().may_lead(self.vote.leader),
         };
         let is_acceptable = self.is_candidate
             || ballot.vote.leader != self.me

@@ -385,6 +385,16 @@ fn a_server_of_weight_zero_is_never_elected() {
     assert_eq!(election.vote(), vote(1, 1, 1));
 }
 
+/// Regression: it kept its own vote, so there was no joint quorum if a pending change gave it a weight.
+#[test]
+fn a_server_of_weight_zero_supports_another_one_with_an_older_history() {
+    let voters = [(1, 1), (2, 0)].map(|(id, weight)| (ServerId(id), Voter { weight, group: Some(1) }));
+    let mut election =
+        Election::new(ServerId(2), Arc::new(Ensemble::new(voters, []).unwrap()), ElectionTimeouts::default());
+    election.start(NOW, Zxid(9), 1, &mut vec![]);
+    assert_eq!(deliver(&mut election, 1, notification(Looking, vote(1, 8, 1), 1)).1, [(1, vote(1, 8, 1))]);
+}
+
 #[test]
 fn a_vote_is_repeated_at_growing_intervals() {
     let mut election = looking();

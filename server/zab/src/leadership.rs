@@ -501,8 +501,8 @@ impl Leadership {
                         let last = message.extension(Extension::LogEnd).map_or(message.zxid, |last| Zxid(last as i64));
                         let is_ahead = (current, last) > (self.epochs.current, self.epochs.last);
                         // What a joining voter has beyond the old quorum's history is not committed: it would have activated the
-                        // change before.
-                        let is_joining = votes && !self.membership.ensemble().is_voter(sid);
+                        // change before. The same holds for a voter that has had no weight until now.
+                        let is_joining = votes && !self.membership.ensemble().may_lead(sid);
                         if is_ahead && !is_joining && !mutation::is_on(Mutation::HistoriesAreIgnored) {
                             Probe::LearnerAhead.hit();
                             return Err(format!(
