@@ -1,7 +1,8 @@
 //! The files in which a member keeps its membership across restarts.
 //!
 //! `<dataDir>/membership` has the committed and the pending configuration, because they belong to the history: the configuration file
-//! may be read-only, or be generated anew at each start. It also has the server's own line while that differs from the committed one.
+//! may be read-only, or be generated anew at each start. It also has the server's own line while that differs from the committed one,
+//! and its first line, by which it recognizes a configuration file that was never rewritten.
 //!
 //! Apache's files are written as well if that is possible, so that operators' scripts work and a directory can change hands. `C` is the
 //! configuration file:
@@ -40,6 +41,7 @@ pub(super) const DIR: &str = "membership";
 pub(super) const COMMITTED: &str = "zoo.cfg.dynamic";
 pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
 pub(super) const OWN_LINE: &str = "own";
+pub(super) const FIRST_LINE: &str = "first";
 
 /// The file of the pending configuration beside the configuration file.
 pub(super) fn pending_beside(config_file: &Path) -> PathBuf {
@@ -83,6 +85,8 @@ pub struct MembershipFiles {
     stored: Zxid,
     /// The configuration file, and the version that it names. `None` if it cannot be rewritten.
     config_file: Option<(PathBuf, Zxid)>,
+    /// The line of this server in the static configuration, until it is stored.
+    first_line: Option<String>,
 }
 
 impl MembershipFiles {
@@ -90,7 +94,9 @@ impl MembershipFiles {
     pub fn new(files: Arc<dyn Files>, members: &Members, data_dir: &Path) -> MembershipFiles {
         let absolute = |(path, version): &(PathBuf, Zxid)| Some((std::path::absolute(path).ok()?, *version));
         let config_file = members.rewritable_file.as_ref().and_then(absolute);
-        MembershipFiles { files, dir: data_dir.join(DIR), stored: Zxid::ZERO, config_file }
+        let first_line =
+            (members.membership.version() == Zxid::ZERO).then(|| format!("server.{}={}", members.me, members.own));
+        MembershipFiles { files, dir: data_dir.join(DIR), stored: Zxid::ZERO, config_file, first_line }
     }
 
     /// Makes the membership that startup has read durable, and brings all files up to date if that is possible.
@@ -120,6 +126,10 @@ impl MembershipFiles {
             make_dir(&*self.files, &self.dir)?;
         }
         if committed.version() > self.stored {
+            if let Some(line) = &self.first_line {
+                self.replace(&self.dir.join(FIRST_LINE), line.as_bytes(), None)?;
+                self.first_line = None;
+            }
             if committed.servers().get(&members.me) != Some(&members.own) {
                 let own = format!("server.{}={}\nversion={:x}", members.me, members.own, committed.version().0);
                 self.replace(&self.dir.join(OWN_LINE), own.as_bytes(), None)?;

@@ -83,12 +83,16 @@ pub(super) fn with_stored_members(
             .chain(&members)
             .filter_map(|setting| member(setting).ok().filter(|_| setting.key.starts_with("server.")));
         let configured: Vec<ServerLine<'_>> = configured.collect();
-        let known =
-            kept.servers().values().cloned().chain(own_line.iter().filter_map(|line| ServerSpec::parse(&line.value)));
+        let first_path = dir.join(membership_files::FIRST_LINE);
+        let first_line = member_settings(&first_path, &read_optional(&first_path, &read)?.unwrap_or_default())?;
+        let own = own_line.iter().chain(&first_line).filter_map(|line| ServerSpec::parse(&line.value));
+        let known = kept.servers().values().cloned().chain(own);
         let known: Vec<Endpoint> = known.flat_map(|spec| spec.quorum_endpoints()).collect();
         let advice = format!("delete {} to use the configured ones", dir.display());
-        // A copy of the data must not join the ensemble that it was taken from.
+        // A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a copy, but
+        // is one that has fallen behind.
         if let Some(line) = configured.first()
+            && version == Zxid::ZERO
             && !configured
                 .iter()
                 .flat_map(|line| line.spec.quorum_endpoints())
