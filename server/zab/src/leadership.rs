@@ -516,6 +516,10 @@ impl Leadership {
                         self.synchronize(out);
                     }
                     (None, Phase::Promising) => self.synchronize(out),
+                    // What the observer has beyond this follower may be committed, so it must not be truncated.
+                    (_, Phase::Relaying) if message.zxid > self.committed => {
+                        return Err(format!("server {sid} is ahead of this observer master"));
+                    }
                     _ => self.send_history(link, out),
                 }
             }
