@@ -77,7 +77,12 @@ pub(super) fn with_stored_members(
     let own_path = dir.join(membership_files::OWN_LINE);
     let own_text = read_optional(&own_path, &read)?.unwrap_or_default();
     let own_line = member_settings(&own_path, &own_text)?.pop();
-    if let Some(kept) = read_configuration(&path, &read)?.filter(|kept| kept.version() > version) {
+    let kept = read_configuration(&path, &read)?;
+    if kept.as_ref().is_some_and(|kept| kept.version() == version) {
+        // The copy beside the configuration file may have a change that was dropped when that could not be written.
+        stored.pending = vec![dir.join(membership_files::PENDING)];
+    }
+    if let Some(kept) = kept.filter(|kept| kept.version() > version) {
         let configured = settings
             .iter()
             .chain(&members)
