@@ -20,7 +20,6 @@
 //! **Not here**: how the stored members become settings at startup (`server_lines`).
 
 use super::file::{self, Setting};
-use super::server_lines::is_member_key;
 use super::{ConfigError, Members, text};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -42,6 +41,11 @@ pub(super) const COMMITTED: &str = "zoo.cfg.dynamic";
 pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
 pub(super) const OWN_LINE: &str = "own";
 pub(super) const FIRST_LINE: &str = "first";
+
+/// Returns true for the keys that may be in a file of members.
+pub(super) fn is_member_key(key: &str) -> bool {
+    ["server.", "group.", "weight."].iter().any(|start| key.starts_with(start))
+}
 
 /// The file of the pending configuration beside the configuration file.
 pub(super) fn pending_beside(config_file: &Path) -> PathBuf {

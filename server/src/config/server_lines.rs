@@ -11,7 +11,7 @@
 
 use super::effective::{EffectiveSettings, bad, missing};
 use super::file::{Origin, Setting};
-use super::membership_files::{self, read_configuration, read_optional};
+use super::membership_files::{self, is_member_key, read_configuration, read_optional};
 use super::{ConfigError, Members};
 use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
@@ -23,11 +23,6 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// Returns true for the keys that may be in a file of members.
-pub(super) fn is_member_key(key: &str) -> bool {
-    ["server.", "group.", "weight."].iter().any(|start| key.starts_with(start))
-}
 
 /// Where the members come from, apart from the settings.
 pub(super) struct Stored {

@@ -86,7 +86,7 @@ const UNSAFE: [&str; 7] = [
 
 /// Names of Apache ZooKeeper, of the kernel and of others that comments mention.
 pub(crate) const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationHelper BinaryInputArchive BlueThrottle C6 CAP_IPC_LOCK ContainerManager DEFER_TASKRUN \
-    DataTree Date DigestCalculator EncryptedPrivateKeyInfo ExpiryQueue FOLLOWERINFO FS_IOC_SHUTDOWN FastLeaderElection INFORMANDACTIVATE KerberosName \
+    DataTree Date DigestCalculator EncryptedPrivateKeyInfo ExpiryQueue FOLLOWERINFO FS_IOC_SHUTDOWN FastLeaderElection INFORM INFORMANDACTIVATE KerberosName \
     LEADERINFO LearnerHandler OBSERVERINFO PrepRequestProcessor ProxyCommand QuorumCnxManager QuorumHierarchical \
     QuorumMaj QuorumPacket QuorumPeerConfig SO_REUSEPORT SQPOLL SessionTrackerImpl StatsTrack SubjectPublicKeyInfo TxnDigest \
     authWriteRequest checkSession checkWatches chown cpu_set_t electionEpoch epoll_wait finalizeWait \
