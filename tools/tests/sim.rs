@@ -58,7 +58,7 @@ fn default_plan(seed: u64) -> Plan {
 
 /// Seeds that reach probes which few seeds reach. After a change of the server other seeds may reach them. The test then
 /// searches on, which takes longer, and prints them with `--nocapture`.
-const RARE: [u64; 14] = [67, 102, 114, 135, 207, 218, 258, 334, 466, 508, 535, 595, 741, 2276];
+const RARE: [u64; 14] = [61, 64, 67, 135, 136, 169, 218, 334, 373, 481, 535, 741, 1239, 1654];
 
 #[test]
 fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
@@ -138,7 +138,7 @@ const KNOWN: [(Mutation, u64); 8] = [
     (Mutation::TruncationIsSkipped, 22),
     (Mutation::CoresReadBeforeTheyAreTold, 119),
     (Mutation::NewcomersElectEachOther, 67),
-    (Mutation::ClientsFromTheFutureAreServed, 8),
+    (Mutation::ClientsFromTheFutureAreServed, 19),
     (Mutation::BurstsCloseLinks, 41),
     (Mutation::TruncationNeedsNoProof, 34),
 ];
@@ -179,7 +179,13 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         // Clients reconnect all the time, and the requests of their old connections reach the leader late.
         Mutation::RequestsKeepTheirClientsNumbers => {
             let late = |count| vec![(Kind::OneWay(member(count), 2), 40), (Kind::SlowNetwork, 25)];
-            let settings = Settings { client_moves: 3 + seed as u32 % 20, ..Plan::new(seed, SIZE).settings };
+            let plain = Settings {
+                reconfig: None,
+                has_observer_masters: false,
+                has_local_sessions: false,
+                ..Plan::new(seed, SIZE).settings
+            };
+            let settings = Settings { client_moves: 3 + seed as u32 % 20, ..plain };
             Plan { settings, ..in_rounds(seed, Size { clients: 8, steps: 16_000, ..SIZE }, 50, late) }
         }
         Mutation::TruncationNeedsNoProof => {

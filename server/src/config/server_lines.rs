@@ -618,7 +618,7 @@ mod tests {
             (
                 "1",
                 "clientPort=1\nserver.1=a:1:2:observer",
-                "zoo.cfg:3: server.1: an observer needs an ensemble; allowed: only with at least two participants",
+                "zoo.cfg:3: server.1: an observer needs an ensemble; allowed: only with at least two participants, or with standaloneEnabled=false",
             ),
         ] {
             assert_eq!(member(id, text).unwrap_err(), error);
