@@ -6,9 +6,11 @@
 
 use crate::common::ensemble::{Ensemble, Implementation, connect};
 use crate::common::load::Load;
-use crate::common::membership::{OBSERVER, PARTICIPANT, add, reconfig, remove};
-use crate::common::{WAIT_MAX, create, eventually, get, set};
+use crate::common::membership::{OBSERVER, PARTICIPANT, add, read_at, reconfig, remove};
+use crate::common::{WAIT_MAX, create, eventually, set};
 use corral_net::client::{BlockingClient, four_letter_word};
+use corral_proto::request::{PathWatch, Request};
+use corral_proto::response::Response;
 use std::fs;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -82,7 +84,13 @@ impl Pods {
     fn tear_down(&mut self, id: usize) {
         let connections = four_letter_word(self.ensemble.address(id), "cons", WAIT_MAX).unwrap();
         assert!(connections.lines().all(|line| line.is_empty() || line.contains("/127.0.0.1:")), "{connections}");
-        let metadata = String::from_utf8(get(&mut self.service(), METADATA).unwrap()).unwrap();
+        // The pod that left before may have been the leader, and then the others drop their clients once.
+        let metadata = read_at(self.ensemble.address(self.ensemble.running()[0]), |client| {
+            match client.request(&Request::GetData(PathWatch { path: METADATA, watch: false }))? {
+                Response::Data(Some(data), _) => Ok(String::from_utf8(data.to_vec()).unwrap()),
+                other => panic!("{other:?}"),
+            }
+        });
         assert!(id > metadata.strip_prefix("CLUSTER_SIZE=").unwrap().parse().unwrap());
         reconfig(&mut self.service(), remove(&id.to_string())).unwrap();
         self.ensemble.kill(id);
