@@ -26,10 +26,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Size of the read buffer in bytes.
+/// Bytes that are read from one link before the other links get their turn and the bounds are checked again.
 const READ: usize = 256 << 10;
-/// Reads from one link before the other links get their turn.
-const READS: usize = 8;
 /// Upper bound in bytes for the data of a link's first packet. The sender has not identified itself yet.
 const HANDSHAKE_MAX: usize = 4 << 10;
 /// Upper bound for open links. An ensemble needs a handful.
@@ -316,29 +314,27 @@ impl<S: Read + Write> Links<S> {
     /// Reads from a link. True if any bytes arrived.
     pub(super) fn fill(&mut self, id: LinkId) -> bool {
         let Some(link) = self.links.get_mut(&id) else { return false };
-        let mut any = false;
-        for _ in 0..READS {
+        let mut room = READ;
+        while room > 0 {
             if !link.readable || link.ended.is_some() {
-                return any;
+                return room < READ;
             }
-            match link.stream.read(&mut self.scratch) {
+            match link.stream.read(&mut self.scratch[..room]) {
                 Ok(0) => link.ended = Some("closed by the peer".to_owned()),
                 Ok(n) => {
                     link.inbound.extend_from_slice(&self.scratch[..n]);
-                    any = true;
+                    room -= n;
                     // A short read has emptied the socket, and the poll announces new bytes. The end of the
                     // stream may already have been announced, so read on in that case.
-                    link.readable = link.half_closed || n == READ;
+                    link.readable = link.half_closed || room == 0;
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => link.readable = false,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => link.ended = Some(error.to_string()),
             }
         }
-        if link.readable {
-            self.dirty.push(id);
-        }
-        any
+        self.dirty.push(id);
+        true
     }
 
     /// Returns true once if a stream failed before its first piece. Everything queued after it was dropped.

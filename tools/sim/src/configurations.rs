@@ -56,7 +56,10 @@ impl Configurations {
 
     /// The newest change before `zxid` that the leader of the same epoch has proposed.
     pub(super) fn change_before(&self, zxid: Zxid) -> Option<&Membership> {
-        self.proposed.range(Zxid::new(zxid.epoch(), 0)..zxid).next_back().map(|(_, change)| change)
+        // A first version may be that of a rival whose promises never reached a quorum.
+        let is_leaders = |version: Zxid| version.counter() > 0 || self.after(version).version() == version;
+        let (version, change) = self.proposed.range(Zxid::new(zxid.epoch(), 0)..zxid).next_back()?;
+        is_leaders(*version).then_some(change)
     }
 
     /// True if the servers for which `has` is true are enough to commit a transaction.

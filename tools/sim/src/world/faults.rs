@@ -177,7 +177,10 @@ impl World {
         self.quiet_until = Duration::ZERO;
         self.client_failover = (CLIENT_TIMEOUT, 4000);
         self.network.heal();
-        self.live_sessions.calm_from(self.now);
+        // A core that has met a full disk may still be waiting to try again.
+        let lives = self.members.iter().filter_map(|member| member.life.as_ref());
+        let busy_until = lives.flat_map(|life| life.process.busy_until.iter().copied());
+        self.live_sessions.calm_from(busy_until.fold(self.now, Duration::max));
         for member in &mut self.members {
             (member.held_until, member.in_repair_until, member.slow_until, member.hung_until) = Default::default();
             member.paused_until = member.paused_until.min(self.now);

@@ -30,8 +30,8 @@ impl World {
         for BudgetState { what, bytes, max } in machine.held() {
             let last = match what {
                 // A learner that is joining logs a proposal when it is committed, and one commit may cover a whole window. The
-                // batches of one read are padded to whole blocks.
-                "backlog" => READ_MAX + READ_MAX / 8 + bounds.window() + 2 * (RECORD_MAX + value_max),
+                // batches of one read are padded to whole blocks, which adds up to half in the simulator's small chunks.
+                "backlog" => READ_MAX + READ_MAX / 2 + bounds.window() + 2 * (RECORD_MAX + value_max),
                 // The bound is enforced when a packet is queued. What was in flight then may have been committed since.
                 "learner" => bounds.window() + 2 * (RECORD_MAX + value_max),
                 // Every connection may still hand over the requests that it had read before the bound was reached.
@@ -43,15 +43,18 @@ impl World {
     }
 
     /// Checks that a member that serves is at most `syncLimit` and [`STALENESS_SLACK`] behind. The time during which its
-    /// process was paused does not count.
+    /// process was paused does not count. An observer may be that far behind an observer master that is itself that far behind.
     pub(super) fn check_staleness(&self, index: usize) {
         let member = &self.members[index];
         let takes_clients = member.serves() && member.life.as_ref().is_some_and(|life| life.replica().takes_clients());
         let Some(committed_at) = self.committed_at.get(member.applied).filter(|_| takes_clients) else { return };
         let behind = self.now.saturating_sub(member.paused_until.max(*committed_at));
         let slack = if member.leads() { DEPOSED_LEADER_SLACK } else { STALENESS_SLACK };
+        let observes = member.life.as_ref().and_then(|life| life.replica().state()).map(|(state, _)| state)
+            == Some(PeerState::Observing);
+        let hops = if observes && self.plan.settings.has_observer_masters { 2 } else { 1 };
         assert!(
-            behind <= TICK * (self.plan.settings.sync_limit + slack),
+            behind <= TICK * hops * (self.plan.settings.sync_limit + slack),
             "staleness: server {} serves without {}, which was committed {} ms ago",
             member.id,
             self.history.committed[member.applied].0,
