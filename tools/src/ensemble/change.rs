@@ -56,8 +56,8 @@ type Attempt<T> = Result<T, String>;
 pub(super) struct Change<'a> {
     site: Site,
     access: Access,
-    /// The committed configuration. Only this tool is expected to change it.
-    now: Configuration,
+    /// Only this tool is expected to change it.
+    committed: Configuration,
     /// The longest time for one wait.
     timeout: Duration,
     out: &'a mut dyn Write,
@@ -66,19 +66,19 @@ pub(super) struct Change<'a> {
 impl<'a> Change<'a> {
     /// Refuses an ensemble that these commands cannot change.
     pub(super) fn new(
-        (site, now): (Site, Configuration),
+        (site, committed): (Site, Configuration),
         access: Access,
         timeout: Duration,
         out: &'a mut dyn Write,
     ) -> Result<Change<'a>, Failure> {
         // A leader with reconfigEnabled gives the configuration a version before it serves.
-        if now.version() == Zxid::ZERO {
+        if committed.version() == Zxid::ZERO {
             return Err(unchanged(DISABLED));
         }
-        if now.is_hierarchical() {
+        if committed.is_hierarchical() {
             return Err(unchanged("the ensemble has groups; change it with `corral-cli reconfig -file FILE`"));
         }
-        Ok(Change { site, access, now, timeout, out })
+        Ok(Change { site, access, committed, timeout, out })
     }
 
     /// Adds a member, or changes its role.
@@ -91,7 +91,7 @@ impl<'a> Change<'a> {
     /// Removes a member.
     pub(super) fn remove(mut self, id: ServerId) -> Result<(), Failure> {
         // It was never added, or another program has removed it.
-        if !self.now.servers().contains_key(&id) && self.site.find(id).is_some() {
+        if !self.committed.servers().contains_key(&id) && self.site.find(id).is_some() {
             return report(self.out, &self.site.retire(id)?);
         }
         self.member(id)?;
@@ -109,15 +109,16 @@ impl<'a> Change<'a> {
     }
 
     fn member(&self, id: ServerId) -> Result<&ServerSpec, Failure> {
-        let unknown = || format!("there is no member {id}; the ensemble has {}", describe(&self.now));
-        self.now.servers().get(&id).ok_or_else(|| Failure::Usage(unknown()))
+        let unknown = || format!("there is no member {id}; the ensemble has {}", describe(&self.committed));
+        self.committed.servers().get(&id).ok_or_else(|| Failure::Usage(unknown()))
     }
 
     /// The id and the line of the server that joins. By default, it gets the id after the highest one.
     fn joining(&self, new: Option<&Named>, is_observer: bool) -> Result<Joining, Failure> {
-        let next = ServerId(self.now.servers().keys().last().map_or(1, |id| id.0 + 1));
+        let next = ServerId(self.committed.servers().keys().last().map_or(1, |id| id.0 + 1));
         let id = new.map_or(next, |new| new.id);
-        let present = self.now.servers().get(&id).filter(|spec| spec.client.is_some() || spec.secure_client.is_some());
+        let present =
+            self.committed.servers().get(&id).filter(|spec| spec.client.is_some() || spec.secure_client.is_some());
         let spec = match (new.and_then(|new| new.spec.clone()), &self.site) {
             (Some(_), Site::Local { .. }) => {
                 return Err(Failure::Usage(format!("a line requires --hosts; on this machine, give only the id {id}")));
@@ -133,7 +134,7 @@ impl<'a> Change<'a> {
         let is_elsewhere = |present: &&ServerSpec| {
             present.addresses != spec.addresses || present.client.is_some() && present.client != spec.client
         };
-        match self.now.servers().get(id).filter(is_elsewhere) {
+        match self.committed.servers().get(id).filter(is_elsewhere) {
             None => Ok(()),
             Some(present) => Err(Failure::Usage(format!(
                 "member {id} exists, as {present}; choose another id, or use `corral-tool ensemble replace {id}`"
@@ -142,29 +143,24 @@ impl<'a> Change<'a> {
     }
 
     fn carry_out(&mut self, leaving: Option<ServerId>, joining: Option<&Joining>) -> Result<(), Failure> {
-        let target = changed(&self.now, leaving, joining)?;
+        let target = changed(&self.committed, leaving, joining)?;
         let takes_over = joining.is_some_and(|(id, _)| leaving == Some(*id));
-        if !takes_over && target.has_same_members(&self.now) {
-            return report(self.out, &format!("nothing to change: the ensemble has {}", describe(&self.now)));
+        if !takes_over && target.has_same_members(&self.committed) {
+            return report(self.out, &format!("nothing to change: the ensemble has {}", describe(&self.committed)));
         }
-        let survey = self.survey(&self.now);
+        let survey = self.survey(&self.committed);
         let first = self.leaves_first(&survey, &target, takes_over, joining)?;
-        let newcomer = joining.filter(|(id, _)| takes_over || !self.now.servers().contains_key(id));
-        let between = first.map(|id| changed(&self.now, Some(id), None)).transpose()?;
-        let lack = [&self.now].into_iter().chain(&between).find_map(|it| lack_of_quorum(it, &survey, None));
+        let newcomer = joining.filter(|(id, _)| takes_over || !self.committed.servers().contains_key(id));
+        let between = first.map(|id| changed(&self.committed, Some(id), None)).transpose()?;
+        let lack = [&self.committed].into_iter().chain(&between).find_map(|it| lack_of_quorum(it, &survey, None));
         if let Some(lack) = lack.or_else(|| lack_of_quorum(&target, &survey, newcomer.map(|(id, _)| *id))) {
             return Err(unchanged(&format!("{lack}; bring the missing members back, or remove them first")));
         }
         // Members that verify each other's hosts accept a new one only when it is listed, and an observer needs no data for that.
         let is_listed_first = leaving.is_none() && matches!(self.site, Site::Remote { .. });
-        if let Some((id, spec)) = newcomer.filter(|(_, spec)| is_listed_first && spec.is_observer) {
-            self.commit(None, joining)?;
-            let started = self.site.start(*id, spec, &self.now)?;
-            self.say(&started);
-            self.await_learner(*id, spec, "observer").map_err(|failure| {
-                Failure::Failed(format!("{failure}; it stays an observer until `corral-tool ensemble remove {id}`"))
-            })?;
-            return report(self.out, &format!("the ensemble has {}", describe(&self.now)));
+        if let Some(observer) = newcomer.filter(|(_, spec)| is_listed_first && spec.is_observer) {
+            self.add_observer(observer)?;
+            return self.report_members();
         }
         let old = joining.filter(|_| takes_over).map(|new| self.predecessor(new, &survey)).transpose()?.flatten();
         if first.is_some() {
@@ -176,27 +172,47 @@ impl<'a> Change<'a> {
                     self.end_predecessor(*id, old.as_deref())?;
                 }
                 if newcomer.is_some() {
-                    let started = self.site.start(*id, spec, &self.now)?;
+                    let started = self.site.start(*id, spec, &self.committed)?;
                     self.say(&started);
                 }
                 self.await_learner(*id, spec, "follower")?;
             }
             self.commit(leaving.filter(|_| !takes_over), joining)
         };
-        finish().map_err(|failure| match joining.filter(|(id, _)| !self.now.servers().contains_key(id)) {
-            Some((id, _)) if first.is_some() => Failure::Failed(format!(
+        finish().map_err(|failure| self.with_next_step(failure, joining, first.is_some()))?;
+        if let Some(id) = leaving.filter(|_| !takes_over) {
+            let retired = self.site.retire(id)?;
+            self.say(&retired);
+        }
+        self.report_members()
+    }
+
+    /// Lists an observer in the configuration, and then starts it.
+    fn add_observer(&mut self, observer: &Joining) -> Result<(), Failure> {
+        let (id, spec) = observer;
+        self.commit(None, Some(observer))?;
+        let started = self.site.start(*id, spec, &self.committed)?;
+        self.say(&started);
+        self.await_learner(*id, spec, "observer").map_err(|failure| {
+            Failure::Failed(format!("{failure}; it stays an observer until `corral-tool ensemble remove {id}`"))
+        })
+    }
+
+    /// Adds to a failure what the operator must do about a joining server that is no member now.
+    fn with_next_step(&self, failure: Failure, joining: Option<&Joining>, was_removed: bool) -> Failure {
+        match joining.filter(|(id, _)| !self.committed.servers().contains_key(id)) {
+            Some((id, _)) if was_removed => Failure::Failed(format!(
                 "{failure}; member {id} has been removed, so finish with `corral-tool ensemble add`"
             )),
             Some((id, _)) if self.site.find(*id).is_some() => {
                 Failure::Failed(format!("{failure}; to discard the new server, run `corral-tool ensemble remove {id}`"))
             }
             _ => failure,
-        })?;
-        if let Some(id) = leaving.filter(|_| !takes_over) {
-            let retired = self.site.retire(id)?;
-            self.say(&retired);
         }
-        report(self.out, &format!("the ensemble has {}", describe(&self.now)))
+    }
+
+    fn report_members(&mut self) -> Result<(), Failure> {
+        report(self.out, &format!("the ensemble has {}", describe(&self.committed)))
     }
 
     /// The member that must be removed before it is added.
@@ -208,7 +224,8 @@ impl<'a> Change<'a> {
         joining: Option<&Joining>,
     ) -> Result<Option<ServerId>, Failure> {
         let Some((id, spec)) = joining else { return Ok(None) };
-        let is_promoted = !spec.is_observer && self.now.servers().get(id).is_some_and(|now| now.is_observer);
+        let is_promoted =
+            !spec.is_observer && self.committed.servers().get(id).is_some_and(|present| present.is_observer);
         if takes_over || !is_promoted {
             return Ok(takes_over.then_some(*id));
         }
@@ -222,7 +239,7 @@ impl<'a> Change<'a> {
     /// The address of a server on another host that still has the id of a new one, unless the new one gets that address, too.
     fn predecessor(&self, (id, spec): &Joining, survey: &Survey) -> Result<Option<String>, Failure> {
         let Site::Remote { .. } = self.site else { return Ok(None) };
-        let old = self.site.address(*id, &self.now.servers()[id]).ok();
+        let old = self.site.address(*id, &self.committed.servers()[id]).ok();
         if old != self.site.new_address(spec) {
             return Ok(old);
         }
@@ -254,7 +271,7 @@ impl<'a> Change<'a> {
                 let what = this.site.find(id).map_or(what, |member| member.why_stopped());
                 Failure::Failed(format!("server {id} was not added: it {what}"))
             })?;
-            let found = this.probe(id, &address, &this.now).and_then(|found| match found.mode == mode {
+            let found = this.probe(id, &address, &this.committed).and_then(|found| match found.mode == mode {
                 true => Ok(()),
                 false => Err(format!("serves as {}, not as {mode}", found.mode)),
             });
@@ -264,24 +281,24 @@ impl<'a> Change<'a> {
 
     /// Makes one reconfiguration, and waits until the members that were synchronized serve with it.
     fn commit(&mut self, leaving: Option<ServerId>, joining: Option<&Joining>) -> Result<(), Failure> {
-        let target = changed(&self.now, leaving, joining)?;
+        let target = changed(&self.committed, leaving, joining)?;
         let (removed, added) =
             (leaving.map(|id| id.to_string()), joining.map(|(id, spec)| format!("server.{id}={spec}")));
         let (leaving, joining) = (removed.as_deref(), added.as_deref());
-        let request = ReconfigRequest { joining, leaving, members: None, version: self.now.version().0 };
+        let request = ReconfigRequest { joining, leaving, members: None, version: self.committed.version().0 };
         let steps = [joining.map(|line| format!("adding {line}")), leaving.map(|id| format!("removing member {id}"))];
         self.say(&steps.into_iter().flatten().collect::<Vec<_>>().join(", and "));
         let mut before = None;
-        self.now = self.wait("the change is committed", |this| this.try_commit(request, &target, &mut before))?;
+        self.committed = self.wait("the change is committed", |this| this.try_commit(request, &target, &mut before))?;
         let before = before.unwrap_or_default();
         let had_leader = before.values().flatten().any(|found| found.mode == "leader");
         let leader = self.wait("all members use the new configuration", |this| {
-            let survey = this.survey(&this.now);
+            let survey = this.survey(&this.committed);
             let leader = survey.iter().find(|(_, found)| found.as_ref().is_ok_and(|found| found.mode == "leader"));
             for (id, found) in survey.iter().filter(|(id, _)| is_up(&before, **id)) {
                 match found {
                     Err(what) => return Ok(Err(format!("member {id} {what}"))),
-                    Ok(found) if (found.mode == "observer") != this.now.servers()[id].is_observer => {
+                    Ok(found) if (found.mode == "observer") != this.committed.servers()[id].is_observer => {
                         return Ok(Err(format!("member {id} still serves as {}", found.mode)));
                     }
                     Ok(_) => {}
@@ -292,7 +309,7 @@ impl<'a> Change<'a> {
                 leader => Ok(leader.map_or(String::new(), |(id, _)| format!("; member {id} leads"))),
             })
         })?;
-        self.say(&format!("configuration {:x} is active{leader}", self.now.version().0));
+        self.say(&format!("configuration {:x} is active{leader}", self.committed.version().0));
         Ok(())
     }
 
@@ -305,12 +322,12 @@ impl<'a> Change<'a> {
         before: &mut Option<Survey>,
     ) -> Result<Attempt<Configuration>, Failure> {
         let mut servers = target.servers().clone();
-        servers.extend(self.now.servers().clone());
+        servers.extend(self.committed.servers().clone());
         let address = |id: &ServerId| self.site.address(*id, &servers[id]);
         let ask = |id: &ServerId| (*id, address(id).and_then(|address| self.access.probe(&address)));
         let survey: Survey = servers.keys().map(ask).collect();
         let mut configurations = survey.values().flatten().map(|found| &found.configuration);
-        if let Some(newer) = configurations.find(|found| found.version() > self.now.version()) {
+        if let Some(newer) = configurations.find(|found| found.version() > self.committed.version()) {
             return match has_same_peers(newer, target) {
                 true => Ok(Ok(newer.clone())),
                 false => Err(Failure::Failed(format!(
@@ -319,13 +336,14 @@ impl<'a> Change<'a> {
                 ))),
             };
         }
-        let check = |(id, found): (ServerId, Attempt<_>)| (id, found.and_then(|found| belongs(found, id, &self.now)));
+        let check =
+            |(id, found): (ServerId, Attempt<_>)| (id, found.and_then(|found| belongs(found, id, &self.committed)));
         let survey: Survey = survey.into_iter().map(check).collect();
-        if let Some(lack) = [&self.now, target].into_iter().find_map(|it| lack_of_quorum(it, &survey, None)) {
+        if let Some(lack) = [&self.committed, target].into_iter().find_map(|it| lack_of_quorum(it, &survey, None)) {
             return Ok(Err(lack));
         }
         // A member that keeps its role is the most likely to deliver the reply.
-        let up = self.now.servers().keys().filter(|id| is_up(&survey, **id));
+        let up = self.committed.servers().keys().filter(|id| is_up(&survey, **id));
         let via = up.max_by_key(|id| target.servers().get(id) == servers.get(id)).expect("a quorum has a member");
         before.get_or_insert(survey);
         let error = match address(via).and_then(|address| self.access.reconfigure(&address, request)) {
@@ -404,13 +422,13 @@ fn unchanged(why: &str) -> Failure {
     Failure::Failed(format!("nothing was changed, because {why}"))
 }
 
-/// What a request makes of `now`.
+/// What a request makes of `committed`.
 fn changed(
-    now: &Configuration,
+    committed: &Configuration,
     leaving: Option<ServerId>,
     joining: Option<&Joining>,
 ) -> Result<Configuration, Failure> {
-    let mut servers = now.servers().clone();
+    let mut servers = committed.servers().clone();
     servers.retain(|id, _| Some(*id) != leaving);
     servers.extend(joining.cloned());
     if servers.values().all(|spec| spec.is_observer) {
