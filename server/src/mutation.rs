@@ -71,6 +71,8 @@ mutations! {
         ConfigurationsInVotesAreIgnored,
         EveryLeaderInventsAVersion,
         WipedServersBecomeTheOnlyVoter,
+        EveryChangeClosesTheLinks,
+        ChangesEndWithTheirEpoch,
     ]
     engine: [
         TruncationNeedsNoProof,

@@ -297,6 +297,12 @@ fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         | Mutation::TheConfigNodeIsNotPublished => {
             with_changes(seed, &[Change::ReplaceAll], |count| vec![(Kind::SlowDisk((seed as usize + count) % 6), 100)])
         }
+        Mutation::EveryChangeClosesTheLinks => with_changes(seed, &[Change::Nothing], |_| Vec::new()),
+        // A change is among the last transactions of an epoch.
+        Mutation::ChangesEndWithTheirEpoch => {
+            let plan = with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]);
+            Plan { settings: Settings { epoch_max: 20 + seed as u32 % 20, ..plan.settings }, ..plan }
+        }
         Mutation::ProposalsOvertakeAChange => with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]),
         // A process is killed between a rename and the sync of its directory, and its successor loses power.
         Mutation::MembershipIsNotSyncedAtStartup => {

@@ -17,7 +17,7 @@
 //! **Invariants**: each file is replaced atomically, and is durable when [`MembershipFiles::store`] returns. A crash in between leaves
 //! the old or the new committed configuration, and the pending one is removed last.
 //!
-//! **Not here**: how the stored members become settings at startup (`server_lines`).
+//! **Not here**: how the stored members become settings at startup (`stored_members`).
 
 use super::file::{self, Setting};
 use super::{ConfigError, Members, text};
@@ -147,6 +147,8 @@ impl MembershipFiles {
                 Ok(()) => self.config_file = Some((path, committed.version())),
                 Err(error) => {
                     Probe::ConfigFileNotRewritten.hit();
+                    // It would never be brought up to date.
+                    _ = self.files.remove(&pending_beside(&path));
                     tracing::warn!("{error}; the members are kept only in {}", self.dir.display());
                 }
             }

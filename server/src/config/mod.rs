@@ -40,6 +40,7 @@ mod sasl;
 mod security;
 mod server_lines;
 mod shell;
+mod stored_members;
 pub mod text;
 mod tls;
 

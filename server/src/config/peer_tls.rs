@@ -5,10 +5,10 @@
 //! **Not here**: reading the stores ([`corral_net::tls`]), TLS for clients (`tls`).
 
 use super::effective::{EffectiveSettings, bad};
-use super::server_lines::is_loopback;
 use super::tls::{client_auth, offer, revoked, store};
 use super::{ConfigError, Members};
 use corral_net::tls::{ClientAuth, Hosts, MemberHosts, PeerOptions};
+use corral_zab::server_spec::is_loopback;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -23,6 +23,7 @@ use super::peer_tls::{https, peer_tls};
 use super::sasl::{jaas, sasl};
 use super::security::without_effect;
 use super::server_lines;
+use super::stored_members::with_stored_members;
 use super::tls::tls;
 use super::{
     Choice, Config, ConfigError, Defaults, FourLetterWords, HttpConfig, LogConfig, Members, ScrubConfig,
@@ -37,6 +38,7 @@ use corral_net::tls::Hosts;
 use corral_zab::election::ElectionTimeouts;
 use corral_zab::leadership::SyncLimits;
 use corral_zab::reconfig::ReconfigRules;
+use corral_zab::server_spec::is_loopback;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -67,7 +69,7 @@ pub(super) fn resolve(
     let has_data_dir = data_dir.is_some();
     let data_dir = data_dir.unwrap_or_else(|| PathBuf::from("./corral-data"));
     let mut warnings = Vec::new();
-    let (settings, stored) = server_lines::with_stored_members(settings, file, &data_dir, &read, &mut warnings)?;
+    let (settings, stored) = with_stored_members(settings, file, &data_dir, &read, &mut warnings)?;
     let given = EffectiveSettings::new(settings.clone());
     let listed = server_lines::listed(&given)?;
     warnings.extend(given.check(listed.len() > 1)?);
@@ -94,11 +96,8 @@ pub(super) fn resolve(
     let peer_sasl = peer_sasl(&given, members.as_ref(), jaas.as_ref())?;
     let is_secure = tls.as_ref().is_some_and(|tls| tls.port.is_some());
     let (client_address, client_port) = server_lines::client(&given, file, mine, is_secure)?;
-    if let Some(address) = client_address.as_deref().filter(|address| server_lines::is_loopback(address) && !is_secure)
-        && members
-            .iter()
-            .flat_map(|members| members.all.values())
-            .any(|member| !server_lines::is_loopback(&member.host))
+    if let Some(address) = client_address.as_deref().filter(|address| is_loopback(address) && !is_secure)
+        && members.iter().flat_map(|members| members.all.values()).any(|member| !is_loopback(&member.host))
     {
         warnings.push(format!(
             "this member serves clients only on {address}, so those on other hosts cannot reach it; remove that address from \

@@ -5,17 +5,18 @@
 //! deployments write such a line also for a single server, and the official container image sets the client port only there.
 //!
 //! **Invariants**: a member of an ensemble knows its own server id, and has a line. That is in the configuration, or else in
-//! the data directory ([`super::membership_files`]).
+//! the data directory ([`super::stored_members`]).
 //!
 //! **Not here**: resolving host names, the definition of a quorum ([`corral_zab::ensemble`]).
 
 use super::effective::{EffectiveSettings, bad, missing};
 use super::file::{Origin, Setting};
-use super::membership_files::{self, is_member_key, read_configuration, read_optional};
+use super::membership_files::{read_configuration, read_optional};
+use super::stored_members::StoredMembers;
 use super::{ConfigError, Members};
 use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
-use corral_zab::configuration::parse_version;
+use corral_zab::configuration::server_id;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
 use corral_zab::{Configuration, Membership};
 use std::collections::BTreeMap;
@@ -23,124 +24,6 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// Where the members come from, apart from the settings.
-pub(super) struct Stored {
-    /// The version of the committed configuration.
-    version: Zxid,
-    /// It comes from the data directory, because the configured one is older.
-    is_from_data_dir: bool,
-    /// The files that may have a pending configuration.
-    pending: Vec<PathBuf>,
-    /// The line with which this server listens, if that is not the committed one.
-    own_line: Option<Setting>,
-    /// See [`Members::rewritable_file`].
-    rewritable_file: Option<(PathBuf, Zxid)>,
-}
-
-/// Adds the members from the file that `dynamicConfigFile` names, or replaces them by newer ones from the data directory.
-pub(super) fn with_stored_members(
-    mut settings: Vec<Setting>,
-    file: Option<&Path>,
-    data_dir: &Path,
-    read: impl Fn(&Path) -> io::Result<String>,
-    warnings: &mut Vec<String>,
-) -> Result<(Vec<Setting>, Stored), ConfigError> {
-    let is_member = |setting: &Setting| is_member_key(&setting.key);
-    let is_overridden =
-        settings.iter().any(|it| !it.is_from_file() && (is_member(it) || it.key == "dynamicConfigFile"));
-    let (mut version, mut members) = (Zxid::ZERO, Vec::new());
-    if let Some(named) = settings.iter().rfind(|setting| setting.key == "dynamicConfigFile") {
-        let path = Path::new(&named.value);
-        if let Some(twice) = settings.iter().find(|setting| is_member(setting) && setting.is_from_file()) {
-            let wrong = format!("the members are defined in a separate file, {}", path.display());
-            return Err(bad(twice, wrong, "all members there, or here without dynamicConfigFile"));
-        }
-        members =
-            member_settings(path, &read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?)?;
-        version = named.value.rsplit_once('.').and_then(|(_, end)| parse_version(end)).unwrap_or_default();
-    }
-    let dir = data_dir.join(membership_files::DIR);
-    let rewritable_file = file.filter(|_| !is_overridden).map(|file| (file.to_owned(), version));
-    let pending =
-        file.map(membership_files::pending_beside).into_iter().chain([dir.join(membership_files::PENDING)]).collect();
-    let mut stored = Stored { version, is_from_data_dir: false, pending, own_line: None, rewritable_file };
-    if members.is_empty() && !settings.iter().any(is_member) {
-        return Ok((settings, stored));
-    }
-    let path = dir.join(membership_files::COMMITTED);
-    let own_path = dir.join(membership_files::OWN_LINE);
-    let own_text = read_optional(&own_path, &read)?.unwrap_or_default();
-    let own_line = member_settings(&own_path, &own_text)?.pop();
-    let kept = read_configuration(&path, &read)?;
-    if kept.as_ref().is_some_and(|kept| kept.version() == version) {
-        // The copy beside the configuration file may have a change that was dropped when that could not be written.
-        stored.pending = vec![dir.join(membership_files::PENDING)];
-    }
-    if let Some(kept) = kept.filter(|kept| kept.version() > version) {
-        let configured = settings
-            .iter()
-            .chain(&members)
-            .filter_map(|setting| member(setting).ok().filter(|_| setting.key.starts_with("server.")));
-        let configured: Vec<ServerLine<'_>> = configured.collect();
-        let first_path = dir.join(membership_files::FIRST_LINE);
-        let first_line = member_settings(&first_path, &read_optional(&first_path, &read)?.unwrap_or_default())?;
-        let own = own_line.iter().chain(&first_line).filter_map(|line| ServerSpec::parse(&line.value));
-        let known = kept.servers().values().cloned().chain(own);
-        let known: Vec<Endpoint> = known.flat_map(|spec| spec.quorum_endpoints()).collect();
-        let advice = format!("delete {} to use the configured ones", dir.display());
-        // A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a copy, but
-        // is one that has fallen behind.
-        if let Some(line) = configured.first()
-            && version == Zxid::ZERO
-            && !configured
-                .iter()
-                .flat_map(|line| line.spec.quorum_endpoints())
-                .any(|it| !it.is_wildcard() && known.contains(&it))
-            && !configured.iter().all(|line| kept.servers().get(&line.id) == Some(&line.spec))
-        {
-            let wrong = format!("the data belongs to an ensemble with other members, which are in {}", path.display());
-            return Err(bad(line.setting, wrong, &format!("those members; or {advice}")));
-        }
-        if !configured
-            .iter()
-            .map(|line| (line.id, &line.spec))
-            .collect::<BTreeMap<_, _>>()
-            .into_iter()
-            .eq(kept.servers().iter().map(|(id, spec)| (*id, spec)))
-        {
-            warnings.push(format!(
-                "the members are those in {}, which are newer than the configured ones; {advice}",
-                path.display()
-            ));
-        }
-        settings.retain(|setting| !is_member(setting));
-        members = member_settings(&path, &kept.to_string())?;
-        (stored.version, stored.is_from_data_dir) = (kept.version(), true);
-    }
-    stored.own_line = own_line
-        .filter(|_| stored.version > Zxid::ZERO && Configuration::version_in(&own_text) >= Some(stored.version));
-    let end_of_files = settings.iter().take_while(|setting| setting.is_from_file()).count();
-    settings.splice(end_of_files..end_of_files, members);
-    Ok((settings, stored))
-}
-
-/// The settings in a file of members, without the version.
-fn member_settings(path: &Path, text: &str) -> Result<Vec<Setting>, ConfigError> {
-    let mut members = super::parse(path, text)?;
-    members.retain(|setting| setting.key != "version");
-    match members.iter().find(|setting| !is_member_key(&setting.key)) {
-        Some(other) => {
-            Err(bad(other, "this file may only define members".to_owned(), "server.N, group.N and weight.N"))
-        }
-        None => Ok(members),
-    }
-}
-
-/// Returns true if only this machine can be reached under the name or address.
-pub(super) fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
 
 /// A server's line.
 #[derive(Clone)]
@@ -172,7 +55,7 @@ pub(super) fn listed(given: &EffectiveSettings) -> Result<Vec<ServerLine<'_>>, C
 }
 
 fn member(setting: &Setting) -> Result<ServerLine<'_>, ConfigError> {
-    let Some(id) = server_id(&setting.key["server.".len()..]) else {
+    let Ok(id) = server_id(&setting.key["server.".len()..]) else {
         return Err(bad(setting, "is not a server number".into(), "server. and a whole number of at least 0"));
     };
     match ServerSpec::parse(&setting.value) {
@@ -181,23 +64,17 @@ fn member(setting: &Setting) -> Result<ServerLine<'_>, ConfigError> {
     }
 }
 
-/// Parses a server id. As with Apache, it may be as large as the protocol allows: the largest number stands for servers
-/// without one.
-fn server_id(text: &str) -> Option<ServerId> {
-    text.parse::<i64>().ok().filter(|id| (0..i64::MAX).contains(id)).map(ServerId)
-}
-
 /// The line of the server whose id is in `myid`. `None` if the file does not exist, which is valid for a standalone server.
 pub(super) fn own_line<'a>(
     listed: &[ServerLine<'a>],
-    stored: &'a Stored,
+    stored: &'a StoredMembers,
     data_dir: &Path,
     read: impl Fn(&Path) -> io::Result<String>,
 ) -> Result<Option<ServerLine<'a>>, ConfigError> {
     let path = data_dir.join("myid");
     let Some(text) = (if listed.is_empty() { None } else { read_optional(&path, read)? }) else { return Ok(None) };
     let value = text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
-    let Some(id) = server_id(value) else {
+    let Ok(id) = server_id(value) else {
         return Err(wrong_id(path, format!("{value:?} is not a server number"), listed));
     };
     let remembered = stored.own_line.as_ref().map(member).transpose()?;
@@ -220,7 +97,7 @@ fn wrong_id(path: PathBuf, wrong: String, listed: &[ServerLine<'_>]) -> ConfigEr
 pub(super) fn members(
     given: &EffectiveSettings,
     (listed, own): (&[ServerLine<'_>], Option<&ServerLine<'_>>),
-    stored: &Stored,
+    stored: &StoredMembers,
     data_dir: &Path,
     read: impl Fn(&Path) -> io::Result<String>,
     warnings: &mut Vec<String>,
@@ -338,7 +215,7 @@ fn groups(
             return Err(bad(setting, "is not a group number".into(), allowed));
         };
         for text in setting.value.split(':') {
-            let id = server_id(text).filter(&may_name);
+            let id = server_id(text).ok().filter(&may_name);
             let Some(id) = id else { return Err(bad(setting, format!("{text:?} is not listed"), allowed)) };
             if groups.insert(id, group).is_some() {
                 return Err(bad(setting, format!("server.{id} is also in another group"), allowed));
@@ -355,7 +232,7 @@ fn weights(
     let weight = |setting: &Setting| {
         let allowed = "weight.N=a whole number, of a server N that is listed";
         let id = server_id(&setting.key["weight.".len()..]);
-        let id = id.filter(&may_name);
+        let id = id.ok().filter(&may_name);
         match (id, setting.value.parse()) {
             (Some(id), Ok(weight)) => Ok((id, weight)),
             _ => Err(bad(setting, format!("{:?} is not a valid weight of a listed server", setting.value), allowed)),

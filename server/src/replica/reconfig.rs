@@ -70,13 +70,16 @@ impl Replica {
         }
     }
 
-    /// Writes the committed configuration into the tree, unless its transaction is yet to be applied.
+    /// Writes the committed configuration into the tree, unless its transaction is yet to be applied. A pending change that the tree
+    /// has applied stays, because a learner that gets a snapshot of this tree must store that change first.
     pub(super) fn publish_members(&self, tree: &mut Tree) {
         let (options, committed) = (self.peer.options(), self.peer.membership().committed());
+        let pending = self.peer.membership().pending().map(|pending| pending.version());
         match options.reconfig {
             _ if options.is_standalone => {}
             None => tree.set_config(&Configuration::clone(committed).without_secure_ports().to_string()),
             Some(_) if mutation::is_on(Mutation::TheConfigNodeIsNotPublished) => {}
+            Some(_) if pending == Some(tree.config().1) => {}
             Some(_) if committed.version() <= tree.last_applied() => {
                 tree.set_config_at(&committed.to_string(), committed.version())
             }

@@ -102,6 +102,17 @@ fn the_leader_hands_over_when_it_is_removed_becomes_an_observer_or_changes_its_p
     load.finish(&ensemble);
 }
 
+/// If it stayed, it would win every election and lead nobody.
+#[test]
+fn a_member_that_is_to_lead_and_cannot_open_its_quorum_port_stops() {
+    let mut ensemble = Ensemble::reconfigurable(2);
+    ensemble.grow(&[&CORRAL; 2], 2);
+    let _occupant = std::net::TcpListener::bind(ensemble.port(2, 2888)).unwrap();
+    reconfig(&mut connect(&[ensemble.address(1)]), remove("1")).unwrap();
+    ensemble.await_log(2, "2888: cannot listen for learners");
+    eventually("the member has stopped", || listener(ensemble.port(2, 3888)).is_none().then_some(()));
+}
+
 #[test]
 fn roles_and_ports_change_and_unchanged_listeners_stay() {
     let mut ensemble = Ensemble::reconfigurable(3);

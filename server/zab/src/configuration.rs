@@ -200,7 +200,10 @@ pub fn parse_version(text: &str) -> Option<Zxid> {
 }
 
 /// Parses a server id. The largest number that the protocol allows stands for servers without an id.
-pub(crate) fn server_id(text: &str) -> Result<ServerId, ConfigurationError> {
+///
+/// # Errors
+/// The text is no such number.
+pub fn server_id(text: &str) -> Result<ServerId, ConfigurationError> {
     let id: i64 = number(text)?;
     (0..i64::MAX).contains(&id).then_some(ServerId(id)).ok_or_else(|| invalid(format!("{id} is not a server id")))
 }

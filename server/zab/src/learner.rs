@@ -248,6 +248,8 @@ impl Learner {
         let zxid = message.zxid;
         if matches!(message.kind, PacketKind::CommitAndActivate | PacketKind::InformAndActivate) {
             let (designated, commit) = split_activation(message)?;
+            // The first tree that clients see must have the active configuration.
+            self.serves_from = self.serves_from.map(|from| from.max(zxid));
             let before = out.len();
             self.step(commit, out)?;
             // The activation follows the proposal in an `INFORM`, and comes before the transaction is applied.

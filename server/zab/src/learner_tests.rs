@@ -86,6 +86,20 @@ fn transactions_that_are_committed_before_uptodate_go_to_the_log() {
     assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [UpToDate, ack(z(0)), ack(z(2)), Serve]);
 }
 
+/// Regression: it served a tree whose `/zookeeper/config` was two configurations old.
+#[test]
+fn a_learner_does_not_begin_to_serve_between_the_activation_of_a_change_and_its_transaction() {
+    let mut rig = with_history();
+    rig.on_message(about(PacketKind::NewLeader, z(0)));
+    rig.durable(z(1));
+    rig.on_message(about(PacketKind::Commit, z(2)));
+    rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
+    rig.on_message(proposal(z(3)));
+    rig.on_message(Message::with(PacketKind::CommitAndActivate, z(3), 1i64.to_be_bytes().to_vec()));
+    assert_eq!(rig.durable(z(2)), [ack(z(2)), Commit(z(2))]);
+    assert_eq!(rig.durable(z(3)), [ack(z(3)), Commit(z(3)), Serve]);
+}
+
 #[test]
 fn newleader_is_acknowledged_only_after_the_digests_were_compared() {
     let mut rig = with_history();

@@ -39,6 +39,8 @@ pub enum Mutation {
     ConfigurationsInVotesAreIgnored,
     EveryLeaderInventsAVersion,
     WipedServersBecomeTheOnlyVoter,
+    EveryChangeClosesTheLinks,
+    ChangesEndWithTheirEpoch,
 }
 
 /// Returns true if `mutation` is on in this thread.

@@ -25,6 +25,27 @@ fn only_a_recent_change_in_the_log_becomes_pending_at_startup() {
     assert_eq!(pending(first, (change, Zxid::new(2, 9)), 2), None, "a client has written the text");
 }
 
+/// Regression: the snapshot of such a member hid the change, and a learner that had stored it later led without the change.
+#[test]
+fn a_restart_keeps_a_pending_change_in_the_config_node() {
+    let (first, change) = (Zxid::new(1, 0), START);
+    let node_after_start = |is_pending: bool| {
+        let options = of_the_first_of(3);
+        let versioned = |version| Arc::new(Configuration::clone(options.membership.committed()).with_version(version));
+        let mut tree = Tree::new(1);
+        tree.begin_epoch(Zxid::new(2, 0));
+        tree.set_config_at(&versioned(change).to_string(), change);
+        let membership = Membership::new(versioned(first), is_pending.then(|| versioned(change)));
+        let reconfig = Some(ReconfigRules { voters_min: 1, allows_multiple_addresses: false });
+        let options = ReplicaOptions { peer: PeerOptions { reconfig, ..options.peer }, membership, ..options };
+        let epochs = MemberEpochs { accepted: 2, current: 2, last: tree.last_applied() };
+        Replica::new(options, epochs, CommittedLog::new(), &mut tree, Duration::ZERO);
+        tree.config().1
+    };
+    assert_eq!(node_after_start(true), change);
+    assert_eq!(node_after_start(false), first, "a configuration that the member does not know is replaced");
+}
+
 /// Apache's leaders cannot tell a closed session from a local one, so a client that has lost its lock can still write.
 #[test]
 fn a_learners_local_session_may_write_but_a_closed_session_may_not() {
@@ -61,16 +82,22 @@ fn a_voter_without_reconfiguration_says_so_and_its_leader_refuses_changes() {
     follower
         .on_message(link, Message::with(PacketKind::NewLeader, Zxid::new(2, 0), "server.1=a:1:2\nversion=200000000"));
     let acknowledgement = follower.sent.pop().unwrap();
-    for (ack, expected) in
-        [(acknowledgement, Some(ErrorCode::ReconfigDisabled)), (Message::about(PacketKind::Ack, Zxid::new(2, 0)), None)]
-    {
+    let (ordinary, refused) = (Message::about(PacketKind::Ack, Zxid::new(2, 0)), Some(ErrorCode::ReconfigDisabled));
+    // The acknowledgements of voter 2 and of server 4, which is no member, and the line that the request adds.
+    for (acks, joining, expected) in [
+        ([&acknowledgement, &ordinary], None, refused),
+        ([&ordinary, &acknowledgement], None, None),
+        ([&ordinary, &acknowledgement], Some("server.4=d:1:2:participant;3"), refused),
+    ] {
         let reconfig = Some(ReconfigRules { voters_min: 1, allows_multiple_addresses: false });
         let options = of_the_first_of(3);
         let mut leader = TestMember::with(ReplicaOptions { peer: PeerOptions { reconfig, ..options.peer }, ..options });
         leader.elect(ServerId(1), (1, START));
-        let link = leader.connected();
-        [info(2), promise(START), ack].into_iter().for_each(|message| leader.on_message(link, message));
-        let request = ReconfigRequest { joining: None, leaving: Some("3"), members: None, version: -1 };
+        for (id, ack) in [2, 4].into_iter().zip(acks) {
+            let link = leader.connected();
+            [info(id), promise(START), ack.clone()].into_iter().for_each(|message| leader.on_message(link, message));
+        }
+        let request = ReconfigRequest { joining, leaving: Some("3"), members: None, version: -1 };
         assert_eq!(leader.replica.peer().check_reconfig(&request).err().map(|refusal| refusal.code), expected);
     }
 }

@@ -49,9 +49,9 @@ impl Leadership {
         id == self.me || follows && !self.membership.is_observer(id)
     }
 
-    /// A connected voter that has `reconfigEnabled=false`.
-    pub(crate) fn static_voter(&self) -> Option<ServerId> {
-        self.learners.values().find(|learner| learner.votes && learner.has_static_members).map(|learner| learner.sid)
+    /// The connected learners that have `reconfigEnabled=false`.
+    pub(crate) fn static_learners(&self) -> impl Iterator<Item = ServerId> {
+        self.learners.values().filter(|learner| learner.has_static_members).map(|learner| learner.sid)
     }
 
     /// The newest proposal that the followers were sent.

@@ -6,8 +6,9 @@
 
 use super::leading::Leading;
 use super::lease::Lease;
+use super::reconfiguration::Handover;
 use super::{Peer, PeerOptions, Role, half_tick};
-use crate::action::{Action, Transition};
+use crate::action::{Action, PeerPort, Transition};
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::leadership::LinkId;
@@ -32,8 +33,12 @@ pub(super) const NEWCOMER_HINT: &str = ". This server has no data. If its disk w
 pub(super) struct Following {
     pub(super) learner: Learner,
     pub(super) link: LinkId,
+    /// The port at the other end of the link, which tells a leader from an observer master.
+    pub(super) port: PeerPort,
     /// The newest configuration that has come over this link.
-    pub(super) offered: Option<Arc<Configuration>>,
+    pub(super) received: Option<Arc<Configuration>>,
+    /// The handover that a relayed change may need, until that change is applied. It takes place if the observer master leaves.
+    pub(super) possible_handover: Option<Handover>,
     /// The leader has sent a configuration, and this peer is not allowed to use it.
     pub(super) ignores_configuration: bool,
     /// The reconfigurations that an observer master has yet to relay, each with its designated leader.
@@ -52,12 +57,20 @@ pub(super) struct Following {
 }
 
 impl Following {
-    pub(super) fn new(learner: Learner, link: LinkId, options: &PeerOptions, now: Duration) -> Following {
+    pub(super) fn new(
+        learner: Learner,
+        link: LinkId,
+        port: PeerPort,
+        options: &PeerOptions,
+        now: Duration,
+    ) -> Following {
         let timeouts = (options.tick * options.init_limit, options.tick * options.sync_limit);
         Following {
             learner,
             link,
-            offered: None,
+            port,
+            received: None,
+            possible_handover: None,
             ignores_configuration: false,
             activations: VecDeque::new(),
             observers: None,

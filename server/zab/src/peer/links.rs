@@ -71,8 +71,8 @@ impl Peer {
             }
             return self.lead(now, out, |leading, actions| leading.disconnected(link, actions));
         }
-        // A leader that has handed over closes its links. This peer has all that it needs from it.
-        if self.handover.is_some() {
+        // A leader that has handed over closes its links.
+        if self.awaits_handover() {
             return;
         }
         let hint = match self.serving {

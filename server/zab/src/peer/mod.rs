@@ -215,6 +215,9 @@ impl Peer {
             Some(zxid) => self.epochs.last = zxid,
             None => {
                 crate::coverage::Probe::EpochExhausted.hit();
+                if crate::mutation::is_on(crate::mutation::Mutation::ChangesEndWithTheirEpoch) {
+                    self.store_membership(self.membership.with_pending(None), out);
+                }
                 self.start_election(now, "all zxids of the epoch are used", out);
             }
         }
@@ -250,10 +253,8 @@ impl Peer {
                 self.remember(zxid, &record);
             }
         }
-        if let Some(handover) = &mut self.handover {
-            handover.applied(upto);
-            self.hand_over_if_due(now, out);
-        }
+        self.note_applied_change(upto);
+        self.hand_over_if_due(now, out);
     }
 
     /// Adds a transaction to the history in memory, unless it is there.

@@ -9,7 +9,7 @@
 //! **Not here**: committing a change, and choosing the next leader ([`crate::leadership`]).
 
 use super::{Peer, Role};
-use crate::action::Action;
+use crate::action::{Action, PeerPort};
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::membership::Membership;
@@ -31,12 +31,6 @@ pub(super) struct Handover {
     proposed: Zxid,
 }
 
-impl Handover {
-    pub(super) fn applied(&mut self, upto: Zxid) {
-        self.unapplied.take_if(|zxid| *zxid <= upto);
-    }
-}
-
 impl Peer {
     /// Checks a client's request on the leader, and returns the configuration that it asks for.
     ///
@@ -52,14 +46,15 @@ impl Peer {
                 "a standalone server needs standaloneEnabled=false to grow",
             ));
         };
-        // Such voters would acknowledge the change, and could still elect a leader of the old members afterwards.
-        if let Some(voter) = leadership.static_voter() {
-            return Err(Refusal::new(ErrorCode::ReconfigDisabled, format!("server {voter} has reconfigEnabled=false")));
-        }
         if self.membership.pending().is_some() {
             return Err(Refusal::new(ErrorCode::ReconfigInProgress, "another reconfiguration is in progress"));
         }
         let next = reconfig::requested(self.membership.committed(), request, rules)?;
+        // Such a voter would acknowledge the change, and could still elect a leader of the old members afterwards.
+        let votes = |id: &ServerId| self.membership.is_voter(*id) || next.ensemble().is_voter(*id);
+        if let Some(voter) = leadership.static_learners().find(votes) {
+            return Err(Refusal::new(ErrorCode::ReconfigDisabled, format!("server {voter} has reconfigEnabled=false")));
+        }
         if !next.ensemble().is_quorum(|voter| leadership.can_acknowledge(voter)) {
             let missing = next.ensemble().voters().filter(|voter| !leadership.can_acknowledge(*voter));
             let missing = missing.map(|voter| voter.to_string()).collect::<Vec<_>>().join(", ");
@@ -148,7 +143,7 @@ impl Peer {
                  set reconfigEnabled=true on all members"
             );
         } else if zxid > self.membership.version() {
-            self.offer(Arc::new(parse(text)?.with_version(zxid)), out);
+            self.receive_change(Arc::new(parse(text)?.with_version(zxid)), out);
         }
         Ok(())
     }
@@ -158,23 +153,27 @@ impl Peer {
     pub fn snapshot_arrived(&mut self, config: &[u8], out: &mut Vec<Action>) {
         if let Ok(configuration) = parse(config) {
             Probe::ConfigurationFromSnapshot.hit_if(configuration.version() > self.membership.latest().version());
-            self.offer(Arc::new(configuration), out);
+            self.receive_change(Arc::new(configuration), out);
         }
     }
 
     /// Makes a configuration from the leader's history the pending one.
-    fn offer(&mut self, next: Arc<Configuration>, out: &mut Vec<Action>) {
+    fn receive_change(&mut self, next: Arc<Configuration>, out: &mut Vec<Action>) {
         let Role::Following(following) = &mut self.role else { return };
-        let is_newest = following.offered.as_ref().is_none_or(|offered| offered.version() <= next.version());
+        let is_newest = following.received.as_ref().is_none_or(|received| received.version() <= next.version());
         // A leader establishes a version before the first change. So the changes from before that version belong to another
         // ensemble, whose backup was restored.
         let first = self.membership.pending().map_or(Zxid::new(following.learner.epoch(), 0), |first| first.version());
-        let is_foreign = self.membership.version() == Zxid::ZERO && next.version() < first;
-        if self.options.reconfig.is_none() || next.version() <= self.membership.version() || !is_newest || is_foreign {
+        let is_of_another_ensemble = self.membership.version() == Zxid::ZERO && next.version() < first;
+        if self.options.reconfig.is_none()
+            || next.version() <= self.membership.version()
+            || !is_newest
+            || is_of_another_ensemble
+        {
             return;
         }
         // There is one change at a time, so the one before is committed.
-        let earlier = following.offered.replace(next.clone()).filter(|earlier| earlier.version() < next.version());
+        let earlier = following.received.replace(next.clone()).filter(|earlier| earlier.version() < next.version());
         Probe::EarlierChangeActivated
             .hit_if(earlier.as_ref().is_some_and(|it| it.version() > self.membership.version()));
         let membership = earlier.map_or_else(|| self.membership.clone(), |earlier| self.membership.activated(&earlier));
@@ -199,15 +198,15 @@ impl Peer {
             return Ok(());
         }
         let (leaders, epoch) = (Arc::new(parse(text)?), Zxid::new(following.learner.epoch(), 0));
-        let proposed = following.offered.take().filter(|offered| offered.version() > epoch.max(leaders.version()));
-        following.offered = Some(proposed.unwrap_or(leaders));
+        let proposed = following.received.take().filter(|received| received.version() > epoch.max(leaders.version()));
+        following.received = Some(proposed.unwrap_or(leaders));
         Ok(())
     }
 
     /// This learner has the leader's history. A pending change that the leader does not have is void.
     pub(super) fn adopt_leaders_membership(&mut self, out: &mut Vec<Action>) {
         if let Role::Following(following) = &self.role {
-            let adopted = self.membership.with_pending(following.offered.clone());
+            let adopted = self.membership.with_pending(following.received.clone());
             let drops = adopted.latest().version() < self.membership.latest().version();
             if !(Probe::PendingChangeDropped.hit_if(drops) && mutation::is_on(Mutation::StaleChangesSurviveANewLeader))
             {
@@ -246,7 +245,12 @@ impl Peer {
             return Ok(());
         }
         let (proposed, leader) = (following.learner.logged(), self.election.vote().leader);
-        let keeps_leader = designated == leader && self.membership.keeps_leader(leader);
+        let mut keeps_link = designated == leader && self.membership.keeps_leader(leader);
+        // An observer that learns from a master may be wrong about the leader. The master closes the link if there is a handover.
+        if !keeps_link && following.port == PeerPort::Observer {
+            following.possible_handover = Some(Handover { designated, unapplied: Some(zxid), proposed });
+            keeps_link = true;
+        }
         match self.membership.pending().filter(|next| next.version() == zxid) {
             Some(next) => self.set_membership(self.membership.activated(next), out),
             None if zxid <= self.membership.version() => {}
@@ -255,7 +259,7 @@ impl Peer {
         if !self.membership.ensemble().may_lead(designated) {
             return Err(format!("the leader designates server {designated}, which cannot lead the new configuration"));
         }
-        if !keeps_leader || self.has_other_role() {
+        if !keeps_link || self.has_other_role() || mutation::is_on(Mutation::EveryChangeClosesTheLinks) {
             match self.serving {
                 true => self.plan_handover(designated, zxid, proposed),
                 false => self.hand_over(now, designated, out),
@@ -272,6 +276,24 @@ impl Peer {
     /// Goes to the `designated` leader once the change `zxid` is applied, and everything up to `proposed` is durable.
     pub(super) fn plan_handover(&mut self, designated: ServerId, zxid: Zxid, proposed: Zxid) {
         self.handover = Some(Handover { designated, unapplied: Some(zxid), proposed });
+    }
+
+    /// Everything up to `upto` is applied, which a handover may be waiting for.
+    pub(super) fn note_applied_change(&mut self, upto: Zxid) {
+        if let Some(handover) = &mut self.handover {
+            handover.unapplied.take_if(|zxid| *zxid <= upto);
+        }
+        if let Role::Following(following) = &mut self.role {
+            following.possible_handover.take_if(|handover| handover.unapplied <= Some(upto));
+        }
+    }
+
+    /// The link to the leader has ended. Returns true if that belongs to a handover, for which this peer has all that it needs.
+    pub(super) fn awaits_handover(&mut self) -> bool {
+        if let Role::Following(following) = &mut self.role {
+            self.handover = self.handover.or(following.possible_handover.take().filter(|_| self.serving));
+        }
+        self.handover.is_some()
     }
 
     pub(super) fn hand_over_if_due(&mut self, now: Duration, out: &mut Vec<Action>) {

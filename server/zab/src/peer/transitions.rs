@@ -248,9 +248,9 @@ impl Peer {
             Role::Connecting(connecting) if connecting.target.0 == to => connecting,
             _ => return out.extend(link.map(|link| Action::Drop(link, "it is no longer needed".to_owned()))),
         };
-        let (tries, by) = (connecting.tries + 1, connecting.by);
+        let (tries, by, port) = (connecting.tries + 1, connecting.by, connecting.target.1);
         match link {
-            Some(link) => self.start_following(now, link, out),
+            Some(link) => self.start_following(now, link, port, out),
             None if tries < TRIES => {
                 let again_at = Some(now + PAUSE * (1 << tries));
                 self.role = Role::Connecting(Connecting { target: self.target(tries), tries, again_at, by });
@@ -259,7 +259,7 @@ impl Peer {
         }
     }
 
-    fn start_following(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
+    fn start_following(&mut self, now: Duration, link: LinkId, port: PeerPort, out: &mut Vec<Action>) {
         let me = self.options.me;
         let learner = Learner::new(self.membership.is_observer(me), self.epochs);
         // A member does not count towards the quorum that establishes the epoch if it has lost its data (`is_lost`), or if it has
@@ -277,7 +277,7 @@ impl Peer {
         out.push(Action::Transition(Transition::Connected(link)));
         let version = self.options.reconfig.map(|_| self.membership.version());
         out.push(Action::Send(link, learner.first_packet(me, version.unwrap_or_default())));
-        self.role = Role::Following(Box::new(Following::new(learner, link, &self.options, now)));
+        self.role = Role::Following(Box::new(Following::new(learner, link, port, &self.options, now)));
     }
 
     /// The tree differs from the leader's. The peer leaves its role, and stays out of the lead until a leader has replaced the tree.

@@ -1,0 +1,227 @@
+//! Turns the members that are stored in files into settings at startup.
+//!
+//! The members may be in three places: the settings, the file that `dynamicConfigFile` names, and the data directory. The newest
+//! version wins, and the data directory wins a tie, because operators do not edit it.
+//!
+//! **Invariant**: the data of one ensemble is never started with the static members of another, or standalone.
+//!
+//! **Not here**: writing the files ([`super::membership_files`]), and checking the members (`server_lines`).
+
+use super::ConfigError;
+use super::effective::bad;
+use super::file::{Origin, Setting};
+use super::membership_files::{self, is_member_key, read_configuration, read_optional};
+use corral_proto::{ServerId, Zxid};
+use corral_zab::Configuration;
+use corral_zab::configuration::{parse_version, server_id};
+use corral_zab::server_spec::{Endpoint, ServerSpec};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// What the files say about the members, apart from the settings that they add.
+pub(super) struct StoredMembers {
+    /// The version of the committed configuration.
+    pub(super) version: Zxid,
+    /// It comes from the data directory, because the configured one is older or was edited.
+    pub(super) is_from_data_dir: bool,
+    /// The files that may have a pending configuration.
+    pub(super) pending: Vec<PathBuf>,
+    /// The line with which this server listens, if that is not the committed one.
+    pub(super) own_line: Option<Setting>,
+    /// See [`super::Members::rewritable_file`].
+    pub(super) rewritable_file: Option<(PathBuf, Zxid)>,
+}
+
+/// Adds the members from the file that `dynamicConfigFile` names, or replaces them by newer ones from the data directory.
+pub(super) fn with_stored_members(
+    mut settings: Vec<Setting>,
+    file: Option<&Path>,
+    data_dir: &Path,
+    read: impl Fn(&Path) -> io::Result<String>,
+    warnings: &mut Vec<String>,
+) -> Result<(Vec<Setting>, StoredMembers), ConfigError> {
+    let is_overridden =
+        settings.iter().any(|it| !it.is_from_file() && (is_member(it) || it.key == "dynamicConfigFile"));
+    let (version, mut members) = dynamic_members(&settings, &read)?;
+    let dir = data_dir.join(membership_files::DIR);
+    let mut stored = StoredMembers {
+        version,
+        is_from_data_dir: false,
+        pending: vec![dir.join(membership_files::PENDING)],
+        own_line: None,
+        rewritable_file: file.filter(|_| !is_overridden).map(|file| (file.to_owned(), version)),
+    };
+    let path = dir.join(membership_files::COMMITTED);
+    let kept = read_configuration(&path, &read)?;
+    let advice = format!("delete {} to use the configured ones", dir.display());
+    let is_data_dir_current = kept.as_ref().map_or(Zxid::ZERO, Configuration::version) >= version;
+    if members.is_empty() && !settings.iter().any(is_member) && (version == Zxid::ZERO || !is_data_dir_current) {
+        // A standalone server would acknowledge writes that the ensemble discards later.
+        return match kept {
+            None => Ok((settings, stored)),
+            Some(_) => Err(ConfigError::BadValue {
+                origin: Origin::File { path, line: 1 },
+                key: "server.N".into(),
+                wrong: "the data belongs to an ensemble with these members, but the configuration has none".to_owned(),
+                allowed: format!("those members; or delete {} to run standalone", dir.display()),
+            }),
+        };
+    }
+    // The copy beside the configuration file may have a change that was dropped or replaced when that copy could not be written.
+    stored.pending.extend(file.filter(|_| !is_data_dir_current).map(membership_files::pending_beside));
+
+    let own_path = dir.join(membership_files::OWN_LINE);
+    let own_text = read_optional(&own_path, &read)?.unwrap_or_default();
+    let own_line = member_settings(&own_path, &own_text)?.pop();
+    let kept_members = member_settings(&path, &kept.as_ref().map(Configuration::to_string).unwrap_or_default())?;
+    let is_edited = by_key(settings.iter().chain(&members)) != by_key(&kept_members);
+    if let Some(kept) = kept.filter(|kept| kept.version() > version || kept.version() == version && is_edited) {
+        let lines = || settings.iter().chain(&members).filter_map(|setting| Some((setting, server_line(setting)?)));
+        let configured: BTreeMap<ServerId, ServerSpec> = lines().map(|(_, line)| line).collect();
+        let first_path = dir.join(membership_files::FIRST_LINE);
+        let first_line = member_settings(&first_path, &read_optional(&first_path, &read)?.unwrap_or_default())?;
+        let own = own_line.iter().chain(&first_line).filter_map(|line| ServerSpec::parse(&line.value));
+        // A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a copy, but
+        // is one that has fallen behind.
+        if let Some((setting, _)) = lines().next()
+            && version == Zxid::ZERO
+            && is_another_ensemble(&configured, &kept, own)
+        {
+            let wrong = format!("the data belongs to an ensemble with other members, which are in {}", path.display());
+            return Err(bad(setting, wrong, &format!("those members; or {advice}")));
+        }
+        if configured != *kept.servers() {
+            warnings
+                .push(format!("the members are those in {}, and not the configured ones; {advice}", path.display()));
+        }
+        settings.retain(|setting| !is_member(setting));
+        members = kept_members;
+        (stored.version, stored.is_from_data_dir) = (kept.version(), true);
+    }
+    stored.own_line = own_line
+        .filter(|_| stored.version > Zxid::ZERO && Configuration::version_in(&own_text) >= Some(stored.version));
+    let end_of_files = settings.iter().take_while(|setting| setting.is_from_file()).count();
+    settings.splice(end_of_files..end_of_files, members);
+    Ok((settings, stored))
+}
+
+fn is_member(setting: &Setting) -> bool {
+    is_member_key(&setting.key)
+}
+
+/// The values of the member settings among `settings`.
+fn by_key<'a>(settings: impl IntoIterator<Item = &'a Setting>) -> BTreeMap<&'a str, &'a str> {
+    settings.into_iter().filter(|setting| is_member(setting)).map(|setting| (&*setting.key, &*setting.value)).collect()
+}
+
+/// The version in the name of the file that `dynamicConfigFile` names, and the members in that file.
+fn dynamic_members(
+    settings: &[Setting],
+    read: impl Fn(&Path) -> io::Result<String>,
+) -> Result<(Zxid, Vec<Setting>), ConfigError> {
+    let Some(named) = settings.iter().rfind(|setting| setting.key == "dynamicConfigFile") else {
+        return Ok((Zxid::ZERO, Vec::new()));
+    };
+    let path = Path::new(&named.value);
+    if let Some(twice) = settings.iter().find(|setting| is_member(setting) && setting.is_from_file()) {
+        let wrong = format!("the members are defined in a separate file, {}", path.display());
+        return Err(bad(twice, wrong, "all members there, or here without dynamicConfigFile"));
+    }
+    let text = read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?;
+    let version = named.value.rsplit_once('.').and_then(|(_, end)| parse_version(end)).unwrap_or_default();
+    Ok((version, member_settings(path, &text)?))
+}
+
+/// Returns true if some `configured` line is not a `kept` one, and none has the quorum address of a kept member or of an earlier line
+/// of this server (`own`).
+fn is_another_ensemble(
+    configured: &BTreeMap<ServerId, ServerSpec>,
+    kept: &Configuration,
+    own: impl Iterator<Item = ServerSpec>,
+) -> bool {
+    let known: Vec<Endpoint> =
+        kept.servers().values().cloned().chain(own).flat_map(|spec| spec.quorum_endpoints()).collect();
+    let mut addresses = configured.values().flat_map(ServerSpec::quorum_endpoints);
+    let shares_an_address = addresses.any(|address| !address.is_wildcard() && known.contains(&address));
+    !shares_an_address && configured.iter().any(|(id, spec)| kept.servers().get(id) != Some(spec))
+}
+
+/// The server that a setting defines, if it is a valid `server.N` line.
+fn server_line(setting: &Setting) -> Option<(ServerId, ServerSpec)> {
+    Some((server_id(setting.key.strip_prefix("server.")?).ok()?, ServerSpec::parse(&setting.value)?))
+}
+
+/// The settings in a file of members, without the version.
+fn member_settings(path: &Path, text: &str) -> Result<Vec<Setting>, ConfigError> {
+    let mut members = super::parse(path, text)?;
+    members.retain(|setting| setting.key != "version");
+    match members.iter().find(|setting| !is_member(setting)) {
+        Some(other) => {
+            Err(bad(other, "this file may only define members".to_owned(), "server.N, group.N and weight.N"))
+        }
+        None => Ok(members),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Defaults, file, resolve};
+    use super::*;
+    use corral_zab::Membership;
+
+    const MEMBERS: &str = "server.1=a:1:2;2181\nserver.2=b:1:2\nserver.3=c:1:2";
+
+    fn versioned(version: &str) -> String {
+        format!("{MEMBERS}\nversion={version}")
+    }
+
+    /// Starts server 1 with these lines in `/c/zoo.cfg`, these other files, and `/d` as its data directory.
+    fn start(lines: &str, files: &[(&str, String)]) -> Result<(Option<Membership>, Vec<String>), String> {
+        let path = Path::new("/c/zoo.cfg");
+        let settings =
+            file::parse(path, &format!("dataDir=/d\nclientPort=2181\nreconfigEnabled=true\n{lines}")).unwrap();
+        let read = |path: &Path| match files.iter().find(|(name, _)| path == Path::new(name)) {
+            Some((_, text)) => Ok(text.clone()),
+            None if path == Path::new("/d/myid") => Ok("1".to_owned()),
+            None => Err(io::ErrorKind::NotFound.into()),
+        };
+        let resolved = resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, read);
+        let (config, warnings) = resolved.map_err(|error| error.to_string())?;
+        Ok((config.members.map(|members| members.membership), warnings))
+    }
+
+    /// Regression: a change that the data directory had replaced came back from the copy beside `zoo.cfg`.
+    #[test]
+    fn the_pending_change_beside_the_configuration_file_counts_only_if_the_data_directory_is_behind() {
+        let pending = |lines: &str, kept: Option<(&str, &str)>| {
+            let mut files =
+                vec![("/c/zoo.cfg.dynamic.next", versioned("900000009")), ("/c/m.200000005", MEMBERS.into())];
+            files.extend(kept.map(|(path, version)| (path, versioned(version))));
+            start(lines, &files).unwrap().0.unwrap().pending().map(|pending| pending.version().0)
+        };
+        let (named, committed) = ("dynamicConfigFile=/c/m.200000005", "/d/membership/zoo.cfg.dynamic");
+        assert_eq!(pending(MEMBERS, Some(("/d/membership/zoo.cfg.dynamic.next", "100000000"))), Some(0x1_0000_0000));
+        assert_eq!(pending(MEMBERS, None), None, "the data was wiped, and the members are static again");
+        assert_eq!(pending(named, Some((committed, "200000005"))), None);
+        assert_eq!(pending(named, Some((committed, "300000005"))), None);
+        // ZooKeeper has run since.
+        assert_eq!(pending(named, Some((committed, "100000005"))), Some(0x9_0000_0009));
+        assert_eq!(pending(named, None), Some(0x9_0000_0009));
+    }
+
+    /// Regression: the server split off, as a second leader or standalone, and acknowledged writes were lost.
+    #[test]
+    fn a_member_keeps_its_ensemble_if_the_configuration_has_lost_the_other_members() {
+        let kept = ("/d/membership/zoo.cfg.dynamic", versioned("100000000"));
+        for rest in ["server.1=a:1:2;2181", ""] {
+            let files = [kept.clone(), ("/c/m.100000000", rest.to_owned())];
+            let (membership, warnings) = start("dynamicConfigFile=/c/m.100000000", &files).unwrap();
+            assert_eq!(membership.unwrap().ensemble().voters().len(), 3);
+            assert!(warnings[0].contains("and not the configured ones; delete /d/membership"), "{warnings:?}");
+        }
+        let refusal = start("", &[kept]).unwrap_err();
+        assert!(refusal.ends_with("or delete /d/membership to run standalone"), "{refusal}");
+        assert_eq!(start("", &[]).unwrap().0, None);
+    }
+}
