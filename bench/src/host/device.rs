@@ -86,7 +86,7 @@ impl DeviceSettings {
         DeviceSettings {
             name: device.name.clone(),
             number: read("dev"),
-            firmware: ["device/firmware_rev", "device/rev"].into_iter().find_map(read),
+            firmware: device.firmware(&root.path("/sys")),
             // The kernel counts in units of 512 bytes, whatever the disk's blocks are.
             partition_start_bytes: device.partition.as_ref().and_then(start).map(|sectors| sectors * 512),
             disk_cache: first_below(&hardware.join("scsi_disk"), "cache_type"),

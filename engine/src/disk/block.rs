@@ -89,6 +89,17 @@ impl BlockDevice {
         let own = self.numa_node.map(|node| (self.name.as_str(), node));
         own.or_else(|| self.below.iter().find_map(BlockDevice::attached_disk))
     }
+
+    /// The devices at the bottom, which consist of no others.
+    pub fn disks(&self) -> Vec<&BlockDevice> {
+        if self.below.is_empty() { vec![self] } else { self.below.iter().flat_map(BlockDevice::disks).collect() }
+    }
+
+    /// The firmware revision of an NVMe or SCSI disk, from `/sys` or a copy of it.
+    pub fn firmware(&self, sys: &Path) -> Option<String> {
+        let hardware = sys.join("class/block").join(&self.name).join("device");
+        ["firmware_rev", "rev"].into_iter().find_map(|file| attribute(&hardware.join(file)))
+    }
 }
 
 fn find(sys: &Path, path: &Path, depth: usize) -> Option<BlockDevice> {
@@ -111,10 +122,7 @@ fn read_device(sys: &Path, folder: &Path, depth: usize) -> Option<BlockDevice> {
     let name = |folder: &Path| Some(folder.file_name()?.to_string_lossy().into_owned());
     let (disk, partition) =
         if folder.join("partition").exists() { (folder.parent()?, name(&folder)) } else { (folder.as_path(), None) };
-    let read = |path: &str| {
-        let text = fs::read_to_string(disk.join(path)).ok()?.trim().to_owned();
-        (!text.is_empty()).then_some(text)
-    };
+    let read = |path: &str| attribute(&disk.join(path));
     let number = |path: &str| read(path)?.parse::<u64>().ok();
     let file = read("loop/backing_file");
     let mut below: Vec<BlockDevice> =
@@ -142,10 +150,33 @@ fn read_device(sys: &Path, folder: &Path, depth: usize) -> Option<BlockDevice> {
     })
 }
 
-/// Looks for the node at the disk's controller, then at what that is attached to, and so on. -1 is no node.
+/// The value in a file of `/sys`, unless it is empty.
+fn attribute(file: &Path) -> Option<String> {
+    Some(fs::read_to_string(file).ok()?.trim().to_owned()).filter(|text| !text.is_empty())
+}
+
+/// The directories of a disk's controllers, given the disk's link `device`. For a multipath NVMe namespace, that link leads to a
+/// virtual subsystem, which has a link `nvmeN` to each controller.
+pub fn controllers(hardware: &Path) -> Vec<PathBuf> {
+    let Ok(hardware) = fs::canonicalize(hardware) else { return Vec::new() };
+    if !hardware.file_name().is_some_and(|name| name.to_string_lossy().starts_with("nvme-subsys")) {
+        return vec![hardware];
+    }
+    let is_controller = |entry: &fs::DirEntry| {
+        entry.file_name().to_string_lossy().strip_prefix("nvme").is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+    let links = fs::read_dir(&hardware).into_iter().flatten().flatten().filter(is_controller);
+    let mut all: Vec<PathBuf> = links.filter_map(|link| fs::canonicalize(link.path()).ok()).collect();
+    all.sort();
+    all
+}
+
+/// Looks for the node at the disk's controller, then at what that is attached to, and so on. -1 is no node. A disk whose controllers
+/// are on different nodes has none, because the kernel then takes the path that is nearest to the writer.
 fn numa_node(hardware: &Path) -> Option<u64> {
-    let node = |folder: &Path| fs::read_to_string(folder.join("numa_node")).ok()?.trim().parse().ok();
-    fs::canonicalize(hardware).ok()?.ancestors().find_map(node)
+    let node = |folder: &Path| attribute(&folder.join("numa_node"))?.parse().ok();
+    let mut nodes = controllers(hardware).into_iter().map(|controller| controller.ancestors().find_map(node));
+    nodes.next()?.filter(|first| nodes.all(|other| other == Some(*first)))
 }
 
 /// Returns the name in brackets, as in `none [mq-deadline] bfq`. A list with one name has no brackets.
@@ -164,6 +195,7 @@ mod tests {
         let files = [
             ("devices/nvme0/model", "Fast One 2TB          \n"),
             ("devices/numa_node", "1\n"),
+            ("devices/nvme0/firmware_rev", "GDC5602Q\n"),
             ("devices/nvme0/numa_node", "-1\n"),
             ("devices/nvme0/nvme0n1/wwid", "eui.0025\n"),
             ("devices/nvme0/nvme0n1/queue/rotational", "0\n"),
@@ -201,10 +233,30 @@ mod tests {
         assert_eq!((volume.name.as_str(), volume.model.as_deref()), ("dm-0", Some("vg-log")));
         assert_eq!((volume.rotational, volume.write_cache.as_deref()), (None, None));
         assert_eq!(volume.attached_disk(), Some(("nvme0n1", 1)));
+        assert_eq!(volume.disks(), [&disk]);
+        fs::create_dir_all(dir.path().join("class/block")).unwrap();
+        symlink(dir.path().join("devices/nvme0/nvme0n1"), dir.path().join("class/block/nvme0n1")).unwrap();
+        assert_eq!((disk.firmware(dir.path()).as_deref(), volume.firmware(dir.path())), (Some("GDC5602Q"), None));
         assert_eq!(volume.below, [disk]);
         assert_eq!(volume.lasting_names(), ["dm-0", "eui.0025"]);
         let image = BlockDevice { file: Some("/image".into()), ..BlockDevice::default() };
         assert_eq!(image.lasting_names(), ["/image"]);
+    }
+
+    #[test]
+    fn a_multipath_namespace_is_on_the_node_of_its_controllers_if_they_agree() {
+        let sys = tempfile::tempdir().unwrap();
+        let subsystem = sys.path().join("devices/virtual/nvme-subsystem/nvme-subsys0");
+        fs::create_dir_all(subsystem.join("nvme0n1")).unwrap();
+        symlink(&subsystem, subsystem.join("nvme0n1/device")).unwrap();
+        for (number, node, expected) in [(0, 1, Some(1)), (1, 1, Some(1)), (2, 0, None)] {
+            let function = sys.path().join(format!("devices/pci0000:80/0000:80:0{number}.0"));
+            let controller = function.join(format!("nvme/nvme{number}"));
+            fs::create_dir_all(&controller).unwrap();
+            fs::write(function.join("numa_node"), format!("{node}\n")).unwrap();
+            symlink(controller, subsystem.join(format!("nvme{number}"))).unwrap();
+            assert_eq!(read_device(sys.path(), &subsystem.join("nvme0n1"), DEPTH_MAX).unwrap().numa_node, expected);
+        }
     }
 
     #[test]

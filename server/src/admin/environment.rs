@@ -1,8 +1,12 @@
-//! The output of `envi`: facts about the machine and the process, under the names that Apache ZooKeeper uses.
+//! The output of `envi`: facts about the machine and the process, under the names that Apache ZooKeeper uses, and facts about
+//! the log's disk, with which a load generator on another host can record what it has measured.
 //!
 //! **Not here**: the configuration (`conf`).
 
 use super::report::VERSION;
+use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::filesystem::FileSystem;
+use std::path::Path;
 use std::time::Duration;
 
 /// The value of keys that exist only for a Java process.
@@ -34,6 +38,27 @@ pub fn environment() -> Vec<(&'static str, String)> {
         ("user.dir", dir),
     ]);
     all
+}
+
+/// The lines of `envi` about the storage under `log_dir`, which is written in `write_mode`. A volume has a value for each of its disks.
+pub fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, String)> {
+    let known = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
+    let (system, device) = (FileSystem::of(log_dir), BlockDevice::of(log_dir));
+    let of_system = |fact: fn(&FileSystem) -> &String| known(system.as_ref().map(fact).cloned());
+    let of_disks = |fact: fn(&BlockDevice) -> Option<String>| {
+        let each = |device: &BlockDevice| device.disks().into_iter().map(fact).map(known).collect::<Vec<_>>();
+        known(device.as_ref().map(|device| each(device).join(", ")))
+    };
+    vec![
+        ("log.fileSystem", of_system(|system| &system.kind)),
+        ("log.mountOptions", of_system(|system| &system.options)),
+        ("log.device", of_system(|system| &system.device)),
+        ("log.disk.name", of_disks(|disk| Some(disk.name.clone()))),
+        ("log.disk.model", of_disks(|disk| disk.model.clone())),
+        ("log.disk.firmware", of_disks(|disk| disk.firmware(Path::new("/sys")))),
+        ("log.disk.writeCache", of_disks(|disk| disk.write_cache.clone())),
+        ("log.writeMode", write_mode),
+    ]
 }
 
 /// The name of the user of this process.

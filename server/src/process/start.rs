@@ -18,7 +18,7 @@ use super::server::{Opened, Server};
 use super::storage::last_end;
 use super::storage::restore_progress;
 use super::storage::store::Store;
-use crate::admin::environment::{environment, user_name};
+use crate::admin::environment::{environment, log_storage, user_name};
 use crate::admin::report::ServerFacts;
 use crate::config::Config;
 use crate::config::processors::listed;
@@ -171,6 +171,7 @@ fn facts(config: &Config, store: &Store) -> ServerFacts {
         ("log.pipelineDepth", config.log.pipeline_depth.to_string()),
         ("log.groupCommitDelayUs", config.log.group_commit_delay_us.to_string()),
     ]);
+    let write_mode = format!("{}/{}", store.mode.io, store.mode.sync);
     ServerFacts {
         conf,
         settings: config.settings.clone(),
@@ -181,7 +182,7 @@ fn facts(config: &Config, store: &Store) -> ServerFacts {
         command_path: config.http.command_path.clone(),
         data_dir: config.data_dir.clone(),
         log_dir: config.log_dir.clone(),
-        environment: environment(),
+        environment: [environment(), log_storage(&store.history.layout().log_dir(), write_mode)].concat(),
         host: host.clone(),
         ..ServerFacts::default()
     }

@@ -40,6 +40,18 @@ fn the_version_begins_with_three_numbers() {
     assert!(reply.lines().skip(1).all(|line| line.contains('=')), "{reply}");
 }
 
+#[test]
+fn envi_describes_the_storage_of_the_log() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["log.io=pwrite", "log.sync=fdatasync"]);
+    let system = corral_engine::disk::filesystem::FileSystem::of(dir.path()).unwrap();
+    let reply = word(&server, "envi");
+    let (kind, device) = (format!("log.fileSystem={}", system.kind), format!("log.device={}", system.device));
+    for expected in [&kind, &device, "log.writeMode=pwrite/fdatasync"] {
+        assert!(reply.lines().any(|line| line == expected), "{expected}: {reply}");
+    }
+}
+
 /// `echo ruok | nc -N` closes its sending side before the reply comes.
 #[test]
 fn a_half_closed_connection_gets_its_reply() {
