@@ -245,12 +245,10 @@ impl Peer {
             return Ok(());
         }
         let (proposed, leader) = (following.learner.logged(), self.election.vote().leader);
-        let mut keeps_link = designated == leader && self.membership.keeps_leader(leader);
         // An observer that learns from a master may be wrong about the leader. The master closes the link if there is a handover.
-        if !keeps_link && following.port == PeerPort::Observer {
-            following.possible_handover = Some(Handover { designated, unapplied: Some(zxid), proposed });
-            keeps_link = true;
-        }
+        let is_relayed = following.port == PeerPort::Observer;
+        following.possible_handover = is_relayed.then_some(Handover { designated, unapplied: Some(zxid), proposed });
+        let keeps_link = is_relayed || designated == leader && self.membership.keeps_leader(leader);
         match self.membership.pending().filter(|next| next.version() == zxid) {
             Some(next) => self.set_membership(self.membership.activated(next), out),
             None if zxid <= self.membership.version() => {}
