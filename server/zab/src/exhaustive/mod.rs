@@ -6,8 +6,9 @@
 //! shows up in a scope of this size, and the search leaves nothing to chance. `tests` has the large ensembles
 //! and the long runs, driven by a seed.
 //!
-//! With `CORRAL_EXHAUSTIVE=1` in the environment, the larger scopes are checked too. This takes several
-//! minutes in the release profile. Each check prints its scope and the number of states:
+//! With `CORRAL_EXHAUSTIVE=1` in the environment, the larger scopes are checked too. In the release profile,
+//! the first seven of `broadcast` take about a minute together, and its last three take far longer. Each check prints its scope
+//! and the number of states:
 //!
 //! ```text
 //! CORRAL_EXHAUSTIVE=1 cargo test --release -p corral-zab exhaustive -- --nocapture --test-threads 1
