@@ -4,7 +4,8 @@
 //! a session's revalidation come in order, so they are matched with the queues of this follower's own clients.
 //!
 //! **Invariant**: a request is not carried out if its session has moved, also between this member and its observers, which the leader
-//! cannot tell apart. (Apache's observer masters forward it.)
+//! cannot tell apart. (Apache's observer masters forward it.) The observer is told, so that it closes the connection, and a client that
+//! is still there reconnects.
 //!
 //! **Not here**: relaying transactions ([`corral_zab`]).
 
@@ -14,8 +15,8 @@ use crate::clients::delivery::Item;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::request::PathVersion;
-use corral_proto::{Jute, OpCode, Request};
-use corral_zab::message::Message;
+use corral_proto::{Jute, OpCode, Request, SessionId, Zxid};
+use corral_zab::message::{Extension, Message};
 use corral_zab::{Action, LinkId};
 use std::time::Duration;
 
@@ -41,6 +42,9 @@ impl Replica {
                 Ok(request) if request.op == OpCode::Sync.code() => following.forward_observers_sync(link),
                 // The observer waits for a transaction. Every leader turns the deletion of an invalid path into an error.
                 Ok(request) if following.session_links.get(&request.session).is_some_and(|owner| *owner != link) => {
+                    let notice = Message::about(PacketKind::Ping, Zxid(-1));
+                    let notice = notice.with_extension(Extension::SessionMoved, request.session.0 as u64);
+                    self.actions.push(Action::Send(link, notice));
                     let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();
                     let failing = ForwardedRequest { op: OpCode::Delete.code(), body: &body, ..request }.to_vec();
                     message =
@@ -52,5 +56,13 @@ impl Replica {
         }
         self.actions.push(Action::Send(following.link, message));
         moved_from.into_iter().for_each(|(conn, _)| self.enqueue(conn, Item::Close { conn }));
+    }
+
+    /// The master of this observer has refused a request, because its session has moved.
+    pub(super) fn on_session_moved(&mut self, session: SessionId) {
+        let Role::Following(following) = &mut self.role else { return };
+        if let Some((conn, _)) = following.clients.remove(&session) {
+            self.enqueue(conn, Item::Close { conn });
+        }
     }
 }

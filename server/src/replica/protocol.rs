@@ -13,8 +13,8 @@ use crate::requests::session::Sessions;
 use corral_engine::Tree;
 use corral_engine::txnlog::{Durable, GroupCommit};
 use corral_proto::peer::{Notification, PacketKind, PeerState};
-use corral_proto::{ServerId, TxnHeader, Zxid};
-use corral_zab::message::Message;
+use corral_proto::{ServerId, SessionId, TxnHeader, Zxid};
+use corral_zab::message::{Extension, Message};
 use corral_zab::{Action, LinkId, LogState, Peer, Transition};
 use std::time::Duration;
 
@@ -130,7 +130,10 @@ impl Replica {
         match (self.delivered.take(), &self.role) {
             (Some((link, message)), Role::Leading(_)) => self.on_learner_request(tree, log, now, link, &message),
             (Some((link, message)), Role::Following(following)) if following.link == link => {
-                self.on_leader_reply(now.uptime, &message)
+                match message.extension(Extension::SessionMoved) {
+                    Some(session) => self.on_session_moved(SessionId(session as i64)),
+                    None => self.on_leader_reply(now.uptime, &message),
+                }
             }
             (Some((link, message)), _) => self.on_observer_request(now.uptime, link, message),
             (None, _) => {}

@@ -3,11 +3,11 @@
 use crate::common::ensemble::{Ensemble, Implementation, connect};
 use crate::common::load::Load;
 use crate::common::local_sessions::{owner, resume};
-use crate::common::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, code_of, create_with_flags, remove};
+use crate::common::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, create_with_flags, remove};
 use crate::common::sockets::{has_connection, listener};
 use crate::common::{WAIT_MAX, create_many, eventually};
 use corral_net::client::{BlockingClient, Session};
-use corral_proto::{ErrorCode, Request};
+use corral_proto::Request;
 use std::time::Duration;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -49,7 +49,7 @@ fn an_observer_learns_from_a_follower_and_fails_over_to_another() {
     // The session has left this connection, and the leader cannot see that, because the master forwards for all its observers.
     let mut left = connect(&[ensemble.address(4)]);
     let _current = resume(&ensemble, master, left.session()).unwrap();
-    assert_eq!(code_of(create_with_flags(&mut left, "/late", 0)), ErrorCode::BadArguments.code());
+    assert_eq!(create_with_flags(&mut left, "/late", 0).unwrap_err().code(), None, "the connection is closed");
     assert_eq!(owner(&ensemble, 1, "/late"), None);
 
     ensemble.kill(master);

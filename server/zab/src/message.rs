@@ -37,6 +37,8 @@ pub enum Extension {
     Stamp,
     /// In a learner's `ACK` of an epoch: it has ignored the leader's configuration, because it has `reconfigEnabled=false`.
     StaticMembers,
+    /// In an observer master's `PING`, which is then no heartbeat: the id of a session that has left this observer.
+    SessionMoved,
 }
 
 impl Extension {
@@ -46,6 +48,7 @@ impl Extension {
             Extension::TreeDigest => "corral-digest",
             Extension::Stamp => "corral-stamp",
             Extension::StaticMembers => "corral-static-members",
+            Extension::SessionMoved => "corral-session-moved",
         }
     }
 }

@@ -173,7 +173,9 @@ impl Peer {
                     self.start_observer_master(now, self.committed, out);
                 }
             }
-            LearnerAction::Pass(ping) if ping.kind == PacketKind::Ping => {
+            LearnerAction::Pass(ping)
+                if ping.kind == PacketKind::Ping && ping.extension(Extension::SessionMoved).is_none() =>
+            {
                 let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
                 following.lease.renew(following.learner.committed(), returned.unwrap_or(now), now);
                 following.lease.advance(following.learner.applicable());
