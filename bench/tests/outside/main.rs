@@ -9,14 +9,20 @@ mod image;
 mod network;
 #[path = "../../../server/tests/common/own_certificate.rs"]
 mod own_certificate;
+mod slow_disk;
 #[path = "../../../server/tests/common/trials.rs"]
 mod trials;
 
 mod capture;
 mod doctor;
+mod ensemble;
 mod floor;
 mod hosts;
 mod html;
+mod origins;
+mod tails;
+mod verdicts;
+mod volumes;
 
 use std::process::ExitCode;
 use tempfile::TempDir;
@@ -32,6 +38,11 @@ fn main() -> ExitCode {
         ("doctor", doctor::tests(mounts.as_ref())),
         ("capture", capture::tests()),
         ("hosts", hosts::tests(network.as_ref())),
+        ("tails", tails::tests(mounts.as_ref())),
+        ("verdicts", verdicts::tests(mounts.as_ref())),
+        ("volumes", volumes::tests(mounts.as_ref())),
+        ("origins", origins::tests(mounts.as_ref())),
+        ("ensemble", ensemble::tests(network.as_ref().or(mounts.as_ref()))),
     ];
     run(None, modules)
 }

@@ -1,0 +1,7 @@
+//! Tests of verdicts.
+
+use crate::trials::Test;
+
+pub(crate) fn tests(_refused: Option<&String>) -> Vec<Test> {
+    Vec::new()
+}
