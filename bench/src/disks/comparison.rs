@@ -218,7 +218,7 @@ impl Comparison {
         self.entries.iter_mut().for_each(|entry| entry.kept = None);
     }
 
-    /// The report of the complete rounds.
+    /// The report of the complete rounds, without its warnings.
     pub(crate) fn report(self, parameters: Parameters, load_average: String, interrupted: bool) -> Report {
         let Comparison { described: cells, scenes, loads, sites, mut entries, time_series, .. } = self;
         let Comparison { rounds, measurements, disturbed, is_steady, .. } = self;
@@ -236,7 +236,7 @@ impl Comparison {
         };
         let tables = scenes.iter().flat_map(|scene| (0..loads.len()).map(|at| (*scene, at)));
         let tables: Vec<Table> = tables.map(|(scene, at)| table(scene, at)).collect();
-        let report = Report {
+        Report {
             benchmark: "disks".to_owned(),
             warnings: Vec::new(),
             schema: SCHEMA,
@@ -250,13 +250,13 @@ impl Comparison {
             failures,
             environment,
             load_average,
+            cpu_busy_percent: None,
             parameters,
             measurements,
             disturbed,
             interrupted,
             dir_reports,
-        };
-        report.with_warnings()
+        }
     }
 }
 

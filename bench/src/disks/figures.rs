@@ -130,9 +130,6 @@ pub(crate) struct Series {
 /// CPU time in µs that a mean needs. The system counts it in steps of 10 ms, and less than ten of them are mostly luck.
 const CPU_MIN_US: f64 = 100_000.0;
 
-/// From this percentile on, latencies depend on changes of the log's segment.
-const RARE: f64 = 99.9;
-
 impl Series {
     /// No rounds yet.
     pub(crate) fn none() -> Series {
@@ -194,13 +191,10 @@ impl Series {
             (!all.is_empty()).then(|| tenths(median(all) * p50_us))
         };
         let (cpu_us, ops) = self.cpu;
-        let is_short = self.log_segments == Some(0);
         let p99_us = self.latencies.percentile_us(0.99);
-        let p99_9_us = self.latencies.percentile_us(0.999).filter(|_| !is_short);
+        let p99_9_us = self.latencies.percentile_us(0.999);
         let interval = |us: Option<f64>, quantile| us.and_then(|_| self.latencies.interval_us(quantile));
         let stalls = |us: Option<f64>| us.map(|us| behind(&self.stalls, us));
-        let mut percentiles_us = self.latencies.curve_us();
-        percentiles_us.retain(|percentile, _| !is_short || percentile.parse::<f64>().is_ok_and(|it| it < RARE));
         Some(Figures {
             p50_us,
             p99_us,
@@ -218,7 +212,7 @@ impl Series {
             cpu_us_per_op: (cpu_us >= CPU_MIN_US).then(|| (cpu_us / ops as f64 * 100.0).round() / 100.0),
             log_p50_us: part(|parts| parts.log),
             device_p50_us: part(|parts| parts.device),
-            percentiles_us,
+            percentiles_us: self.latencies.curve_us(),
             budget: self.budget(),
             slowest_writes: self.slowest_writes.clone(),
             problems: self.problems.clone(),
@@ -270,23 +264,17 @@ pub(crate) struct Figures {
     pub slowest_writes: Vec<SlowWrite>,
     /// The number of rounds with each problem that a load can have.
     pub problems: BTreeMap<Kind, u64>,
-    /// How often the servers changed to another segment of their log; `None` if they do not tell. If they never did, the
-    /// slowest writes are not known: there is no p99.9, and the highest latency is not shown.
+    /// How often the servers changed to another segment of their log; `None` if they do not tell.
     pub log_segments: Option<u64>,
 }
 
-/// Why a row has no p99.9 and no max.
-pub(crate) const TOO_SHORT: &str = "no p99.9 and no max: these loads ended before a log segment rollover, which \
-                                    causes slow writes; use a longer --duration to include one";
+/// The caveat for a row whose loads included no segment rollover.
+pub(crate) const NO_ROLLOVER: &str = "some loads ended before a log segment rollover, so a long-running server may have a \
+                                      higher p99.9 and max; a longer --duration includes one";
 
 impl Figures {
-    /// The highest latency, if it is that of a server that runs for long.
-    pub(crate) fn highest_us(&self) -> Option<f64> {
-        Some(self.max_us).filter(|_| !self.is_short())
-    }
-
-    /// True if all loads together were too short for a change of the log's segment.
-    pub(crate) fn is_short(&self) -> bool {
+    /// True if all loads together were too short for a log segment rollover.
+    pub(crate) fn missed_rollover(&self) -> bool {
         self.log_segments == Some(0)
     }
 
@@ -360,17 +348,11 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn loads_without_a_change_of_segment_do_not_know_the_slowest_writes() {
+    fn the_tail_does_not_depend_on_whether_a_server_reports_rollovers() {
         let with = |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.figures().unwrap();
-        let last = |figures: &Figures| figures.percentiles_us.keys().next_back().cloned();
-        for log_segments in [None, Some(1)] {
-            let figures = with(log_segments);
-            assert!(figures.p99_9_us.is_some() && figures.highest_us().is_some(), "{figures:?}");
-            assert_eq!(last(&figures).as_deref(), Some("99.97"));
-        }
-        let short = with(Some(0));
-        assert!(short.p99_us.is_some() && short.p99_9_us.is_none() && short.highest_us().is_none(), "{short:?}");
-        assert_eq!(last(&short).as_deref(), Some("99.8"));
+        let (zookeeper, corral) = (with(None), with(Some(0)));
+        assert!(corral.p99_9_us.is_some() && corral.missed_rollover() && !zookeeper.missed_rollover(), "{corral:?}");
+        assert_eq!(Figures { log_segments: None, ..corral }, zookeeper);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //!
 //! | step | modules |
 //! |---|---|
-//! | planning | `matrix` and `options` define the `plan`, and `order` schedules its passes |
+//! | planning | `matrix` and `options` define the `plan`, `order` schedules its passes, and `sampling` limits each load |
 //! | measuring | `comparison` runs the passes; `visit` measures one cell in one scene on new `servers` |
 //! | baseline | `directory` checks each directory under test, and measures its floor |
 //! | statistics | `figures` computes a cell's summary statistics, and `steady` analyzes sustained load |
@@ -34,6 +34,7 @@ mod plan;
 mod process;
 mod ranking;
 mod report;
+mod sampling;
 mod servers;
 mod steady;
 mod tables;
@@ -42,7 +43,7 @@ mod visit;
 
 pub(crate) use advice::Advice;
 pub(crate) use directory::DirReport;
-pub(crate) use figures::{Figures, TOO_SHORT};
+pub(crate) use figures::{Figures, NO_ROLLOVER};
 pub(crate) use options::DisksOptions;
 pub(crate) use plan::{Load, Plan};
 // `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
@@ -54,10 +55,11 @@ pub(crate) use report::Report;
 pub(crate) use report::tests::report as example;
 pub(crate) use steady::{Phase, TimeSeries};
 
-use crate::host::IS_DEBUG;
+use crate::host::{IS_DEBUG, cpu_usage};
 use crate::load::workload::Mix;
 use crate::statistics::rounds::{seed, shuffled};
 use crate::terminal::interrupt::{self, SecondInterrupt};
+use crate::terminal::numbers::grouped;
 use crate::terminal::output::{Output, PageFile, print_stderr};
 use comparison::Comparison;
 use jiff::Timestamp;
@@ -65,10 +67,12 @@ use live::Live;
 use order::passes;
 use plan::Server;
 use report::{Failure, Parameters};
+use sampling::{Sampling, WRITES_PER_ROUND};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 use visit::Round;
 
 /// Runs the comparison and prints the report. An error is a one-line message.
@@ -95,12 +99,9 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
     // If every cell failed for the same reason, the error message is enough and no report is printed.
     let has_one_reason = report.failures.windows(2).all(|two| two[0].why == two[1].why);
     let prints_report = report.has_figures() || report.interrupted || !has_one_reason;
-    let mut text = if prints_report { report.text() } else { String::new() };
     let written = write_page(options, page, &report);
-    if let Ok(Some(page)) = &written {
-        // The line `page` gives the path of the HTML report.
-        text += &format!("page       {}\n", page.display());
-    }
+    let page = written.as_ref().ok().and_then(Option::as_deref);
+    let text = if prints_report { report.for_terminal(options.verbose, page) } else { String::new() };
     output.write(&text, &report)?;
     written?;
     match report.failures.first() {
@@ -137,9 +138,11 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &Report) -
 
 fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report {
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let cpu_busy_percent = cpu_usage::busy_percent();
     // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.
     let has_slow_setup = plan.scenes.iter().any(|scene| scene.nodes > 0);
     let passes = passes(options.rounds, plan.loads.len(), has_slow_setup);
+    let loads_run: usize = passes.iter().map(|pass| pass.loads.len()).sum();
     let mut comparison = Comparison::new(plan);
     // An entry is one cell (configuration) paired with one scene. These are the indices of the entries that can run.
     let all = comparison.entries();
@@ -147,12 +150,17 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
         // The report repeats this warning, but that can be an hour later.
         comparison.unusable().for_each(|why| print_stderr(&format!("WARNING: skipped: {why}")));
     }
+    let Sampling { min, max } = options.sampling();
     if options.steady.is_some() {
-        let seconds = options.duration.as_secs_f64() * (passes.len() * all.len()) as f64;
+        let seconds = min.as_secs_f64() * (passes.len() * all.len()) as f64;
         print_stderr(&format!(
             "this takes {}; press Ctrl-C to stop early with a report",
             steady::format_run_duration(seconds)
         ));
+    } else if max > min && !all.is_empty() {
+        let total = |each: Duration| steady::format_run_duration(each.as_secs_f64() * (loads_run * all.len()) as f64);
+        let (writes, least, most) = (grouped(WRITES_PER_ROUND as f64, 0), total(min), total(max));
+        print_stderr(&format!("the loads take {least}, or up to {most} on slow disks ({writes} writes per round)"));
     }
     let seed = seed(options.seed);
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());
@@ -172,7 +180,8 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
     live.end();
     let parameters = Parameters {
         rounds: comparison.rounds,
-        duration_s: options.duration.as_secs_f64(),
+        duration_s: min.as_secs_f64(),
+        max_duration_s: (max > min).then_some(max.as_secs_f64()),
         warmup_s: options.warmup.as_secs_f64(),
         workload: (options.workload != Mix::Set).then(|| options.workload.name().to_owned()),
         tree: options.tree,
@@ -180,5 +189,5 @@ fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report
         seed,
     };
     let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
-    comparison.report(parameters, load_average, stop.load(Relaxed))
+    Report { cpu_busy_percent, ..comparison.report(parameters, load_average, stop.load(Relaxed)) }.with_warnings()
 }

@@ -6,6 +6,7 @@
 
 use super::noise::Noise;
 use super::plan::{Axes, Load, Plan, Scene, Server, once};
+use super::sampling::Sampling;
 use crate::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE, KEYS_MAX};
 use crate::load::workload::Mix;
 use crate::load::workload::layout::Layout;
@@ -31,6 +32,9 @@ const STEADY_LOAD: Load = Load::Closed { connections: 10, outstanding: 1 };
 /// The length of a steady run.
 const STEADY: Duration = Duration::from_secs(30 * 60);
 
+/// The default bounds on the duration of a load. Ten rounds then yield a p99.9 up to 6 ms per write, and a p99 up to 60 ms.
+const SAMPLING: Sampling = Sampling { min: Duration::from_millis(400), max: Duration::from_secs(6) };
+
 /// More measurements than this in a round are probably a typo.
 const MEASUREMENTS_MAX: usize = 1000;
 
@@ -40,7 +44,7 @@ const MEASUREMENTS_MAX: usize = 1000;
     args_override_self = true,
     after_help = "With several directories, this command finds the fastest disk. With one or none, it finds the \
                   best I/O mode for the log, in a few minutes. The first load is measured first, so after \
-                  about 20 seconds you can press Ctrl-C and still get a result.\n\n\
+                  about 20 seconds on a fast disk you can press Ctrl-C and still get a result.\n\n\
                   Values may be comma-separated lists. Each combination of directories, --log-io, --log-sync and \
                   -o values is called a cell. Every round measures every cell with a new server process. The \
                   servers use temporary directories inside those that you name, and these are removed \
@@ -137,7 +141,7 @@ pub(crate) struct DisksOptions {
     /// Run each cell once under sustained load for this long, and report when and why it slowed down, for example
     /// because of exhausted burst credits, a full cache or flash garbage collection. Without a value: 30m
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "30m", value_parser = parse_steady,
-        conflicts_with_all = ["rounds", "duration"])]
+        conflicts_with_all = ["rounds", "duration", "max_duration"])]
     pub steady: Option<Steady>,
 
     /// Read options from this TOML file. Its keys are the long names of these options, and server settings
@@ -148,9 +152,15 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "N", default_value = "10", value_parser = parse_count::<1000>)]
     pub rounds: usize,
 
-    /// Duration of each load. A p99.9 requires 10,000 writes across all rounds
-    #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = parse_duration)]
-    pub duration: Duration,
+    /// Duration of each load in each round. A p99 requires 1,000 writes across all rounds, and a p99.9 10,000 [default: 400ms,
+    /// extended up to --max-duration]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub duration: Option<Duration>,
+
+    /// Extend each load until it has 1,000 writes in the round, but at most to this duration [default: 6s; no extension with
+    /// --duration]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub max_duration: Option<Duration>,
 
     /// Duration of the warm-up before each load
     #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration)]
@@ -164,6 +174,10 @@ pub(crate) struct DisksOptions {
     /// Seed for the order of the measurements and for the written data. It is shown in the report [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
+
+    /// Print the full report instead of a summary. The HTML report and the JSON are always complete
+    #[arg(short, long)]
+    pub verbose: bool,
 
     /// Also write the report to this file as JSON
     #[arg(long, value_name = "FILE")]
@@ -203,7 +217,13 @@ impl DisksOptions {
             Some(Steady::Time(time)) => *time,
             Some(Steady::Dir(_)) => STEADY,
         };
-        DisksOptions { rounds: 1, duration: time, ..self.clone() }
+        DisksOptions { rounds: 1, duration: Some(time), ..self.clone() }
+    }
+
+    /// How long each load runs in each round.
+    pub(crate) fn sampling(&self) -> Sampling {
+        let max = self.max_duration.or(self.duration).unwrap_or(SAMPLING.max);
+        Sampling { min: self.duration.unwrap_or(SAMPLING.min.min(max)), max }
     }
 
     /// Returns what to measure.
@@ -211,8 +231,13 @@ impl DisksOptions {
     /// # Errors
     /// One line: an option with which no server could run.
     pub(crate) fn plan(&self) -> Result<Plan, String> {
-        if self.duration.is_zero() {
-            return Err("--duration must be greater than 0".into());
+        let Sampling { min, max } = self.sampling();
+        if min.is_zero() {
+            let option = if self.duration.is_some() { "--duration" } else { "--max-duration" };
+            return Err(format!("{option} must be greater than 0"));
+        }
+        if max < min {
+            return Err("--max-duration must not be shorter than --duration".into());
         }
         if !matches!(self.workload, Mix::Set | Mix::Multi | Mix::Production) {
             return Err(format!(
@@ -337,6 +362,8 @@ mod tests {
             (&["-o", "log.pipelineDpth=1"], "log.pipelineDepth"),
             (&["-o", "log.sync=none"], "--log-sync"),
             (&["--duration", "0"], "--duration"),
+            (&["--max-duration", "0"], "--max-duration"),
+            (&["--duration", "2s", "--max-duration", "1s"], "--max-duration"),
             (&["--noise", "snapshots"], "--nodes"),
             (&["--workload", "get"], "set, multi or production"),
             (&["--workload", "production", "--tree", "flat"], "--tree deep"),
@@ -346,6 +373,17 @@ mod tests {
             assert!(why.contains(words) && why.lines().count() == 1, "{why}");
         }
         assert!(plan(&["--load", "many"]).is_err());
+    }
+
+    #[test]
+    fn an_explicit_duration_is_not_extended() {
+        let millis = |arguments: &[&str]| {
+            let sampling = Cli::try_parse_from([&["disks"], arguments].concat()).unwrap().disks.sampling();
+            (sampling.min.as_millis(), sampling.max.as_millis())
+        };
+        assert_eq!([millis(&[]), millis(&["--rounds", "3"])], [(400, 6_000); 2]);
+        assert_eq!([millis(&["--duration", "100ms"]), millis(&["--max-duration", "100ms"])], [(100, 100); 2]);
+        assert_eq!(millis(&["--duration", "1s", "--max-duration", "1m"]), (1_000, 60_000));
     }
 
     #[test]
@@ -377,7 +415,7 @@ mod tests {
             let dirs = plan.cells.iter().map(|cell| cell.log_dir.display().to_string()).collect::<Vec<_>>();
             let load = plan.loads.iter().map(Load::to_string).collect::<Vec<_>>().join(",");
             assert!(plan.is_steady && resolved.rounds == 1, "{resolved:?}");
-            (dirs.join(","), load, resolved.duration.as_secs())
+            (dirs.join(","), load, resolved.sampling().max.as_secs())
         };
         assert_eq!(of(&["--steady"]), (".".into(), "10x1".into(), 1_800));
         assert_eq!(of(&["/a", "--steady", "10m", "--load", "1x1"]), ("/a".into(), "1x1".into(), 600));

@@ -51,6 +51,8 @@ pub(crate) struct Parameters {
     /// Number of complete rounds.
     pub rounds: usize,
     pub duration_s: f64,
+    /// The limit up to which a load with too few writes was extended; `None` if the duration was fixed.
+    pub max_duration_s: Option<f64>,
     pub warmup_s: f64,
     /// `None` for `set`, which is also what reports without this field measured.
     pub workload: Option<String>,
@@ -103,6 +105,9 @@ pub(crate) struct Report {
     pub environment: Machine,
     /// Load of the machine before the run: the kernel's average over one minute.
     pub load_average: String,
+    /// Utilization of the CPUs just before the run.
+    #[serde(default)]
+    pub cpu_busy_percent: Option<f64>,
     /// The options of the run.
     pub parameters: Parameters,
     /// Number of measurements, and of those before which another program kept the disks busy.
@@ -120,6 +125,8 @@ pub(crate) struct Report {
 const ROUNDS_MANY: f64 = 100.0;
 /// After so many seconds at full load, a server on a fast disk reuses its segments instead of filling new ones with zeros.
 const REUSE_AFTER_S: f64 = 3.0;
+/// From this CPU utilization on, other programs are likely to delay the servers.
+const BUSY_PERCENT: f64 = 75.0;
 /// Writes of a cell that a p99 needs, with ten above it.
 const WRITES_MIN: f64 = 1_000.0;
 
@@ -209,7 +216,7 @@ impl Report {
 
     /// Finds the conditions that make the figures misleading.
     pub(crate) fn with_warnings(mut self) -> Report {
-        let load = self.load_average.parse::<f64>().unwrap_or(0.0);
+        let busy = self.cpu_busy_percent.unwrap_or(0.0);
         let (disturbed, all) = (self.disturbed, self.measurements);
         let too_few = match self.time_series.is_empty() {
             true => "too few rounds to detect significant differences: use more --rounds",
@@ -223,8 +230,8 @@ impl Report {
                 "this is a debug build, so its results are meaningless: use cargo build --release".to_owned(),
             ),
             (
-                load > self.environment.cores as f64,
-                "other programs were using all CPUs when the run began: expect high variance".to_owned(),
+                busy >= BUSY_PERCENT,
+                format!("other programs were using {busy} % of the CPUs when the run began: expect high variance"),
             ),
             (
                 disturbed * 10 > all,
@@ -346,6 +353,7 @@ pub(crate) mod tests {
             dir_reports: vec![],
             environment: Machine::inspect(),
             load_average: "0.10".into(),
+            cpu_busy_percent: Some(2.0),
             parameters: Parameters {
                 rounds: 8,
                 duration_s: 1.0,
@@ -384,6 +392,15 @@ pub(crate) mod tests {
             "400 writes failed under 1x1 with pwrite/fsync, and 4000 succeeded",
         ];
         assert_eq!(report.doubts(), expected);
+    }
+
+    #[test]
+    fn busy_cpus_are_a_warning_and_a_high_load_average_is_not() {
+        let warns = |load_average: &str, percent| {
+            let report = Report { load_average: load_average.into(), cpu_busy_percent: Some(percent), ..report() };
+            report.with_warnings().warnings.concat().contains("% of the CPUs")
+        };
+        assert_eq!([warns("9999", 3.0), warns("0.01", 98.0)], [false, true]);
     }
 
     #[test]

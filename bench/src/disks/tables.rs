@@ -3,7 +3,7 @@
 //! **Not here**: what the report says ([`super::report`]).
 
 use super::advice::Advice;
-use super::figures::{Figures, TOO_SHORT};
+use super::figures::{Figures, NO_ROLLOVER};
 use super::modes;
 use super::names::letter;
 use super::noise;
@@ -26,6 +26,11 @@ const NOT_DURABLE: char = '!';
 const DOUBTFUL: &str = "?";
 
 impl Report {
+    /// What the command prints. `page` is the path of the HTML report.
+    pub(crate) fn for_terminal(&self, _verbose: bool, page: Option<&std::path::Path>) -> String {
+        self.text() + &page.map_or(String::new(), |page| format!("page       {}\n", page.display()))
+    }
+
     /// The report for people.
     pub(crate) fn text(&self) -> String {
         let mut out = String::new();
@@ -102,7 +107,7 @@ impl Report {
                     &grouped(figures.p50_us, 1),
                     &(dash(figures.p99_us, 0) + doubt(figures.p99_stalls)),
                     &(dash(figures.p99_9_us, 0) + doubt(figures.p99_9_stalls)),
-                    &dash(figures.highest_us(), 0),
+                    &grouped(figures.max_us, 0),
                     &grouped(figures.ops_per_s, 0),
                     &dash(figures.cpu_us_per_op, 2),
                     &dash(*to_floor, 2),
@@ -169,8 +174,8 @@ impl Report {
                 format_args!("not durable: acknowledged writes can be lost on power failure; for comparison only"),
             );
         }
-        if self.tables.iter().flat_map(|table| &table.rows).any(|row| row.figures.is_short()) {
-            line("-", format_args!("{TOO_SHORT}"));
+        if self.tables.iter().flat_map(|table| &table.rows).any(|row| row.figures.missed_rollover()) {
+            line("rollover", format_args!("{NO_ROLLOVER}"));
         }
         for TimeSeries { cell, load, summary, .. } in &self.time_series {
             line("over time", format_args!("{load}, {}: {summary}", self.name(*cell)));

@@ -28,10 +28,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Each load has at least this number of writes, unless it takes [`OVERRUN_FACTOR_MAX`] times as long as planned.
-const OPS_MIN: u64 = 20;
-const OVERRUN_FACTOR_MAX: usize = 10;
-
 /// The result of a visit.
 #[derive(Debug)]
 pub(crate) struct Visit {
@@ -113,12 +109,12 @@ pub(crate) fn measure(
         run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..warm_up })?;
     }
     let mut visit = Visit { outcomes: Vec::new(), disturbed: 0 };
+    let sampling = options.sampling();
     for load in loads {
         visit.disturbed += usize::from(!disks.settle(&pids));
         let run_options = LoadOptions::plain().run;
-        let interval = options.steady.as_ref().map_or(run_options.interval, |_| steady::interval(options.duration));
+        let interval = options.steady.as_ref().map_or(run_options.interval, |_| steady::interval(sampling.min));
         let plain = LoadOptions {
-            duration: options.duration,
             warmup: options.warmup,
             seed: round.seed,
             run: RunOptions { server_pid: pids.clone(), interval, ..run_options },
@@ -135,10 +131,10 @@ pub(crate) fn measure(
             Load::Open(rate) => LoadOptions { rate: Some(rate), ..plain },
         };
         let neighbour = Neighbour::start(scene.noise, &cell.log_dir)?;
-        // A slow or stalled disk gets more time.
-        let (mut outcomes, mut ops) = (Vec::new(), 0);
-        while ops < OPS_MIN && outcomes.len() < OVERRUN_FACTOR_MAX && !stop.load(Relaxed) {
-            let outcome = run(&load_options)?;
+        let (mut outcomes, mut ops, mut elapsed) = (Vec::new(), 0, Duration::ZERO);
+        while let Some(duration) = sampling.next(ops, elapsed).filter(|_| !stop.load(Relaxed)) {
+            let outcome = run(&LoadOptions { duration, ..load_options.clone() })?;
+            elapsed += duration;
             // Throughput counts replies, and latency counts requests. Both are needed.
             ops += outcome.report.ops.min(outcome.latencies.len());
             outcomes.push(outcome);

@@ -4,6 +4,7 @@
 //! root ─┬─ cpu, cgroup, system, network ── machine_findings ─┐
 //!       └─ storage ── device ───────────── storage_findings ─┴─ finding
 //!
+//! cpu_usage        how busy its CPUs are
 //! idle, origin     what it does while something is measured
 //! messages         the facts on which messages between hosts depend, which another host may learn
 //! ```
@@ -16,6 +17,7 @@
 
 mod cgroup;
 pub(crate) mod cpu;
+pub(crate) mod cpu_usage;
 pub(crate) mod device;
 pub(crate) mod finding;
 pub(crate) mod idle;

@@ -14,7 +14,7 @@ use super::rows::{self, Rank, Row, Spread};
 use super::table::{NONE, Table, number};
 use super::verdict::{Verdict, floor};
 use super::{budget, curves, environment, matrix, rates, slow_writes, stalls, time_series};
-use crate::disks::{self, Advice, DirReport, Figures, Phase, Report, TOO_SHORT, TimeSeries, modes, noise};
+use crate::disks::{self, Advice, DirReport, Figures, NO_ROLLOVER, Phase, Report, TimeSeries, modes, noise};
 use crate::load::events::Event;
 use crate::statistics::percentiles::points;
 use crate::terminal::numbers::{counted, grouped};
@@ -204,7 +204,7 @@ impl Comparison<'_> {
                 stalls(found.p99_stalls),
                 with_interval(found.p99_9_us, found.p99_9_interval_us),
                 stalls(found.p99_9_stalls),
-                number(found.highest_us(), 0),
+                number(Some(found.max_us), 0),
             ];
             (self.is_winner(it), cells)
         };
@@ -230,8 +230,8 @@ impl Comparison<'_> {
             0 => String::new(),
             count => format!(" ({count} slowest omitted)"),
         };
-        let is_short = self.table.rows.iter().any(|row| row.figures.highest_us().is_none());
-        let too_short = if is_short { format!(". {NONE} {TOO_SHORT}") } else { String::new() };
+        let is_short = self.table.rows.iter().any(|row| row.figures.missed_rollover());
+        let too_short = if is_short { format!(". {}", sentence(NO_ROLLOVER)) } else { String::new() };
         Table {
             caption: format!("{}{left_out}{too_short}", self.load()),
             head: head.map(str::to_owned).to_vec(),

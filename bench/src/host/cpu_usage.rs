@@ -1,0 +1,50 @@
+//! Measures the current utilization of the CPUs that this process may use. The load average is no substitute: it lags by a
+//! minute, and also counts threads that wait for a disk.
+//!
+//! **Not here**: stolen time ([`super::cpu`]).
+
+#![expect(clippy::disallowed_methods, reason = "utilization is measured over an interval")]
+
+use rustix::thread::{CpuSet, sched_getaffinity};
+use std::time::Duration;
+
+/// The kernel counts in ticks of 10 ms.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// Sleeps briefly, and returns the utilization during that time in percent. `None` if the kernel does not report it.
+pub(crate) fn busy_percent() -> Option<f64> {
+    let allowed = sched_getaffinity(None).ok()?;
+    let is_allowed = |cpu: usize| cpu < CpuSet::MAX_CPU && allowed.is_set(cpu);
+    let before = std::fs::read_to_string("/proc/stat").ok()?;
+    std::thread::sleep(INTERVAL);
+    between(&before, &std::fs::read_to_string("/proc/stat").ok()?, is_allowed)
+}
+
+/// The utilization between two readings of `/proc/stat`.
+fn between(before: &str, after: &str, is_allowed: impl Fn(usize) -> bool) -> Option<f64> {
+    let of_cpu = |line: &str| {
+        let (cpu, ticks) = line.strip_prefix("cpu")?.split_once(' ')?;
+        cpu.parse().ok().filter(|cpu| is_allowed(*cpu))?;
+        let ticks: Vec<f64> = ticks.split_whitespace().map_while(|ticks| ticks.parse().ok()).collect();
+        let [user, nice, system, idle, iowait, irq, softirq, ..] = ticks[..] else { return None };
+        Some((user + nice + system + irq + softirq, idle + iowait))
+    };
+    let sum = |stat: &str| stat.lines().filter_map(of_cpu).fold((0.0, 0.0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+    let (before, after) = (sum(before), sum(after));
+    let (busy, idle) = ((after.0 - before.0).max(0.0), (after.1 - before.1).max(0.0));
+    (busy + idle > 0.0).then(|| (busy / (busy + idle) * 100.0).round())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_allowed_cpus_count_and_waiting_for_a_disk_is_idle() {
+        let before = "cpu  900 0 0 900 0 0 0 0\ncpu0 900 0 0 0 0 0 0 0\ncpu1 0 0 0 900 0 0 0 0\nintr 5";
+        let after = "cpu  915 0 5 905 15 0 0 0\ncpu0 915 0 5 0 0 0 0 0\ncpu1 0 0 0 905 15 0 0 0\nintr 9";
+        let of = |cpus: &[usize]| between(before, after, |cpu| cpus.contains(&cpu));
+        assert_eq!([of(&[0]), of(&[1]), of(&[0, 1]), of(&[7])], [Some(100.0), Some(0.0), Some(50.0), None]);
+        assert!(busy_percent().is_some_and(|percent| (0.0..=100.0).contains(&percent)));
+    }
+}
