@@ -1,9 +1,11 @@
 //! Differences between the machines and the settings of two sides. They explain a change better than any metric.
 //!
-//! **Invariant**: values that differ in every run are ignored: times, random names and ports.
+//! **Invariants**: values that differ in every run are ignored: times, random names and ports. What a server did not report is
+//! called unknown, never equal or different.
 //!
 //! **Not here**: which facts there are ([`facts`]).
 
+use crate::load::observe::Server;
 use crate::saved::{Saved, facts};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +38,7 @@ const ALWAYS_IN: [&str; 11] = [
 /// More differences than this are not worth reading one by one.
 const SHOWN: usize = 20;
 
-/// One line for each difference.
+/// One line for each difference, and for what is unknown. Empty only if both sides are known to be the same.
 pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<String> {
     let (was, is) = (values(before), values(after));
     let (were, are) = (owners(&was), owners(&is));
@@ -49,7 +51,18 @@ pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<String> {
     let alone_lines = alone.iter().map(|owner| format!("DIFFERENT  {owner}: only {}", side(owner)));
     let is_of_both = |name: &str| owner(name).is_none_or(|owner| !alone.contains(&owner));
     let names: BTreeSet<&String> = was.keys().chain(is.keys()).filter(|name| is_of_both(name)).collect();
-    let different: Vec<&String> = names.into_iter().filter(|name| was.get(*name) != is.get(*name)).collect();
+    let servers = [before, after].map(|files| files.iter().flat_map(Saved::servers).collect::<Vec<_>>());
+    let is_unknown = |name: &str| {
+        let lacks = |server: &Server| part_of_server(name).is_some_and(|part| !part.is_known(server));
+        [&was, &is]
+            .iter()
+            .zip(&servers)
+            .any(|(values, servers)| !values.contains_key(name) && servers.iter().any(lacks))
+    };
+    let mut different: Vec<&String> =
+        names.into_iter().filter(|name| was.get(*name) != is.get(*name) && !is_unknown(name)).collect();
+    // Another host or disk explains the most, so it must not be among the lines that are cut off.
+    different.sort_by_key(|name| !matches!(part_of_server(name), Some(Part::Host | Part::Disk)));
     let text = |values: Option<&BTreeSet<String>>| {
         values.map_or("-".to_owned(), |values| values.iter().cloned().collect::<Vec<_>>().join(" or "))
     };
@@ -57,7 +70,46 @@ pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<String> {
         |name: &&String| format!("DIFFERENT  {name}: {} before, {} after", text(was.get(*name)), text(is.get(*name)));
     let more = different.len().saturating_sub(SHOWN);
     let more = (more > 0).then(|| format!("DIFFERENT  and {more} more"));
-    alone_lines.chain(different.iter().take(SHOWN).map(line)).chain(more).collect()
+    alone_lines.chain(different.iter().take(SHOWN).map(line)).chain(more).chain(unknown(&servers)).collect()
+}
+
+/// What a server reports either as a whole or not at all.
+#[derive(Clone, Copy, Debug)]
+enum Part {
+    Host,
+    Disk,
+    Settings,
+}
+
+impl Part {
+    fn is_known(self, server: &Server) -> bool {
+        match self {
+            Part::Host => server.knows_host(),
+            Part::Disk => server.knows_disk(),
+            Part::Settings => !server.settings.is_empty(),
+        }
+    }
+}
+
+/// The part that a fact belongs to; `None` if it is not about a server.
+fn part_of_server(name: &str) -> Option<Part> {
+    Some(match name.strip_prefix("server ")?.split_once(": ")?.1 {
+        "host name" | "os version" => Part::Host,
+        fact if fact.starts_with("log ") => Part::Disk,
+        _ => Part::Settings,
+    })
+}
+
+/// One line for each gap in what the servers before and after have reported.
+fn unknown(servers: &[Vec<Server>; 2]) -> Vec<String> {
+    let [before, after] =
+        servers.each_ref().map(|side| side.iter().filter_map(Server::unknown).collect::<BTreeSet<_>>());
+    let line = |gap: &String| match (before.contains(gap), after.contains(gap)) {
+        (true, true) => format!("UNKNOWN    on both sides: {gap}"),
+        (true, false) => format!("UNKNOWN    before: {gap}"),
+        _ => format!("UNKNOWN    after: {gap}"),
+    };
+    before.union(&after).map(line).collect()
 }
 
 /// The directory or the server that a fact belongs to; `None` if it belongs to the machine or to the run.

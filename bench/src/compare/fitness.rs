@@ -57,11 +57,9 @@ fn why_unfit(figures: &Figures) -> Option<String> {
         Figures::Load(load) if load.interrupted => Some(format!("was interrupted after {} s", load.seconds)),
         Figures::Load(load) => load.problems.first().map(|problem| format!("is not valid: {}", problem.why)),
         Figures::Sweep(sweep) if sweep.interrupted => Some("was interrupted before its search finished".to_owned()),
-        Figures::Sweep(sweep) if sweep.generator_was_limit => {
-            Some("is not valid: the load generator was the bottleneck".to_owned())
-        }
+        Figures::Sweep(sweep) => sweep.why_not_valid().map(|why| format!("is not valid: {why}")),
         // Only complete rounds are in the report, also after an interrupt.
-        Figures::Sweep(_) | Figures::Disks(_) => None,
+        Figures::Disks(_) => None,
     }
 }
 

@@ -61,6 +61,7 @@ use crate::statistics::rounds::{seed, shuffled};
 use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::numbers::grouped;
 use crate::terminal::output::{Output, PageFile, print_stderr};
+use crate::terminal::volume::VolumeGuard;
 use comparison::Comparison;
 use jiff::Timestamp;
 use live::Live;
@@ -87,6 +88,7 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
         }
     }
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
+    let _guard = VolumeGuard::start(plan.cells.iter().flat_map(plan::Cell::dirs), &stop)?;
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
     }

@@ -6,6 +6,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the noise comes from another thread")]
 
+use crate::terminal::volume;
 use clap::ValueEnum;
 use corral_engine::disk::durability::{Durability, Volatile};
 use corral_engine::disk::filesystem::free_bytes;
@@ -87,6 +88,7 @@ impl Neighbour {
                 Err(format!("{} is in memory, so --noise filler cannot be used on it", dir.display()))
             }
             Noise::Filler => {
+                volume::check_unused(dir, "--noise filler")?;
                 let (file, at_rest) = (file()?, RESERVE + SWING);
                 let free = free_bytes(dir).map_err(explain)?;
                 let free = free.ok_or_else(|| format!("cannot determine the free space of {}", dir.display()))?;

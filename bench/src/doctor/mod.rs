@@ -28,6 +28,7 @@ use crate::probe::checkup::Checkup;
 use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::{Output, SCHEMA, print_stderr};
 use crate::terminal::scratch::ScratchDir;
+use crate::terminal::volume::VolumeGuard;
 use corral_server::config::Config;
 use corral_server::process::store::ChosenMode;
 use other_writers::OtherWriters;
@@ -44,6 +45,7 @@ const ROUNDS: u64 = 3;
 /// Examines the machine for `server` and prints the report. Returns the exit code: 1 if a finding needs action.
 pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String> {
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
+    let _guard = VolumeGuard::start([&server.log_dir, &server.data_dir], &stop)?;
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }

@@ -11,6 +11,8 @@
 //! | `result` | its counters |
 //! | `read` | it needs no more texts of the others |
 //!
+//! A sweep has several loads. From the second on, `ready` and `result` carry the number of the load.
+//!
 //! **Invariants**: all workers have the same order. Nobody waits for a worker that has ended.
 //!
 //! **Not here**: what a result consists of ([`super::result`]).
@@ -19,6 +21,7 @@
 
 use super::claim::{self, Claim, FoundRun, lock_of};
 use super::options::LoadOptions;
+use super::plan::Arrivals;
 use super::progress::Progress;
 use super::report::Parameters;
 use super::setup::{SESSION_TIMEOUT, SetupError, connect, create, owner};
@@ -30,7 +33,7 @@ use corral_proto::request::PathWatch;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Request};
 use serde_json::{Map, Value, json};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -51,6 +54,8 @@ pub(crate) struct Meeting<'a> {
     claim: Claim,
     /// All workers, this one included.
     workers: Vec<FoundRun>,
+    /// The number of loads that have begun.
+    loads: Cell<usize>,
     stop: &'a AtomicBool,
 }
 
@@ -67,7 +72,8 @@ impl<'a> Meeting<'a> {
         let claim = claim::clean(hosts, &root, None, &Progress::hidden(), stop, |_, _| ())
             .and_then(|()| Ok(Claim::stake(hosts, &root)?));
         let claim = claim.map_err(|error| cannot(&error))?;
-        let mut meeting = Meeting { hosts, client: RefCell::default(), claim, workers: Vec::new(), stop };
+        let mut meeting =
+            Meeting { hosts, client: RefCell::default(), claim, workers: Vec::new(), loads: Cell::new(0), stop };
         let met = meeting
             .ask(|client| put(client, &meeting.claim.path(), owner().as_bytes()))
             .and_then(|()| meeting.publish("settings", &settings(count, options).to_string()))
@@ -140,8 +146,10 @@ impl<'a> Meeting<'a> {
 
     /// Returns when every worker has all its connections. All return at about the same moment.
     pub(crate) fn begin(&self) -> Result<(), String> {
-        self.publish("ready", "")?;
-        match self.missing(&self.read_all("ready")?) {
+        self.loads.set(self.loads.get() + 1);
+        let key = self.key_of_load("ready");
+        self.publish(&key, "")?;
+        match self.missing(&self.read_all(&key)?) {
             None => Ok(()),
             Some(names) => Err(format!("the load was cancelled because a worker exited: {names}")),
         }
@@ -155,10 +163,19 @@ impl<'a> Meeting<'a> {
     ) -> Result<(T, Option<String>), String> {
         // An interrupted worker has measured another time than the others.
         self.pause(Duration::ZERO)?;
-        self.publish("result", result)?;
-        let results = self.read_all("result")?;
+        let key = self.key_of_load("result");
+        self.publish(&key, result)?;
+        let results = self.read_all(&key)?;
         let missing = self.missing(&results).map(|names| format!("some workers exited without a result: {names}"));
         Ok((merge(&results.into_iter().flatten().collect::<Vec<_>>())?, missing))
+    }
+
+    /// The key of a text that belongs to the current load.
+    fn key_of_load(&self, name: &str) -> String {
+        match self.loads.get() {
+            1 => name.to_owned(),
+            nth => format!("{name}.{nth}"),
+        }
     }
 
     /// The workers without a text.
@@ -262,6 +279,10 @@ fn settings(count: usize, options: &LoadOptions) -> Value {
     let parameters = Parameters::new(options, &Workload::new(options.shape(), &options.run.root));
     let mut settings = serde_json::to_value(parameters).expect("parameters are JSON");
     settings["workers"] = json!(count);
+    settings["p99"] = json!(options.p99.map(|bound| format!("{bound:?}")));
+    if options.sweep {
+        settings["arrivals"] = json!(options.arrivals.unwrap_or(Arrivals::Constant).name());
+    }
     settings["hosts"] = json!(options.run.hosts);
     settings["version"] = json!(env!("CARGO_PKG_VERSION"));
     settings

@@ -25,6 +25,7 @@ pub(crate) mod progress;
 pub(crate) mod replay;
 pub(crate) mod report;
 pub(crate) mod search;
+pub(crate) mod server_environment;
 pub(crate) mod server_timings;
 pub(crate) mod slow_writes;
 pub(crate) mod stalls;
@@ -48,8 +49,10 @@ mod worker;
 
 use crate::host::IS_DEBUG;
 use crate::terminal::interrupt::{self, SecondInterrupt};
+use crate::terminal::live_servers;
 use crate::terminal::output::{self, Output, PageFile, print_stderr};
 use crate::terminal::scratch::ScratchDir;
+use crate::terminal::volume::VolumeGuard;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_net::client::endpoints;
 use corral_net::{ClientSecurity, Endpoint};
@@ -104,12 +107,36 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
         None => load_once(options, &stop, output, hgrm, page),
     };
     match done {
-        Err(why) if stop.load(Relaxed) => {
+        Err(Failure::Other(why)) if stop.load(Relaxed) => {
             print_stderr(&why);
             Ok(INTERRUPTED)
         }
-        done => done,
+        Err(Failure::Other(why) | Failure::OutOfSpace(why)) => Err(why),
+        Ok(code) => Ok(code),
     }
+}
+
+/// Why a run ends with an error. Each is one line.
+enum Failure {
+    /// The volume guard has stopped the run, which is not an interrupt by the user.
+    OutOfSpace(String),
+    Other(String),
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Failure {
+        Failure::Other(why)
+    }
+}
+
+/// What happened around the embedded server during a run.
+#[derive(Default)]
+struct Incidents {
+    /// The error with which it ended.
+    server_failed: Option<String>,
+    /// Why the volume guard stopped the run.
+    out_of_space: Option<String>,
+    warnings: Vec<String>,
 }
 
 /// Runs one load. Returns the exit code.
@@ -119,21 +146,20 @@ fn load_once(
     output: Output,
     hgrm: Option<File>,
     page: Option<PageFile>,
-) -> Result<u8, String> {
-    let coordinators = reached(&options.coordinate, &options.run)?;
-    let meeting = options.workers.map(|count| Meeting::join(count, options, &coordinators, stop)).transpose()?;
-    let measured = with_servers(options, stop, meeting.as_ref(), |run| run.measure());
-    if let Some(meeting) = meeting {
-        if measured.is_ok() {
-            meeting.wait_for_readers();
-        }
-        meeting.leave();
-    }
-    let (Outcome { mut report, latencies, log_error, .. }, server_failed) = measured?;
+) -> Result<u8, Failure> {
+    let (outcome, Incidents { server_failed, out_of_space, warnings }) =
+        with_workers(options, stop, |run| run.measure())?;
+    let Outcome { mut report, latencies, log_error, .. } = outcome;
+    let out_of_space = out_of_space.filter(|_| report.interrupted);
     if report.seconds == 0.0 {
-        return Err("interrupted before the measurement started".to_owned());
+        return Err(match out_of_space {
+            Some(why) => Failure::OutOfSpace(format!("nothing was measured after the --warmup: {why}")),
+            None => Failure::Other("interrupted before the measurement started".to_owned()),
+        });
     }
     server_failed.iter().for_each(|why| report.server_failed(why));
+    out_of_space.iter().for_each(|why| report.ran_out_of_space(why));
+    report.warnings.extend(warnings);
     let written = output.write(&report.table(), &report);
     if let (Some(name), Some(file)) = (&options.run.hgrm, hgrm) {
         let text = hdr::percentiles(&latencies);
@@ -142,7 +168,11 @@ fn load_once(
     written?;
     page.map_or(Ok(()), |page| page.write(&report))?;
     if let Some(why) = log_error {
-        return Err(why);
+        return Err(why.into());
+    }
+    if let Some(why) = out_of_space {
+        print_stderr(&format!("NOT VALID: {why}"));
+        return Ok(NOT_VALID);
     }
     let worst = report.problems.iter().max_by_key(|problem| problem.kind.is_failure());
     Ok(match worst {
@@ -163,52 +193,75 @@ fn find_rate(
     stop: &Arc<AtomicBool>,
     output: Output,
     page: Option<PageFile>,
-) -> Result<u8, String> {
-    let search = |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, bound, &run.progress));
-    let (report, server_failed) = with_servers(options, stop, None, search)?;
+) -> Result<u8, Failure> {
+    let search = |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, bound, &run.progress, stop));
+    let (mut report, Incidents { server_failed, out_of_space, warnings }) = with_workers(options, stop, search)?;
+    report.incomplete = out_of_space.filter(|_| report.interrupted).or(report.incomplete);
+    report.warnings = warnings;
     output.write(&report.table(), &report)?;
     page.map_or(Ok(()), |page| page.write(&report))?;
     match server_failed {
-        Some(why) => Err(why),
-        None if report.interrupted => Ok(INTERRUPTED),
+        Some(why) => Err(why.into()),
+        None if report.interrupted && report.incomplete.is_none() => Ok(INTERRUPTED),
+        None if report.why_not_valid().is_some() => Ok(NOT_VALID),
         None if report.sustained_per_s.is_none() => Ok(FAILED),
-        None if report.generator_was_limit => Ok(NOT_VALID),
         None => Ok(0),
     }
 }
 
-/// Calls `body` with the servers of `--hosts`, or with one that is started for it. Also returns the error with
-/// which that one ended, if it did.
+/// Like [`with_servers`], together with the other `--workers` if there are any.
+fn with_workers<T>(
+    options: &LoadOptions,
+    stop: &Arc<AtomicBool>,
+    body: impl FnOnce(&Run<'_>) -> Result<T, String>,
+) -> Result<(T, Incidents), Failure> {
+    let coordinators = reached(&options.coordinate, &options.run)?;
+    let meeting = options.workers.map(|count| Meeting::join(count, options, &coordinators, stop)).transpose()?;
+    let done = with_servers(options, stop, meeting.as_ref(), body);
+    if let Some(meeting) = meeting {
+        if done.is_ok() {
+            meeting.wait_for_readers();
+        }
+        meeting.leave();
+    }
+    done
+}
+
+/// Calls `body` with the servers of `--hosts`, or with one that is started for it.
 fn with_servers<T>(
     options: &LoadOptions,
     stop: &Arc<AtomicBool>,
     meeting: Option<&Meeting<'_>>,
     body: impl FnOnce(&Run<'_>) -> Result<T, String>,
-) -> Result<(T, Option<String>), String> {
+) -> Result<(T, Incidents), Failure> {
     let progress = Progress::start();
     if !options.run.hosts.is_empty() {
         let (hosts, names) = (reached(&options.run.hosts, &options.run)?, options.run.hosts.clone());
         let run = Run { options, hosts: &hosts, names, storage: None, embedded: false, stop, progress, meeting };
-        return Ok((body(&run)?, None));
+        return Ok((body(&run)?, Incidents::default()));
     }
     let parent = options.run.dir.as_deref().unwrap_or(Path::new("."));
     let dir = ScratchDir::make(parent, "")?;
     let storage = FileSystem::of(dir.path());
-    let server = embedded::start(dir.path(), &options.run.settings)?;
+    let other_dirs = options.run.settings.iter().filter_map(|setting| live_servers::data_dir(setting)).map(Path::new);
+    let mut guard = VolumeGuard::start([parent].into_iter().chain(other_dirs), stop)?;
+    let (server, small_segments) = embedded::start(dir.path(), &options.run.settings, guard.tightest())?;
     let hosts = [match (options.run.client.security()?.tls, server.secure_address()) {
         (None, _) => server.address().into(),
         (Some(tls), Some(address)) => Endpoint::with_tls(address, "localhost", &tls)?,
         (Some(_), None) => {
-            return Err("the embedded server has no TLS port: add -o secureClientPort=0".into());
+            return Err("the embedded server has no TLS port: add -o secureClientPort=0".to_owned().into());
         }
     }];
     let names = vec![hosts[0].address.to_string()];
     let done = body(&Run { options, hosts: &hosts, names, storage, embedded: true, stop, progress, meeting });
-    let failed = server.stop().err().map(|why| format!("the embedded server failed: {why}"));
-    match (done, failed) {
-        // That is the cause of the client's error.
-        (Err(_), Some(why)) => Err(why),
-        (done, failed) => Ok((done?, failed)),
+    let server_failed = server.stop().err().map(|why| format!("the embedded server failed: {why}"));
+    let warnings = guard.warnings().into_iter().chain(small_segments).collect();
+    match (done, server_failed, guard.finish()) {
+        // Either is the cause of the client's error.
+        (Err(_), _, Some(why)) => Err(Failure::OutOfSpace(why)),
+        (Err(_), Some(why), None) => Err(why.into()),
+        (done, server_failed, out_of_space) => Ok((done?, Incidents { server_failed, out_of_space, warnings })),
     }
 }
 

@@ -4,6 +4,7 @@
 //!
 //! **Not here**: when to observe (the run does it before and after its window, never inside).
 
+use super::server_environment::ServerEnvironment;
 use super::server_timings::{self, ServerTimings};
 use super::slow_writes::{self, SlowWrite};
 use corral_net::Endpoint;
@@ -16,6 +17,9 @@ use std::thread;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The four-letter words of a [`Reading`], in the order in which they are sent.
+const MEASURING_WORDS: [&str; 3] = ["mntr", "slow", "hist"];
 
 /// The report keeps a metric if its name contains one of these. They concern the path of a write.
 const OF_INTEREST: [&str; 4] = ["log_", "batch", "stage", "fsync"];
@@ -50,6 +54,10 @@ pub(crate) struct Server {
     pub mode: Option<String>,
     /// All its settings, as it resolved them. Empty if it does not tell.
     pub settings: BTreeMap<String, String>,
+    /// Its host and the storage of its log. `None` in reports of versions that did not ask.
+    pub environment: Option<ServerEnvironment>,
+    /// The four-letter words that it refused because they are not in its whitelist.
+    pub refused_words: Vec<String>,
     /// The time in each stage inside the server.
     #[serde(flatten)]
     pub timings: ServerTimings,
@@ -57,6 +65,68 @@ pub(crate) struct Server {
     pub slowest_writes: Vec<SlowWrite>,
     /// Its other metrics.
     pub metrics: Map<String, Value>,
+}
+
+impl Server {
+    /// The same server without what it measured during one load.
+    pub(crate) fn identity(self) -> Server {
+        Server { timings: ServerTimings::default(), slowest_writes: Vec::new(), metrics: Map::new(), ..self }
+    }
+
+    /// True if it has named its host.
+    pub(crate) fn knows_host(&self) -> bool {
+        self.environment.as_ref().is_some_and(|it| it.host_name.is_some())
+    }
+
+    /// True if it has described the storage of its log.
+    pub(crate) fn knows_disk(&self) -> bool {
+        self.environment.as_ref().is_some_and(|it| it.log_file_system.is_some())
+    }
+
+    /// Which of its host, disk and settings are unknown, and what would reveal them. `None` if all are known.
+    pub(crate) fn unknown(&self) -> Option<String> {
+        let parts = [("host", self.knows_host()), ("disk", self.knows_disk()), ("settings", !self.settings.is_empty())];
+        let unknown: Vec<&str> = parts.iter().filter(|(_, is_known)| !is_known).map(|(part, _)| *part).collect();
+        let what = match unknown.split_last()? {
+            (only, []) => (*only).to_owned(),
+            (last, others) => format!("{} and {last}", others.join(", ")),
+        };
+        let why = match self.whitelist_advice(&["envi", "conf"]) {
+            _ if self.environment.is_none() => {
+                "not recorded by that version of corral-bench; repeat the run".to_owned()
+            }
+            Some(advice) => advice,
+            None if self.knows_host() && !self.knows_disk() => {
+                "not in its reply to envi; ZooKeeper never reports it".to_owned()
+            }
+            None => "no reply to envi or conf".to_owned(),
+        };
+        Some(format!("the server's {what} ({why})"))
+    }
+
+    /// The setting that would enable the latency breakdown, if the whitelist is why it is missing.
+    pub(crate) fn why_no_breakdown(&self) -> Option<String> {
+        self.whitelist_advice(&["hist"]).and_then(|_| self.whitelist_advice(&MEASURING_WORDS))
+    }
+
+    /// What is known and unknown about it, as labelled lines for a report.
+    pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
+        let mut lines = self.environment.as_ref().map(ServerEnvironment::lines).unwrap_or_default();
+        lines.extend(self.unknown().map(|text| ("unknown", text)));
+        lines
+    }
+
+    fn whitelist_advice(&self, words: &[&str]) -> Option<String> {
+        let refused: Vec<&str> =
+            words.iter().copied().filter(|word| self.refused_words.iter().any(|it| it == word)).collect();
+        (!refused.is_empty()).then(|| format!("add {} to 4lw.commands.whitelist", refused.join(",")))
+    }
+}
+
+/// Those of the `words` whose `replies` are refusals. Corral and ZooKeeper use the same sentence.
+fn refused<const N: usize>(words: [&str; N], replies: [&str; N]) -> Vec<String> {
+    let is_refused = |(_, reply): &(&str, &str)| reply.trim_end().ends_with("because it is not in the whitelist.");
+    words.into_iter().zip(replies).filter(is_refused).map(|(word, _)| word.to_owned()).collect()
 }
 
 /// User and system time of a process with all its threads; `None` if there is no such process.
@@ -72,14 +142,22 @@ fn parse_stat(stat: &str, ticks_per_second: u64) -> Option<Duration> {
     Some(Duration::from_secs_f64((user + system) as f64 / ticks_per_second as f64))
 }
 
-/// Asks a server for its version, mode and settings.
+/// Asks a server for its version, mode, settings and environment.
 pub(crate) fn identify(host: &Endpoint) -> Server {
     let answer = four_letter_word(host, "srvr", TIMEOUT).unwrap_or_default();
     let after = |head: &str| answer.lines().find_map(|line| line.strip_prefix(head)).map(|rest| rest.trim().to_owned());
     // Corral and Apache ZooKeeper begin this line with different names.
     let version = answer.lines().next().filter(|line| line.contains("version")).map(|line| line.trim().to_owned());
-    let settings = parse_settings(&four_letter_word(host, "conf", TIMEOUT).unwrap_or_default());
-    Server { address: host.address.to_string(), version, mode: after("Mode:"), settings, ..Server::default() }
+    let [envi, conf] = ["envi", "conf"].map(|word| four_letter_word(host, word, TIMEOUT).unwrap_or_default());
+    Server {
+        address: host.address.to_string(),
+        version,
+        mode: after("Mode:"),
+        settings: parse_settings(&conf),
+        environment: Some(ServerEnvironment::parse(&envi)),
+        refused_words: refused(["envi", "conf"], [&envi, &conf]),
+        ..Server::default()
+    }
 }
 
 /// Reads the reply to `conf`. After the settings, it has the sizes of directories and the members of an ensemble.
@@ -96,16 +174,18 @@ pub(crate) struct Reading {
     metrics: BTreeMap<String, f64>,
     timings: server_timings::Reading,
     slow: Vec<SlowWrite>,
+    refused_words: Vec<String>,
 }
 
 /// Reads all servers. Takes a few times `timeout` at most. The histograms come last, because they have to fit best to what the
 /// client measures from then on.
 pub(crate) fn read(hosts: &[Endpoint], timeout: Duration) -> Vec<Reading> {
-    let [mntr, slow, hist] = ["mntr", "slow", "hist"].map(|word| ask(hosts, word, timeout));
+    let [mntr, slow, hist] = MEASURING_WORDS.map(|word| ask(hosts, word, timeout));
     let reading = |at: usize| Reading {
         metrics: parse_metrics(&mntr[at]),
         timings: server_timings::parse(&hist[at]),
         slow: slow_writes::parse(&slow[at]),
+        refused_words: refused(MEASURING_WORDS, [&mntr[at], &slow[at], &hist[at]]),
     };
     (0..hosts.len()).map(reading).collect()
 }
@@ -124,6 +204,7 @@ pub(crate) fn ask(hosts: &[Endpoint], word: &str, timeout: Duration) -> Vec<Stri
 /// Adds to `server` what changed between two readings, which are at least `seconds` apart. Values that only one reading has are left
 /// out. So is all that the server has counted if it was started in between, because then the difference means nothing.
 pub(crate) fn compare(server: &mut Server, before: &Reading, after: &Reading, seconds: f64) {
+    server.refused_words.extend_from_slice(&after.refused_words);
     server.slowest_writes = slow_writes::between(&before.slow, &after.slow);
     if started_at(before, after, seconds).is_none() {
         server.metrics = over_the_window(&before.metrics, &after.metrics);
@@ -198,6 +279,7 @@ mod tests {
             metrics: parse_metrics(&format!("zk_uptime\t{uptime_ms}\nzk_log_records\t{records}\n")),
             timings: server_timings::Reading::new(),
             slow: Vec::new(),
+            refused_words: Vec::new(),
         };
         let metrics = |before: &Reading, after: &Reading| {
             let mut server = Server::default();

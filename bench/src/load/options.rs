@@ -36,7 +36,8 @@ Exit codes:
   0    the results are valid
   1    nothing was measured
   2    invalid options
-  3    NOT VALID: the load generator was the bottleneck, the target rate was missed, or a worker is missing
+  3    NOT VALID: the load generator was the bottleneck, the target rate was missed, a worker is missing, or
+       the run was stopped because the volume of --dir ran low on space
   4    FAILED: no replies for a long time, or more errors than successes; with --sweep, no rate met the p99 limit
   130  interrupted; the report covers the time up to the interrupt")]
 pub(crate) struct LoadOptions {
@@ -73,7 +74,7 @@ pub(crate) struct LoadOptions {
     pub connections: usize,
 
     /// Requests in flight on each connection: exactly this number in a closed loop, at most this number with
-    /// --rate [default: 1, with --rate 64]
+    /// --rate [default: 1, with --rate or --sweep 64]
     #[arg(long, value_name = "N", value_parser = parse_count::<1_000_000>)]
     pub outstanding: Option<usize>,
 
@@ -140,7 +141,7 @@ pub(crate) struct LoadOptions {
 
     /// Split the load among this many load generators, on one or more hosts. Run the same command for each. They
     /// synchronize through the servers of --coordinate and start together, and each reports the combined result
-    #[arg(long, value_name = "N", requires = "hosts", requires = "coordinate", conflicts_with_all = ["sweep", "clean", "hlog"],
+    #[arg(long, value_name = "N", requires = "hosts", requires = "coordinate", conflicts_with_all = ["clean", "hlog"],
         value_parser = parse_count::<1000>)]
     pub workers: Option<usize>,
 
@@ -210,7 +211,8 @@ pub(crate) struct RunOptions {
     #[arg(long, value_name = "PID", requires = "hosts", value_delimiter = ',')]
     pub server_pid: Vec<u32>,
 
-    /// Without --hosts: parent of the server's directory [default: the current directory]
+    /// Without --hosts: parent of the server's directory. The run ends early rather than fill that volume [default: the
+    /// current directory]
     #[arg(long, value_name = "DIR", conflicts_with = "hosts")]
     pub dir: Option<PathBuf>,
 
@@ -289,7 +291,7 @@ impl LoadOptions {
 
     /// Requests in flight on each connection, with the default filled in.
     pub(crate) fn outstanding(&self) -> usize {
-        self.outstanding.unwrap_or(if self.rate.is_some() { 64 } else { 1 })
+        self.outstanding.unwrap_or(if self.rate.is_some() || self.sweep { 64 } else { 1 })
     }
 
     /// Share of reads in the mixed workload, with the default filled in.

@@ -43,6 +43,8 @@ const TURN_NS: u64 = 50_000_000;
 const START_TURN_NS: u64 = 2_000_000;
 /// How long an open loop sends its backlog after the end of the window.
 const BACKLOG_NS: u64 = 2_000_000_000;
+/// The same after the run was stopped, possibly because the volume is running out of space.
+const STOPPED_BACKLOG_NS: u64 = 100_000_000;
 /// How long the thread waits for the last replies after that.
 const ANSWERS_NS: u64 = 5_000_000_000;
 const FAREWELL_NS: u64 = 1_000_000_000;
@@ -211,7 +213,7 @@ impl Worker {
             }
             if now >= end {
                 used = used.or_else(|| before.map(|before| thread_time().since(before)));
-                if now >= end + BACKLOG_NS {
+                if now >= end + if job.stop.load(Relaxed) { STOPPED_BACKLOG_NS } else { BACKLOG_NS } {
                     self.context.outstanding = 0;
                 }
                 if now >= end + BACKLOG_NS + ANSWERS_NS

@@ -26,7 +26,7 @@ pub(crate) fn page(load: &Report, json: &Value) -> Page {
         budget::section(&[("this load".into(), Rank::Other, load.budget.clone())], &[]),
         slow_writes::section("", load.servers.iter().flat_map(|server| &server.slowest_writes)),
         environment::findings(&load.environment.machine),
-        Some(environment::section(&load.environment.machine, servers(load), json)),
+        Some(environment::section(&load.environment.machine, servers(&load.servers, &load.environment), json)),
     ];
     let (verdict, summary) = verdict(load);
     let interrupted =
@@ -91,6 +91,8 @@ fn verdict(load: &Report) -> (String, Vec<String>) {
             load.errors.by_kind.iter().map(|(kind, count)| format!("{count} {}", kind.replace('_', " "))).collect();
         summary.push(format!("Errors: {}.", listed(&kinds)));
     }
+    let advice = load.servers.iter().find_map(Server::why_no_breakdown);
+    summary.extend(advice.map(|advice| format!("To see where the time went in the server, {advice}.")));
     (verdict, summary)
 }
 
@@ -130,16 +132,21 @@ fn steadiness(load: &Report) -> String {
     }
 }
 
-fn servers(load: &Report) -> Vec<(String, String)> {
+/// The lines about the servers in the section on the environment.
+pub(super) fn servers(servers: &[Server], environment: &Environment) -> Vec<(String, String)> {
     let server = |it: &Server| {
         let parts = [Some(&it.address), it.mode.as_ref(), it.version.as_ref()];
-        ("Server".to_owned(), parts.into_iter().flatten().cloned().collect::<Vec<_>>().join(", "))
+        let head = ("Server".to_owned(), parts.into_iter().flatten().cloned().collect::<Vec<_>>().join(", "));
+        let line = |(label, text): (&str, String)| (sentence(label).trim_end_matches('.').to_owned(), text);
+        std::iter::once(head).chain(it.lines().into_iter().map(line)).collect::<Vec<_>>()
     };
-    load.servers.iter().map(server).chain(storage(&load.environment)).collect()
+    let generator = "the processor, memory and kernel above are those of the load generator";
+    let generator = (!environment.embedded).then(|| ("Client".to_owned(), generator.to_owned()));
+    generator.into_iter().chain(servers.iter().flat_map(server)).chain(storage(environment)).collect()
 }
 
 /// The disk of a server that the benchmark started itself.
-pub(super) fn storage(environment: &Environment) -> Vec<(String, String)> {
+fn storage(environment: &Environment) -> Vec<(String, String)> {
     let storage = environment.storage.as_ref();
     storage.map(|it| ("Storage".to_owned(), format!("{} on {}", it.kind, it.device))).into_iter().collect()
 }

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: drawing; the search.
 
-use super::numbers::{short, time};
+use super::numbers::{sentence, short, time};
 use super::page::{Lead, Page};
 use super::{environment, load, rates};
 use crate::load::report::sweep::{Point, SweepReport};
@@ -16,10 +16,8 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
     let operations = load::operations(parameters);
     let bound = time(sweep.p99_bound_us);
     let verdict = match sweep.sustained_per_s {
-        Some(rate) => {
-            let least = if sweep.generator_was_limit { "at least " } else { "" };
-            format!("The server sustains {least}{} {operations} per second with a p99 within {bound}", short(rate))
-        }
+        _ if sweep.why_not_valid().is_some() => format!("The server's limit with a p99 within {bound} was not found"),
+        Some(rate) => format!("The server sustains {} {operations} per second with a p99 within {bound}", short(rate)),
         None => format!("No tested rate of {operations} had a p99 within {bound}"),
     };
     let broken = sweep
@@ -33,13 +31,11 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
             sweep.environment.machine.build_profile == "debug",
             "This was a debug build. Its results are meaningless: use cargo build --release.",
         ),
-        (
-            sweep.generator_was_limit,
-            "The load generator was the bottleneck at the failing rate, so the server may sustain more.",
-        ),
         (sweep.interrupted, "The run was interrupted before the search finished."),
     ];
     let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned());
+    let not_valid = sweep.why_not_valid().map(|why| format!("these results are not valid: {why}"));
+    let warnings = not_valid.iter().chain(&sweep.warnings).map(|text| sentence(text)).chain(warnings);
     // The search repeats a rate if it is close to the limit. All its loads together are one point.
     let point = |loads: &[Point]| {
         let middle = |pick: fn(&Point) -> Option<f64>| {
@@ -60,7 +56,7 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
     let sections = [
         rates::section(curves, Some(sweep.p99_bound_us)),
         environment::findings(&sweep.environment.machine),
-        Some(environment::section(&sweep.environment.machine, load::storage(&sweep.environment), json)),
+        Some(environment::section(&sweep.environment.machine, load::servers(&sweep.servers, &sweep.environment), json)),
     ];
     Page {
         origin: environment::origin("load", &sweep.environment.machine),

@@ -9,6 +9,7 @@ use super::progress::RunId;
 use super::run_dir::{Run, RunDir};
 use super::writer::Writer;
 use crate::terminal::output::print_stderr;
+use crate::terminal::volume;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::files::RealFiles;
@@ -46,6 +47,7 @@ pub(super) fn write(dir: &Path, witness: &str, load: Load, stop: &AtomicBool) ->
 }
 
 fn write_in(run_dir: &RunDir, dir: &Path, witness: &str, load: Load, stop: &AtomicBool) -> Result<u64, String> {
+    volume::check_room(dir, load.bytes)?;
     let (io, sync) = load.mode.unzip();
     let trial = || Trial::find(dir, run_dir.path());
     let mode = WriteMode::choose_fastest(run_dir.path(), io, sync, Some(BlockSize::MAX), trial)?;

@@ -42,6 +42,7 @@ use crate::host::{IS_DEBUG, Machine};
 use crate::statistics::rounds::{seed, shuffled};
 use crate::terminal::interrupt;
 use crate::terminal::output::{Output, SCHEMA, print_stderr};
+use crate::terminal::volume::VolumeGuard;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;
@@ -82,6 +83,7 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
 
 fn floor(dirs: &[PathBuf], options: &ProbeOptions) -> Result<(), String> {
     let stop = interrupt::listen(interrupt::SecondInterrupt::HasNoEffect)?;
+    let _guard = VolumeGuard::start(dirs, &stop)?;
     let output = Output::open(options.json.as_deref())?;
     let [dir] = dirs else {
         let rounds = if options.quick { 10 } else { 30 };

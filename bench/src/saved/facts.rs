@@ -25,7 +25,9 @@ pub(crate) fn facts(json: &Value) -> Vec<(String, String)> {
         }
     }
     for (nth, server) in (1..).zip(json["servers"].as_array().into_iter().flatten()) {
-        add(&mut facts, &format!("server {nth}:"), &server["settings"]);
+        for part in ["environment", "settings"] {
+            add(&mut facts, &format!("server {nth}:"), &server[part]);
+        }
     }
     facts
 }

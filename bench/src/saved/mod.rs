@@ -12,6 +12,7 @@ mod facts;
 pub(crate) use facts::facts;
 
 use crate::disks;
+use crate::load::observe::Server;
 use crate::load::report::Report;
 use crate::load::report::sweep::SweepReport;
 use crate::load::workload::layout::Layout;
@@ -62,6 +63,16 @@ impl Saved {
             Figures::Sweep(sweep) => (sweep.environment.parameters.tree, sweep.environment.parameters.keys),
         };
         layout.in_words(if layout == Layout::Deep { keys } else { 0 })
+    }
+
+    /// The servers that a load has measured. A sweep that did not record them has one about which nothing is known.
+    pub(crate) fn servers(&self) -> Vec<Server> {
+        match &self.figures {
+            Figures::Disks(_) => Vec::new(),
+            Figures::Load(load) => load.servers.clone(),
+            Figures::Sweep(sweep) if sweep.servers.is_empty() => vec![Server::default()],
+            Figures::Sweep(sweep) => sweep.servers.clone(),
+        }
     }
 
     /// Reads a report from JSON. The error continues a sentence that begins with the name of the file.

@@ -44,6 +44,12 @@ impl ScratchDir {
     }
 }
 
+/// True if a benchmark has made this directory.
+pub(super) fn is_scratch_dir(dir: &Path) -> bool {
+    dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(PREFIX.as_bytes()))
+        && dir.join(LOCK).exists()
+}
+
 fn lock(dir: &Path) -> io::Result<File> {
     let mut file = File::create_new(dir.join(LOCK))?;
     file.lock()?;

@@ -397,6 +397,16 @@ impl Report {
         self.problems.push(Problem { kind: Kind::Server, why: why.to_owned() });
     }
 
+    /// Adds that the run was stopped because its volume ran low on space.
+    pub(crate) fn ran_out_of_space(&mut self, why: &str) {
+        self.problems.insert(0, Problem { kind: Kind::Space, why: why.to_owned() });
+    }
+
+    /// Why the results of some workers are missing, if they are.
+    pub(crate) fn missing_workers(&self) -> Option<&str> {
+        self.problems.iter().find(|problem| problem.kind == Kind::Workers).map(|problem| problem.why.as_str())
+    }
+
     /// How often the servers changed to another segment of their log; `None` if they do not tell. Slow writes come with that.
     pub(crate) fn log_segments(&self) -> Option<u64> {
         let segments = self.servers.iter().filter_map(|server| server.metrics.get("zk_log_segments")?.as_u64());

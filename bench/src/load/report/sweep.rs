@@ -1,6 +1,7 @@
 //! The report of a sweep: the sustained rate, and the latency over the throughput.
 
 use super::{Environment, Latency, Report};
+use crate::load::observe::Server;
 use crate::terminal::command_line;
 use crate::terminal::numbers::{cell, grouped, rate};
 use crate::terminal::output::SCHEMA;
@@ -66,6 +67,15 @@ pub(crate) struct SweepReport {
     /// True if the load generator was the limit where the bound broke. The server may sustain more then.
     pub generator_was_limit: bool,
     pub interrupted: bool,
+    /// Why the search could not go on: a worker is missing, or the volume ran low on space.
+    #[serde(default)]
+    pub incomplete: Option<String>,
+    /// Conditions that make the figures misleading.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// The servers, without the metrics of single steps. Empty in reports of versions that did not record them.
+    #[serde(default)]
+    pub servers: Vec<Server>,
     /// All steps, in the order in which they ran.
     pub points: Vec<Point>,
     pub environment: Environment,
@@ -91,19 +101,34 @@ impl SweepReport {
             broken_per_s,
             generator_was_limit: points.iter().filter(at_limit).any(|point| point.generator_was_limit),
             interrupted,
+            incomplete: None,
+            warnings: Vec::new(),
+            servers: Vec::new(),
             points,
             environment,
         }
+    }
+
+    /// Why the search has not found the limit of the server. `None` if its result is valid.
+    pub(crate) fn why_not_valid(&self) -> Option<String> {
+        let bottleneck = self.broken_per_s.filter(|_| self.generator_was_limit).map(|high| {
+            format!(
+                "the load generator was the bottleneck at {} requests/s (use more --threads, or --workers on other \
+                 machines)",
+                rate(high)
+            )
+        });
+        self.incomplete.clone().or(bottleneck)
     }
 
     /// The result in one sentence.
     pub(crate) fn verdict(&self) -> String {
         let what = &self.environment.parameters.workload;
         let within = format!("p99 <= {} us", grouped(self.p99_bound_us, 0));
+        if let Some(why) = self.why_not_valid() {
+            return format!("NOT VALID: the server's limit at {within} was not found: {why}");
+        }
         match (self.sustained_per_s, self.broken_per_s) {
-            (Some(low), _) if self.generator_was_limit => {
-                format!("sustains {} {what} requests/s at {within}, and possibly more", rate(low))
-            }
             (Some(low), Some(high)) => {
                 format!("sustains {} {what} requests/s at {within}, but not {}", rate(low), rate(high))
             }
@@ -135,17 +160,17 @@ impl SweepReport {
             row([&asked, &ops, &p50, &p99, &p99_9, &max, &errors, if point.held { "pass" } else { "fail" }]);
         }
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
-        if self.interrupted {
-            line("\nINTERRUPTED: the search did not finish");
+        line("");
+        for server in &self.servers {
+            line(&format!("{:<11} {}", "server", server.address));
+            server.lines().iter().for_each(|(label, text)| line(&format!("  {label:<9} {text}")));
         }
-        if self.generator_was_limit {
-            line(
-                "\nNOT VALID: the load generator was the bottleneck at the failing rate, so the server may sustain \
-                 more",
-            );
+        self.warnings.iter().for_each(|warning| line(&format!("WARNING: {warning}")));
+        if self.interrupted && self.incomplete.is_none() {
+            line("INTERRUPTED: the search did not finish");
         }
-        line(&format!("\nmeasured on {}\n{}", self.environment.parameters.tree_in_words(), self.verdict()));
-        if self.is_short() {
+        line(&format!("measured on {}\n{}", self.environment.parameters.tree_in_words(), self.verdict()));
+        if self.is_short() && self.why_not_valid().is_none() {
             line(
                 "the runs at this rate included no segment rollover, which raises tail latency: a longer --duration \
                  may find a lower rate",
@@ -159,6 +184,19 @@ impl SweepReport {
 mod tests {
     use super::super::tests::report;
     use super::*;
+
+    #[test]
+    fn a_search_that_the_generator_limited_has_one_verdict() {
+        let (bound, report) = (Duration::from_millis(5), report(Some(500.0), |_| ()));
+        let table = |generator_was_limit| {
+            let failed = Point { held: false, generator_was_limit, ..Point::new(&report, 520.0, bound) };
+            SweepReport::new((Some(500.0), Some(520.0)), bound, vec![failed], false, report.environment.clone()).table()
+        };
+        for is_limited in [true, false] {
+            let table = table(is_limited);
+            assert_eq!((table.contains("NOT VALID"), table.contains("sustains")), (is_limited, !is_limited), "{table}");
+        }
+    }
 
     #[test]
     fn a_search_with_short_loads_says_so() {

@@ -63,6 +63,7 @@ impl Report {
                 text += ", started for this run (use --hosts for your own)";
             }
             line("server", &text);
+            server.lines().iter().for_each(|(label, text)| line(&format!("  {label}"), text));
         }
         if let Some(storage) = &self.environment.storage {
             line("storage", &format!("{} on {} ({})", storage.dir, storage.device, storage.kind));
@@ -93,6 +94,9 @@ impl Report {
         for server in &self.servers {
             if !server.timings.is_empty() {
                 write!(out, "\n{}\n{}", server.address, server.timings.table()).expect("a string grows");
+            }
+            if let Some(advice) = server.why_no_breakdown() {
+                writeln!(out, "\nto see where the time went in {}, {advice}", server.address).expect("a string grows");
             }
             if !server.slowest_writes.is_empty() {
                 write!(out, "\n{}", slow_writes::table(&server.slowest_writes)).expect("a string grows");

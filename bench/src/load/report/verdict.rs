@@ -43,6 +43,8 @@ pub(crate) enum Kind {
     Workers,
     /// The server that the benchmark started has ended with an error.
     Server,
+    /// The run was stopped before it could fill the volume of its own server.
+    Space,
     /// One that only a newer version knows.
     #[serde(other)]
     Other,

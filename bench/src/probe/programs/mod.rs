@@ -19,6 +19,7 @@ use super::files::Files;
 use crate::host::Machine;
 use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::Output;
+use crate::terminal::volume::VolumeGuard;
 use corral_engine::disk::durability::Durability;
 use report::{Measured, Report};
 use std::path::Path;
@@ -37,6 +38,7 @@ pub(super) fn run(
     json: Option<&Path>,
 ) -> Result<u8, String> {
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
+    let _guard = VolumeGuard::start([dir], &stop)?;
     let output = Output::open(json)?;
     let needs = program.needs();
     let files = Files::make(dir, 1, &stop)?;

@@ -1,0 +1,143 @@
+//! Finds the running Corral and ZooKeeper servers that keep data on a volume.
+//!
+//! No single source sees every server. Open files are readable only for processes of the same user, a configuration file may be
+//! unreadable, and a server in another container has no entry in `/proc` at all. So all of them are consulted.
+//!
+//! **Invariants**: no server is contacted. Servers that a benchmark has started in its scratch directories do not count.
+//!
+//! **Not here**: what a command does about such a server ([`super::volume`]).
+
+use super::scratch;
+use corral_engine::history::{layout::LOG_DIR, log_location};
+use rustix::fs::{major, minor};
+use std::fs::{self, File, TryLockError};
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+const ZOOKEEPER_MAIN_CLASSES: [&str; 2] =
+    ["org.apache.zookeeper.server.quorum.QuorumPeerMain", "org.apache.zookeeper.server.ZooKeeperServerMain"];
+/// The directory of ZooKeeper's logs and snapshots.
+const ZOOKEEPER_DIR: &str = "version-2";
+/// No more than this is read of a file that may be a configuration.
+const CONFIG_BYTES_MAX: u64 = 1 << 20;
+
+/// The servers on the volume of `dir`, which has this `device` number. Each is described as in `Corral (pid 12)`.
+pub(super) fn on_volume(dir: &Path, device: u64) -> Vec<String> {
+    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+    let server = |entry: fs::DirEntry| {
+        let (pid, process) = (entry.file_name().to_str()?.parse::<u32>().ok()?, entry.path());
+        let command = String::from_utf8_lossy(&fs::read(process.join("cmdline")).ok()?).into_owned();
+        let command: Vec<&str> = command.split_terminator('\0').collect();
+        let (product, arguments) = recognize(&command)?;
+        let is_there = |path: PathBuf| path.metadata().is_ok_and(|it| it.dev() == device);
+        let uses_volume = holds_lock(&locks, pid, device)
+            || configured_dirs(&process, arguments).into_iter().any(is_there)
+            || open_data_files(&process).any(is_there);
+        uses_volume.then(|| format!("{product} (pid {pid})"))
+    };
+    let found: Vec<String> = fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(server).collect();
+    if found.is_empty() { locked_data_dir(dir, device).into_iter().collect() } else { found }
+}
+
+/// The product that a command line starts, and the arguments of the server. `None` if it starts no server.
+fn recognize<'a>(command: &'a [&'a str]) -> Option<(&'static str, &'a [&'a str])> {
+    let (program, arguments) = command.split_first()?;
+    let found = match Path::new(program).file_name()?.to_str()? {
+        "corral-server" => ("Corral", arguments),
+        "java" => {
+            let class = arguments.iter().position(|argument| ZOOKEEPER_MAIN_CLASSES.contains(argument))?;
+            ("ZooKeeper", &arguments[class + 1..])
+        }
+        _ => return None,
+    };
+    let is_benchmarks = |argument: &&str| Path::new(argument).parent().is_some_and(scratch::is_scratch_dir);
+    (!found.1.iter().any(is_benchmarks)).then_some(found)
+}
+
+/// True if `locks`, the text of `/proc/locks`, has a lock of this process on this device. Every user may read that file.
+fn holds_lock(locks: &str, pid: u32, device: u64) -> bool {
+    let owner = format!(" {pid} {:02x}:{:02x}:", major(device), minor(device));
+    locks.lines().any(|line| line.contains(&owner))
+}
+
+/// The data and log directories that the `arguments` of a process name, directly or through a configuration file.
+fn configured_dirs(process: &Path, arguments: &[&str]) -> Vec<PathBuf> {
+    // The process may have another root directory, which only its own user can follow.
+    let root = Some(process.join("root")).filter(|root| root.exists()).unwrap_or_else(|| "/".into());
+    let resolve =
+        |path: &str| path.strip_prefix('/').map_or_else(|| process.join("cwd").join(path), |it| root.join(it));
+    let mut dirs = Vec::new();
+    for argument in arguments.iter().filter(|argument| !argument.is_empty()) {
+        let value = ["--config=", "--option=", "-o"].iter().find_map(|option| argument.strip_prefix(option));
+        let value = value.unwrap_or(argument);
+        let (path, mut text) = (resolve(value), Vec::new());
+        if path.is_file() {
+            let _ = File::open(&path).and_then(|file| file.take(CONFIG_BYTES_MAX).read_to_end(&mut text));
+        } else if path.join(ZOOKEEPER_DIR).is_dir() && !value.is_empty() {
+            dirs.push(path);
+        }
+        dirs.extend(String::from_utf8_lossy(&text).lines().chain([value]).filter_map(data_dir).map(resolve));
+    }
+    dirs
+}
+
+/// The directory of a setting `dataDir=…` or `dataLogDir=…`.
+pub(crate) fn data_dir(setting: &str) -> Option<&str> {
+    let (key, value) = setting.split_once('=')?;
+    (matches!(key.trim(), "dataDir" | "dataLogDir") && !value.trim().is_empty()).then(|| value.trim())
+}
+
+/// The descriptors of a process for log segments and snapshots, as paths that lead to these files.
+fn open_data_files(process: &Path) -> impl Iterator<Item = PathBuf> {
+    let is_data =
+        |file: PathBuf| file.parent().is_some_and(|dir| dir.ends_with(LOG_DIR) || dir.ends_with(ZOOKEEPER_DIR));
+    let descriptors = fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path());
+    descriptors.filter(move |descriptor| fs::read_link(descriptor).is_ok_and(is_data))
+}
+
+/// The Corral server that has locked `dir` or a directory above it. This also finds one in another container.
+fn locked_data_dir(dir: &Path, device: u64) -> Option<String> {
+    let is_locked = |dir: &&Path| {
+        let lock = dir.join(log_location::FILE);
+        lock.metadata().is_ok_and(|it| it.is_file() && it.dev() == device)
+            && File::open(&lock).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    };
+    dir.canonicalize().ok()?.ancestors().find(is_locked).map(|dir| format!("Corral (data in {dir:?})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_are_recognized_by_their_command_lines() {
+        let found = |line: &str| {
+            let command: Vec<&str> = line.split(' ').collect();
+            recognize(&command).map(|(product, arguments)| format!("{product}: {}", arguments.join(" ")))
+        };
+        let java = format!("/usr/bin/java -cp a.jar {}", ZOOKEEPER_MAIN_CLASSES[0]);
+        assert_eq!(found("/usr/bin/corral-server --config zoo.cfg").unwrap(), "Corral: --config zoo.cfg");
+        assert_eq!(found(&format!("{java} /etc/zoo.cfg")).unwrap(), "ZooKeeper: /etc/zoo.cfg");
+        for other in ["less corral-server", "java org.apache.zookeeper.ZooKeeperMain", ""] {
+            assert_eq!(found(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn directories_come_from_options_and_from_the_configuration() {
+        let process = tempfile::tempdir_in(".").unwrap();
+        let (root, cwd) = (process.path().join("root"), process.path().join("cwd"));
+        [&root, &cwd].into_iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        fs::write(root.join("zoo.cfg"), "#dataDir=/old\ndataDir = /data\r\ndataLogDir=\ntickTime=2000\n").unwrap();
+        let dirs = configured_dirs(process.path(), &["--config", "/zoo.cfg", "-o", "dataLogDir=log"]);
+        assert_eq!(dirs, [root.join("data"), cwd.join("log")]);
+    }
+
+    #[test]
+    fn a_lock_belongs_to_one_process_and_one_device() {
+        let (locks, device) = ("1: FLOCK  ADVISORY  WRITE 812 103:02:1835 0 EOF\n", rustix::fs::makedev(259, 2));
+        assert!(holds_lock(locks, 812, device));
+        assert!(!holds_lock(locks, 12, device) && !holds_lock(locks, 812, device + 1));
+    }
+}
