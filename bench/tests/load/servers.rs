@@ -3,6 +3,7 @@
 use crate::own_certificate::certify;
 use crate::stub::Stub;
 use crate::{load_at, measure, text, wait_for, with_retries};
+use corral_engine::disk::filesystem::FileSystem;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::Request;
 use corral_proto::request::PathWatch;
@@ -170,4 +171,27 @@ fn a_load_may_use_tls() {
     // Without the file, the client is told what is missing.
     let output = load_at(&[server.secure_address().unwrap()], "--duration 300ms").output().unwrap();
     assert!(text(&output.stderr).contains("the server requires TLS on this port"), "{}", text(&output.stderr));
+}
+
+#[test]
+fn the_report_has_the_host_and_disk_of_the_server_or_says_how_to_get_them() {
+    let run = |whitelist: &str| {
+        let (server, dir) = server(&[&format!("4lw.commands.whitelist={whitelist}")]);
+        let page = dir.path().join("page.html");
+        let output = load_at(&[server.address()], "--duration 200ms --json - --html").arg(&page).output().unwrap();
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        (report["servers"][0]["environment"].clone(), [text(&output.stderr), std::fs::read_to_string(page).unwrap()])
+    };
+    let (environment, shown) = run("*");
+    let file_system = FileSystem::of(env!("CARGO_TARGET_TMPDIR").as_ref()).unwrap();
+    assert_eq!(environment["host_name"], *rustix::system::uname().nodename().to_string_lossy());
+    let log = format!("file system {}, device {}, write mode ", file_system.kind, file_system.device);
+    assert!(environment["log_write_mode"].as_str().unwrap().ends_with("/none"), "{environment}");
+    assert!(shown.iter().all(|text| text.contains(&log) && !text.contains("add envi")), "{}", shown[0]);
+
+    let (environment, shown) = run("srvr");
+    assert!(environment["host_name"].is_null() && environment["log_file_system"].is_null(), "{environment}");
+    for advice in ["host, disk and settings (add envi,conf to 4lw.commands.whitelist)", "add mntr,slow,hist to 4lw"] {
+        assert!(shown.iter().all(|text| text.contains(advice)), "{advice}: {}", shown[0]);
+    }
 }

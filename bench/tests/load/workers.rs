@@ -3,6 +3,7 @@
 use crate::servers::{SHORT_SESSIONS, children, server};
 use crate::{load_at, problems, text, wait_for};
 use corral_server::process::embedded::Embedded;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::process::{Child, Output};
 
@@ -74,5 +75,37 @@ fn the_report_says_that_a_worker_was_lost() {
     assert_eq!(output.status.code(), Some(3), "{report:#}");
     let at = problems(&report).iter().position(|kind| *kind == "workers").unwrap_or_else(|| panic!("{report:#}"));
     assert!(report["problems"][at]["why"].as_str().unwrap().contains(&format!("pid {}", lost.id())), "{report:#}");
+    server.stop().unwrap();
+}
+
+#[test]
+fn workers_take_the_same_steps_of_a_sweep() {
+    let (server, _dir) = server(&[]);
+    // No rate meets this limit, so the search tries each rate twice and halves it until it is below 1.
+    let arguments = "--workers 2 --connections 2 --sweep --p99 1us --rate 2 --duration 100ms";
+    let workers = [(); 2].map(|()| worker(&server, arguments));
+    let [first, second] = workers.map(|worker| report(&worker.wait_with_output().unwrap()));
+    let points = first["points"].as_array().unwrap();
+    let rates: Vec<f64> = points.iter().map(|point| point["asked_per_s"].as_f64().unwrap()).collect();
+    assert_eq!((rates, &first["points"]), (vec![2.0, 2.0, 1.0, 1.0], &second["points"]), "{first:#}");
+    assert!(first["incomplete"].is_null() && first["servers"][0]["environment"]["host_name"].is_string(), "{first:#}");
+    assert_eq!(children(&server, "/"), ["zookeeper"]);
+    server.stop().unwrap();
+}
+
+#[test]
+fn a_sweep_ends_when_a_worker_leaves() {
+    let (server, _dir) = server(&[]);
+    let arguments = "--workers 2 --connections 2 --sweep --p99 1us --rate 100 --duration 300ms";
+    let [leaving, other] = [(); 2].map(|()| worker(&server, arguments));
+    let root = "/corral-bench/workers";
+    let is_in_second_step = |run: &String| children(&server, &format!("{root}/{run}")).contains(&"ready.2".to_owned());
+    wait_for(|| (children(&server, root).iter().filter(|run| is_in_second_step(run)).count() == 2).then_some(()));
+    kill_process(Pid::from_child(&leaving), Signal::INT).unwrap();
+    let [left, output] = [leaving, other].map(|worker| worker.wait_with_output().unwrap());
+    let (report, table) = (report(&output), text(&output.stderr));
+    assert_eq!((left.status.code(), output.status.code()), (Some(130), Some(3)), "{table}");
+    assert!(report["incomplete"].as_str().unwrap().contains("exited") && report["points"][0].is_object(), "{report:#}");
+    assert!(table.contains("NOT VALID") && !table.contains("sustains"), "{table}");
     server.stop().unwrap();
 }

@@ -236,3 +236,32 @@ fn files_that_cannot_be_compared_get_one_clear_line() {
         assert!(code == Some(2) && text.contains(words) && text.lines().count() == 1, "{text}");
     }
 }
+
+#[test]
+fn the_disk_of_the_server_is_compared_or_called_unknown() {
+    let dir = temp_dir();
+    let write = |name: &str, change: &dyn Fn(&mut Value)| {
+        let mut report = REPORT.clone();
+        report["command"] = json!(name);
+        change(&mut report["servers"][0]);
+        fs::write(dir.path().join(name), report.to_string()).unwrap();
+    };
+    for name in ["ext4", "xfs"] {
+        write(name, &|server| server["environment"]["log_file_system"] = json!(name));
+    }
+    for name in ["closed", "closed2"] {
+        write(name, &|server| *server = json!({"environment": {}, "refused_words": ["envi", "conf"]}));
+    }
+    write("old", &|server| drop(server.as_object_mut().unwrap().remove("environment")));
+    write("apache", &|it| it["environment"].as_object_mut().unwrap().retain(|name, _| !name.starts_with("log_")));
+    for (files, line) in [
+        (["ext4", "xfs"], "DIFFERENT  server 1: log file system: ext4 before, xfs after"),
+        (["closed", "closed2"], "UNKNOWN    on both sides: the server's host, disk and settings (add envi,conf to 4lw"),
+        (["ext4", "closed"], "UNKNOWN    after: the server's host, disk and settings (add envi,conf to 4lw"),
+        (["old", "xfs"], "UNKNOWN    before: the server's host and disk (not recorded by that version"),
+        (["apache", "xfs"], "UNKNOWN    before: the server's disk (not in its reply to envi"),
+    ] {
+        let (code, text) = compare(dir.path(), &files);
+        assert!(code == Some(0) && text.starts_with(line) && !text.contains("same machine"), "{files:?}: {text}");
+    }
+}
