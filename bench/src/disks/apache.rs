@@ -72,7 +72,7 @@ pub(crate) fn start(
     }
     let class_path = folders.map(|folder| folder.join("*").display().to_string()).join(":");
     command.extend(["-cp".into(), class_path.into(), MAIN_CLASS.into(), config.into()]);
-    Process::attached(command, data.join("said"))
+    Process::attached(command, log, data.join("said"))
 }
 
 /// Checks that a release is there.

@@ -9,6 +9,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the wait for a child needs a time limit")]
 
+use crate::host::placement;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -34,7 +35,8 @@ pub(crate) struct ServeOptions {
 
 /// Runs a server until standard input ends.
 pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
-    let server = Embedded::start(&EmbeddedOptions { dir: options.dir.clone(), settings: options.settings.clone() })?;
+    let embedded = EmbeddedOptions { dir: options.dir.clone(), settings: options.settings.clone() };
+    let server = placement::start_server(&options.dir, &options.settings, || Embedded::start(&embedded))?;
     let mut out = io::stdout();
     writeln!(out, "{}", server.address()).and_then(|()| out.flush()).map_err(|error| error.to_string())?;
     // The content of standard input does not matter, only its end.
@@ -45,6 +47,9 @@ pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
 /// The options of `corral-bench attached`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct AttachedOptions {
+    /// Run the program on the NUMA node of this directory's disk
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
     /// The program and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<OsString>,
@@ -61,8 +66,11 @@ pub(crate) fn attached(options: &AttachedOptions) -> Result<(), String> {
         return Err("the parent process has exited".to_owned());
     }
     let program = &options.command[0];
-    let error = Command::new(program).args(&options.command[1..]).exec();
-    Err(format!("cannot start {}: {error}", program.display()))
+    let exec = || {
+        let error = Command::new(program).args(&options.command[1..]).exec();
+        Err(format!("cannot start {}: {error}", program.display()))
+    };
+    options.log_dir.as_ref().map_or_else(exec, |dir| placement::start_server(dir, &[], exec))
 }
 
 /// Time limit for the end of a server. After it, the server is killed.
@@ -103,12 +111,12 @@ impl Process {
         }
     }
 
-    /// Starts another program. All that it prints goes to the file `output_path`.
+    /// Starts another server, whose log is in `log_dir`. All that it prints goes to the file `output_path`.
     ///
     /// # Errors
     /// One line. If the program does not exist, only the file says so.
-    pub(crate) fn attached(command: Vec<OsString>, output_path: PathBuf) -> Result<Process, String> {
-        let arguments = [vec!["attached".into()], command].concat();
+    pub(crate) fn attached(command: Vec<OsString>, log_dir: &Path, output_path: PathBuf) -> Result<Process, String> {
+        let arguments = [vec!["attached".into(), "--log-dir".into(), log_dir.into()], command].concat();
         let out = File::create(&output_path).map_err(cannot_start)?;
         Process::start(&arguments, out.into(), output_path, false)
     }

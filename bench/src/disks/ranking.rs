@@ -12,6 +12,7 @@ use super::directory::DirReport;
 use super::figures::{Figures, Rounds, Series};
 use super::noise::Noise;
 use super::plan::{Cell, Load, Scene, Server};
+use crate::host::placement::Placement;
 use crate::probe::floors::{self, DiskFloor};
 use crate::statistics::tails::{Shortest, Tail, is_longer, shortest};
 use crate::statistics::{Candidate, Ranking, Ratio, compare, rank};
@@ -37,6 +38,9 @@ pub(crate) struct CellReport {
     pub is_default: bool,
     /// Why a power loss can delete acknowledged writes; `None` if they are durable.
     pub why_not_durable: Option<String>,
+    /// The NUMA node and the CPUs of the server for each of `log_dirs`. Empty if the servers were not placed.
+    #[serde(default)]
+    pub placements: Vec<Placement>,
 }
 
 impl CellReport {
@@ -47,6 +51,7 @@ impl CellReport {
             log_dirs: cell.log_dirs().iter().map(|dir| as_text(dir)).collect(),
             data_dir: as_text(&cell.data_dir),
             settings: cell.settings(),
+            placements: cell.log_dirs().iter().filter_map(|dir| Placement::of_server(dir, &cell.settings())).collect(),
             is_corral: cell.server == Server::Corral,
             picked,
             is_default: false,

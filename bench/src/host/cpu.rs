@@ -7,7 +7,7 @@
 
 use super::root::{Root, field};
 use serde::{Deserialize, Deserializer, Serialize, de};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The cores of the machine. Settings that each core has are those of the first one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -70,15 +70,11 @@ impl Cpu {
             let part = |name| Some(format!("{name} {}", field(&info, name)?));
             Some(format!("{}, {}", part("CPU implementer")?, part("CPU part")?))
         };
-        let node = |name: String| {
-            let cores = root.text(&format!("/sys/devices/system/node/{name}/cpulist"))?;
-            Some((name.strip_prefix("node")?.parse().ok()?, cores))
-        };
         Cpu {
             model: field(&info, "model name").map(str::to_owned).or_else(numbered),
             online: cpu("online"),
             smt: cpu("smt/active").map(|active| active == "1"),
-            nodes: root.names("/sys/devices/system/node").into_iter().filter_map(node).collect(),
+            nodes: Cpu::nodes(root),
             governor: cpu("cpu0/cpufreq/scaling_governor"),
             frequency_driver: cpu("cpu0/cpufreq/scaling_driver"),
             energy_preference: cpu("cpu0/cpufreq/energy_performance_preference"),
@@ -88,10 +84,39 @@ impl Cpu {
         }
     }
 
+    /// The CPU list of each NUMA node.
+    pub(super) fn nodes(root: &Root) -> BTreeMap<u64, String> {
+        let node = |name: String| {
+            let cores = root.text(&format!("/sys/devices/system/node/{name}/cpulist"))?;
+            Some((name.strip_prefix("node")?.parse().ok()?, cores))
+        };
+        root.names("/sys/devices/system/node").into_iter().filter_map(node).collect()
+    }
+
     /// The enabled sleep state from which a core wakes up last.
     pub(crate) fn deepest_sleep(&self) -> Option<&IdleState> {
         self.idle_states.iter().filter(|state| state.enabled).max_by_key(|state| state.wake_us)
     }
+}
+
+/// Parses a CPU list of the kernel, such as `0-3,8`. Invalid parts are left out.
+pub(super) fn parse_list(list: &str) -> BTreeSet<usize> {
+    let range = |part: &str| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        Some(first.trim().parse::<u16>().ok()?..=last.trim().parse().ok()?)
+    };
+    list.split(',').filter_map(range).flatten().map(usize::from).collect()
+}
+
+/// Formats CPUs as the kernel does.
+#[cfg(test)]
+pub(super) fn format_list(cpus: &BTreeSet<usize>) -> String {
+    let cpus: Vec<usize> = cpus.iter().copied().collect();
+    let range = |run: &[usize]| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    };
+    cpus.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(",")
 }
 
 /// Returns true if this maker and product are those of a virtual machine. Amazon's machines without a hypervisor say so in

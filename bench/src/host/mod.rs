@@ -6,6 +6,7 @@
 //!
 //! cpu_usage        how busy its CPUs are
 //! idle, origin     what it does while something is measured
+//! placement        the NUMA node on which a server of the benchmark runs
 //! messages         the facts on which messages between hosts depend, which another host may learn
 //! ```
 //!
@@ -19,12 +20,14 @@ mod cgroup;
 pub(crate) mod cpu;
 pub(crate) mod cpu_usage;
 pub(crate) mod device;
+mod disk_stat;
 pub(crate) mod finding;
 pub(crate) mod idle;
 mod machine_findings;
 mod messages;
 mod network;
 pub(crate) mod origin;
+pub(crate) mod placement;
 mod root;
 pub(crate) mod storage;
 mod storage_findings;

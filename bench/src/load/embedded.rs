@@ -3,6 +3,7 @@
 //! This is the only place where the load generator starts a server. After that it talks to the server over
 //! the wire, as to any other.
 
+use crate::host::placement;
 use crate::terminal::volume::{SEGMENT_BYTES, Volume};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use std::path::Path;
@@ -30,7 +31,8 @@ pub(crate) fn start(
     let is_reduced = given_kib.is_none() && segment < SEGMENT_BYTES;
     all.extend(is_reduced.then(|| format!("preAllocSize={}", segment >> 10)));
     all.extend_from_slice(settings);
-    let server = Embedded::start(&EmbeddedOptions { dir: dir.to_owned(), settings: all })
+    let options = EmbeddedOptions { dir: dir.to_owned(), settings: all };
+    let server = placement::start_server(dir, &options.settings, || Embedded::start(&options))
         .map_err(|why| format!("the embedded server did not start: {why}"))?;
     let warning = is_reduced.then(|| {
         format!(

@@ -37,6 +37,7 @@ mod client;
 mod crew;
 mod embedded;
 mod hdr;
+mod local_servers;
 mod meeting;
 mod result;
 mod run;

@@ -20,6 +20,7 @@ use super::crew::{Crew, share};
 use super::events::{Event, EventFinder, outliers};
 use super::hdr::LogFile;
 use super::intervals::{Merger, Window};
+use super::local_servers;
 use super::measure::Tally;
 use super::meeting::Meeting;
 use super::observe::{self, Server};
@@ -32,14 +33,14 @@ use super::time_series::TimeSeriesCollector;
 use super::worker::Job;
 use super::workload::Workload;
 use crate::host::Machine;
-use crate::host::origin::counters::Counters;
 use crate::host::origin::watch::Watch;
+use crate::host::placement::Placement;
 use crate::host::storage::Storage;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_net::Endpoint;
 use jiff::Timestamp;
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc;
@@ -160,6 +161,11 @@ impl Prepared<'_> {
                 .storage
                 .as_ref()
                 .map(|storage| Storage::inspect(Path::new(&storage.dir)).without_file_system()),
+            placement: self
+                .run
+                .storage
+                .as_ref()
+                .and_then(|storage| Placement::of_server(Path::new(&storage.dir), &options.run.settings)),
             workers: self.run.meeting.iter().flat_map(|meeting| meeting.names()).map(str::to_owned).collect(),
             parameters: Parameters::new(options, &self.workload),
         }
@@ -289,12 +295,7 @@ impl Prepared<'_> {
         if pids.is_empty() && self.run.embedded {
             pids.push(std::process::id());
         }
-        let first = *pids.first()?;
-        let setting = |key: &&str| servers.first()?.settings.get(*key).filter(|dir| !dir.is_empty());
-        // The server's working directory may be another one.
-        let log_dir = ["dataLogDir", "dataDir"].iter().find_map(setting);
-        let log_dir = log_dir.map(|dir| PathBuf::from(format!("/proc/{first}/cwd")).join(dir));
-        Some(Watch::start(Counters::open(&pids, log_dir.as_deref()), now))
+        (!pids.is_empty()).then(|| Watch::start(&local_servers::find(&pids, servers), now))
     }
 }
 

@@ -13,11 +13,12 @@ use std::collections::BTreeSet;
 fn words(origin: Origin) -> &'static str {
     match origin {
         Origin::Device => "the disk was slow although few requests were in flight",
-        Origin::Queue => "many of the server's requests were queued at the disk",
-        Origin::Neighbour => "other programs wrote to the disk",
+        Origin::Queue => "the log write was queued behind the server's own I/O",
+        Origin::Neighbour => "other programs read from the disk or wrote to it",
+        Origin::Discard => "the disk was discarding the blocks of deleted files",
         Origin::Scheduler => "the server was runnable but waiting for a CPU",
         Origin::Stolen => "the hypervisor did not run a virtual CPU that had work",
-        Origin::Unknown => "neither disk nor CPU contention was detected, or the counters are unavailable",
+        Origin::Unknown => "the counters show no cause, fit several causes, or are unavailable",
     }
 }
 
@@ -27,10 +28,10 @@ pub(crate) fn section(whose: &str, stalls: &[LongStall]) -> Option<Section> {
     let words = origins.into_iter().map(|origin| format!("{origin}: {}", words(origin)));
     let words = words.collect::<Vec<_>>().join("; ");
     let row = |it: &LongStall| {
-        let Counts { disk_busy_ms, requests_ms, others_kib, core_wait_ms, stolen_ms, .. } = it.counts;
+        let Counts { disk_busy_ms, requests_ms, core_wait_ms, stolen_ms, .. } = it.counts;
         let [busy, requests, core_wait, stolen] =
             [disk_busy_ms, requests_ms, core_wait_ms, stolen_ms].map(|ms| number(Some(ms), 1));
-        let others = number(Some(others_kib), 0);
+        let others = number(Some(it.counts.others_total_kib()), 0);
         let beside = it.beside.clone().unwrap_or_else(|| NONE.to_owned());
         let first = [number(Some(it.at_s), 2), number(Some(it.ms), 1), it.origin.to_string()];
         (false, first.into_iter().chain([busy, requests, others, core_wait, stolen, beside]).collect())
@@ -41,7 +42,7 @@ pub(crate) fn section(whose: &str, stalls: &[LongStall]) -> Option<Section> {
         "origin",
         "disk busy ms",
         "requests ms",
-        "written by others KiB",
+        "I/O of others KiB",
         "CPU wait ms",
         "CPU steal ms",
         "concurrent server activity",

@@ -1,113 +1,151 @@
-//! Reads the kernel's counters that tell why a write waited: those of the log's disk, of the servers' threads, and of the
+//! Samples the kernel's counters that tell why a write waited, for each server: those of its log disk, of its threads, and of the
 //! hypervisor.
 //!
-//! The files stay open, so a reading is a few short system calls.
-//!
-//! **Invariants**: reading never fails. What cannot be read stays as it was. The number of threads has a bound, and so has the part
-//! of each file that is read.
+//! **Invariants**: sampling never fails. What cannot be read stays as it was. A server's bytes are only credited to the disk that
+//! they go to.
 //!
 //! **Not here**: what the counts mean ([`super::origin`]), and when to read them ([`super::watch`]).
 
-use super::Counts;
+use super::ledger::{Ledger, Submitted};
+use super::process::{Activity, Process, reread};
+use super::{Counts, Watched};
+use crate::host::disk_stat::DiskStat;
 use corral_engine::disk::block::BlockDevice;
-use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::fs::File;
+use std::path::Path;
 
-/// Most threads of all servers together that are looked at.
-const THREADS_MAX: usize = 32;
-/// Most bytes of a file that are read. `/proc/stat` has a line for each core.
-const BYTES_MAX: usize = 16 << 10;
-/// How the threads are called that serve clients and write the log.
-const CORE: &str = "core-";
-/// The kernel counts in units of 512 bytes, whatever the disk's blocks are.
-const SECTORS_PER_KIB: f64 = 2.0;
+/// Most bytes of a file that are read. `/proc/stat` has a line for each CPU.
+const BYTES_MAX: usize = 64 << 10;
 
 /// The open files, and the counts so far.
 #[derive(Debug)]
-pub(crate) struct Counters {
-    disk: Option<File>,
-    /// What the servers have written.
-    written: Vec<File>,
-    /// The time that each thread has waited for a core so far, in ns.
-    threads: Vec<(File, u64)>,
-    cores: Option<File>,
-    /// The time that the hypervisor took from each core so far, in ticks.
-    stolen: Vec<u64>,
+pub(super) struct Counters {
+    servers: Vec<Server>,
+    cpus: Option<File>,
+    /// The time that the hypervisor took from each CPU so far, in ticks, by the CPU's number.
+    stolen: Vec<(usize, u64)>,
     ms_per_tick: f64,
-    others: Others,
     buffer: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct Server {
+    process: Process,
+    layout: Layout,
+    /// The `stat` of the log's disk, and its last content.
+    disk: Option<(File, DiskStat)>,
+    writes: Ledger,
+    reads: Ledger,
     sum: Counts,
 }
 
+/// Where the writes of a server go.
+#[derive(Clone, Debug)]
+struct Layout {
+    log_disk: Option<String>,
+    data_disk: Option<String>,
+    syncs_log: bool,
+    has_io: bool,
+    has_log_thread: bool,
+}
+
+impl Layout {
+    /// Adds the part of a server's `activity` that went to `disk`.
+    fn credit(&self, disk: &str, activity: &Activity, to: &mut Submitted) {
+        let [has_log, has_data] = [&self.log_disk, &self.data_disk].map(|own| own.as_deref() == Some(disk));
+        if has_log {
+            *(if self.syncs_log { &mut to.synchronous } else { &mut to.background }) += activity.log_kib;
+            to.background += activity.prealloc_kib;
+        }
+        if !self.has_log_thread && has_log != has_data {
+            to.uncertain += activity.rest_kib;
+        } else if has_data {
+            to.background += activity.rest_kib;
+        }
+    }
+}
+
 impl Counters {
-    /// For servers with these process ids, the first of which has its log in `log_dir`.
-    pub(crate) fn open(servers: &[u32], log_dir: Option<&Path>) -> Counters {
-        let disk = log_dir.and_then(BlockDevice::of).map(|device| {
-            let name = &lowest(&device).name;
-            Path::new("/sys/class/block").join(name).join("stat")
-        });
+    pub(super) fn open(servers: &[Watched]) -> Counters {
         let mut counters = Counters {
-            disk: disk.and_then(open),
-            written: servers.iter().filter_map(|pid| open(format!("/proc/{pid}/io").into())).collect(),
-            threads: servers.iter().flat_map(|pid| threads(*pid)).take(THREADS_MAX).map(|file| (file, 0)).collect(),
-            cores: open("/proc/stat".into()),
+            servers: servers.iter().map(Server::open).collect(),
+            cpus: File::open("/proc/stat").ok(),
             stolen: Vec::new(),
             ms_per_tick: 1e3 / rustix::param::clock_ticks_per_second() as f64,
-            others: Others::default(),
             buffer: vec![0; BYTES_MAX],
-            sum: Counts::default(),
         };
-        // The first reading has all that was counted before.
+        // The first sample has all that was counted before, which is no credit for the future.
         counters.read();
+        for server in &mut counters.servers {
+            (server.writes, server.reads, server.sum) = Default::default();
+        }
         counters
     }
 
-    /// Reads everything. Only the difference of two readings means something.
-    pub(crate) fn read(&mut self) -> Counts {
-        let Counters { disk, written, threads, cores, stolen, ms_per_tick, others, buffer, sum } = self;
-        if let Some(counts) = disk.as_ref().and_then(|file| parse_disk(text(file, buffer)?)) {
-            (sum.disk_busy_ms, sum.requests_ms, sum.written_kib) = counts;
-            let own_kib = written.iter().filter_map(|file| parse_written(text(file, buffer)?)).sum();
-            sum.others_kib += others.more(sum.written_kib, own_kib);
-        }
-        let mut longest = 0;
-        for (file, before) in threads {
-            if let Some(now) = text(file, buffer).and_then(parse_wait) {
-                longest = longest.max(now.saturating_sub(*before));
-                *before = now;
+    /// The counts of each server since the counters were opened.
+    pub(super) fn read(&mut self) -> Vec<Counts> {
+        let Counters { servers, cpus, stolen, ms_per_tick, buffer } = self;
+        // The disks come first, so that the servers' counters include everything that has completed.
+        let stat = |server: &Server| DiskStat::parse(reread(&server.disk.as_ref()?.0, buffer)?);
+        let stats: Vec<Option<DiskStat>> = servers.iter().map(stat).collect();
+        let activities: Vec<Activity> = servers.iter_mut().map(|server| server.process.sample(buffer)).collect();
+        let stolen_now = cpus.as_ref().and_then(|file| reread(file, buffer)).map(parse_stolen).unwrap_or_default();
+        for (index, stat) in stats.into_iter().enumerate() {
+            if let Some((stat, disk)) = stat.zip(servers[index].layout.log_disk.as_deref()) {
+                let (mut written, mut read, mut is_complete) = (Submitted::default(), Submitted::default(), true);
+                for (Server { layout, .. }, activity) in servers.iter().zip(&activities) {
+                    layout.credit(disk, activity, &mut written);
+                    read.synchronous += activity.read_kib;
+                    is_complete &= layout.has_io;
+                }
+                servers[index].add_disk(stat, written, read, is_complete);
             }
+            let Activity { cpu_wait_ms, cpus, .. } = activities[index];
+            servers[index].sum.core_wait_ms += cpu_wait_ms;
+            servers[index].sum.stolen_ms += stolen_ticks(stolen, &stolen_now, cpus) as f64 * *ms_per_tick;
         }
-        sum.core_wait_ms += longest as f64 / 1e6;
-        if let Some(file) = cores
-            && let Some(stat) = text(file, buffer)
-        {
-            let now = parse_stolen(stat);
-            let grown = now.iter().zip(&*stolen).map(|(now, before)| now.saturating_sub(*before));
-            sum.stolen_ms += grown.max().unwrap_or(0) as f64 * *ms_per_tick;
-            *stolen = now;
-        }
-        *sum
+        *stolen = stolen_now;
+        servers.iter().map(|server| server.sum).collect()
     }
 }
 
-/// Tells what others write to a disk from what the servers write.
-///
-/// What a server writes through the page cache counts at once, and reaches the disk later. So others have written as much as the
-/// disk was ever ahead of the servers.
-#[derive(Debug, Default)]
-struct Others {
-    /// How far the disk was ahead at most, in KiB.
-    ahead: Option<f64>,
-}
+impl Server {
+    fn open(watched: &Watched) -> Server {
+        let disk_of = |dir: &Path| BlockDevice::of(dir).map(|device| lowest(&device).name.clone());
+        let process = Process::open(watched.pid);
+        let layout = Layout {
+            log_disk: watched.log_dir.as_deref().and_then(disk_of),
+            data_disk: watched.data_dir.as_deref().and_then(disk_of),
+            syncs_log: watched.syncs_log,
+            has_io: process.has_io(),
+            has_log_thread: process.has_log_thread(),
+        };
+        let stat = layout.log_disk.as_ref().and_then(|name| File::open(format!("/sys/class/block/{name}/stat")).ok());
+        let disk = stat.map(|file| (file, DiskStat::default()));
+        Server { process, layout, disk, writes: Ledger::default(), reads: Ledger::default(), sum: Counts::default() }
+    }
 
-impl Others {
-    /// What others have written since the last call, at least. Both arguments are sums since some time in the past.
-    fn more(&mut self, disk_kib: f64, own_kib: f64) -> f64 {
-        let now = disk_kib - own_kib;
-        let before = self.ahead.unwrap_or(now);
-        self.ahead = Some(before.max(now));
-        (now - before).max(0.0)
+    /// Adds a sample of the log's disk. `is_complete` says that `written` and `read` cover all servers.
+    fn add_disk(&mut self, now: DiskStat, written: Submitted, read: Submitted, is_complete: bool) {
+        let Some((_, last)) = &mut self.disk else { return };
+        let before = std::mem::replace(last, now);
+        // The kernel's times have 32 bits, and wrap around.
+        let grown = |of: fn(&DiskStat) -> f64| (of(&now) - of(&before)).max(0.0);
+        let writes = self.writes.book(grown(|it| it.written_kib), written, now.is_idle);
+        let reads = self.reads.book(grown(|it| it.read_kib), read, now.is_idle);
+        let sum = &mut self.sum;
+        sum.disk_busy_ms += grown(|it| it.busy_ms);
+        sum.requests_ms += grown(|it| it.requests_ms);
+        sum.read_ms += grown(|it| it.read_ms);
+        sum.discard_ms += grown(|it| it.discard_ms);
+        sum.written_kib += grown(|it| it.written_kib);
+        sum.unattributed_kib += writes.unattributed;
+        if is_complete {
+            sum.others_kib += writes.others;
+            sum.others_read_kib += reads.others;
+        } else {
+            sum.unattributed_kib += writes.others + reads.others;
+        }
     }
 }
 
@@ -119,52 +157,22 @@ fn lowest(device: &BlockDevice) -> &BlockDevice {
     }
 }
 
-/// The counters of a process's threads. If some are called like those of a Corral server, the others do not matter.
-fn threads(pid: u32) -> Vec<File> {
-    let folders = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let named = |folder: PathBuf| {
-        let name = fs::read_to_string(folder.join("comm")).ok()?;
-        Some((name.starts_with(CORE), folder.join("schedstat")))
-    };
-    let (cores, others): (Vec<_>, Vec<_>) =
-        folders.filter_map(|folder| named(folder.path())).partition(|(is_core, _)| *is_core);
-    let threads = if cores.is_empty() { others } else { cores };
-    threads.into_iter().filter_map(|(_, file)| open(file)).collect()
+/// The most ticks that the hypervisor took between two samples from one of `cpus`, or from any CPU if they are unknown.
+fn stolen_ticks(before: &[(usize, u64)], now: &[(usize, u64)], cpus: Option<[usize; 2]>) -> u64 {
+    let pairs = now.iter().zip(before).filter(|(now, before)| now.0 == before.0);
+    let own = pairs.filter(|(now, _)| cpus.is_none_or(|cpus| cpus.contains(&now.0)));
+    own.map(|(now, before)| now.1.saturating_sub(before.1)).max().unwrap_or(0)
 }
 
-fn open(file: PathBuf) -> Option<File> {
-    File::open(file).ok()
-}
-
-/// The first bytes of a file of the kernel, which are new each time.
-fn text<'a>(file: &File, buffer: &'a mut [u8]) -> Option<&'a str> {
-    let length = file.read_at(buffer, 0).ok()?;
-    str::from_utf8(&buffer[..length]).ok()
-}
-
-/// The counters of a disk: the time in which it was busy and that of all requests together, in ms, and what was written, in KiB.
-fn parse_disk(stat: &str) -> Option<(f64, f64, f64)> {
-    let columns: Vec<f64> = stat.split_ascii_whitespace().map_while(|column| column.parse().ok()).collect();
-    Some((*columns.get(9)?, *columns.get(10)?, columns[6] / SECTORS_PER_KIB))
-}
-
-/// What a process has written so far, in KiB, without what was deleted before it reached a disk.
-fn parse_written(io: &str) -> Option<f64> {
-    let bytes = |name: &str| io.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok());
-    Some((bytes("write_bytes:")? - bytes("cancelled_write_bytes:").unwrap_or(0.0)) / 1024.0)
-}
-
-/// The time that a thread has waited for a core, in ns: the second number of its `schedstat`.
-fn parse_wait(schedstat: &str) -> Option<u64> {
-    schedstat.split_ascii_whitespace().nth(1)?.parse().ok()
-}
-
-/// The time that the hypervisor took from each core, in ticks. The first line of `/proc/stat` is the sum of all cores.
-fn parse_stolen(stat: &str) -> Vec<u64> {
+/// The number of each CPU in `/proc/stat`, and its steal time in ticks. The first line is the sum of all CPUs.
+fn parse_stolen(stat: &str) -> Vec<(usize, u64)> {
     // The last line may not be complete.
     let whole = stat.rsplit_once('\n').map_or("", |(whole, _)| whole);
-    let cores = whole.lines().skip(1).take_while(|line| line.starts_with("cpu"));
-    cores.map_while(|line| line.split_ascii_whitespace().nth(8)?.parse().ok()).collect()
+    let parse = |line: &str| {
+        let mut columns = line.strip_prefix("cpu")?.split_ascii_whitespace();
+        Some((columns.next()?.parse().ok()?, columns.nth(7)?.parse().ok()?))
+    };
+    whole.lines().skip(1).map_while(parse).collect()
 }
 
 #[cfg(test)]
@@ -172,48 +180,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_formats_of_the_kernel_are_read() {
-        let stat = "  535649    50543 25600906   105664 18476397   190708 223107178   942591        0   412656  1367946 0 0 0 0 7 9";
-        assert_eq!(parse_disk(stat), Some((412_656.0, 1_367_946.0, 111_553_589.0)));
-        assert_eq!(parse_disk("1 2 3"), None);
-        let io = "rchar: 7\nread_bytes: 9\nwrite_bytes: 40960\ncancelled_write_bytes: 8192\n";
-        assert_eq!((parse_written(io), parse_written("rchar: 7\n")), (Some(32.0), None));
-        assert_eq!((parse_wait("184467 9000 12\n"), parse_wait("")), (Some(9_000), None));
-        let stat = "cpu  9 0 5 80 1 0 0 44 7 0\ncpu0 1 0 2 40 1 0 0 40 0 0\ncpu1 8 0 3 40 0 0 0 4 7 0\nintr 7\n";
-        assert_eq!(parse_stolen(stat), [40, 4]);
+    fn only_steal_on_the_cpus_of_the_server_counts() {
+        let stat = "cpu  9 0 5 80 1 0 0 44 7 0\ncpu0 1 0 2 40 1 0 0 40 0 0\ncpu2 8 0 3 40 0 0 0 4 7 0\nintr 7\n";
+        let before = parse_stolen(stat);
+        assert_eq!(before, [(0, 40), (2, 4)]);
         assert!(parse_stolen("cpu  9 0 5\ncpu0 1 0 2\n").is_empty());
+        let ticks = [Some([2, 2]), Some([0, 2]), None].map(|cpus| stolen_ticks(&before, &[(0, 45), (2, 5)], cpus));
+        assert_eq!(ticks, [1, 5, 5]);
+    }
+
+    /// Regression test: snapshots on another disk, and the logs of other members, were subtracted from the log's disk.
+    #[test]
+    fn bytes_are_credited_to_the_disk_that_they_go_to() {
+        let (log_disk, data_disk) = (Some("log".to_owned()), Some("data".to_owned()));
+        let layout = Layout { log_disk, data_disk, syncs_log: true, has_io: true, has_log_thread: true };
+        let credit = |layout: &Layout, disk: &str| {
+            let activity = Activity { log_kib: 1.0, prealloc_kib: 20.0, rest_kib: 300.0, ..Activity::default() };
+            let mut sum = Submitted::default();
+            layout.credit(disk, &activity, &mut sum);
+            [sum.synchronous, sum.background, sum.uncertain]
+        };
+        assert_eq!(credit(&layout, "log"), [1.0, 20.0, 0.0]);
+        assert_eq!((credit(&layout, "data"), credit(&layout, "third")), ([0.0, 300.0, 0.0], [0.0; 3]));
+        assert_eq!(credit(&Layout { syncs_log: false, ..layout.clone() }, "log"), [0.0, 21.0, 0.0]);
+        assert_eq!(credit(&Layout { has_log_thread: false, ..layout }, "log")[2], 300.0);
     }
 
     #[test]
-    fn what_a_server_writes_later_is_not_written_by_others() {
-        let mut others = Others::default();
-        assert_eq!(others.more(5_000.0, 1_000.0), 0.0, "the past does not count");
-        // The server writes 100 KiB into the page cache, and the disk takes them in two steps.
-        assert_eq!(
-            [(5_000.0, 1_100.0), (5_060.0, 1_100.0), (5_100.0, 1_100.0)].map(|(disk, own)| others.more(disk, own)),
-            [0.0; 3]
-        );
-        assert_eq!(others.more(5_130.0, 1_100.0), 30.0);
-        assert_eq!(others.more(5_140.0, 1_110.0), 0.0);
-    }
-
-    #[test]
-    fn the_counters_of_this_machine_grow() {
+    fn the_writes_of_a_process_that_cannot_be_read_are_unattributed() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let mut counters = Counters::open(&[std::process::id()], Some(dir.path()));
-        assert!(!counters.threads.is_empty() && counters.written.len() == 1);
-        let before = counters.read();
-        let file = File::create(dir.path().join("file")).unwrap();
-        file.write_all_at(&[7; 4096], 0).unwrap();
-        file.sync_all().unwrap();
+        let mut counters = Counters::open(&[Watched::new(u32::MAX, dir.path(), dir.path())]);
+        std::fs::write(dir.path().join("file"), [7; 4096]).unwrap();
+        File::open(dir.path().join("file")).unwrap().sync_all().unwrap();
+        let found = counters.read()[0];
         // Such as tmpfs, which has no disk.
-        assert!(counters.disk.is_none() || counters.read().written_kib > before.written_kib);
-    }
-
-    #[test]
-    fn nothing_to_read_is_no_error() {
-        let mut counters = Counters::open(&[u32::MAX], Some(Path::new("/proc")));
-        let found = counters.read();
-        assert_eq!((found.written_kib, found.core_wait_ms), (0.0, 0.0));
+        assert!(counters.servers[0].disk.is_none() || found.unattributed_kib >= 4.0, "{found:?}");
+        assert_eq!((found.others_kib, found.core_wait_ms), (0.0, 0.0));
     }
 }

@@ -1,23 +1,46 @@
-//! Attributes a stall to its origin, as far as the kernel's counters allow: the disk, its queue, other programs that write to
-//! it, CPU contention or CPU steal.
+//! Attributes a stall to its origin, as far as the kernel's counters allow: the disk, the server's own I/O, the I/O of other
+//! programs, discards, CPU contention or CPU steal.
 //!
 //! ```text
-//! counters ─ watch ─ record ─ origin
+//! process, ledger ─ counters ─ watch ─ record ─ origin
 //! ```
 //!
-//! While a load runs, [`watch`] reads the kernel's counters every few milliseconds. Afterwards, a wait is explained by what they
-//! counted meanwhile.
+//! While a load runs, a [`watch::Watch`] samples the counters of each [`Watched`] server every few milliseconds. Afterwards, its
+//! [`Record`] explains a wait by what they counted meanwhile. A record can be sent to another machine as JSON.
 //!
-//! **Invariants**: no I/O and no randomness in this file. Without a reading before and after a wait, its origin is unknown.
+//! **Invariants**: no I/O and no randomness in this file. The origin of a wait is unknown without a reading before and after it, and
+//! whenever the counters fit several origins.
 //!
 //! **Not here**: which waits are stalls, and the stages of a write in the server ([`crate::load`]).
 
-pub(crate) mod counters;
+mod counters;
+mod ledger;
+mod process;
 pub(crate) mod watch;
 
-use crate::statistics::{median, tenths};
+use crate::statistics::tenths;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::path::{Path, PathBuf};
+
+/// A server on this machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Watched {
+    pub pid: u32,
+    /// The directory of its log, if it is known.
+    pub log_dir: Option<PathBuf>,
+    /// The directory of its snapshots, if it is known.
+    pub data_dir: Option<PathBuf>,
+    /// False if it leaves its log in the page cache.
+    pub syncs_log: bool,
+}
+
+impl Watched {
+    /// A server that syncs its log.
+    pub(crate) fn new(pid: u32, log_dir: &Path, data_dir: &Path) -> Watched {
+        Watched { pid, log_dir: Some(log_dir.to_owned()), data_dir: Some(data_dir.to_owned()), syncs_log: true }
+    }
+}
 
 /// Where a wait came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -25,15 +48,17 @@ use std::fmt;
 pub(crate) enum Origin {
     /// The disk worked on few requests, and needed long for them.
     Device,
-    /// Many requests of the server itself were in the disk's queue.
+    /// The servers' own I/O kept the disk busy.
     Queue,
-    /// Other programs wrote to the disk.
+    /// Other programs read from the disk or wrote to it.
     Neighbour,
+    /// The disk discarded blocks. The kernel does not tell whose they were.
+    Discard,
     /// The server was ready to run, and had no core.
     Scheduler,
     /// The hypervisor ran something else on a core.
     Stolen,
-    /// Neither the disk nor a core was missing, or the machine does not tell.
+    /// The counters show no cause, fit several, or cannot be read.
     Unknown,
 }
 
@@ -43,6 +68,7 @@ impl fmt::Display for Origin {
             Origin::Device => "device",
             Origin::Queue => "queue",
             Origin::Neighbour => "neighbour",
+            Origin::Discard => "discard",
             Origin::Scheduler => "scheduler",
             Origin::Stolen => "CPU steal",
             Origin::Unknown => "unknown",
@@ -52,6 +78,7 @@ impl fmt::Display for Origin {
 
 /// What the machine counted, since some moment or between two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Counts {
     /// Time in which the disk had something to do.
     pub disk_busy_ms: f64,
@@ -63,22 +90,55 @@ pub(crate) struct Counts {
     pub others_kib: f64,
     /// Time in which a thread of the servers was ready to run and had no core.
     pub core_wait_ms: f64,
-    /// Time that the hypervisor took from a core.
+    /// Time that the hypervisor took from the CPU of the log's thread.
     pub stolen_ms: f64,
+    /// What other programs read from the disk.
+    pub others_read_kib: f64,
+    /// I/O that may be the servers' or that of other programs.
+    pub unattributed_kib: f64,
+    /// The part of `requests_ms` that reads took.
+    pub read_ms: f64,
+    /// The part of `requests_ms` that discards took.
+    pub discard_ms: f64,
 }
 
 impl Counts {
-    const NUMBER: usize = 6;
+    const NUMBER: usize = 10;
 
-    fn all(&self) -> [f64; Self::NUMBER] {
-        let Counts { disk_busy_ms, requests_ms, written_kib, others_kib, core_wait_ms, stolen_ms } = *self;
-        [disk_busy_ms, requests_ms, written_kib, others_kib, core_wait_ms, stolen_ms]
+    fn fields(&mut self) -> [&mut f64; Self::NUMBER] {
+        [
+            &mut self.disk_busy_ms,
+            &mut self.requests_ms,
+            &mut self.written_kib,
+            &mut self.others_kib,
+            &mut self.core_wait_ms,
+            &mut self.stolen_ms,
+            &mut self.others_read_kib,
+            &mut self.unattributed_kib,
+            &mut self.read_ms,
+            &mut self.discard_ms,
+        ]
+    }
+
+    fn all(mut self) -> [f64; Self::NUMBER] {
+        self.fields().map(|field| *field)
     }
 
     /// The result of `of` for each of the counts.
-    fn each(of: impl FnMut(usize) -> f64) -> Counts {
-        let [disk_busy_ms, requests_ms, written_kib, others_kib, core_wait_ms, stolen_ms] = std::array::from_fn(of);
-        Counts { disk_busy_ms, requests_ms, written_kib, others_kib, core_wait_ms, stolen_ms }
+    fn each(mut of: impl FnMut(usize) -> f64) -> Counts {
+        let mut counts = Counts::default();
+        counts.fields().into_iter().enumerate().for_each(|(at, field)| *field = of(at));
+        counts
+    }
+
+    /// What other programs read and wrote.
+    pub(crate) fn others_total_kib(&self) -> f64 {
+        self.others_kib + self.others_read_kib
+    }
+
+    /// What the servers are known to have written.
+    fn own_kib(&self) -> f64 {
+        (self.written_kib - self.others_kib - self.unattributed_kib).max(0.0)
     }
 
     /// These counts without `times` those of `other`. None of them becomes negative.
@@ -101,86 +161,151 @@ impl Counts {
 
 /// A cause explains a wait if it lasted for this share of it.
 const ENOUGH: f64 = 0.5;
-/// The kernel counts stolen time in steps of 10 ms. Where a core is often stolen, a step can fall into any wait, so it must be
-/// this many times as much as usual.
+/// The kernel reports steal in ticks of this length, so a reading can show up to one tick more than was stolen since the last.
+const TICK_MS: f64 = 10.0;
+/// Steal, or a burst of the servers' writes, stands out if it is this many times the mean.
 const UNUSUAL: f64 = 5.0;
 /// A file system writes up to this to its journal now and then, which is no other program.
 const JOURNAL_KIB: f64 = 32.0;
-/// From this share of all writes on, others matter.
+/// If each commit also commits the journal, that writes up to this many times the log's bytes.
+const JOURNAL_RATIO_MAX: f64 = 6.0;
+/// From this share of all bytes on, others matter.
 const OTHERS_SHARE: f64 = 0.1;
 /// The server's log has two writes in flight. From this number on, requests wait for each other.
 const QUEUED: f64 = 4.0;
+/// A smaller burst of the servers' own writes does not explain a stall.
+const BURST_KIB: f64 = 4096.0;
 
-/// Where a wait of `ms` came from, if the machine counted `found` meanwhile, and usually counts `usual` in such a time.
-pub(crate) fn origin(ms: f64, found: &Counts, usual: &Counts) -> Origin {
+/// Where a wait of `ms` came from, if the machine counted `found` meanwhile, and counts `usual` in such a time on average.
+fn origin(ms: f64, found: &Counts, usual: &Counts) -> Origin {
     let explains = |part_ms: f64| part_ms >= ms * ENOUGH;
-    // A disk that stands still writes so little that any trickle would be a large share of it.
-    let written_kib = found.written_kib.max(usual.written_kib);
     match () {
-        // A write that waits for a stolen core also keeps the disk busy, so the cores come first.
-        () if explains(found.stolen_ms) && found.stolen_ms >= usual.stolen_ms * UNUSUAL => Origin::Stolen,
-        () if explains(found.core_wait_ms) => Origin::Scheduler,
+        // A write that waits for a stolen CPU also keeps the disk busy, so steal comes first.
+        () if explains(found.stolen_ms - TICK_MS) && found.stolen_ms >= usual.stolen_ms * UNUSUAL => Origin::Stolen,
+        () if explains(found.stolen_ms) => Origin::Unknown,
+        () if explains(found.core_wait_ms) && found.core_wait_ms > found.disk_busy_ms => Origin::Scheduler,
         () if !explains(found.disk_busy_ms) => Origin::Unknown,
-        () if found.others_kib > JOURNAL_KIB.max(written_kib * OTHERS_SHARE) => Origin::Neighbour,
-        () if found.requests_ms >= found.disk_busy_ms * QUEUED => Origin::Queue,
+        () if explains(found.discard_ms) && found.discard_ms * QUEUED >= found.requests_ms => Origin::Discard,
+        () => match busy_disk_origin(found, usual) {
+            Origin::Device | Origin::Queue if explains(found.discard_ms) => Origin::Unknown,
+            origin => origin,
+        },
+    }
+}
+
+/// Whose reads and writes kept the disk busy.
+fn busy_disk_origin(found: &Counts, usual: &Counts) -> Origin {
+    // The journal's writes belong to no process, but they rise and fall with those of the servers.
+    let journal_ratio = (2.0 * usual.others_kib / usual.own_kib().max(f64::MIN_POSITIVE)).min(JOURNAL_RATIO_MAX);
+    let others_kib = (found.others_kib - found.own_kib() * journal_ratio).max(0.0) + found.others_read_kib;
+    // A disk that stands still completes so little that any trickle would be a large share of it.
+    let total_kib = |counts: &Counts| counts.written_kib + counts.others_read_kib;
+    let trickle_kib = JOURNAL_KIB.max(total_kib(found).max(total_kib(usual)) * OTHERS_SHARE);
+    let is_queued = |requests_ms: f64| requests_ms >= found.disk_busy_ms * QUEUED;
+    let is_burst = found.own_kib() >= BURST_KIB.max(usual.written_kib * UNUSUAL);
+    let is_mostly_own = found.own_kib() >= total_kib(found) * (1.0 - 2.0 * OTHERS_SHARE);
+    match () {
+        () if others_kib > trickle_kib => Origin::Neighbour,
+        () if others_kib + found.unattributed_kib > trickle_kib => Origin::Unknown,
+        () if is_mostly_own && (is_burst || is_queued(found.requests_ms - found.read_ms)) => Origin::Queue,
+        () if is_burst || is_queued(found.requests_ms) => Origin::Unknown,
         () => Origin::Device,
     }
 }
 
+/// The origin of a wait for an ensemble, from what each member saw. The leader is the first.
+///
+/// Every write needs the leader's CPU, but only a quorum of the logs. Any other origin therefore has to affect so many members that
+/// the rest is no quorum.
+fn common_origin(members: &[(Origin, Counts)]) -> (Origin, Counts) {
+    let Some(leader) = members.first() else { return (Origin::Unknown, Counts::default()) };
+    if matches!(leader.0, Origin::Scheduler | Origin::Stolen) {
+        return *leader;
+    }
+    let affected = |origin: Origin| members.iter().filter(|member| member.0 == origin).count();
+    let blocks_quorum = |origin: Origin| origin != Origin::Unknown && affected(origin) >= members.len().div_ceil(2);
+    members.iter().copied().find(|member| blocks_quorum(member.0)).unwrap_or((Origin::Unknown, leader.1))
+}
+
+/// The time of each reading of one server, in ascending order, and what was counted until then.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Readings(Vec<(f64, Counts)>);
+
+impl Readings {
+    /// What was counted in a second on average. A median would be 0 for counters that grow in rare steps, as steal does.
+    fn mean(&self) -> Counts {
+        match (self.0.first(), self.0.last()) {
+            (Some((begin, first)), Some((end, last))) if end > begin => {
+                last.without(first, 1.0).times(1.0 / (end - begin))
+            }
+            _ => Counts::default(),
+        }
+    }
+
+    fn between(&self, from_s: f64, until_s: f64) -> Option<Counts> {
+        let before = self.0.partition_point(|(at, _)| *at <= from_s).checked_sub(1)?;
+        let after = self.0.partition_point(|(at, _)| *at < until_s);
+        let ((begin, first), (end, last)) = (self.0[before], *self.0.get(after)?);
+        let around = ((end - begin) - (until_s - from_s)).max(0.0);
+        Some(last.without(&first, 1.0).without(&self.mean(), around))
+    }
+
+    fn origin(&self, from_s: f64, until_s: f64) -> (Origin, Counts) {
+        let Some(found) = self.between(from_s, until_s) else { return (Origin::Unknown, Counts::default()) };
+        let seconds = until_s - from_s;
+        (origin(seconds * 1e3, &found, &self.mean().times(seconds)), found)
+    }
+
+    fn why_slower(&self, before: (f64, f64), slow: (f64, f64), ratio: f64) -> Origin {
+        let second = |(from, until): (f64, f64)| Some(self.between(from, until)?.times(1.0 / (until - from).max(1e-3)));
+        let Some((before, slow)) = second(before).zip(second(slow)) else { return Origin::Unknown };
+        // The disk is busy all the time, also when it is fast.
+        let Counts { disk_busy_ms, requests_ms, written_kib, read_ms, .. } = slow;
+        let found = Counts { disk_busy_ms, requests_ms, written_kib, read_ms, ..slow.without(&before, 1.0) };
+        origin(1e3 * (1.0 - 1.0 / ratio.max(1.0)), &found, &Counts { written_kib, ..Counts::default() })
+    }
+}
+
 /// What the machine counted in the course of a load. All times are in seconds since the same moment.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Record {
-    /// The time of each reading, and what was counted until then.
-    readings: Vec<(f64, Counts)>,
-    /// The median of what was counted in a second.
-    usual: Counts,
+    /// The readings of each server. The leader is the first.
+    servers: Vec<Readings>,
+}
+
+/// Joins the records of an ensemble's members, whose times have the same zero. The leader is the first.
+impl FromIterator<Record> for Record {
+    fn from_iter<T: IntoIterator<Item = Record>>(members: T) -> Record {
+        Record { servers: members.into_iter().flat_map(|member| member.servers).collect() }
+    }
 }
 
 impl Record {
-    /// From readings in ascending order.
+    /// From the readings of one server, in ascending order.
     pub(crate) fn new(readings: Vec<(f64, Counts)>) -> Record {
-        let rate = |pair: &[(f64, Counts)]| {
-            let ((begin, before), (end, after)) = (pair[0], pair[1]);
-            (end > begin).then(|| after.without(&before, 1.0).times(1.0 / (end - begin)).all())
-        };
-        let rates: Vec<[f64; Counts::NUMBER]> = readings.windows(2).filter_map(rate).collect();
-        let usual = match rates.is_empty() {
-            true => Counts::default(),
-            false => Counts::each(|at| median(rates.iter().map(|rate| rate[at]).collect())),
-        };
-        Record { readings, usual }
+        Record { servers: vec![Readings(readings)] }
     }
 
     /// True if nothing was read, such as for servers on other machines.
     pub(crate) fn is_empty(&self) -> bool {
-        self.readings.is_empty()
+        self.servers.iter().all(|readings| readings.0.is_empty())
     }
 
-    /// What was counted between two moments; `None` if there is no reading before and after them. For the time between a reading
-    /// and its moment, what is usual does not count.
+    /// What was counted for the first server between two moments; `None` if there is no reading before and after them. For the time
+    /// between a reading and its moment, the mean is subtracted.
     pub(crate) fn between(&self, from_s: f64, until_s: f64) -> Option<Counts> {
-        let before = self.readings.partition_point(|(at, _)| *at <= from_s).checked_sub(1)?;
-        let after = self.readings.partition_point(|(at, _)| *at < until_s);
-        let ((begin, first), (end, last)) = (self.readings[before], *self.readings.get(after)?);
-        let around = ((end - begin) - (until_s - from_s)).max(0.0);
-        Some(last.without(&first, 1.0).without(&self.usual, around))
+        self.servers.first()?.between(from_s, until_s)
     }
 
-    /// Where a wait between two moments came from, and what was counted meanwhile.
+    /// Where a wait between two moments came from, and what was counted meanwhile for a server that it affected.
     pub(crate) fn origin(&self, from_s: f64, until_s: f64) -> (Origin, Counts) {
-        let Some(found) = self.between(from_s, until_s) else { return (Origin::Unknown, Counts::default()) };
-        let seconds = until_s - from_s;
-        (origin(seconds * 1e3, &found, &self.usual.times(seconds)), found)
+        common_origin(&self.servers.iter().map(|server| server.origin(from_s, until_s)).collect::<Vec<_>>())
     }
 
     /// Why everything took `ratio` times as long in the time `slow` as in the time `before`. Both are two moments.
     pub(crate) fn why_slower(&self, before: (f64, f64), slow: (f64, f64), ratio: f64) -> Origin {
-        let second = |(from, until): (f64, f64)| Some(self.between(from, until)?.times(1.0 / (until - from).max(1e-3)));
-        let Some((before, slow)) = second(before).zip(second(slow)) else { return Origin::Unknown };
-        // The disk is busy all the time, also when it is fast.
-        let Counts { disk_busy_ms, requests_ms, written_kib, .. } = slow;
-        let found = Counts { disk_busy_ms, requests_ms, written_kib, ..slow.without(&before, 1.0) };
-        origin(1e3 * (1.0 - 1.0 / ratio.max(1.0)), &found, &Counts::default())
+        let origins = self.servers.iter().map(|server| (server.why_slower(before, slow, ratio), Counts::default()));
+        common_origin(&origins.collect::<Vec<_>>()).0
     }
 }
 
@@ -199,7 +324,7 @@ mod tests {
             written_kib: 40.0,
             others_kib: 0.1,
             core_wait_ms: 0.01,
-            stolen_ms: 0.0,
+            ..Counts::default()
         };
         let mut sum = Counts::default();
         let mut readings = Vec::new();
@@ -253,12 +378,53 @@ mod tests {
         );
     }
 
+    /// Regression test: reads and discards filled the queue, and the server was blamed.
     #[test]
-    fn a_step_of_stolen_time_tells_nothing_where_it_is_usual() {
-        let found = Counts { stolen_ms: 10.0, disk_busy_ms: 12.0, requests_ms: 12.0, ..Counts::default() };
-        let usual = |stolen_ms| Counts { stolen_ms, ..Counts::default() };
-        assert_eq!(origin(12.0, &found, &usual(0.5)), Origin::Stolen);
-        assert_eq!(origin(12.0, &found, &usual(4.0)), Origin::Device);
+    fn a_queue_is_the_servers_only_if_its_requests_are() {
+        let deep = Counts { disk_busy_ms: 1.0, requests_ms: 30.0, written_kib: 0.1, ..Counts::default() };
+        assert_eq!(found(Counts { read_ms: 29.0, others_read_kib: 90.0, ..deep }), Origin::Neighbour);
+        assert_eq!(found(Counts { discard_ms: 29.0, ..deep }), Origin::Discard);
+        assert_eq!(found(Counts { read_ms: 29.0, others_read_kib: 0.5, ..deep }), Origin::Unknown, "few bytes");
+        assert_eq!(found(Counts { written_kib: 90.0, unattributed_kib: 89.0, ..deep }), Origin::Unknown);
+        assert_eq!(found(Counts { requests_ms: 2.0, written_kib: 900.0, ..deep }), Origin::Queue, "large writes");
+    }
+
+    #[test]
+    fn a_journal_commit_for_each_write_is_no_neighbour() {
+        let usual = Counts { written_kib: 1600.0, others_kib: 1200.0, ..Counts::default() };
+        let busy = Counts { disk_busy_ms: 20.0, requests_ms: 20.0, written_kib: 800.0, ..Counts::default() };
+        assert_eq!(origin(20.0, &Counts { others_kib: 600.0, ..busy }, &usual), Origin::Device);
+        assert_eq!(origin(20.0, &Counts { others_kib: 790.0, ..busy }, &usual), Origin::Neighbour);
+    }
+
+    /// Regression test: the median of the steal was 0, so that any tick explained a short stall.
+    #[test]
+    fn steady_steal_never_explains_a_stall_by_chance() {
+        for percent in [1, 10, 30, 60] {
+            let reading = |nth: u32| {
+                let (ms, stolen_ms) = (f64::from(nth) * 10.0, f64::from(nth * percent / 100) * TICK_MS);
+                (ms * MS, Counts { disk_busy_ms: ms, requests_ms: ms, stolen_ms, ..Counts::default() })
+            };
+            let record = Record::new((0..300).map(reading).collect());
+            for (from, ms) in (0..2_800).flat_map(|from| [5, 12, 20, 50].map(|ms| (from, ms))) {
+                let (origin, _) = record.origin(f64::from(from) * MS, f64::from(from + ms) * MS);
+                assert!(matches!(origin, Origin::Device | Origin::Unknown), "{percent} %, {ms} ms at {from}: {origin}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_origin_in_an_ensemble_affects_a_quorum_or_the_leaders_cpu() {
+        let (idle, busy) = (Counts::default(), Counts { disk_busy_ms: 1.0, requests_ms: 1.0, ..Counts::default() });
+        let (shared, waits) = (Counts { others_read_kib: 90.0, ..busy }, Counts { core_wait_ms: 1.0, ..idle });
+        let found = |members: [Counts; 3]| {
+            let json = serde_json::to_string(&members.map(record).into_iter().collect::<Record>()).unwrap();
+            serde_json::from_str::<Record>(&json).unwrap().origin(503.0 * MS, 543.0 * MS).0
+        };
+        assert_eq!((found([idle, shared, shared]), found([waits, idle, busy])), (Origin::Neighbour, Origin::Scheduler));
+        for members in [[idle, busy, idle], [idle, waits, idle], [busy, shared, idle]] {
+            assert_eq!(found(members), Origin::Unknown, "{members:?}");
+        }
     }
 
     #[test]
@@ -269,7 +435,7 @@ mod tests {
         assert_eq!((Record::default().between(0.0, 1.0), Record::default().is_empty()), (None, true));
         // Between two readings, the usual counts are taken off for the rest of the time.
         let quiet = record.between(205.0 * MS, 206.0 * MS).unwrap();
-        assert!((quiet.disk_busy_ms - 0.8).abs() < 0.01 && quiet.written_kib < 41.0, "{quiet:?}");
+        assert!((quiet.disk_busy_ms - 0.8).abs() < 0.4 && quiet.written_kib < 60.0, "{quiet:?}");
     }
 
     #[test]

@@ -8,7 +8,7 @@
 #![expect(clippy::disallowed_methods, reason = "the readings come from another thread")]
 
 use super::counters::Counters;
-use super::{Counts, Record};
+use super::{Counts, Record, Watched};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Time between two readings, unless one takes more than a hundredth of it.
 const PERIOD: Duration = Duration::from_millis(10);
 const COST_SHARE: u32 = 100;
-/// Most readings of a run. They take 4 MiB.
+/// Most readings of a run. They take 6 MiB for each server.
 const READINGS_MAX: usize = 1 << 16;
 
 /// The readings of a load that runs.
@@ -28,11 +28,13 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Begins to read. `now` is the time in seconds. Nobody misses the readings if there can be no thread.
-    pub(crate) fn start(counters: Counters, now: impl Fn() -> f64 + Send + 'static) -> Watch {
+    /// Begins to read the counters of `servers`, whose leader is the first. `now` is the time in seconds. If no thread can be
+    /// started, the record is empty.
+    pub(crate) fn start(servers: &[Watched], now: impl Fn() -> f64 + Send + 'static) -> Watch {
+        let (counters, count) = (Counters::open(servers), servers.len());
         let stop = Arc::new(AtomicBool::new(false));
         let has_ended = stop.clone();
-        let work = move || record(counters, now, &has_ended);
+        let work = move || record(counters, count, now, &has_ended);
         Watch { stop, thread: thread::Builder::new().name("watch".to_owned()).spawn(work).ok() }
     }
 
@@ -55,18 +57,18 @@ impl Drop for Watch {
     }
 }
 
-fn record(mut counters: Counters, now: impl Fn() -> f64, has_ended: &AtomicBool) -> Record {
-    let (mut readings, mut period) = (Vec::new(), PERIOD);
+fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, has_ended: &AtomicBool) -> Record {
+    let (mut readings, mut period) = (vec![Vec::new(); servers], PERIOD);
     loop {
         // Looked at first, so that there is a reading after the end.
         let is_last = has_ended.load(Relaxed);
         let begin = now();
-        readings.push((begin, counters.read()));
+        readings.iter_mut().zip(counters.read()).for_each(|(server, counts)| server.push((begin, counts)));
         if is_last {
-            return Record::new(readings);
+            return readings.into_iter().map(Record::new).collect();
         }
-        if readings.len() == READINGS_MAX {
-            thin_out(&mut readings);
+        if readings.first().is_some_and(|server| server.len() == READINGS_MAX) {
+            readings.iter_mut().for_each(thin_out);
             period *= 2;
         }
         let cost = Duration::from_secs_f64((now() - begin).clamp(0.0, 1.0));
@@ -93,7 +95,8 @@ mod tests {
         let clock = Arc::new(AtomicU64::new(1_000));
         let ticks = clock.clone();
         // A tick is a microsecond.
-        let watch = Watch::start(Counters::open(&[], None), move || ticks.fetch_add(1, Relaxed) as f64 / 1e6);
+        let server = Watched { pid: u32::MAX, log_dir: None, data_dir: None, syncs_log: true };
+        let watch = Watch::start(&[server], move || ticks.fetch_add(1, Relaxed) as f64 / 1e6);
         while clock.load(Relaxed) < 1_002 {
             thread::yield_now();
         }

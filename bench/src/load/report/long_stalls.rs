@@ -95,10 +95,11 @@ pub(crate) fn table(stalls: &[LongStall]) -> String {
     let head = ["at s", "origin", "disk busy", "requests", "others KiB", "core wait", "CPU steal", "background work"];
     row("longest stalls ms", head);
     for LongStall { at_s, ms, origin, counts, beside } in stalls.iter().take(SHOWN) {
-        let Counts { disk_busy_ms, requests_ms, others_kib, core_wait_ms, stolen_ms, .. } = counts;
+        let Counts { disk_busy_ms, requests_ms, core_wait_ms, stolen_ms, .. } = counts;
         let [busy, requests, core_wait, stolen] =
             [disk_busy_ms, requests_ms, core_wait_ms, stolen_ms].map(|ms| format!("{ms:.1}"));
-        let (at, origin, others) = (format!("{at_s:.2}"), origin.to_string(), format!("{others_kib:.0}"));
+        let (at, origin, others) =
+            (format!("{at_s:.2}"), origin.to_string(), format!("{:.0}", counts.others_total_kib()));
         let beside = beside.as_deref().unwrap_or("-");
         row(&format!("{ms:.1}"), [&at, &origin, &busy, &requests, &others, &core_wait, &stolen, beside]);
     }

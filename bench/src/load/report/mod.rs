@@ -21,6 +21,7 @@ pub(crate) use verdict::Kind;
 
 use crate::host::Machine;
 use crate::host::origin::Record;
+use crate::host::placement::Placement;
 use crate::host::storage::Storage;
 use crate::load::budget::{self, Part};
 use crate::load::events::Event;
@@ -188,6 +189,8 @@ pub(crate) struct Environment {
     pub storage: Option<FileSystem>,
     /// What that is on, down to the disks.
     pub disk: Option<Storage>,
+    /// The NUMA node and the CPUs of the embedded server, if it was placed.
+    pub placement: Option<Placement>,
     /// Host and process of each load generator, if several share the load.
     pub workers: Vec<String>,
     /// The options of the run.
@@ -481,6 +484,7 @@ pub(crate) mod tests {
         let storage =
             FileSystem { dir: "/x".into(), kind: "tmpfs".into(), device: "tmpfs".into(), options: "rw".into() };
         let environment = Environment {
+            placement: None,
             machine: Machine::inspect(),
             hosts: vec!["h:2181".into()],
             embedded: true,

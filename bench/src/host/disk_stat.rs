@@ -1,0 +1,55 @@
+//! Parses the I/O counters of a block device, `/sys/class/block/NAME/stat` (the kernel's `Documentation/block/stat.rst`).
+//!
+//! **Invariants**: no I/O. The kernel counts a request, its bytes and its time when the request completes.
+
+/// The kernel counts in units of 512 bytes, whatever the disk's blocks are.
+const SECTORS_PER_KIB: f64 = 2.0;
+
+/// The counters of a device since it appeared. The times of requests that overlap add up.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct DiskStat {
+    pub read_kib: f64,
+    pub read_ms: f64,
+    pub written_kib: f64,
+    /// No request is in flight.
+    pub is_idle: bool,
+    /// Time with at least one request in flight.
+    pub busy_ms: f64,
+    /// Time of all requests, of any kind.
+    pub requests_ms: f64,
+    /// 0 before Linux 4.18.
+    pub discard_ms: f64,
+}
+
+impl DiskStat {
+    pub(super) fn parse(stat: &str) -> Option<DiskStat> {
+        let columns: Vec<f64> = stat.split_ascii_whitespace().map_while(|column| column.parse().ok()).collect();
+        let requests_ms = *columns.get(10)?;
+        Some(DiskStat {
+            read_kib: columns[2] / SECTORS_PER_KIB,
+            read_ms: columns[3],
+            written_kib: columns[6] / SECTORS_PER_KIB,
+            is_idle: columns[8] == 0.0,
+            busy_ms: columns[9],
+            requests_ms,
+            discard_ms: columns.get(14).copied().unwrap_or(0.0),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_columns_are_those_of_the_kernels_documentation() {
+        let stat = DiskStat::parse("  1 2 30 4 5 6 70 8 9 10 11 12 13 14 15 16 17\n").unwrap();
+        assert_eq!((stat.read_kib, stat.read_ms, stat.written_kib, stat.is_idle), (15.0, 4.0, 35.0, false));
+        assert_eq!((stat.busy_ms, stat.requests_ms, stat.discard_ms), (10.0, 11.0, 15.0));
+        assert_eq!(
+            DiskStat::parse("1 2 3 4 5 6 7 8 0 10 11").map(|old| (old.is_idle, old.discard_ms)),
+            Some((true, 0.0))
+        );
+        assert_eq!(DiskStat::parse("1 2 3"), None);
+    }
+}
