@@ -4,16 +4,27 @@
 //!
 //! **Not here**: the messages ([`super::wire`]), the witness itself ([`super::witness`]).
 
-use super::notes::Noted;
-use super::progress::{Acknowledged, RunId};
+use super::location::Location;
+use super::notes::{Noted, Record};
+use super::progress::{AHEAD, Acknowledged, RunId};
 use super::wire::{Incoming, Kind, Message};
 use std::io::{self, ErrorKind, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 const CONNECT: Duration = Duration::from_secs(5);
-/// The witness may still wait for a writer that has lost its power.
+/// A single-run witness may still wait for a writer that has lost its power.
 const TIMEOUT: Duration = Duration::from_secs(30);
+const NOT_A_WITNESS: &str = "another program is listening on that port";
+
+/// What a witness knows about a location.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lookup {
+    /// The latest run there.
+    pub(super) latest: Option<Record>,
+    /// The witness serves one writer at a time, and each run replaces the notes of the one before.
+    pub(super) is_single_run: bool,
+}
 
 /// A connection to a witness.
 #[derive(Debug)]
@@ -29,21 +40,39 @@ impl Link {
     ///
     /// # Errors
     /// One line, as for all calls here.
-    pub(super) fn begin(witness: &str, run: RunId) -> Result<Link, String> {
-        let (link, noted) = Link::open(witness, Kind::Begin, run)?;
-        if noted == (Noted { run, ..Noted::default() }) {
+    pub(super) fn begin(witness: &str, run: RunId, location: Location) -> Result<Link, String> {
+        let mut link = Link::open(witness, Message::with_location(Kind::Begin, run, location))?;
+        if link.wait()? == (Noted { run, ..Noted::default() }) {
             Ok(link)
         } else {
             Err(link.failed("it did not start recording the new run"))
         }
     }
 
-    /// Asks the witness what it has noted last.
+    /// Asks for the notes of this run. A witness that does not know it answers with those of its latest run.
     pub(super) fn ask(witness: &str, run: RunId) -> Result<Noted, String> {
-        Link::open(witness, Kind::Ask, run).map(|(_, noted)| noted)
+        Link::open(witness, Message { kind: Kind::Ask, run, writes: Acknowledged::default() })?.wait()
     }
 
-    fn open(witness: &str, kind: Kind, run: RunId) -> Result<(Link, Noted), String> {
+    /// Asks for the latest run at a location.
+    pub(super) fn find(witness: &str, location: Location) -> Result<Lookup, String> {
+        let mut link = Link::open(witness, Message::with_location(Kind::Find, RunId::default(), location))?;
+        let answer @ Message { kind, run, writes } = link.receive()?;
+        let latest = match kind {
+            Kind::Noted | Kind::Found if run == RunId::default() => None,
+            Kind::Noted => Some(Record { noted: Noted { run, writes }, ..Record::default() }),
+            Kind::Found | Kind::Cancelled => {
+                let noted = Link::ask(witness, run)?;
+                Some(Record { noted, location: answer.location(), is_cancelled: kind == Kind::Cancelled })
+            }
+            _ => return Err(link.failed(NOT_A_WITNESS)),
+        };
+        Ok(Lookup { latest, is_single_run: kind == Kind::Noted })
+    }
+
+    /// Connects, and sends the first message.
+    fn open(witness: &str, first: Message) -> Result<Link, String> {
+        let Message { kind, run, writes } = first;
         let failed =
             |error: io::Error| format!("cannot reach the witness at {witness}: {error}; check that it is running");
         let mut refused = io::Error::other("the host name resolves to no address");
@@ -56,9 +85,8 @@ impl Link {
                         .and_then(|()| stream.set_read_timeout(Some(TIMEOUT)));
                     ready.map_err(failed)?;
                     let mut link = Link { witness: witness.to_owned(), stream, incoming: Incoming::default(), run };
-                    link.send(kind, Acknowledged::default())?;
-                    let noted = link.wait()?;
-                    return Ok((link, noted));
+                    link.send(kind, writes)?;
+                    return Ok(link);
                 }
                 Err(error) => refused = error,
             }
@@ -80,11 +108,29 @@ impl Link {
         self.send(Kind::Written, writes)
     }
 
+    /// Tells the witness that the files of the run will be removed, and waits until it has noted that.
+    pub(super) fn cancel(mut self) -> Result<(), String> {
+        self.send(Kind::Cancel, Acknowledged::default())?;
+        // Each report in flight may still get its answer.
+        for _ in 0..=AHEAD {
+            if self.receive()?.kind == Kind::Cancelled {
+                return Ok(());
+            }
+        }
+        Err(self.failed("it did not confirm the end of the run"))
+    }
+
     /// Waits until the witness has noted something.
     pub(super) fn wait(&mut self) -> Result<Noted, String> {
+        match self.receive()? {
+            Message { kind: Kind::Noted, run, writes } => Ok(Noted { run, writes }),
+            _ => Err(self.failed(NOT_A_WITNESS)),
+        }
+    }
+
+    fn receive(&mut self) -> Result<Message, String> {
         match self.incoming.newest(&mut self.stream) {
-            Ok(Some(Message { kind: Kind::Noted, run, writes })) => Ok(Noted { run, writes }),
-            Ok(Some(_)) => Err(self.failed("another program is listening on that port")),
+            Ok(Some(message)) => Ok(message),
             Ok(None) => Err(self.failed("it has closed the connection")),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 Err(self.failed(format!("it has not answered for {} s", TIMEOUT.as_secs())))

@@ -1,7 +1,7 @@
-//! The witness's notes: which writes of the last run were acknowledged.
+//! The witness's notes: which writes of each run were acknowledged.
 //!
-//! The file has two pages that are written in turn. Each has the newest state as a whole, with a number that grows. So the file
-//! never grows, and if the witness fails in the middle of a write, the other page has what it promised last.
+//! Each run has a slot of two pages that are written in turn. Each page has the newest state as a whole, with a number that
+//! grows. So if the witness fails in the middle of a write, the other page has what it promised last. A new run appends a slot.
 //!
 //! | bytes of a page | |
 //! |---|---|
@@ -11,11 +11,17 @@
 //! | 24–31 | run |
 //! | 32–47 | acknowledged writes: the first one that is not, and a bit for each after it |
 //! | 48–51 | CRC-32C of all this |
+//! | 52–67 | location |
+//! | 68–75 | 1 if the run is cancelled |
+//! | 76–79 | CRC-32C of bytes 0–47 and 52–75 |
 //!
-//! **Invariant**: when [`Notes::note`] returns, the file is synced.
+//! The file of a single-run witness ([`super::wire`]) has one slot, whose pages end after byte 51.
+//!
+//! **Invariants**: when a change returns, the file is synced. No run overwrites the notes of another.
 //!
 //! **Not here**: the connection to the writer ([`super::witness`]).
 
+use super::location::Location;
 use super::progress::{Acknowledged, RunId};
 use std::fs::{File, TryLockError};
 use std::io;
@@ -25,9 +31,14 @@ use std::path::{Path, PathBuf};
 const MAGIC: u64 = u64::from_be_bytes(*b"CorralPn");
 const VERSION: u64 = 1;
 const PAGE: u64 = 4096;
+const SLOT: u64 = 2 * PAGE;
+/// The length of the first part of a page without its checksum, and that of both parts.
 const LEN: usize = 48;
+const EXTENDED_LEN: usize = 80;
+/// Limits the file to 32 MiB, whoever connects to the witness.
+const RUNS_MAX: u64 = 4096;
 
-/// What the witness has noted.
+/// What the witness has noted of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Noted {
     /// 0 if there was no run yet.
@@ -35,51 +46,106 @@ pub(super) struct Noted {
     pub(super) writes: Acknowledged,
 }
 
+/// The notes of a run, with what identifies it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) noted: Noted,
+    pub(super) location: Location,
+    /// The user has stopped the run, and the writer has removed its files.
+    pub(super) is_cancelled: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    offset: u64,
+    /// The number of the newest state.
+    number: u64,
+    record: Record,
+}
+
+/// The runs in a file, the oldest first.
+#[derive(Debug)]
+pub(super) struct Runs(Vec<Slot>);
+
+impl Runs {
+    /// Reads the notes in a file.
+    ///
+    /// # Errors
+    /// One line: the file cannot be read, or is something else.
+    pub(super) fn read(path: &Path) -> Result<Runs, String> {
+        let file = File::open(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        Runs::in_file(&file, path)
+    }
+
+    fn in_file(file: &File, path: &Path) -> Result<Runs, String> {
+        let failed = |error| format!("cannot read {}: {error}", path.display());
+        let slots = (file.metadata().map_err(failed)?.len() / SLOT).min(RUNS_MAX);
+        let mut runs = Vec::new();
+        for offset in (0..slots).map(|slot| slot * SLOT) {
+            let mut pages = [[0; EXTENDED_LEN]; 2];
+            for (page, at) in pages.iter_mut().zip([offset, offset + PAGE]) {
+                file.read_exact_at(page, at).map_err(failed)?;
+            }
+            // A slot has no valid page if the witness failed while it was appending it.
+            let newest = pages.iter().filter_map(decode).max_by_key(|(number, _)| *number);
+            runs.extend(newest.map(|(number, record)| Slot { offset, number, record }));
+        }
+        if runs.is_empty() {
+            let name = path.display();
+            return Err(format!("{name} is not a notes file of `corral-bench powercut`; specify another file"));
+        }
+        Ok(Runs(runs))
+    }
+
+    fn position(&self, run: RunId) -> Option<usize> {
+        self.0.iter().position(|slot| slot.record.noted.run == run)
+    }
+
+    fn latest(&self) -> Record {
+        self.0.last().map(|slot| slot.record).unwrap_or_default()
+    }
+
+    /// The notes of this run or, if it is unknown, those of the latest one.
+    pub(super) fn of(&self, run: RunId) -> Noted {
+        self.position(run).map_or_else(|| self.latest(), |at| self.0[at].record).noted
+    }
+
+    /// The latest run in the directory of `location`. If there is none, it may be the latest run of an unknown location.
+    pub(super) fn find(&self, location: Location) -> Option<Record> {
+        let found = self.0.iter().map(|slot| slot.record).rfind(|record| record.location.dir == location.dir);
+        let found = found.or(Some(self.latest()).filter(|record| !record.location.is_known()));
+        found.filter(|record| record.noted.run != RunId::default())
+    }
+}
+
+fn encode(number: u64, Record { noted: Noted { run, writes }, location, is_cancelled }: Record) -> Vec<u8> {
+    let first = [MAGIC, VERSION, number, run.0, writes.low, writes.above].map(u64::to_be_bytes).concat();
+    let second = [location.dir, location.mount, is_cancelled.into()].map(u64::to_be_bytes).concat();
+    let checksum = crc32c::crc32c(&first);
+    [&first[..], &checksum.to_be_bytes(), &second, &crc32c::crc32c_append(checksum, &second).to_be_bytes()].concat()
+}
+
+fn decode(page: &[u8; EXTENDED_LEN]) -> Option<(u64, Record)> {
+    let word = |at: usize| Some(u64::from_be_bytes(page[at..at + 8].try_into().ok()?));
+    let checksum = crc32c::crc32c(&page[..LEN]);
+    if word(0)? != MAGIC || word(8)? != VERSION || page[LEN..LEN + 4] != checksum.to_be_bytes() {
+        return None;
+    }
+    let noted = Noted { run: RunId(word(24)?), writes: Acknowledged { low: word(32)?, above: word(40)? } };
+    let record = if page[76..] == crc32c::crc32c_append(checksum, &page[52..76]).to_be_bytes() {
+        Record { noted, location: Location { dir: word(52)?, mount: word(60)? }, is_cancelled: word(68)? == 1 }
+    } else {
+        Record { noted, ..Record::default() }
+    };
+    Some((word(16)?, record))
+}
+
 /// The open file of a witness.
 #[derive(Debug)]
 pub(super) struct Notes {
     path: PathBuf,
     file: File,
-    number: u64,
-    pub(super) last: Noted,
-}
-
-/// Reads the notes in a file.
-///
-/// # Errors
-/// One line: the file cannot be read, or is something else.
-pub(super) fn read(path: &Path) -> Result<Noted, String> {
-    let file = File::open(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    newest(&file, path).map(|(_, noted)| noted)
-}
-
-fn newest(file: &File, path: &Path) -> Result<(u64, Noted), String> {
-    let pages = [0, PAGE].map(|at| {
-        let mut page = [0; LEN + 4];
-        file.read_exact_at(&mut page, at).ok().and_then(|()| decode(&page))
-    });
-    let newest = pages.into_iter().flatten().max_by_key(|(number, _)| *number);
-    newest.ok_or_else(|| {
-        format!("{} is not a notes file of `corral-bench powercut`; specify another file", path.display())
-    })
-}
-
-fn encode(number: u64, Noted { run, writes }: Noted) -> [u8; LEN + 4] {
-    let mut page = [0; LEN + 4];
-    for (at, word) in [MAGIC, VERSION, number, run.0, writes.low, writes.above].into_iter().enumerate() {
-        page[8 * at..][..8].copy_from_slice(&word.to_be_bytes());
-    }
-    let checksum = crc32c::crc32c(&page[..LEN]);
-    page[LEN..].copy_from_slice(&checksum.to_be_bytes());
-    page
-}
-
-fn decode(page: &[u8; LEN + 4]) -> Option<(u64, Noted)> {
-    let word = |at: usize| Some(u64::from_be_bytes(page[8 * at..][..8].try_into().ok()?));
-    let is_whole =
-        word(0)? == MAGIC && word(1)? == VERSION && page[LEN..] == crc32c::crc32c(&page[..LEN]).to_be_bytes();
-    let noted = Noted { run: RunId(word(3)?), writes: Acknowledged { low: word(4)?, above: word(5)? } };
-    is_whole.then_some((word(2)?, noted))
+    runs: Runs,
 }
 
 impl Notes {
@@ -96,28 +162,65 @@ impl Notes {
             TryLockError::Error(error) => failed(error),
         })?;
         let is_new = file.metadata().map_err(failed)?.len() == 0;
-        let (number, last) = if is_new { (0, Noted::default()) } else { newest(&file, path)? };
-        let mut notes = Notes { path: path.to_owned(), file, number, last };
+        let runs = if is_new { Runs(Vec::new()) } else { Runs::in_file(&file, path)? };
+        let mut notes = Notes { path: path.to_owned(), file, runs };
         if is_new {
-            notes.file.set_len(2 * PAGE).map_err(failed)?;
-            notes.note(last)?;
+            notes.append(0, Record::default())?;
             let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
             File::open(parent).and_then(|parent| parent.sync_all()).map_err(failed)?;
         }
         Ok(notes)
     }
 
-    /// Replaces what was noted, durably.
+    /// What the file has.
+    pub(super) fn runs(&self) -> &Runs {
+        &self.runs
+    }
+
+    /// Gives a new run its slot. The inner error says why the run is refused.
     ///
     /// # Errors
-    /// One line. It is then unknown what the file has.
-    pub(super) fn note(&mut self, noted: Noted) -> Result<(), String> {
-        self.number += 1;
-        let written = self.file.write_all_at(&encode(self.number, noted), self.number % 2 * PAGE);
-        let synced = written.and_then(|()| self.file.sync_data());
-        synced.map_err(|error| format!("cannot write {}: {error}", self.path.display()))?;
-        self.last = noted;
+    /// One line, as for all changes. It is then unknown what the file has.
+    pub(super) fn begin(&mut self, run: RunId, location: Location) -> Result<Result<(), String>, String> {
+        if run == RunId::default() || self.runs.position(run).is_some() {
+            return Ok(Err("it is not a new run".to_owned()));
+        }
+        let record = Record { noted: Noted { run, ..Noted::default() }, location, is_cancelled: false };
+        if let Some(unused) = self.runs.position(RunId::default()) {
+            return self.write(unused, record).map(Ok);
+        }
+        let offset = self.runs.0.last().map_or(0, |slot| slot.offset + SLOT);
+        if offset / SLOT >= RUNS_MAX {
+            return Ok(Err(format!("{} is full; restart the witness with another file", self.path.display())));
+        }
+        self.append(offset, record).map(Ok)
+    }
+
+    /// Changes the record of a run that has begun, durably.
+    pub(super) fn update(&mut self, run: RunId, change: impl FnOnce(&mut Record)) -> Result<(), String> {
+        let at = self.runs.position(run).ok_or_else(|| format!("run {run} has not begun"))?;
+        let mut record = self.runs.0[at].record;
+        change(&mut record);
+        self.write(at, record)
+    }
+
+    fn append(&mut self, offset: u64, record: Record) -> Result<(), String> {
+        self.file.set_len(offset + SLOT).map_err(|error| self.failed(&error))?;
+        self.runs.0.push(Slot { offset, number: 0, record });
+        self.write(self.runs.0.len() - 1, record)
+    }
+
+    fn write(&mut self, at: usize, record: Record) -> Result<(), String> {
+        let Slot { offset, number, .. } = self.runs.0[at];
+        let number = number.wrapping_add(1);
+        let written = self.file.write_all_at(&encode(number, record), offset + number % 2 * PAGE);
+        written.and_then(|()| self.file.sync_data()).map_err(|error| self.failed(&error))?;
+        self.runs.0[at] = Slot { offset, number, record };
         Ok(())
+    }
+
+    fn failed(&self, error: &io::Error) -> String {
+        format!("cannot write {}: {error}", self.path.display())
     }
 }
 
@@ -126,32 +229,64 @@ mod tests {
     use super::*;
     use std::fs;
 
+    const HERE: Location = Location { dir: 1, mount: 2 };
+
+    fn noted(run: u64, low: u64) -> Noted {
+        Noted { run: RunId(run), writes: Acknowledged { low, above: 2 } }
+    }
+
+    fn note(notes: &mut Notes, noted: Noted) {
+        notes.update(noted.run, |record| record.noted = noted).unwrap();
+    }
+
     #[test]
     fn the_newest_whole_state_counts() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let path = dir.path().join("notes");
-        let noted = |low| Noted { run: RunId(9), writes: Acknowledged { low, above: 2 } };
+        let read = || Runs::read(&path).map(|runs| runs.of(RunId(9)));
         let mut notes = Notes::open(&path).unwrap();
-        assert_eq!(read(&path), Ok(Noted::default()));
+        assert_eq!((read(), notes.runs.find(HERE)), (Ok(Noted::default()), None));
         assert!(Notes::open(&path).unwrap_err().contains("another witness"));
+        notes.begin(RunId(9), HERE).unwrap().unwrap();
         for low in 1..6 {
-            notes.note(noted(low)).unwrap();
-            assert_eq!(read(&path), Ok(noted(low)));
+            note(&mut notes, noted(9, low));
+            assert_eq!(read(), Ok(noted(9, low)));
         }
-        let newest = notes.number % 2 * PAGE;
+        let newest = notes.runs.0[0].number % 2 * PAGE;
         drop(notes);
-        assert_eq!(Notes::open(&path).unwrap().last, noted(5));
         let good = fs::read(&path).unwrap();
         for at in 0..LEN + 4 {
             let mut torn = good.clone();
             torn[newest as usize + at] ^= 1;
             fs::write(&path, torn).unwrap();
-            assert_eq!(read(&path), Ok(noted(4)), "byte {at}");
+            assert_eq!(read(), Ok(noted(9, 4)), "byte {at}");
         }
         for other in [&b"my file"[..], &[0; 8192]] {
             fs::write(&path, other).unwrap();
-            assert!(read(&path).unwrap_err().contains("specify another file") && Notes::open(&path).is_err());
+            assert!(read().unwrap_err().contains("specify another file") && Notes::open(&path).is_err());
             assert_eq!(fs::read(&path).unwrap(), other, "it stays as it is");
         }
+    }
+
+    #[test]
+    fn new_runs_keep_the_notes_of_a_single_run_witness_and_of_each_other() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let path = dir.path().join("notes");
+        let mut released = [&b"CorralPn"[..], &[1, 40, 7, 500, 2].map(u64::to_be_bytes).concat()].concat();
+        released.extend(crc32c::crc32c(&released).to_be_bytes());
+        released.resize(8192, 0);
+        fs::write(&path, released).unwrap();
+        let mut notes = Notes::open(&path).unwrap();
+        assert_eq!(notes.runs.find(HERE), Some(Record { noted: noted(7, 500), ..Record::default() }));
+        let elsewhere = Location { dir: 3, ..HERE };
+        for (run, location) in [(8, HERE), (9, HERE), (10, elsewhere)] {
+            notes.begin(RunId(run), location).unwrap().unwrap();
+            note(&mut notes, noted(run, run * 10));
+        }
+        assert!(notes.begin(RunId(8), HERE).unwrap().is_err(), "a repeated message must not reset a run");
+        let runs = Runs::read(&path).unwrap();
+        assert_eq!([7, 8, 9].map(|run| runs.of(RunId(run))), [noted(7, 500), noted(8, 80), noted(9, 90)]);
+        assert_eq!(runs.find(HERE), Some(Record { noted: noted(9, 90), location: HERE, is_cancelled: false }));
+        assert_eq!(runs.find(Location { dir: 4, ..HERE }), None);
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! **Not here**: doing it.
 
+use super::location::Location;
 use crate::terminal::arguments::{parse_count, split_port};
 use clap::Args;
 use corral_engine::disk::trial::Mode;
@@ -12,15 +13,18 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 1. On another machine:    corral-bench powercut --listen 0.0.0.0:7000 --notes FILE
-2. On the tested machine: corral-bench powercut DIR --witness HOST:7000
+2. On the tested machine: corral-bench powercut DIR... --witness HOST:7000
 3. Cut the power of the tested machine. A software reboot proves nothing.
-4. After it has booted:   corral-bench powercut DIR --verify --witness HOST:7000
+4. After it has booted:   corral-bench powercut DIR... --verify --witness HOST:7000
 
-Exit codes: 0 if all acknowledged writes survived, 1 if any were lost, 2 if there is no verdict.")]
+One witness serves any number of disks and machines, and keeps the notes of every run.
+
+Exit codes: 0 if all acknowledged writes survived, 1 if any were lost, 2 if a directory has no verdict, for example \
+because the machine has not been rebooted.")]
 pub(crate) struct PowercutOptions {
-    /// A directory on the disk to test
+    /// A directory on each disk to test
     #[arg(value_name = "DIR", required_unless_present = "listen")]
-    dir: Option<PathBuf>,
+    dirs: Vec<PathBuf>,
 
     /// The witness on another machine, which records the writes that the disk has acknowledged
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
@@ -28,7 +32,7 @@ pub(crate) struct PowercutOptions {
 
     /// Run as the witness, listening on this address
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address, requires = "notes",
-        conflicts_with_all = ["dir", "witness", "verify"])]
+        conflicts_with_all = ["dirs", "witness", "verify"])]
     listen: Option<String>,
 
     /// With --listen: the file in which acknowledged writes are recorded. With --verify: a copy of that file, if the
@@ -49,7 +53,7 @@ pub(crate) struct PowercutOptions {
     #[arg(long, value_name = "N", default_value = "4", value_parser = parse_count::<32>)]
     pub(super) depth: usize,
 
-    /// Size of the files in MiB. Only the most recent writes that fit in them can be verified
+    /// Size of the files in each directory, in MiB. Only the most recent writes that fit in them can be verified
     #[arg(long, value_name = "MIB", default_value = "64", value_parser = parse_size)]
     pub(super) size: u64,
 }
@@ -60,9 +64,9 @@ pub(super) enum Part<'a> {
     /// Note what a writer reports.
     Witness { listen: &'a str, notes: &'a Path },
     /// Write until the power is cut.
-    Write { dir: &'a Path, witness: &'a str },
+    Write { dirs: &'a [PathBuf], witness: &'a str },
     /// Compare the disk with the notes.
-    Verify { dir: &'a Path, notes: Source<'a> },
+    Verify { dirs: &'a [PathBuf], notes: Source<'a> },
 }
 
 /// Where the notes are.
@@ -76,16 +80,19 @@ impl PowercutOptions {
     /// The part that these options ask for.
     ///
     /// # Errors
-    /// One line: something is missing.
+    /// One line: something is missing, or a directory is named twice.
     pub(super) fn part(&self) -> Result<Part<'_>, String> {
         let (witness, notes) = (self.witness.as_deref(), self.notes.as_deref());
-        match (&self.dir, &self.listen, witness, notes) {
-            (None, Some(listen), _, Some(notes)) => Ok(Part::Witness { listen, notes }),
-            (Some(dir), _, Some(witness), _) if self.verify => {
-                Ok(Part::Verify { dir, notes: Source::Witness(witness) })
-            }
-            (Some(dir), _, _, Some(notes)) if self.verify => Ok(Part::Verify { dir, notes: Source::File(notes) }),
-            (Some(dir), _, Some(witness), _) => Ok(Part::Write { dir, witness }),
+        let dirs = &self.dirs[..];
+        let locations: Vec<Location> = dirs.iter().map(|dir| Location::of(dir)).collect();
+        if let Some(at) = (0..dirs.len()).find(|at| locations[..*at].contains(&locations[*at])) {
+            return Err(format!("{} is named twice: name a directory on each disk", dirs[at].display()));
+        }
+        match (&self.listen, witness, notes) {
+            (Some(listen), _, Some(notes)) => Ok(Part::Witness { listen, notes }),
+            (_, Some(witness), _) if self.verify => Ok(Part::Verify { dirs, notes: Source::Witness(witness) }),
+            (_, _, Some(notes)) if self.verify => Ok(Part::Verify { dirs, notes: Source::File(notes) }),
+            (_, Some(witness), _) => Ok(Part::Write { dirs, witness }),
             _ if self.verify => {
                 Err("specify the witness with --witness HOST:PORT, or its notes file with --notes FILE".to_owned())
             }
@@ -132,16 +139,18 @@ mod tests {
 
     #[test]
     fn the_options_choose_one_part() {
-        let (dir, notes) = (Path::new("d"), Path::new("n"));
+        let (both, notes) = (["d", "e"].map(PathBuf::from), Path::new("n"));
+        let dirs = &both[..1];
         for (line, part) in [
             ("--listen l:7 --notes n", Part::Witness { listen: "l:7", notes }),
-            ("d --witness w:7", Part::Write { dir, witness: "w:7" }),
-            ("d --verify --witness w:7", Part::Verify { dir, notes: Source::Witness("w:7") }),
-            ("d --verify --notes n", Part::Verify { dir, notes: Source::File(notes) }),
+            ("d --witness w:7", Part::Write { dirs, witness: "w:7" }),
+            ("d e --witness w:7", Part::Write { dirs: &both, witness: "w:7" }),
+            ("d --verify --witness w:7", Part::Verify { dirs, notes: Source::Witness("w:7") }),
+            ("d --verify --notes n", Part::Verify { dirs, notes: Source::File(notes) }),
         ] {
             assert_eq!(parse(line).unwrap().part(), Ok(part), "{line}");
         }
-        for (line, words) in [("d", "--witness"), ("d --verify", "--notes FILE"), ("d --notes n", "--witness")] {
+        for (line, words) in [("d", "--witness"), ("d ./d --witness w:7", "named twice"), ("d --verify", "--notes FILE"), ("d --notes n", "--witness")] {
             assert!(parse(line).unwrap().part().unwrap_err().contains(words), "{line}");
         }
         for line in [

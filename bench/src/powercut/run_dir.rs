@@ -8,20 +8,21 @@
 //! **Not here**: what must be in the blocks ([`super::verdict`]).
 
 use super::blocks::{self, BLOCK, Found};
+use super::location::Location;
 use super::progress::RunId;
 use corral_engine::disk::WriteMode;
 use corral_engine::disk::aligned::AlignedBuf;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::{make_dir, replace_file};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const DIR: &str = "corral-powercut";
 const DESCRIPTION: &str = "run.json";
-/// This file is there when somebody has looked at the blocks.
+/// This file is there when the run has had its verdict.
 const CHECKED: &str = "checked";
 /// A server's log has several files, too.
 const FILES: u64 = 4;
@@ -39,18 +40,21 @@ pub(super) struct Run {
     pub(super) blocks: u64,
     /// The kernel's number for the time from one start of the machine to the next.
     boot: Option<String>,
+    /// The [`Location::dir`] of the run. Earlier versions have none.
+    pub(super) dir_hash: Option<u64>,
 }
 
 impl Run {
     /// A new run with files of this size together, a multiple of a MiB.
-    pub(super) fn new(run: RunId, mode: &WriteMode, bytes: u64) -> Run {
+    pub(super) fn new(run: RunId, mode: &WriteMode, bytes: u64, location: Location) -> Run {
         let blocks = bytes / BLOCK as u64 / FILES * FILES;
-        Run { version: VERSION, run, mode: format!("{}/{}", mode.io, mode.sync), blocks, boot: boot() }
+        let mode = format!("{}/{}", mode.io, mode.sync);
+        Run { version: VERSION, run, mode, blocks, boot: boot(), dir_hash: Some(location.dir) }
     }
 
-    /// Returns true if the machine has not been started again since the run.
-    pub(super) fn is_of_this_boot(&self) -> bool {
-        self.boot.is_some() && self.boot == boot()
+    /// Returns true if the kernel's boot ID proves a reboot since the run.
+    pub(super) fn has_rebooted(&self) -> bool {
+        self.boot.as_ref().zip(boot()).is_some_and(|(then, now)| *then != now)
     }
 
     /// The file and the offset of a write.
@@ -83,12 +87,31 @@ impl RunDir {
         self.0.join(format!("blocks-{at}"))
     }
 
+    /// Marks the run as running until the returned file is closed. `None` if the file system has no locks.
+    pub(super) fn lock(&self) -> Option<File> {
+        File::open(&self.0).ok().filter(|dir| dir.lock().is_ok())
+    }
+
+    /// Checks that no writer holds the [`RunDir::lock`].
+    ///
+    /// # Errors
+    /// One line: one does.
+    pub(super) fn check_idle(&self) -> Result<(), String> {
+        match File::open(&self.0).map(|dir| dir.try_lock_shared()) {
+            Ok(Err(TryLockError::WouldBlock)) => {
+                Err(format!("a run is still writing to {}; cut the power, or stop it with Ctrl-C", self.0.display()))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Makes an empty directory for a new run.
     ///
     /// # Errors
-    /// One line: nobody has looked at the last run yet, or the directory cannot be made.
+    /// One line: the last run has had no verdict yet, or the directory cannot be made.
     pub(super) fn clear(&self, files: &dyn Files) -> Result<(), String> {
         let name = self.0.display();
+        self.check_idle()?;
         if self.0.join(DESCRIPTION).exists() && !self.0.join(CHECKED).exists() {
             return Err(format!(
                 "{name} contains a run that did not finish. If the power was cut, check it first with --verify; \
@@ -127,34 +150,29 @@ impl RunDir {
         Ok(made)
     }
 
-    /// Reads the description.
+    /// Reads the description. `None` if it is missing or corrupt, as after a disk has lost it.
     ///
     /// # Errors
-    /// One line: there is no run, or another version has written it.
-    pub(super) fn run(&self) -> Result<Run, String> {
+    /// One line: it cannot be read, or another version has written it.
+    pub(super) fn run(&self) -> Result<Option<Run>, String> {
         let path = self.0.join(DESCRIPTION);
         let name = path.display();
-        let text = fs::read(&path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => {
-                format!("{name} does not exist: specify the directory of the run, and check that its disk is mounted")
-            }
-            _ => format!("cannot read {name}: {error}"),
-        })?;
-        let run: Run = serde_json::from_slice(&text).map_err(|error| format!("{name} is corrupt: {error}"))?;
+        let text = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|error| format!("cannot read {name}: {error}"))?,
+        };
+        let Ok(run) = serde_json::from_slice::<Run>(&text) else { return Ok(None) };
         if run.version != VERSION {
             return Err(format!(
                 "{name} has format version {}, but this program supports version {VERSION}",
                 run.version
             ));
         }
-        if run.blocks == 0 || !run.blocks.is_multiple_of(FILES) {
-            return Err(format!("{name} is corrupt: invalid block count {}", run.blocks));
-        }
-        Ok(run)
+        Ok(Some(run).filter(|run| run.blocks > 0 && run.blocks.is_multiple_of(FILES)))
     }
 
-    /// Reads all blocks of a run, and calls `see` with the number of each and what it is. What is missing at the end of a file
-    /// counts as zeros.
+    /// Reads all blocks of a run, and calls `see` with the number of each and what it is. A missing file, and what is missing at
+    /// the end of one, counts as zeros.
     ///
     /// # Errors
     /// One line: a file cannot be read.
@@ -162,7 +180,10 @@ impl RunDir {
         for at in 0..FILES {
             let path = self.file(at);
             let failed = |error: io::Error| format!("cannot read {}: {error}", path.display());
-            let mut file = BufReader::with_capacity(CHUNK, File::open(&path).map_err(failed)?);
+            let mut file: Box<dyn Read> = match File::open(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Box::new(io::empty()),
+                opened => Box::new(BufReader::with_capacity(CHUNK, opened.map_err(failed)?)),
+            };
             let mut block = Vec::with_capacity(BLOCK);
             for number in (at..run.blocks).step_by(FILES as usize) {
                 block.clear();
@@ -198,11 +219,11 @@ mod tests {
     #[test]
     fn each_write_has_its_place_and_is_found_there() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20));
-        assert!(run_dir.run().unwrap_err().contains("specify the directory of the run"));
+        let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20, Location::default()));
+        assert_eq!(run_dir.run(), Ok(None));
         run_dir.clear(&RealFiles).unwrap();
         let files = run_dir.make(&RealFiles, &run, &mode()).unwrap();
-        assert_eq!((run_dir.run().unwrap(), run.blocks, run.is_of_this_boot()), (run.clone(), 256, true));
+        assert_eq!((run_dir.run().unwrap(), run.blocks, run.has_rebooted()), (Some(run.clone()), 256, false));
         let mut block = AlignedBuf::zeroed(BLOCK);
         for write in [0, 1, 255, 256 + 3] {
             blocks::fill(block.as_mut_slice(), run.run, write);
@@ -220,16 +241,19 @@ mod tests {
     #[test]
     fn the_traces_of_a_power_cut_are_kept_until_somebody_has_looked() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20));
+        let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20, Location::default()));
         run_dir.clear(&RealFiles).unwrap();
         run_dir.clear(&RealFiles).unwrap();
         run_dir.make(&RealFiles, &run, &mode()).unwrap();
         assert!(run_dir.clear(&RealFiles).unwrap_err().contains("--verify"));
         run_dir.mark_checked().unwrap();
         run_dir.clear(&RealFiles).unwrap();
-        assert!(run_dir.run().is_err());
+        assert_eq!(run_dir.run(), Ok(None));
         fs::write(run_dir.path().join(DESCRIPTION), "{}").unwrap();
-        assert!(run_dir.run().unwrap_err().contains("is corrupt"));
+        assert_eq!(run_dir.run(), Ok(None));
+        let released = r#"{"version": 1, "run": "07", "mode": "pwrite/dsync", "blocks": 256, "boot": "earlier"}"#;
+        fs::write(run_dir.path().join(DESCRIPTION), released).unwrap();
+        assert!(run_dir.run().unwrap().is_some_and(|run| run.run == RunId(7) && run.has_rebooted()));
         run_dir.remove();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }

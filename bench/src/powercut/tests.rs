@@ -1,10 +1,11 @@
 //! Cuts the power of simulated disks: one that keeps acknowledged writes, and others that lose them.
 
+use super::location::Location;
 use super::notes::Noted;
 use super::progress::RunId;
 use super::run_dir::{Run, RunDir};
 use super::verdict::Verdict;
-use super::verify;
+use super::verify::check_blocks;
 use super::writer::Writer;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
@@ -23,7 +24,7 @@ fn cut(seed: u64, lies: f64) -> Verdict {
     let dir = tempfile::tempdir_in(if memory.is_dir() { memory } else { Path::new(".") }).unwrap();
     let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
     let (disk, mut random) = (SimulatedDisk::new(dir.path(), seed), SmallRng::seed_from_u64(seed));
-    let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(seed), &mode, BYTES));
+    let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(seed), &mode, BYTES, Location::default()));
     run_dir.clear(&disk).unwrap();
     let files = run_dir.make(&disk, &run, &mode).unwrap();
     let mut writer = Writer::new(disk.clone(), &run, files, 4);
@@ -42,7 +43,7 @@ fn cut(seed: u64, lies: f64) -> Verdict {
         }
     }
     disk.lose_power();
-    verify(&run_dir, &run_dir.run().unwrap(), noted).unwrap()
+    check_blocks(&run_dir, &run_dir.run().unwrap().unwrap(), noted).unwrap()
 }
 
 #[test]
@@ -64,13 +65,12 @@ fn a_disk_that_lies_is_caught() {
 }
 
 #[test]
-fn notes_of_another_run_are_no_verdict() {
+fn notes_without_writes_are_no_verdict() {
     let dir = tempfile::tempdir_in(".").unwrap();
     let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() };
-    let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(1), &mode, 1 << 20));
+    let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(1), &mode, 1 << 20, Location::default()));
     run_dir.clear(&corral_engine::disk::files::RealFiles).unwrap();
     run_dir.make(&corral_engine::disk::files::RealFiles, &run, &mode).unwrap();
-    let noted = |run| Noted { run: RunId(run), ..Noted::default() };
-    assert!(verify(&run_dir, &run, noted(2)).unwrap_err().contains("has notes of run 0000000000000002"));
-    assert!(verify(&run_dir, &run, noted(1)).unwrap_err().contains("has recorded no write"));
+    let noted = Noted { run: run.run, ..Noted::default() };
+    assert!(check_blocks(&run_dir, &run, noted).unwrap_err().contains("has recorded no write"));
 }

@@ -6,14 +6,17 @@
 //! | 8–11 | version |
 //! | 12–15 | kind |
 //! | 16–23 | run |
-//! | 24–39 | acknowledged writes: the first one that is not, and a bit for each after it |
+//! | 24–39 | acknowledged writes: the first one that is not, and a bit for each after it. In `Begin`, `Find` and `Found`: a [`Location`] |
 //!
 //! A message says everything that the ones before it have said. So only the newest one counts, however many have come.
+//!
+//! A *single-run witness*, of a release that knows only the first four kinds, answers `Find` with `Noted` for its only run.
 //!
 //! **Invariants**: a reader keeps no more than a few KiB. Bytes from outside lead to an error at most.
 //!
 //! **Not here**: who sends what ([`super::link`], [`super::witness`]).
 
+use super::location::Location;
 use super::progress::{Acknowledged, RunId};
 use std::io::{self, ErrorKind, Read};
 
@@ -29,10 +32,23 @@ pub(super) enum Kind {
     Begin = 1,
     /// To the witness: the disk has acknowledged these writes.
     Written = 2,
-    /// To the witness: what was noted last?
+    /// To the witness: what is noted of this run? If it is unknown, the answer is about the latest run.
     Ask = 3,
     /// From the witness: these writes are noted.
     Noted = 4,
+    /// To the witness: which is the latest run at this location?
+    Find = 5,
+    /// From the witness: this run, at this location. Run 0 stands for none.
+    Found = 6,
+    /// To the witness: the user has stopped this run, and its files will be removed.
+    Cancel = 7,
+    /// From the witness, in answer to `Cancel` or `Find`: this run is cancelled.
+    Cancelled = 8,
+}
+
+impl Kind {
+    const ALL: [Kind; 8] =
+        [Kind::Begin, Kind::Written, Kind::Ask, Kind::Noted, Kind::Find, Kind::Found, Kind::Cancel, Kind::Cancelled];
 }
 
 /// A message.
@@ -44,6 +60,16 @@ pub(super) struct Message {
 }
 
 impl Message {
+    /// A message that has a location in the place of the writes.
+    pub(super) fn with_location(kind: Kind, run: RunId, location: Location) -> Message {
+        Message { kind, run, writes: Acknowledged { low: location.dir, above: location.mount } }
+    }
+
+    /// The location in such a message.
+    pub(super) fn location(self) -> Location {
+        Location { dir: self.writes.low, mount: self.writes.above }
+    }
+
     /// The bytes of a message.
     pub(super) fn encode(self) -> [u8; LEN] {
         let Message { kind, run, writes } = self;
@@ -69,7 +95,7 @@ impl Message {
                  corral-bench on both machines"
             ));
         }
-        let kind = [Kind::Begin, Kind::Written, Kind::Ask, Kind::Noted].into_iter().find(|one| *one as u32 == kind);
+        let kind = Kind::ALL.into_iter().find(|one| *one as u32 == kind);
         let kind = kind.ok_or("a message of an unknown kind")?;
         Ok(Message { kind, run: RunId(run), writes: Acknowledged { low, above } })
     }

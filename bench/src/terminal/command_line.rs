@@ -28,7 +28,8 @@ fn line(arguments: impl Iterator<Item = String>, seed: Option<u64>) -> String {
     line.join(" ")
 }
 
-fn quoted(argument: &str) -> String {
+/// The argument as a shell needs it.
+pub(crate) fn quoted(argument: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
     if !argument.is_empty() && argument.chars().all(is_plain) {
         return argument.to_owned();

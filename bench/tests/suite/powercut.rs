@@ -1,15 +1,16 @@
-//! Runs all three parts of `corral-bench powercut` as users do, on one machine. Instead of a power cut, the writer is killed, and
-//! the test damages what a disk would lose.
+//! Runs all three parts of `corral-bench powercut` as users do, on one machine. Instead of a power cut, the writer is killed, the
+//! boot ID in the run's description is changed, and the test deletes what a disk would lose.
 //!
 //! **Not here**: power cuts of a simulated disk (`src/powercut/tests.rs`).
 
 #![expect(clippy::disallowed_methods, reason = "a witness that answers like another version needs a thread")]
 
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStderr, Command, Stdio};
 use tempfile::TempDir;
 
 fn temp_dir() -> TempDir {
@@ -47,17 +48,73 @@ fn witness(dir: &Path) -> (Running, String) {
     (witness, line.trim_end().rsplit(' ').next().unwrap().to_owned())
 }
 
-/// Writes with these options until the witness has noted enough, and is killed then.
-fn write_and_die(dir: &Path, witness: &str, options: &[&str]) {
-    let mut command = powercut(dir, &[&["disk", "--size", "8", "--witness", witness], options].concat());
+/// Starts a writer, and waits until the witness has noted enough. Also returns the rest of its messages.
+fn write(dir: &Path, witness: &str, arguments: &[&str]) -> (Running, BufReader<ChildStderr>) {
+    let mut command = powercut(dir, &[arguments, &["--size", "8", "--witness", witness]].concat());
     let mut writer = Running(command.stderr(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(writer.0.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let mut printed = Vec::new();
-    let is_ready = lines.any(|line| {
-        printed.push(line);
-        printed.last().unwrap().contains("Pull the plug")
-    });
-    assert!(is_ready, "{printed:?}");
+    let (mut messages, mut printed) = (BufReader::new(writer.0.stderr.take().unwrap()), String::new());
+    while !printed.contains("Pull the plug") {
+        assert!(messages.read_line(&mut printed).unwrap() > 0, "{printed}");
+    }
+    (writer, messages)
+}
+
+/// Writes to `disk` with these options until the witness has noted enough, and is killed then.
+fn write_and_die(dir: &Path, witness: &str, options: &[&str]) {
+    write(dir, witness, &[&["disk"], options].concat());
+}
+
+/// Makes the run in `disk` one of an earlier boot.
+fn reboot(disk: &Path) {
+    let path = disk.join("corral-powercut/run.json");
+    let mut run: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    run["boot"] = "an earlier boot".into();
+    fs::write(path, run.to_string()).unwrap();
+}
+
+#[test]
+fn one_witness_gives_each_of_several_disks_its_verdict() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    ["a", "b", "c"].iter().for_each(|name| fs::create_dir(dir.join(name)).unwrap());
+    let (_witness, address) = witness(dir);
+    let verify = |dirs: &[&str]| run(dir, &[dirs, &["--verify", "--witness", &address]].concat());
+    let writers = [&["a", "b"][..], &["c"]].map(|dirs| write(dir, &address, dirs));
+    let (code, printed) = verify(&["a"]);
+    assert!(code == Some(2) && printed.contains("still writing"), "{printed}");
+    drop(writers);
+    ["a", "b", "c"].iter().for_each(|name| reboot(&dir.join(name)));
+    let (code, printed) = verify(&["a", "b", "c"]);
+    assert!(code == Some(0) && printed.matches(":\nKEPT    ").count() == 3, "{printed}");
+    // The worst disks lose the description, or even the directory that the user has made.
+    fs::remove_dir_all(dir.join("b")).unwrap();
+    fs::write(dir.join("c/corral-powercut/run.json"), "").unwrap();
+    for (code, printed) in [verify(&["a", "b", "c"]), run(dir, &["a", "b", "c", "--verify", "--notes", "notes"])] {
+        let verdicts = ["a:\nKEPT    ", "b:\nLOST    all ", "c:\nLOST    all "];
+        assert!(code == Some(1) && verdicts.iter().all(|verdict| printed.contains(verdict)), "{printed}");
+    }
+}
+
+#[test]
+fn an_interrupt_removes_the_files_and_an_error_keeps_them() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    fs::create_dir(dir.join("disk")).unwrap();
+    let (witness, address) = witness(dir);
+    let (mut writer, _messages) = write(dir, &address, &["disk"]);
+    kill_process(Pid::from_child(&writer.0), Signal::INT).unwrap();
+    assert_eq!((writer.0.wait().unwrap().code(), fs::read_dir(dir.join("disk")).unwrap().count()), (Some(0), 0));
+    let (code, printed) = run(dir, &["disk", "--verify", "--witness", &address]);
+    assert!(code == Some(2) && printed.contains("was stopped without a power cut"), "{printed}");
+
+    // The network loses its power first.
+    let (mut writer, messages) = write(dir, &address, &["disk"]);
+    drop(witness);
+    let printed = std::io::read_to_string(messages).unwrap();
+    assert!(writer.0.wait().unwrap().code() == Some(2) && printed.contains("is kept"), "{printed}");
+    reboot(&dir.join("disk"));
+    let (code, printed) = run(dir, &["disk", "--verify", "--notes", "notes"]);
+    assert!(code == Some(0) && printed.starts_with("KEPT    "), "{printed}");
 }
 
 #[test]
@@ -68,15 +125,17 @@ fn what_was_acknowledged_is_found_and_what_is_lost_is_named() {
     let (_witness, address) = witness(dir);
     for options in [&["--mode", "pwrite/fdatasync"][..], &["--depth", "8"]] {
         write_and_die(dir, &address, options);
+        let (code, printed) = run(dir, &["disk", "--verify", "--witness", &address]);
+        assert!(code == Some(2) && printed.contains("has not been rebooted") && !printed.contains("KEPT"), "{printed}");
         let (code, printed) = run(dir, &["disk", "--witness", &address]);
-        assert!(code == Some(2) && printed.contains("--verify"), "the traces are kept: {printed}");
+        assert!(code == Some(2) && printed.contains("--verify"), "the evidence is kept: {printed}");
+        reboot(&dir.join("disk"));
         let (code, printed) = run(dir, &["disk", "--verify", "--witness", &address]);
         assert!(code == Some(0) && printed.contains("KEPT    "), "{printed}");
-        assert!(printed.contains("has not been rebooted"), "{printed}");
     }
     // Of four files, a disk loses one.
     let blocks = dir.join("disk/corral-powercut/blocks-1");
-    fs::write(&blocks, vec![0; fs::metadata(&blocks).unwrap().len() as usize]).unwrap();
+    fs::remove_file(blocks).unwrap();
     fs::copy(dir.join("notes"), dir.join("copy")).unwrap();
     for source in [["--witness", &address], ["--notes", "copy"]] {
         let (code, printed) = run(dir, &[&["disk", "--verify"], &source[..]].concat());

@@ -1,0 +1,181 @@
+//! `powercut --verify`: finds the run of a directory, and compares its files with the notes of the witness.
+//!
+//! The disk may have lost the description of the run, or may have fallen back to an earlier run. So the witness decides which run
+//! belongs in the directory.
+//!
+//! **Invariants**: there is no KEPT without a reboot, because the blocks may come from the page cache until then. A loss needs no
+//! reboot to count. A run without a verdict stays protected from the next one.
+//!
+//! **Not here**: which writes must be in the blocks ([`super::verdict`]).
+
+use super::link::Link;
+use super::location::Location;
+use super::notes::{Noted, Record, Runs};
+use super::options::Source;
+use super::run_dir::{Run, RunDir};
+use super::verdict::{Check, Verdict};
+use std::path::Path;
+
+/// The verdict for a directory.
+#[derive(Debug)]
+pub(super) struct Outcome {
+    pub(super) is_kept: bool,
+    /// The lines for the user.
+    pub(super) text: String,
+}
+
+/// Verifies the run in `dir`.
+///
+/// # Errors
+/// One line: why there is no verdict.
+pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String> {
+    let (run_dir, location) = (RunDir::of(dir), Location::of(dir));
+    let name = run_dir.path().display().to_string();
+    run_dir.check_idle()?;
+    let run = run_dir.run()?;
+    let id = run.as_ref().map(|run| run.run);
+    let (latest, noted) = match source {
+        Source::Witness(witness) => {
+            (Link::find(witness, location)?.latest, id.map(|id| Link::ask(witness, id)).transpose()?)
+        }
+        Source::File(file) => {
+            let runs = Runs::read(file)?;
+            (runs.find(location), id.map(|id| runs.of(id)))
+        }
+    };
+    let outcome = match subject(&name, location, run.zip(noted), latest)? {
+        Subject::Missing(Noted { run, writes }) => Outcome {
+            is_kept: false,
+            text: format!(
+                "LOST    all {} acknowledged writes, if this is the right disk and nobody has deleted {name}\n        \
+                 The description of run {run} was synced before its first write, and is missing or corrupt. A server \
+                 on this disk can lose data\n",
+                writes.count()
+            ),
+        },
+        Subject::Present(run, noted) => {
+            let verdict = check_blocks(&run_dir, &run, noted)?;
+            if verdict.is_good() && !run.has_rebooted() {
+                return Err(format!(
+                    "no verdict for {name}: all {} checked writes are readable, but this machine has not been \
+                     rebooted since the run, so they may come from a cache; verify after a power cut, or delete the \
+                     directory to start again",
+                    verdict.checked
+                ));
+            }
+            Outcome { is_kept: verdict.is_good(), text: verdict.text(&run.mode) }
+        }
+    };
+    // Without this mark, a new run refuses to begin, and says why.
+    let _ = run_dir.mark_checked();
+    Ok(outcome)
+}
+
+/// The run that a verdict is about.
+#[derive(Debug, PartialEq, Eq)]
+enum Subject {
+    /// The directory has its description.
+    Present(Run, Noted),
+    /// Only the witness knows it.
+    Missing(Noted),
+}
+
+/// Decides between the run that the directory `name` has, with the witness's answer about it, and the `latest` run that the
+/// witness has for its `location`.
+fn subject(
+    name: &str,
+    location: Location,
+    on_disk: Option<(Run, Noted)>,
+    latest: Option<Record>,
+) -> Result<Subject, String> {
+    if let Some((run, noted)) = on_disk {
+        if noted.run != run.run {
+            return Err(format!(
+                "the witness has notes of run {}, but {name} contains run {}; specify the directory and the witness \
+                 of the same run",
+                noted.run, run.run
+            ));
+        }
+        // A disk that was mounted elsewhere during its run has nothing to do with the other runs of this location.
+        let has_moved = run.dir_hash.is_some_and(|hash| hash != location.dir);
+        let is_obsolete = |latest: Record| {
+            latest.location.is_known() && !has_moved && (latest.noted.run != run.run || latest.is_cancelled)
+        };
+        if !latest.is_some_and(is_obsolete) {
+            return Ok(Subject::Present(run, noted));
+        }
+    }
+    let Some(Record { noted, location: then, is_cancelled }) = latest else {
+        return Err(format!(
+            "neither {name} nor the witness has a run for this host and path: specify the directory of the run, and \
+             mount its disk where it was"
+        ));
+    };
+    if is_cancelled {
+        Err(format!("run {} in {name} was stopped without a power cut; start a new one", noted.run))
+    } else if then.is_known() && then.mount != location.mount {
+        Err(format!("{name} is not below the same mount point as during run {}; mount its disk", noted.run))
+    } else if noted.writes.count() == 0 {
+        Err(no_writes(noted))
+    } else {
+        Ok(Subject::Missing(noted))
+    }
+}
+
+/// Compares the blocks of a run with its notes.
+pub(super) fn check_blocks(run_dir: &RunDir, run: &Run, noted: Noted) -> Result<Verdict, String> {
+    let mut check = Check::new(noted.writes, run.blocks);
+    run_dir.read_blocks(run, |block, found| check.add(block, found))?;
+    Some(check.verdict()).filter(|verdict| verdict.checked > 0).ok_or_else(|| no_writes(noted))
+}
+
+fn no_writes(noted: Noted) -> String {
+    format!("the witness has recorded no write of run {}; start again, and cut the power later", noted.run)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::progress::{Acknowledged, RunId};
+    use super::*;
+    use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
+
+    const HERE: Location = Location { dir: 1, mount: 2 };
+
+    fn noted(run: u64) -> Noted {
+        Noted { run: RunId(run), writes: Acknowledged { low: 900, above: 0 } }
+    }
+
+    fn record(run: u64) -> Record {
+        Record { noted: noted(run), location: HERE, is_cancelled: false }
+    }
+
+    fn run(run: u64, location: Location) -> Run {
+        let (io, sync) = (LogIo::Pwrite, LogSync::Fdatasync);
+        Run::new(RunId(run), &WriteMode { io, sync, block: BlockSize::MAX, why: String::new() }, 1 << 20, location)
+    }
+
+    #[test]
+    fn a_disk_that_has_no_run_or_an_earlier_one_has_lost_the_latest() {
+        let of = |on_disk: Option<Run>, latest| subject("d", HERE, on_disk.map(|run| (run, noted(1))), Some(latest));
+        assert_eq!(of(Some(run(1, HERE)), record(1)), Ok(Subject::Present(run(1, HERE), noted(1))));
+        assert_eq!(of(None, record(2)), Ok(Subject::Missing(noted(2))));
+        assert_eq!(of(None, Record { location: Location::default(), ..record(2) }), Ok(Subject::Missing(noted(2))));
+        assert_eq!(of(Some(run(1, HERE)), record(2)), Ok(Subject::Missing(noted(2))));
+        let moved = run(1, Location { dir: 5, mount: 6 });
+        assert_eq!(of(Some(moved.clone()), record(2)), Ok(Subject::Present(moved, noted(1))));
+    }
+
+    #[test]
+    fn a_mistake_of_the_user_is_no_loss() {
+        for (on_disk, latest, words) in [
+            (None, None, "specify the directory of the run"),
+            (None, Some(Record { is_cancelled: true, ..record(1) }), "was stopped without a power cut"),
+            (None, Some(Record { location: Location { mount: 9, ..HERE }, ..record(1) }), "mount its disk"),
+            (None, Some(Record { noted: Noted::default(), ..record(1) }), "has recorded no write"),
+            (Some((run(1, HERE), noted(2))), Some(record(2)), "has notes of run 0000000000000002"),
+        ] {
+            let error = subject("d", HERE, on_disk, latest).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}
