@@ -17,7 +17,7 @@
 //! - [`predict`], [`pages`], [`compare`]: what can be done with a report.
 //!
 //! Exit codes: 0 if it measured something, 1 if the measurement failed, 2 for invalid options. `load` has more
-//! of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk is too slow, and `compare` if
+//! of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk exceeds its limit, and `compare` if
 //! a condition holds. Errors are one line on stderr.
 
 #[cfg(test)]

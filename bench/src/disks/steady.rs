@@ -2,7 +2,8 @@
 //!
 //! Disks slow down under load when burst credits run out, when a fast cache fills up, or during flash garbage
 //! collection. Statistics over the whole run then describe none of its phases. The run is therefore split wherever the
-//! throughput or the p99 shows a lasting change, and each phase is reported separately.
+//! throughput or the p99 shows a lasting change, and each phase is reported separately. A run is called steady only if
+//! it has no gradual decline and no short collapse either.
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
@@ -12,6 +13,7 @@ use super::plan::{Load, Scene};
 use crate::host::origin::{Origin, Record};
 use crate::load::report::{LongStall, Moment, Outcome};
 use crate::statistics::change_points::{SIDE_MIN, change_points};
+use crate::statistics::trends::{Throughput, collapses, drift, slowest};
 use crate::statistics::{median, tenths};
 use crate::terminal::numbers::grouped;
 use serde::{Deserialize, Serialize};
@@ -24,6 +26,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Least changes of the throughput, and of the slowest hundredth, which varies more by itself.
 const SLOWER: f64 = 1.3;
 const TAIL_LONGER: f64 = 2.0;
+/// A change is gradual if the ends of the run differ by this factor more than any two phases.
+const GRADUAL: f64 = 1.1;
 
 /// The length of an interval in a run of `duration`. It is rounded up, so that no rest is left at the end.
 pub(crate) fn interval(duration: Duration) -> Duration {
@@ -78,7 +82,7 @@ impl TimeSeries {
             nodes: scene.nodes,
             noise: scene.noise.name().to_owned(),
             load: load.to_string(),
-            summary: summary(&phases),
+            summary: summary(&phases, &intervals),
             phases,
             intervals,
             longest_stalls: report.longest_stalls.clone(),
@@ -149,9 +153,54 @@ fn phases(intervals: &[Moment], seconds: f64, record: &Record) -> Vec<Phase> {
     phases
 }
 
-/// What happened, as a sentence without a full stop: the largest slowdown.
-fn summary(phases: &[Phase]) -> String {
+/// What happened, as a sentence without a full stop: the largest slowdown, and the worst interval.
+fn summary(phases: &[Phase], intervals: &[Moment]) -> String {
     let Some(last) = phases.last() else { return "nothing was measured".to_owned() };
+    let rates = Moment::throughput(intervals, last.until_s);
+    // The bounds of a phase are rounded.
+    let part = |phase: &Phase| {
+        let [from, until] = [phase.from_s, phase.until_s].map(|s| rates.partition_point(|it| tenths(it.at_s) < s));
+        &rates[from..until.max(from)]
+    };
+    let collapses: usize = phases.iter().map(|phase| collapses(part(phase))).sum();
+    let how_often = if collapses == 1 { "once".to_owned() } else { format!("{collapses} times") };
+    let collapsed = format!("the throughput fell below half {how_often}");
+    let change = gradual_change(phases, intervals).or_else(|| level_shift(phases, last));
+    let text = match (change, collapses) {
+        (None, 0) => format!("steady for {}", format_run_duration(last.until_s)),
+        (None, _) => format!("not steady: {collapsed}"),
+        // The interval in which a phase ends can look like one collapse.
+        (Some(change), 0 | 1) => change,
+        (Some(change), _) => format!("{change}; {collapsed}"),
+    };
+    let Some(Throughput { at_s, ops_per_s, .. }) = slowest(&rates) else { return text };
+    format!("{text}; the worst interval, at {}, had {} writes/s", clock(at_s), grouped(ops_per_s, 0))
+}
+
+/// A drift between the first and the last tenth of the run, unless its phases explain it.
+fn gradual_change(phases: &[Phase], intervals: &[Moment]) -> Option<String> {
+    let gradual = |values: Vec<f64>, levels: Vec<f64>, least: f64| {
+        let (first, last) = drift(&values, least)?;
+        let ratio = first.max(last) / first.min(last).max(0.1);
+        let between_phases = levels.iter().copied().reduce(f64::max)? / levels.into_iter().reduce(f64::min)?.max(0.1);
+        (between_phases < least || ratio > between_phases * GRADUAL).then_some((first, last, times(ratio)))
+    };
+    let rates = intervals.iter().filter_map(|it| it.ops_per_s).collect();
+    if let Some((first, last, ratio)) = gradual(rates, phases.iter().map(|it| it.ops_per_s).collect(), SLOWER) {
+        let direction = if last < first { "slower" } else { "faster" };
+        let [first, last] = [first, last].map(|rate| grouped(rate, 0));
+        return Some(format!("gradually {ratio} times {direction}: from {first} to {last} writes/s"));
+    }
+    // A level shift of the throughput is the larger news.
+    let [_] = phases else { return None };
+    let tails = intervals.iter().map(|it| it.p99_us).collect::<Option<_>>()?;
+    let (first, last, ratio) = gradual(tails, vec![1.0], TAIL_LONGER).filter(|(first, last, _)| last > first)?;
+    let [first, last] = [first, last].map(|us| grouped(us, 0));
+    Some(format!("the p99 gradually became {ratio} times as high: from {first} to {last} us"))
+}
+
+/// The largest difference between phases, of which `last` is the last.
+fn level_shift(phases: &[Phase], last: &Phase) -> Option<String> {
     let pairs =
         || (1..phases.len()).flat_map(|later| phases[..later].iter().map(move |before| (before, &phases[later])));
     let worst = |ratio: &dyn Fn(&Phase, &Phase) -> f64, least: f64| {
@@ -176,11 +225,8 @@ fn summary(phases: &[Phase]) -> String {
         let end = if is_over { format!(", until {}", format_run_duration(slow.until_s)) } else { String::new() };
         let origin = slow.origin.filter(|origin| *origin != Origin::Unknown);
         let origin = origin.map_or(String::new(), |origin| format!(" (origin: {origin})"));
-        return format!(
-            "{} {} times slower{end}: {rate} instead of {usual} writes/s{origin}",
-            after(slow),
-            times(ratio)
-        );
+        let (after, ratio) = (after(slow), times(ratio));
+        return Some(format!("{after} {ratio} times slower{end}: {rate} instead of {usual} writes/s{origin}"));
     }
     let longer = worst(
         &|before, after| after.p99_us.unwrap_or(0.0) / before.p99_us.unwrap_or(f64::INFINITY).max(0.1),
@@ -188,15 +234,16 @@ fn summary(phases: &[Phase]) -> String {
     );
     if let Some((ratio, before, slow)) = longer {
         let [p99, usual] = [slow, before].map(|phase| grouped(phase.p99_us.unwrap_or(0.0), 0));
-        return format!("{} the p99 was {} times as high: {p99} instead of {usual} us", after(slow), times(ratio));
+        let (after, ratio) = (after(slow), times(ratio));
+        return Some(format!("{after} the p99 was {ratio} times as high: {p99} instead of {usual} us"));
     }
     let first = &phases[0];
     match last.ops_per_s / first.ops_per_s.max(0.1) {
-        ratio if ratio >= SLOWER => format!("{} {} times faster than at the start", after(last), times(ratio)),
+        ratio if ratio >= SLOWER => Some(format!("{} {} times faster than at the start", after(last), times(ratio))),
         _ if phases.iter().any(|it| it.ops_per_s >= first.ops_per_s * SLOWER) => {
-            format!("as fast after {} as at the start, and faster in between", format_run_duration(last.until_s))
+            Some(format!("as fast after {} as at the start, and faster in between", format_run_duration(last.until_s)))
         }
-        _ => format!("steady for {}", format_run_duration(last.until_s)),
+        _ => None,
     }
 }
 
@@ -223,7 +270,7 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     /// Intervals of 10 s with these figures: writes per second, and p99. Both have noise.
-    fn run(figures: impl IntoIterator<Item = (f64, f64)>) -> Vec<Phase> {
+    fn run(figures: impl IntoIterator<Item = (f64, f64)>) -> (Vec<Phase>, Vec<Moment>) {
         let mut random = SmallRng::seed_from_u64(4);
         let moment = |(nth, (rate, p99_us)): (usize, (f64, f64))| Moment {
             at_s: nth as f64 * 10.0,
@@ -235,7 +282,12 @@ mod tests {
             max_us: Some(p99_us * 2.0),
         };
         let intervals: Vec<Moment> = figures.into_iter().enumerate().map(moment).collect();
-        phases(&intervals, intervals.len() as f64 * 10.0, &Record::default())
+        (phases(&intervals, intervals.len() as f64 * 10.0, &Record::default()), intervals)
+    }
+
+    /// The summary without the worst interval.
+    fn headline((phases, intervals): &(Vec<Phase>, Vec<Moment>)) -> String {
+        summary(phases, intervals).split("; the worst interval").next().unwrap().to_owned()
     }
 
     /// This number of equal intervals.
@@ -245,10 +297,11 @@ mod tests {
 
     #[test]
     fn a_disk_whose_credits_are_used_up_is_slower_from_then_on() {
-        let phases = run(part(72, 30_800.0, 600.0).chain(part(108, 3_600.0, 4_000.0)));
+        let found = run(part(72, 30_800.0, 600.0).chain(part(108, 3_600.0, 4_000.0)));
+        let phases = &found.0;
         assert_eq!((phases.len(), phases[1].from_s, phases[1].until_s), (2, 720.0, 1_800.0));
         assert_eq!((phases[1].p50_us, phases[1].written_gib), (Some(2_777.8), None));
-        let summary_text = summary(&phases);
+        let summary_text = headline(&found);
         assert!(
             summary_text.starts_with("after 12 min 8.") && summary_text.contains(" times slower: 3,"),
             "{summary_text}"
@@ -258,8 +311,8 @@ mod tests {
 
     #[test]
     fn a_slow_time_in_the_middle_has_an_end() {
-        let phases = run(part(60, 30_000.0, 600.0).chain(part(18, 9_000.0, 600.0)).chain(part(102, 30_000.0, 600.0)));
-        let summary_text = summary(&phases);
+        let found = run(part(60, 30_000.0, 600.0).chain(part(18, 9_000.0, 600.0)).chain(part(102, 30_000.0, 600.0)));
+        let summary_text = headline(&found);
         assert!(
             summary_text.starts_with("after 10 min 3.") && summary_text.contains(" times slower, until 13 min: "),
             "{summary_text}"
@@ -269,7 +322,7 @@ mod tests {
     #[test]
     fn the_end_of_a_short_fast_time_is_no_slowdown() {
         let summary_of = |parts: [(usize, f64, f64); 3]| {
-            summary(&run(parts.into_iter().flat_map(|(count, rate, p99_us)| part(count, rate, p99_us))))
+            headline(&run(parts.into_iter().flat_map(|(count, rate, p99_us)| part(count, rate, p99_us))))
         };
         let found = summary_of([(73, 4_000.0, 9_000.0), (16, 12_700.0, 3_000.0), (91, 3_500.0, 9_500.0)]);
         assert_eq!(found, "as fast after 30 min as at the start, and faster in between");
@@ -278,8 +331,28 @@ mod tests {
     }
 
     #[test]
+    fn an_even_decline_is_not_steady() {
+        let found = headline(&run((0..180).map(|at| (30_000.0 * (1.0 - 0.35 * f64::from(at) / 179.0), 600.0))));
+        assert!(found.starts_with("gradually 1.") && found.contains(" times slower: from "), "{found}");
+    }
+
+    #[test]
+    fn a_periodic_collapse_is_not_steady_and_its_worst_interval_is_named() {
+        let rate = |at: u32| match at {
+            88 => 0.0,
+            _ if at % 30 >= 27 => 300.0,
+            _ => 30_000.0,
+        };
+        let (phases, intervals) = run((0..180).map(|at| (rate(at), 600.0)));
+        assert_eq!(
+            summary(&phases, &intervals),
+            "not steady: the throughput fell below half 6 times; the worst interval, at 14:40, had 0 writes/s"
+        );
+    }
+
+    #[test]
     fn slow_writes_alone_are_a_change_too() {
-        let summary_text = summary(&run(part(90, 30_000.0, 600.0).chain(part(90, 30_000.0, 9_000.0))));
+        let summary_text = headline(&run(part(90, 30_000.0, 600.0).chain(part(90, 30_000.0, 9_000.0))));
         assert!(
             summary_text.starts_with("after 15 min the p99 was 1") && summary_text.contains(" times as high: "),
             "{summary_text}"
@@ -288,13 +361,13 @@ mod tests {
 
     #[test]
     fn a_steady_disk_and_a_slow_beginning_are_told_apart() {
-        assert_eq!(summary(&run(part(180, 30_000.0, 600.0))), "steady for 30 min");
-        let summary_text = summary(&run(part(9, 9_000.0, 600.0).chain(part(171, 30_000.0, 600.0))));
+        assert_eq!(headline(&run(part(180, 30_000.0, 600.0))), "steady for 30 min");
+        let summary_text = headline(&run(part(9, 9_000.0, 600.0).chain(part(171, 30_000.0, 600.0))));
         assert!(
             summary_text.starts_with("after 90 s 3.") && summary_text.ends_with(" times faster than at the start"),
             "{summary_text}"
         );
-        assert_eq!(summary(&run([])), "nothing was measured");
+        assert_eq!(headline(&run([])), "nothing was measured");
         assert_eq!(
             (interval(Duration::from_secs(1800)).as_secs(), interval(Duration::from_secs(2))),
             (10, INTERVAL_MIN)
@@ -321,7 +394,7 @@ mod tests {
         let phases = vec![phase(0.0, 725.0, 30_800.0, 0.0), phase(725.0, 1_800.0, 3_850.0, 86.2)];
         let summary_text =
             "after 12 min and 86 GiB 8.0 times slower: 3,850 instead of 30,800 writes/s (origin: device)";
-        assert_eq!(summary(&phases), summary_text);
+        assert_eq!(summary(&phases, &[]), summary_text);
         let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
         let (intervals, longest_stalls) = (vec![], vec![]);
         let series = TimeSeries { cell: 0, nodes: 0, noise, load, phases, summary, intervals, longest_stalls };

@@ -70,6 +70,7 @@ pub(crate) fn weigh(
     found.extend(slow_after_pause(measured, &found));
     found.extend(measured.other_writers.as_ref().and_then(|others| disturbed(measured, others)));
     found.extend(growing_file(measured));
+    found.extend(stalls(measured));
     sort(&mut found);
     found
 }
@@ -161,6 +162,20 @@ fn disturbed(measured: &Measured, others: &OtherWriters) -> Option<Finding> {
     })
 }
 
+/// All other costs are differences of medians, in which a stall of any length is one commit.
+fn stalls(measured: &Measured) -> Option<Finding> {
+    let time = measured.checkup.stalled_time;
+    let finding = slow(
+        "stalls",
+        time.warning()?,
+        "every write that arrives during a stall waits for its end, although the median is low",
+        "run `corral-bench disks` on this directory, which names the cause of each stall",
+    );
+    // The mean grows by the ratio of the stalled time to the rest.
+    let ratio = time.stalled_s / (time.measured_s - time.stalled_s).max(1e-3);
+    Some(finding.costing(measured.checkup.floor.p50_us * ratio))
+}
+
 fn growing_file(measured: &Measured) -> Option<Finding> {
     let cost = measured.checkup.growing_us? - measured.checkup.prepared_us?;
     (!measured.is_noise(cost)).then(|| {
@@ -180,6 +195,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::probe::checkup::ModeFigures;
     use crate::probe::figures::Floor;
+    use crate::statistics::omission::StalledTime;
     use corral_engine::disk::BlockSize;
 
     /// A quiet machine: half of a commit is the flush.
@@ -210,6 +226,7 @@ pub(crate) mod tests {
                     mode("pwrite/fsync", 140.0),
                 ],
                 after_pause_us: Some(130.0),
+                stalled_time: StalledTime::default(),
             },
             beside_snapshots_us: Some((180.0, Some(900.0))),
             log_mode: "uring-direct/dsync".into(),
@@ -260,6 +277,13 @@ pub(crate) mod tests {
         assert_eq!(costs(&by_default(known(), &free))[0], ("free-flush", Severity::Loss, None));
         let unflushed = [known(), vec![loss("no-barriers", "", "", "")]].concat();
         assert!(by_default(unflushed, &free).iter().all(|one| one.id != "free-flush"), "the cause is known");
+    }
+
+    #[test]
+    fn a_disk_that_is_frozen_half_the_time_needs_action() {
+        let mut frozen = measured();
+        frozen.checkup.stalled_time = StalledTime { measured_s: 6.0, stalled_s: 3.0, longest_s: 1.0 };
+        assert_eq!(costs(&by_default(vec![], &frozen)), [("stalls", Severity::Slow, Some(100.0))]);
     }
 
     #[test]

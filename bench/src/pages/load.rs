@@ -124,8 +124,11 @@ fn latency(load: &Report) -> Section {
 /// Whether the latency stayed the same.
 fn steadiness(load: &Report) -> String {
     match load.steadiness {
-        Some(Steadiness { change: None, .. }) => "The latency was steady.".to_owned(),
-        Some(Steadiness { change: Some(change), from_s }) => {
+        Some(it @ Steadiness { change: None, .. }) => match it.words() {
+            Some(words) => format!("The run was not steady: {words}."),
+            None => "The latency was steady.".to_owned(),
+        },
+        Some(Steadiness { change: Some(change), from_s, .. }) => {
             format!("From second {} on, latency was {} times as high as before.", short(from_s), short(change))
         }
         None => String::new(),

@@ -150,7 +150,12 @@ mod tests {
         ] {
             assert_eq!(parse(line).unwrap().part(), Ok(part), "{line}");
         }
-        for (line, words) in [("d", "--witness"), ("d ./d --witness w:7", "named twice"), ("d --verify", "--notes FILE"), ("d --notes n", "--witness")] {
+        for (line, words) in [
+            ("d", "--witness"),
+            ("d ./d --witness w:7", "named twice"),
+            ("d --verify", "--notes FILE"),
+            ("d --notes n", "--witness"),
+        ] {
             assert!(parse(line).unwrap().part().unwrap_err().contains(words), "{line}");
         }
         for line in [

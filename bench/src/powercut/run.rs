@@ -6,8 +6,6 @@
 //!
 //! **Not here**: which writes are allowed ([`super::writer`]).
 
-#![expect(clippy::disallowed_methods, reason = "each directory has a thread")]
-
 use super::link::Link;
 use super::location::Location;
 use super::progress::RunId;

@@ -8,6 +8,7 @@ use super::plan::{Cell, Extent, FLOOR_BYTES, State};
 use super::report::{CellReport, find};
 use super::verdict::QUIET;
 use super::{commits, probe};
+use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::seed;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -38,6 +39,9 @@ pub(crate) struct Checkup {
     pub modes: Vec<ModeFigures>,
     /// The best way to commit, each time after a pause in which cores and disk can fall asleep.
     pub after_pause_us: Option<f64>,
+    /// The time that durable commits spent in stalls, which the medians do not show.
+    #[serde(default)]
+    pub stalled_time: StalledTime,
 }
 
 /// Commits in one mode, such as `uring-direct/dsync`.
@@ -72,6 +76,7 @@ impl Checkup {
             prepared_us: p50(prepared),
             modes: measured.iter().filter(|one| one.cell.state == State::Zeroed.name()).map(mode).collect(),
             after_pause_us: after_pause(dir, &best, stop)?,
+            stalled_time: report.stalled_time,
             floor: report.floor,
         })
     }

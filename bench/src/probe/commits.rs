@@ -44,16 +44,7 @@ pub(crate) fn measure(
     time: Duration,
     stop: &AtomicBool,
 ) -> Result<Sample, String> {
-    let device = Device::open(&mode(cell)).map_err(|error| format!("io_uring: {error}"))?;
-    let pool = Pool::new(cell.bytes);
-    let mut buf = pool.take(cell.bytes);
-    // Random data: some disks do not store zeros, and some compress.
-    SmallRng::seed_from_u64(cell.bytes as u64).fill_bytes(buf.as_mut_slice());
-    let data = buf.freeze().slice(..cell.bytes);
-    let write = Write { token: 0, file: target.file.clone(), offset: 0, data };
-    let mut committer = Committer { device, write, depth: cell.depth, pause, flight: vec![], done: vec![] };
-    committer.run(target, Until { time: Duration::ZERO, commits: WARM_UP }, stop)?;
-    committer.run(target, Until { time, commits: COMMITS_MIN }, stop)
+    Committer::warmed_up(cell, target, pause, stop)?.run(target, Until { time, commits: COMMITS_MIN }, stop)
 }
 
 /// Flushes the device's cache again and again, by syncing a file without new data.
@@ -83,7 +74,8 @@ impl Until {
     }
 }
 
-struct Committer {
+/// Commits in one mode.
+pub(super) struct Committer {
     device: Device,
     /// The template for all writes.
     write: Write,
@@ -96,6 +88,30 @@ struct Committer {
 }
 
 impl Committer {
+    /// Opens the device, and makes the commits that are not counted.
+    pub(super) fn warmed_up(
+        cell: &Cell,
+        target: &mut Target,
+        pause: Duration,
+        stop: &AtomicBool,
+    ) -> Result<Committer, String> {
+        let device = Device::open(&mode(cell)).map_err(|error| format!("io_uring: {error}"))?;
+        let pool = Pool::new(cell.bytes);
+        let mut buf = pool.take(cell.bytes);
+        // Random data: some disks do not store zeros, and some compress.
+        SmallRng::seed_from_u64(cell.bytes as u64).fill_bytes(buf.as_mut_slice());
+        let data = buf.freeze().slice(..cell.bytes);
+        let write = Write { token: 0, file: target.file.clone(), offset: 0, data };
+        let mut committer = Committer { device, write, depth: cell.depth, pause, flight: vec![], done: vec![] };
+        committer.run(target, Until { time: Duration::ZERO, commits: WARM_UP }, stop)?;
+        Ok(committer)
+    }
+
+    /// Commits until `time` has passed.
+    pub(super) fn run_for(&mut self, target: &mut Target, time: Duration, stop: &AtomicBool) -> Result<Sample, String> {
+        self.run(target, Until { time, commits: 1 }, stop)
+    }
+
     fn run(&mut self, target: &mut Target, until: Until, stop: &AtomicBool) -> Result<Sample, String> {
         let mut latencies = histogram();
         let (start, cpu) = (Instant::now(), process_cpu_us());

@@ -7,7 +7,8 @@
 
 use super::distribution::Distribution;
 use super::plan::{Cell, FLOOR_BYTES, one_at_a_time};
-use crate::statistics::latencies::Latencies;
+use crate::statistics::latencies::{Latencies, counts};
+use crate::statistics::omission::StalledTime;
 use crate::statistics::{Candidate, Ranking, Ratio, rank, tenths};
 use corral_engine::disk::{LogIo, LogSync};
 use hdrhistogram::Histogram;
@@ -30,6 +31,8 @@ pub(crate) struct Repeats {
     /// The p50 of each repeat.
     p50s_us: Vec<f64>,
     latencies: Latencies,
+    /// The latencies of all repeats in ns, each with its number of commits.
+    counts: Vec<(u64, u64)>,
     seconds: f64,
     cpu_us: f64,
 }
@@ -37,13 +40,14 @@ pub(crate) struct Repeats {
 impl Repeats {
     /// No repeats yet.
     pub(crate) fn none() -> Repeats {
-        Repeats { p50s_us: Vec::new(), latencies: Latencies::none(), seconds: 0.0, cpu_us: 0.0 }
+        Repeats { p50s_us: Vec::new(), latencies: Latencies::none(), counts: Vec::new(), seconds: 0.0, cpu_us: 0.0 }
     }
 
     /// Adds a repeat with at least one commit.
     pub(crate) fn add(&mut self, sample: &Sample) {
         self.p50s_us.push(sample.latencies.value_at_quantile(0.5) as f64 / 1e3);
         self.latencies.add(&sample.latencies);
+        self.counts.extend(counts(&sample.latencies));
         self.seconds += sample.seconds;
         self.cpu_us += sample.cpu_us;
     }
@@ -63,6 +67,12 @@ impl Repeats {
             commits_per_s: tenths(commits as f64 / self.seconds.max(1e-9)),
             cpu_us_per_commit: tenths(self.cpu_us / commits as f64),
         })
+    }
+
+    /// Adds all repeats to `time`. A repeat may consist of one stall, so the fastest one says what is usual.
+    pub(crate) fn add_to(&self, time: &mut StalledTime) {
+        let usual_us = self.p50s_us.iter().copied().fold(f64::INFINITY, f64::min);
+        time.add(self.counts.iter().copied(), (usual_us * 1e3) as u64);
     }
 
     /// The p50 of each repeat.

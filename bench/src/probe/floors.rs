@@ -8,6 +8,7 @@ use super::figures::Floor;
 use super::plan::FLOOR_BYTES;
 use super::{FloorRounds, progress};
 use crate::host::Machine;
+use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::shuffled;
 use crate::statistics::{Candidate, Ratio, rank};
 use crate::terminal::numbers::cell;
@@ -70,6 +71,17 @@ pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
     Some(text)
 }
 
+/// Explains a ratio that contradicts the medians beside it.
+fn ratio_note(floors: &[DiskFloor]) -> Option<String> {
+    let (fastest, others) = floors.split_first()?;
+    let lower = others.iter().find(|floor| floor.p50_us < fastest.p50_us)?;
+    Some(format!(
+        "the ratios are paired by round: {} has the lower p50 over all rounds, but {} was faster within rounds",
+        lower.dir.display(),
+        fastest.dir.display()
+    ))
+}
+
 /// A warning for each device that several of these directories are on. A mount point without its disk belongs to the disk above it.
 pub(crate) fn shared_disks<'a>(dirs: impl Iterator<Item = (&'a Path, &'a str)>) -> Vec<String> {
     let mut devices = BTreeMap::<&str, Vec<_>>::new();
@@ -99,6 +111,7 @@ struct DirReport {
     dir: PathBuf,
     storage: Option<FileSystem>,
     floor: Floor,
+    stalled_time: StalledTime,
     why_volatile: Option<String>,
 }
 
@@ -123,7 +136,8 @@ impl Report {
         }
         let dir_report = |(dir, rounds): (&PathBuf, &FloorRounds)| {
             let why_volatile = Durability::of(dir).volatile.map(|why| why.to_string());
-            Some(DirReport { dir: as_text(dir), storage: FileSystem::of(dir), floor: rounds.floor()?.0, why_volatile })
+            let (floor, stalled_time) = (rounds.floor()?.0, rounds.stalled_time());
+            Some(DirReport { dir: as_text(dir), storage: FileSystem::of(dir), floor, stalled_time, why_volatile })
         };
         let dir_reports: Option<Vec<DirReport>> = dirs.iter().zip(&measured).map(dir_report).collect();
         let dir_reports = dir_reports.ok_or("interrupted before the first round was complete")?;
@@ -146,7 +160,8 @@ impl Report {
         }
         out.push('\n');
         let warnings = self.warnings().into_iter().map(|text| ("WARNING", text));
-        for (name, text) in warnings.chain(verdict(&self.floors).map(|text| ("floor", text))) {
+        let note = ratio_note(&self.floors).map(|text| ("vs best", text));
+        for (name, text) in warnings.chain(note).chain(verdict(&self.floors).map(|text| ("floor", text))) {
             let _ = writeln!(out, "{name:<10} {text}");
         }
         out
@@ -155,7 +170,9 @@ impl Report {
     fn warnings(&self) -> Vec<String> {
         let durable = self.dir_reports.iter().filter(|it| it.why_volatile.is_none());
         let mut lines = shared_disks(durable.filter_map(|it| Some((&*it.dir, &*it.storage.as_ref()?.device))));
-        for DirReport { dir, why_volatile, .. } in &self.dir_reports {
+        for DirReport { dir, why_volatile, stalled_time, .. } in &self.dir_reports {
+            let stalls = stalled_time.warning();
+            lines.extend(stalls.map(|stalls| format!("in {}, {stalls}; the floor is only a median", dir.display())));
             lines.extend(why_volatile.iter().map(|why| format!("nothing in {} is durable: {why}", dir.display())));
         }
         lines.extend(self.interrupted.then(|| "interrupted, so the results are based on fewer rounds".to_owned()));
@@ -166,6 +183,15 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_ratio_that_contradicts_the_medians_is_explained() {
+        let floor = |p50_us, us| Floor { p50_us, rounds_p50_us: vec![us; 8], ..Floor::default() };
+        let note = |a: Floor, b: Floor| ratio_note(&compare(&[(Path::new("a"), &a), (Path::new("b"), &b)]));
+        let found = note(floor(1_013.0, 800.0), floor(755.0, 896.0)).unwrap();
+        assert!(found.ends_with("b has the lower p50 over all rounds, but a was faster within rounds"), "{found}");
+        assert_eq!(note(floor(800.0, 800.0), floor(896.0, 896.0)), None);
+    }
 
     /// Regression: one of two equal disks was called the fastest if a third one was slower.
     #[test]

@@ -1,6 +1,6 @@
 //! `corral-bench probe DIR`: measures the baseline latency (the *floor*) of a directory's disk, with which other measurements
-//! are compared. Three variants of the command have their own modules: `floors` compares several disks, `programs` checks
-//! whether the disk is fast enough for another program's log, and `hosts` measures the network path to another host.
+//! are compared. Three variants of the command have their own modules: `floors` compares several disks, `programs` measures
+//! the log of a program and checks it against a limit, and `hosts` measures the network path to another host.
 //!
 //! It reports the file system and the devices of the directory. Then it appends to files in every mode in
 //! which a server can write its log, through the same code, and names the best mode.
@@ -39,6 +39,7 @@ pub(crate) use options::ProbeOptions;
 pub(crate) use service_times::{ServiceTimes, WakeUp};
 
 use crate::host::{IS_DEBUG, Machine};
+use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::{seed, shuffled};
 use crate::terminal::interrupt;
 use crate::terminal::output::{Output, SCHEMA, print_stderr};
@@ -50,6 +51,7 @@ use figures::{Figures, Floor, Measured, best, finalists, write_only};
 use files::Files;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
+use programs::Length;
 use report::{Parameters, Refused, Report};
 use rounds::Results;
 use std::fs;
@@ -69,14 +71,18 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
-    // The next two have five rounds.
-    let (round, json) = (Duration::from_millis(if options.quick { 200 } else { 1_000 }), options.json.as_deref());
+    let json = options.json.as_deref();
     let Some(dir) = dirs.first() else {
         let host = options.to.as_deref().expect("clap requires it without a directory");
+        // There are five rounds.
+        let round = Duration::from_millis(if options.quick { 200 } else { 1_000 });
         return Ok(hosts::measure(host, round, seed(options.seed), json).map(|()| 0));
     };
-    match options.program {
-        Some(program) => programs::run(program, dir, options.p99, round, json).map(Ok),
+    match options.program() {
+        Some(program) => {
+            programs::run(program, dir, options.p99, if options.quick { Length::QUICK } else { Length::DEFAULT }, json)
+                .map(Ok)
+        }
         None => Ok(floor(dirs, options).map(|()| 0)),
     }
 }
@@ -124,6 +130,13 @@ impl FloorRounds {
         let order = shuffled(&self.plan.items, 1, seed).remove(0);
         self.results.add_round(&order, &mut files, stop, &ProgressBar::hidden());
         if self.results.cells().is_empty() { Err(why_no_floor(&self.results, dir)) } else { Ok(()) }
+    }
+
+    /// The time that the commits of all rounds spent in stalls.
+    pub(crate) fn stalled_time(&self) -> StalledTime {
+        let mut time = StalledTime::default();
+        self.results.add_to(&mut time);
+        time
     }
 
     /// The floor and the p50 of a TCP echo in µs, over all rounds.
@@ -223,6 +236,9 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         Item::Commits(cell) => Some(Refused::new(cell, why, block_device.as_ref())),
         _ => None,
     });
+    let mut stalled_time = StalledTime::default();
+    first.add_to(&mut stalled_time);
+    results.add_to(&mut stalled_time);
     let report = Report {
         benchmark: "probe".to_owned(),
         schema: SCHEMA,
@@ -233,6 +249,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         write_p50_us: p50(write_only(&last, FLOOR_BYTES)),
         flush_p50_us: p50(facts.flush),
         flush_is_free: facts.flush_is_free(),
+        stalled_time,
         why_volatile: why_volatile.clone(),
         auto: facts.auto.to_owned(),
         auto_block_bytes: auto.block.bytes(),

@@ -9,6 +9,7 @@ use super::figures::{self, Figures, Floor, Measured};
 use super::plan::{Cell, STATES, State, size_name};
 use super::service_times::ServiceTimes;
 use crate::host::Machine;
+use crate::statistics::omission::StalledTime;
 use corral_engine::disk::LogIo;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
@@ -117,6 +118,9 @@ pub(crate) struct Report {
     pub flush_p50_us: Option<f64>,
     /// True if making a write durable costs nothing ([`super::verdict`]).
     pub flush_is_free: bool,
+    /// The time that durable commits spent in stalls, which the percentiles do not show.
+    #[serde(default)]
+    pub stalled_time: StalledTime,
     /// Why a power loss deletes synced data there.
     pub why_volatile: Option<String>,
     /// The mode that a server picks by default.
@@ -209,6 +213,9 @@ impl Report {
         }
         if self.interrupted {
             line(out, "WARNING", "interrupted: some cells are missing or were measured too few times");
+        }
+        if let Some(warning) = self.stalled_time.warning() {
+            line(out, "WARNING", &format!("{warning}, which the percentiles do not show"));
         }
         if let Some(fs) = &self.file_system {
             if let Some(why) = &self.why_volatile {
@@ -451,6 +458,7 @@ mod tests {
             write_p50_us: Some(50.0),
             flush_p50_us: None,
             flush_is_free: false,
+            stalled_time: StalledTime::default(),
             why_volatile: Some("tmpfs is in memory".into()),
             auto: "uring-direct/dsync".into(),
             auto_block_bytes: 4096,

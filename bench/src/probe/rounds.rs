@@ -10,6 +10,7 @@ use super::figures::{Figures, Measured, Repeats, Sample};
 use super::files::Files;
 use super::plan::{Cell, Item, PAUSE, Plan, REST};
 use super::{commits, echo, engine};
+use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::shuffled;
 use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -84,6 +85,15 @@ impl Results {
     pub(crate) fn measured(&self) -> Vec<Measured> {
         let measured = |(cell, repeats): (Cell, &Repeats)| Some(Measured { cell, figures: repeats.figures()? });
         self.cells().into_iter().filter_map(measured).collect()
+    }
+
+    /// Adds the durable commits that were made one at a time to `time`.
+    pub(crate) fn add_to(&self, time: &mut StalledTime) {
+        for (item, repeats) in self.working() {
+            if matches!(item, Item::Commits(cell) | Item::Paced(cell) if cell.is_durable() && cell.depth == 1) {
+                repeats.add_to(time);
+            }
+        }
     }
 
     /// The figures of one item.

@@ -8,7 +8,7 @@
 //! **Invariants**: no I/O, no randomness. For a series without a change, the false-positive rate is at most 3 %, and
 //! 0.4 % with 180 values, whatever the distribution of its noise. This assumes that the values are independent.
 //!
-//! **Not here**: the significance of a single change ([`super::change`]).
+//! **Not here**: the significance of a single change ([`super::change`]); drift and short collapses ([`super::trends`]).
 
 use super::median;
 
@@ -150,7 +150,7 @@ fn border(values: &[f64]) -> Option<usize> {
 }
 
 /// The rank of each value, from 1 on. Equal values share the mean of their ranks.
-fn ranks(values: &[f64]) -> Vec<f64> {
+pub(super) fn ranks(values: &[f64]) -> Vec<f64> {
     let mut order: Vec<usize> = (0..values.len()).collect();
     order.sort_by(|a, b| values[*a].total_cmp(&values[*b]));
     let mut ranks = vec![0.0; values.len()];

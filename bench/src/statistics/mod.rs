@@ -6,6 +6,8 @@
 //! histogram ─ percentiles ─ latencies ─ tails     tail latency
 //!             few_rounds ─ ranking, change        typical latency
 //!             change_points                       level shifts in a time series
+//!             trends                              drift and short collapses
+//!             omission                            stalls in a closed loop
 //! ```
 //!
 //! **Invariant**: no I/O.
@@ -16,9 +18,11 @@ pub(crate) mod change;
 pub(crate) mod change_points;
 pub(crate) mod histogram;
 pub(crate) mod latencies;
+pub(crate) mod omission;
 pub(crate) mod percentiles;
 pub(crate) mod rounds;
 pub(crate) mod tails;
+pub(crate) mod trends;
 
 mod few_rounds;
 mod ranking;

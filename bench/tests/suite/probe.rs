@@ -20,23 +20,27 @@ fn stderr(output: &Output) -> String {
 fn the_exit_code_says_whether_a_disk_is_good_enough() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     // No disk needs an hour, and none can do it in a nanosecond.
-    for (limit, code, words) in [("1h", 0, " is fast enough for "), ("0", 1, " is too slow for ")] {
-        let program = if code == 0 { "zookeeper" } else { "postgres" };
-        let arguments = format!("probe . --for {program} --quick --p99 {limit} --json report.json");
+    for (options, fits, words) in [
+        ("--p99 1h", Some(true), " is fast enough for Corral: "),
+        ("--for postgres --p99 0", Some(false), " is too slow for PostgreSQL: "),
+        ("--for zookeeper", None, " commits per second, which is "),
+    ] {
+        let (code, arguments) =
+            (i32::from(fits == Some(false)), format!("probe . {options} --quick --json report.json"));
         let done = bench(dir.path(), &arguments).output().unwrap();
         let text = String::from_utf8(done.stdout.clone()).unwrap();
         assert_eq!(done.status.code(), Some(code), "{text}{}", stderr(&done));
         let report: Value = serde_json::from_slice(&fs::read(dir.path().join("report.json")).unwrap()).unwrap();
         let verdict = report["verdict"].as_str().unwrap();
         assert!(verdict.contains(words) && text.ends_with(&format!("verdict    {verdict}\n")), "{text}");
-        assert!(report["fits"] == (code == 0) && report["p50_us"].as_f64() > Some(0.0), "{report}");
+        assert!(report["fits"].as_bool() == fits && report["p50_us"].as_f64() > Some(0.0), "{report}");
         fs::remove_file(dir.path().join("report.json")).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
     for (arguments, words) in [
         ("probe none --for etcd", "cannot access none"),
-        ("probe . --for mysql", "[possible values: etcd, postgres, kafka, zookeeper, redis]"),
-        ("probe . --p99 1ms", "--for"),
+        ("probe . --for mysql", "[possible values: corral, etcd, postgres, kafka, zookeeper, redis]"),
+        ("probe . --p99 1ms --full", "--full"),
         ("probe", "DIR"),
         ("probe . .. --for etcd", "take one directory"),
         ("probe . .", ". is named twice"),

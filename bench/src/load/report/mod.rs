@@ -382,7 +382,7 @@ impl Outcome {
             },
             cpu_us_per_op: CpuPerOp { client: per_op(client_cpu_us), server: server_cpu_us.and_then(per_op) },
             servers,
-            steadiness: Steadiness::of(&moments),
+            steadiness: Steadiness::of(&moments, seconds, !is_open),
             intervals: moments,
             events,
             environment,

@@ -2,7 +2,7 @@
 
 use super::latency::Latency;
 use super::long_stalls;
-use super::{Errors, Report, Steadiness};
+use super::{Errors, Report};
 use crate::load::measure::Kinds;
 use crate::load::slow_writes;
 use crate::terminal::numbers::{cell, counted, grouped, rate};
@@ -80,7 +80,7 @@ impl Report {
             line("workers", &self.environment.workers.join("; "));
         }
         let steady = match self.steadiness {
-            Some(Steadiness { change: None, .. }) => "; the latency was steady",
+            Some(steadiness) if steadiness.is_steady() => "; the latency was steady",
             Some(_) => "; the latency was not steady",
             None => "",
         };

@@ -1,7 +1,6 @@
-//! Writes the log of another program, one small change after the other, and measures how long each takes until it is durable.
+//! Writes the log of a program, one small change after the other, and measures how long each takes until it is durable.
 //!
-//! Each round has a new file, elsewhere on the disk. On a slow disk there are more rounds, because the p99 of a few changes
-//! says little.
+//! A file is replaced only when it is full, because a stall of the disk that begins between two files is not measured.
 //!
 //! **Invariants**: a change begins when the one before it is durable. All files are in a directory that the caller removes.
 //!
@@ -10,7 +9,9 @@
 #![expect(clippy::disallowed_methods, reason = "latency is measured here")]
 
 use super::table::{Segment, SyncCall, Way};
-use crate::probe::files::Files;
+use crate::probe::commits::Committer;
+use crate::probe::files::{Files, Target};
+use crate::probe::plan::one_at_a_time;
 use crate::statistics::histogram::histogram;
 use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
@@ -25,11 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Bytes of a change: a value of 100 bytes, with what a log adds to it.
-pub(super) const CHANGE: usize = 256;
-const ROUNDS: usize = 5;
-/// With fewer changes, there are more rounds, up to [`ROUNDS_MAX`].
-const CHANGES_MIN: u64 = 1_000;
-const ROUNDS_MAX: usize = 30;
+const CHANGE: usize = 256;
 /// The first changes of a file are not counted. They include its set-up.
 const WARM_UP: usize = 4;
 const CHUNK: usize = 1 << 20;
@@ -37,43 +34,66 @@ const CHUNK: usize = 1 << 20;
 const INDEX_EVERY: u64 = 4096;
 const INDEX_BYTES: u64 = 10 << 20;
 
-/// Writes such a log in rounds of about this length. Returns the latencies in ns.
-///
-/// # Errors
-/// One line: what does not work there.
-pub(super) fn measure(
-    way: &Way,
-    files: &Files<'_>,
-    round: Duration,
-    stop: &AtomicBool,
-) -> Result<Histogram<u64>, String> {
-    let mut latencies = histogram();
-    for rounds in 0..ROUNDS_MAX {
-        if rounds >= ROUNDS && latencies.len() >= CHANGES_MIN {
-            break;
+/// The log of a program, ready to be measured.
+pub(super) struct Writer<'a> {
+    files: Files<'a>,
+    log: AnyLog,
+    /// The size of a write, and for Corral its mode.
+    pub(super) description: String,
+}
+
+enum AnyLog {
+    Corral(Box<Committer>, Target),
+    Imitated(Log),
+}
+
+impl<'a> Writer<'a> {
+    /// Creates the log. Without a `way`, it is Corral's.
+    ///
+    /// # Errors
+    /// One line: what does not work there.
+    pub(super) fn create(way: Option<Way>, mut files: Files<'a>, stop: &AtomicBool) -> Result<Writer<'a>, String> {
+        if let Some(way) = way {
+            let log = AnyLog::Imitated(Log::warmed_up(way, &files)?);
+            return Ok(Writer { files, log, description: format!("{CHANGE} B") });
         }
-        // All files of a probe may have this size, and here are fewer of them.
-        let mut log = Log::create(way, files.dir(), files.bytes() * 2)
-            .map_err(|error| format!("cannot create a log in {}: {error}", files.dir().display()))?;
-        files.settle();
-        let failed = |error| format!("cannot write a log in {}: {error}", files.dir().display());
-        (0..WARM_UP).try_for_each(|_| log.change()).map_err(failed)?;
-        let start = Instant::now();
+        let mode = files.log_mode()?;
+        let cell = one_at_a_time((mode.io, mode.sync), mode.block.bytes());
+        let mut target = files.target(&cell)?;
+        let committer = Box::new(Committer::warmed_up(&cell, &mut target, Duration::ZERO, stop)?);
+        let description = format!("{} B with {}", cell.bytes, cell.mode());
+        Ok(Writer { files, log: AnyLog::Corral(committer, target), description })
+    }
+
+    /// Commits for about `time`, or until the file is full. Returns the latencies in ns.
+    ///
+    /// # Errors
+    /// One line: the log cannot be written.
+    pub(super) fn commit_for(&mut self, time: Duration, stop: &AtomicBool) -> Result<Histogram<u64>, String> {
+        let log = match &mut self.log {
+            AnyLog::Corral(committer, target) => return Ok(committer.run_for(target, time, stop)?.latencies),
+            AnyLog::Imitated(log) => log,
+        };
+        if !log.has_room() {
+            *log = Log::warmed_up(log.way, &self.files)?;
+        }
+        let (mut latencies, start) = (histogram(), Instant::now());
         let mut now = start;
-        while now - start < round && log.has_room() {
-            if stop.load(Relaxed) {
-                return Err("interrupted before the measurement was complete".to_owned());
-            }
-            log.change().map_err(failed)?;
+        while now - start < time && log.has_room() && !stop.load(Relaxed) {
+            log.change().map_err(|error| cannot("write", &self.files, &error))?;
             let before = std::mem::replace(&mut now, Instant::now());
             latencies.saturating_record((now - before).as_nanos() as u64);
         }
+        Ok(latencies)
     }
-    Ok(latencies)
 }
 
-struct Log<'a> {
-    way: &'a Way,
+fn cannot(verb: &str, files: &Files<'_>, error: &io::Error) -> String {
+    format!("cannot {verb} a log in {}: {error}", files.dir().display())
+}
+
+struct Log {
+    way: Way,
     file: File,
     indexes: Vec<File>,
     /// The end of the last change.
@@ -83,9 +103,19 @@ struct Log<'a> {
     buffer: Vec<u8>,
 }
 
-impl Log<'_> {
+impl Log {
+    /// Makes a new log, and the changes that are not counted.
+    fn warmed_up(way: Way, files: &Files<'_>) -> Result<Log, String> {
+        // All files of a probe may have this size, and here are fewer of them.
+        let mut log =
+            Log::create(way, files.dir(), files.bytes() * 2).map_err(|error| cannot("create", files, &error))?;
+        files.settle();
+        (0..WARM_UP).try_for_each(|_| log.change()).map_err(|error| cannot("write", files, &error))?;
+        Ok(log)
+    }
+
     /// Makes a new log, with files of at most `bytes_max`.
-    fn create<'a>(way: &'a Way, dir: &Path, bytes_max: u64) -> io::Result<Log<'a>> {
+    fn create(way: Way, dir: &Path, bytes_max: u64) -> io::Result<Log> {
         let create = |name: &str| {
             let path = dir.join(name);
             match fs::remove_file(&path) {
@@ -163,8 +193,8 @@ mod tests {
     fn each_log_is_written_as_its_program_does() {
         let parent = tempfile::tempdir_in(".").unwrap();
         for program in Program::value_variants() {
-            let way = program.needs().way;
-            let mut log = Log::create(&way, parent.path(), 1 << 20).unwrap();
+            let Some(way) = program.needs().way else { continue };
+            let mut log = Log::create(way, parent.path(), 1 << 20).unwrap();
             let (length, blocks) = log.file.metadata().map(|found| (found.len(), found.blocks() * 512)).unwrap();
             let expected = match way.segment {
                 Segment::Growing => length == 0,
@@ -182,15 +212,14 @@ mod tests {
     }
 
     #[test]
-    fn a_round_ends_after_its_time_and_an_interrupt_ends_all() {
+    fn a_full_file_is_replaced() {
         let parent = tempfile::tempdir_in(".").unwrap();
         let stop = AtomicBool::new(false);
         let files = Files::make(parent.path(), 1, &stop).unwrap();
-        let way = Program::Redis.needs().way;
-        let latencies = measure(&way, &files, Duration::from_millis(20), &stop).unwrap();
-        assert!(latencies.len() >= ROUNDS as u64 && latencies.min() > 0, "{} changes", latencies.len());
-        stop.store(true, Relaxed);
-        let why = measure(&way, &files, Duration::from_millis(20), &stop).unwrap_err();
-        assert!(why.starts_with("interrupted"), "{why}");
+        let mut writer = Writer::create(Program::Redis.needs().way, files, &stop).unwrap();
+        let AnyLog::Imitated(log) = &mut writer.log else { panic!("Redis is imitated") };
+        log.bytes = log.at + 3 * CHANGE as u64;
+        assert_eq!(writer.commit_for(Duration::MAX, &stop).unwrap().len(), 3);
+        assert!(!writer.commit_for(Duration::from_millis(20), &stop).unwrap().is_empty());
     }
 }

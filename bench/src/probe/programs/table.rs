@@ -1,8 +1,8 @@
 //! The programs that `probe --for` knows: how each makes a small change durable, and how long that may take. The program's own
 //! documentation or source decides, and each entry says where that is.
 //!
-//! Only etcd and ZooKeeper name a limit for the sync of their logs. The entries of the others have the setting that comes
-//! nearest, with its default.
+//! An entry has a limit only if its program publishes one for the p99 latency of a disk, and only etcd does. A timeout, or the
+//! threshold for a warning about a single sync, says nothing about which disk is fast enough.
 //!
 //! **Not here**: writing such a log ([`super::log`]), judging the result ([`super::report`]).
 
@@ -13,6 +13,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) enum Program {
+    Corral,
     Etcd,
     Postgres,
     Kafka,
@@ -24,15 +25,13 @@ pub(crate) enum Program {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Needs {
     pub name: &'static str,
-    pub way: Way,
+    /// `None` for Corral, whose own I/O code needs no imitation.
+    pub way: Option<Way>,
     /// The same in words.
     pub writes: &'static str,
     pub writes_in: Source,
-    /// Of a hundred changes, 99 must take less.
-    pub limit: Duration,
-    /// Where the limit comes from.
-    pub limit_is: &'static str,
-    pub limit_in: Source,
+    /// The published limit for the p99 latency of a sync, and where it is published.
+    pub limit: Option<(Duration, Source)>,
 }
 
 /// How a program writes its log.
@@ -85,68 +84,71 @@ const POSTGRES: &str = "https://www.postgresql.org/docs/current";
 const KAFKA: &str = "https://github.com/apache/kafka/blob/trunk";
 const ZOOKEEPER: &str =
     "https://github.com/apache/zookeeper/blob/master/zookeeper-server/src/main/java/org/apache/zookeeper";
-const REDIS: &str = "https://github.com/redis/redis/blob/unstable";
 const REDIS_DOCS: &str = "https://github.com/redis/redis-doc/blob/master/docs";
 
 impl Program {
     /// What this program needs.
     pub(super) fn needs(self) -> Needs {
         match self {
+            Program::Corral => Needs {
+                name: "Corral",
+                way: None,
+                writes: "writes blocks to a zero-filled segment, in the I/O mode that the server chooses",
+                writes_in: Source("engine", "README.md"),
+                limit: None,
+            },
             Program::Etcd => Needs {
                 name: "etcd",
-                way: Way { segment: Segment::Allocated(64_000_000), page: None, sync: SyncCall::Fdatasync, indexes: 0 },
+                way: Some(Way {
+                    segment: Segment::Allocated(64_000_000),
+                    page: None,
+                    sync: SyncCall::Fdatasync,
+                    indexes: 0,
+                }),
                 writes: "appends to a preallocated segment of 64 MB, and calls fdatasync",
                 writes_in: Source(ETCD, "server/storage/wal/wal.go"),
-                limit: Duration::from_millis(10),
-                limit_is: "the recommended maximum for the p99 sync latency",
-                limit_in: Source(ETCD_DOCS, "faq.md"),
+                limit: Some((Duration::from_millis(10), Source(ETCD_DOCS, "faq.md"))),
             },
             Program::Postgres => Needs {
                 name: "PostgreSQL",
-                way: Way {
+                way: Some(Way {
                     segment: Segment::Zeroed(16 << 20),
                     page: Some(8 << 10),
                     sync: SyncCall::Fdatasync,
                     indexes: 0,
-                },
+                }),
                 writes: "writes 8 KiB pages to a zero-filled 16 MiB segment, and calls fdatasync",
                 writes_in: Source(POSTGRES, "runtime-config-wal.html"),
-                limit: Duration::from_secs(1),
-                limit_is: "deadlock_timeout, which should exceed a typical transaction; there is no limit for the \
-                           log itself",
-                limit_in: Source(POSTGRES, "runtime-config-locks.html"),
+                limit: None,
             },
             Program::Kafka => Needs {
                 name: "Kafka",
-                way: Way { segment: Segment::Growing, page: None, sync: SyncCall::Fsync, indexes: 2 },
+                way: Some(Way { segment: Segment::Growing, page: None, sync: SyncCall::Fsync, indexes: 2 }),
                 writes: "appends to a growing file, and syncs it with its two indexes (flush.messages=1)",
                 writes_in: Source(
                     KAFKA,
                     "storage/src/main/java/org/apache/kafka/storage/internals/log/LogSegment.java",
                 ),
-                limit: Duration::from_secs(2),
-                limit_is: "an unresponsive controller is replaced after this time \
-                           (controller.quorum.fetch.timeout.ms); there is no limit for the log itself",
-                limit_in: Source(KAFKA, "raft/src/main/java/org/apache/kafka/raft/QuorumConfig.java"),
+                limit: None,
             },
             Program::Zookeeper => Needs {
                 name: "ZooKeeper",
-                way: Way { segment: Segment::Sparse(64 << 20), page: None, sync: SyncCall::Fdatasync, indexes: 0 },
+                way: Some(Way {
+                    segment: Segment::Sparse(64 << 20),
+                    page: None,
+                    sync: SyncCall::Fdatasync,
+                    indexes: 0,
+                }),
                 writes: "appends to a file that is padded to 64 MiB (preAllocSize), and calls fdatasync",
                 writes_in: Source(ZOOKEEPER, "server/persistence/FilePadding.java"),
-                limit: Duration::from_secs(1),
-                limit_is: "a slower sync causes a warning (fsync.warningthresholdms)",
-                limit_in: Source(ZOOKEEPER, "server/persistence/FileTxnLog.java"),
+                limit: None,
             },
             Program::Redis => Needs {
                 name: "Redis",
-                way: Way { segment: Segment::Growing, page: None, sync: SyncCall::Fdatasync, indexes: 0 },
+                way: Some(Way { segment: Segment::Growing, page: None, sync: SyncCall::Fdatasync, indexes: 0 }),
                 writes: "appends to a growing file, and calls fdatasync (appendfsync always)",
                 writes_in: Source(REDIS_DOCS, "management/optimization/latency.md"),
-                limit: Duration::from_millis(10),
-                limit_is: "a slower command enters the slow log (slowlog-log-slower-than); there is no limit \
-                           for the log itself",
-                limit_in: Source(REDIS, "redis.conf"),
+                limit: None,
             },
         }
     }
