@@ -60,7 +60,7 @@ impl LiveServer {
     }
 }
 
-/// Starts the benchmark. In `arguments`, `DIR` stands for `dir`.
+/// The command for the benchmark. In `arguments`, `DIR` stands for `dir`.
 fn bench(arguments: &str, dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
     command.args(arguments.split(' ').map(|word| if word == "DIR" { dir.as_os_str() } else { word.as_ref() }));
@@ -85,7 +85,9 @@ fn wait_until(mut holds: impl FnMut() -> bool) {
 fn load_ends_early() {
     let (live, out) = (LiveServer::on_volume_of(128), temp_dir());
     let json = out.path().join("report.json");
-    let arguments = "load --dir DIR --warmup 0 --duration 100s --connections 2 --keys 10 --value-size 20000 --json";
+    // Without purging, the log grows for as long as the load runs.
+    let arguments = "load --dir DIR -o autopurge.purgeInterval=0 --warmup 0 --duration 100s --connections 4 --keys 10 \
+                     --value-size 50000 --json";
     let (before, mut least) = (live.free(), u64::MAX);
     let mut run = bench(arguments, &live.dir).arg(&json).spawn().unwrap();
     wait_until(|| {
