@@ -63,7 +63,7 @@ fn figures(file: &Saved) -> Vec<Figure> {
         Figures::Disks(disks) => {
             let rows = disks.tables.iter().flat_map(|table| table.rows.iter().map(move |row| (table, row)));
             let figures = rows.flat_map(|(table, row)| {
-                let subject = format!("{}: {}", title(table), disks.full_name(row.cell));
+                let subject = format!("{}: {}", title(table), disks.stable_name(row.cell));
                 // Short rounds have no p99.
                 let p99s_us: Option<Vec<f64>> = row.rounds.p99_us.iter().copied().collect();
                 [

@@ -4,6 +4,7 @@
 //!
 //! **Not here**: the comparison ([`super::ranking`]).
 
+use super::plan::once;
 use super::ranking::{CellReport, Table};
 use serde::{Deserialize, Serialize};
 use std::path::{Component, Path};
@@ -17,6 +18,9 @@ pub(crate) struct Advice {
     pub zoo_cfg: Vec<String>,
     /// True if no other one is better under any load. Otherwise it is the best one under the first load.
     pub is_best_everywhere: bool,
+    /// The lines of each other configuration that is as good and needs no more of them.
+    #[serde(default)]
+    pub alternatives: Vec<Vec<String>>,
 }
 
 impl Advice {
@@ -30,7 +34,20 @@ impl Advice {
         let is_best_everywhere = !everywhere.is_empty();
         let candidates = if is_best_everywhere { &everywhere } else { first };
         let cell = candidates.iter().copied().min_by_key(|cell| lines(&cells[*cell]).len())?;
-        Some(Advice { cell, zoo_cfg: lines(&cells[cell]), is_best_everywhere })
+        let zoo_cfg = lines(&cells[cell]);
+        let others = candidates.iter().map(|cell| lines(&cells[*cell]));
+        let alternatives = once(others.filter(|other| other.len() == zoo_cfg.len() && *other != zoo_cfg));
+        Some(Advice { cell, zoo_cfg, is_best_everywhere, alternatives })
+    }
+
+    /// Names the alternatives, as the end of a sentence that begins with "either". `None` if there are none.
+    pub(crate) fn either(&self) -> Option<String> {
+        let others = match &self.alternatives[..] {
+            [] => return None,
+            [lines] => lines.iter().filter(|line| !self.zoo_cfg.contains(line)).cloned().collect::<Vec<_>>().join(", "),
+            all => format!("one of {} others", all.len()),
+        };
+        Some(format!("this or {others}: no significant difference"))
     }
 }
 

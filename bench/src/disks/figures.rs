@@ -111,6 +111,16 @@ pub(crate) struct Rounds {
     pub ops_per_s: Vec<f64>,
 }
 
+impl Rounds {
+    /// The times that decide between cells: the p50 of a write, or the time per write if many are in flight.
+    pub(crate) fn times_us(&self, load: Load) -> Vec<f64> {
+        match load.compares_throughput() {
+            true => self.ops_per_s.iter().map(|rate| 1e6 / rate).collect(),
+            false => self.p50_us.clone(),
+        }
+    }
+}
+
 /// The results of one cell under one load, one in each complete round.
 #[derive(Clone, Debug)]
 pub(crate) struct Series {
@@ -168,16 +178,6 @@ impl Series {
     /// The latencies of each round.
     pub(crate) fn latencies(&self) -> &[crate::statistics::latencies::Round] {
         &self.latencies.rounds
-    }
-
-    /// The times of the rounds that decide between cells: the p50 of a write, or the time per write if many are in
-    /// flight.
-    pub(crate) fn times_us(&self, load: Load) -> Vec<f64> {
-        if load.compares_throughput() {
-            self.rounds.ops_per_s.iter().map(|rate| 1e6 / rate).collect()
-        } else {
-            self.rounds.p50_us.clone()
-        }
     }
 
     /// The figures; `None` if there are no rounds.
@@ -278,7 +278,7 @@ impl Figures {
         self.log_segments == Some(0)
     }
 
-    /// The time that decides between cells, as in [`Series::times_us`].
+    /// The time that decides between cells, as in [`Rounds::times_us`].
     pub(crate) fn time_us(&self, load: Load) -> f64 {
         if load.compares_throughput() { 1e6 / self.ops_per_s } else { self.p50_us }
     }
@@ -359,7 +359,7 @@ pub(crate) mod tests {
     fn a_saturated_server_is_judged_by_its_throughput() {
         let mut series = series(&[100.0, 200.0], 10);
         series.rounds.ops_per_s = vec![500_000.0, 250_000.0];
-        assert_eq!(series.times_us("16x64".parse().unwrap()), [2.0, 4.0]);
-        assert_eq!(series.times_us("1x1".parse().unwrap()), [100.0, 200.0]);
+        assert_eq!(series.rounds.times_us("16x64".parse().unwrap()), [2.0, 4.0]);
+        assert_eq!(series.rounds.times_us("1x1".parse().unwrap()), [100.0, 200.0]);
     }
 }

@@ -8,11 +8,12 @@
 
 #![expect(clippy::disallowed_methods, reason = "a line says when it was written")]
 
-use super::ranking::{CellReport, Row, Table};
-use super::tables::{mark, title, to_winner};
+use super::ranking::{CellReport, Table};
+use super::tables::{mark, to_winner};
 use crate::load::progress::Progress;
-use crate::terminal::numbers::grouped;
+use crate::terminal::numbers::{cell, grouped};
 use crate::terminal::output::print_stderr;
+use crate::terminal::table;
 use indicatif::{HumanDuration, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -87,7 +88,7 @@ impl Live {
         } else if let Some(verdict) = verdict
             && self.last_printed.is_none_or(|last_printed| last_printed.elapsed() >= LINE_EVERY)
         {
-            let (seconds, load) = (self.began.elapsed().as_secs(), title(table));
+            let (seconds, load) = (self.began.elapsed().as_secs(), table.title());
             print_stderr(&format!("after {seconds} s, {load}: {verdict}"));
             self.last_printed = Some(Instant::now());
         }
@@ -110,23 +111,15 @@ impl Live {
 
 /// The table as lines, the fastest cell first.
 fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Vec<String> {
-    let names: Vec<String> = table.rows.iter().map(|row| name(row.cell)).collect();
-    let shown = names.len().min(ROWS_MAX);
-    let width =
-        names[..shown].iter().map(|name| name.chars().count() + 2).chain([title(table).len()]).max().unwrap_or(0);
-    let line = |name: &str, [p50, p99, rate, ratio]: [&str; 4]| {
-        let line = format!("{name:<width$} {p50:>9} {p99:>8} {rate:>9}  {ratio}");
-        line.trim_end().to_owned()
-    };
-    let row = |(row, name): (&Row, &String)| {
-        let ratio = if Some(row.cell) == table.winner { String::new() } else { to_winner(row) };
-        let p99 = row.figures.p99_us.map_or("-".to_owned(), |us| grouped(us, 0));
-        let (p50, rate) = (grouped(row.figures.p50_us, 1), grouped(row.figures.ops_per_s, 0));
-        line(&format!("{} {name}", mark(table, row.cell, cells)), [&p50, &p99, &rate, &ratio])
-    };
-    let head = line(&title(table), ["p50 us", "p99 us", "writes/s", "vs best (95% CI)"]);
-    let more = (names.len() > shown).then(|| format!("  and {} more", names.len() - shown));
-    [head].into_iter().chain(table.rows.iter().zip(&names).take(shown).map(row)).chain(more).collect()
+    let mut text = table::Table::new().align_left(&[0, 4]);
+    text.row(&table.title(), ["p50 us", "p99 us", "writes/s", "vs best (95% CI)"]);
+    for row in table.rows.iter().take(ROWS_MAX) {
+        let it = &row.figures;
+        let columns = [grouped(it.p50_us, 1), cell(it.p99_us, 0), grouped(it.ops_per_s, 0), to_winner(table, row)];
+        text.row(&format!("{} {}", mark(table, row.cell, cells), name(row.cell)), columns);
+    }
+    let more = (table.rows.len() > ROWS_MAX).then(|| format!("  and {} more", table.rows.len() - ROWS_MAX));
+    text.to_string().lines().map(str::to_owned).chain(more).collect()
 }
 
 #[cfg(test)]

@@ -11,8 +11,8 @@
 //! | measuring | `comparison` runs the passes; `visit` measures one cell in one scene on new `servers` |
 //! | baseline | `directory` checks each directory under test, and measures its floor |
 //! | statistics | `figures` computes a cell's summary statistics, and `steady` analyzes sustained load |
-//! | conclusions | `ranking` compares the cells, `advice` recommends settings, and `verdict` is a one-line summary |
-//! | output | `live` shows progress and interim results; `report` and `tables` are the final result |
+//! | conclusions | `ranking` compares the cells, `advice` recommends settings, `conclusion` states the result, and `verdict` an interim one |
+//! | output | `live` shows progress and interim results; `report` is the result, printed by `summary` or in full by `tables` |
 //!
 //! **Invariants**: a cell that fails is reported with its reason, and the others go on. No process is left behind,
 //! however the run ends, and no directory unless it is killed. An interrupt ends the run early, with a report of the
@@ -21,6 +21,7 @@
 mod advice;
 mod apache;
 mod comparison;
+mod conclusion;
 mod directory;
 mod figures;
 mod live;
@@ -37,11 +38,13 @@ mod report;
 mod sampling;
 mod servers;
 mod steady;
+mod summary;
 mod tables;
 mod verdict;
 mod visit;
 
 pub(crate) use advice::Advice;
+pub(crate) use conclusion::Conclusion;
 pub(crate) use directory::DirReport;
 pub(crate) use figures::{Figures, NO_ROLLOVER};
 pub(crate) use options::DisksOptions;

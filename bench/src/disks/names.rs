@@ -19,31 +19,84 @@ impl<'a> Names<'a> {
         Names { cells, dirs: dirs.collect() }
     }
 
-    /// The name of a cell. If there is only one directory, the name does not have it. If nothing else differs, the directories
-    /// are the name.
+    /// The name of a cell. If all cells have the same directories, it omits them. If nothing else differs, the directories
+    /// are the name. In a comparison with ZooKeeper, it begins with the name of the server.
     pub(super) fn full(&self, cell: usize) -> String {
-        self.name(cell, |dir| dir.display().to_string())
+        self.name(cell, &self.picked(cell), path)
     }
 
     /// The same for tables, where letters stand for the directories beside a mode.
     pub(super) fn short(&self, cell: usize) -> String {
-        let index_of = |dir: &Path| self.dirs.iter().position(|known| *known == dir);
-        self.name(cell, |dir| index_of(dir).map_or("?".into(), letter))
+        self.name(cell, &self.picked(cell), |dir| self.letter_of(dir))
+    }
+
+    /// [`Names::full`] without the mode that `auto` has selected, for sentences and narrow tables.
+    pub(super) fn plain(&self, cell: usize) -> String {
+        self.name(cell, "", path)
+    }
+
+    /// [`Names::plain`] with letters for the directories beside a mode.
+    pub(super) fn lettered(&self, cell: usize) -> String {
+        self.name(cell, "", |dir| self.letter_of(dir))
+    }
+
+    /// A name that does not depend on whether ZooKeeper was measured, too.
+    pub(super) fn stable(&self, cell: usize) -> String {
+        self.by_mode(cell, &self.picked(cell), path)
+    }
+
+    fn picked(&self, cell: usize) -> String {
+        self.cells[cell].picked.as_ref().map_or(String::new(), |picked| format!(" ({picked})"))
+    }
+
+    fn letter_of(&self, dir: &Path) -> String {
+        self.dirs.iter().position(|known| *known == dir).map_or("?".into(), letter)
     }
 
     /// `call` gives the name of a directory beside a mode.
-    fn name(&self, cell: usize, call: impl Fn(&Path) -> String) -> String {
-        let CellReport { mode, log_dirs, data_dir, picked, is_corral, .. } = &self.cells[cell];
-        let picked = picked.as_ref().map_or(String::new(), |picked| format!(" ({picked})"));
-        let logs = log_dirs.iter().map(|dir| call(dir)).collect::<Vec<String>>().join(", ");
-        let differs_only_in_dirs = *is_corral && self.cells.iter().all(|cell| !cell.is_corral || cell.mode == *mode);
-        match (differs_only_in_dirs, log_dirs.contains(data_dir)) {
+    fn name(&self, cell: usize, picked: &str, call: impl Fn(&Path) -> String) -> String {
+        let it = &self.cells[cell];
+        let shares_dirs =
+            self.cells.iter().all(|other| (&other.log_dirs, &other.data_dir) == (&it.log_dirs, &it.data_dir));
+        let server = match it.zookeeper_settings() {
+            Some(settings) => format!("ZooKeeper{settings}"),
+            None if self.cells.iter().all(|cell| cell.zookeeper_settings().is_none()) => {
+                return if shares_dirs { format!("{}{picked}", it.mode) } else { self.by_mode(cell, picked, call) };
+            }
+            None if self.has_the_only_mode(it) => "Corral".to_owned(),
+            None => format!("Corral {}{picked}", it.mode),
+        };
+        if shares_dirs { server } else { format!("{server} in {}", dirs(it, call)) }
+    }
+
+    fn by_mode(&self, cell: usize, picked: &str, call: impl Fn(&Path) -> String) -> String {
+        let it @ CellReport { mode, log_dirs, data_dir, .. } = &self.cells[cell];
+        match (self.has_the_only_mode(it), log_dirs.contains(data_dir)) {
             _ if self.dirs.len() < 2 => format!("{mode}{picked}"),
             (true, true) => format!("{}{picked}", data_dir.display()),
-            (true, false) => format!("log in {logs}{picked}, snapshots in {}", call(data_dir)),
-            (false, true) => format!("{mode}{picked} in {logs}"),
-            (false, false) => format!("{mode}{picked} in {logs}, snapshots in {}", call(data_dir)),
+            (true, false) => format!("log in {}{picked}, snapshots in {}", logs(it, &call), call(data_dir)),
+            (false, _) => format!("{mode}{picked} in {}", dirs(it, call)),
         }
+    }
+
+    /// True if this is a Corral server, and the others differ from it only in their directories.
+    fn has_the_only_mode(&self, it: &CellReport) -> bool {
+        it.is_corral && self.cells.iter().all(|cell| !cell.is_corral || cell.mode == it.mode)
+    }
+}
+
+fn path(dir: &Path) -> String {
+    dir.display().to_string()
+}
+
+fn logs(cell: &CellReport, call: impl Fn(&Path) -> String) -> String {
+    cell.log_dirs.iter().map(|dir| call(dir)).collect::<Vec<String>>().join(", ")
+}
+
+fn dirs(cell: &CellReport, call: impl Fn(&Path) -> String) -> String {
+    match cell.log_dirs.contains(&cell.data_dir) {
+        true => logs(cell, call),
+        false => format!("{}, snapshots in {}", logs(cell, &call), call(&cell.data_dir)),
     }
 }
 

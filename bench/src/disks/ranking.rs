@@ -10,12 +10,13 @@
 
 use super::directory::DirReport;
 use super::figures::{Figures, Rounds, Series};
-use super::noise::Noise;
+use super::noise::{self, Noise};
 use super::plan::{Cell, Load, Scene, Server};
 use crate::host::placement::Placement;
 use crate::probe::floors::{self, DiskFloor};
-use crate::statistics::tails::{Shortest, Tail, is_longer, shortest};
+use crate::statistics::tails::{Shortest, Tail, is_longer, is_longer_at, shortest};
 use crate::statistics::{Candidate, Ranking, Ratio, compare, rank};
+use crate::terminal::numbers::grouped;
 use crate::terminal::output::as_text;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -58,6 +59,11 @@ impl CellReport {
             why_not_durable,
         }
     }
+
+    /// For an Apache ZooKeeper server, what its mode has besides the name of the server. `None` for other servers.
+    pub(crate) fn zookeeper_settings(&self) -> Option<&str> {
+        self.mode.strip_prefix("apache").filter(|_| !self.is_corral)
+    }
 }
 
 /// The cells in one scene under one load.
@@ -76,7 +82,10 @@ pub(crate) struct Table {
     /// Those that are as fast as the winner, but have more slow writes.
     #[serde(default)]
     pub longer_tail: Vec<usize>,
-    /// The durable cell with the lowest p99, and those that the rounds cannot tell from it.
+    /// Those of `as_good` whose p99.9 is significantly lower than the winner's.
+    #[serde(default)]
+    pub lower_p99_9: Vec<usize>,
+    /// The durable cell with the lowest p99 if at least two have one, and those that are not significantly different from it.
     pub best_tail: Option<usize>,
     #[serde(default)]
     pub tail_as_good: Vec<usize>,
@@ -132,8 +141,8 @@ impl Table {
         let verdict = Verdict::on(&measured, load, durable);
         let mut rows: Vec<Row> = measured.into_iter().map(|(row, _)| row).collect();
         let (nodes, noise, load) = (scene.nodes, scene.noise.name().to_owned(), load.to_string());
-        let Some(Verdict { best, equal, longer, tails, ratios }) = verdict else {
-            let [as_good, longer_tail, tail_as_good] = [const { Vec::new() }; 3];
+        let Some(Verdict { best, equal, longer, lower_p99_9, tails, ratios }) = verdict else {
+            let [as_good, longer_tail, lower_p99_9, tail_as_good] = [const { Vec::new() }; 4];
             return Table {
                 nodes,
                 noise,
@@ -141,6 +150,7 @@ impl Table {
                 winner: None,
                 as_good,
                 longer_tail,
+                lower_p99_9,
                 best_tail: None,
                 tail_as_good,
                 rows,
@@ -148,13 +158,48 @@ impl Table {
         };
         let cells_at = |rows_at: Vec<usize>| rows_at.into_iter().map(|at| rows[at].cell).collect::<Vec<usize>>();
         let (winner, as_good, longer_tail) = (Some(rows[best].cell), cells_at(equal), cells_at(longer));
+        let lower_p99_9 = cells_at(lower_p99_9);
         let best_tail = tails.as_ref().map(|tails| rows[tails.best].cell);
         let tail_as_good = tails.map_or(Vec::new(), |tails| cells_at(tails.as_good));
         rows.iter_mut().zip(&ratios).for_each(|(row, ratio)| row.to_winner = Some(*ratio));
         // The order is that of the comparison, so nothing below the winner is faster than it.
         let ratio = |row: &Row| row.to_winner.map_or(f64::INFINITY, |it| it.ratio);
         rows.sort_by(|a, b| ratio(a).total_cmp(&ratio(b)));
-        Table { nodes, noise, load, winner, as_good, longer_tail, best_tail, tail_as_good, rows }
+        Table { nodes, noise, load, winner, as_good, longer_tail, lower_p99_9, best_tail, tail_as_good, rows }
+    }
+
+    /// The load and the scene, such as `1x1, 100,000 nodes, during snapshots`.
+    pub(crate) fn title(&self) -> String {
+        let nodes = (self.nodes > 0).then(|| format!("{} nodes", grouped(self.nodes as f64, 0)));
+        let parts = [Some(self.load.clone()), nodes, noise::in_words(&self.noise).map(str::to_owned)];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    }
+
+    /// The rows that can win.
+    pub(crate) fn durable<'a>(&'a self, cells: &[CellReport]) -> impl Iterator<Item = &'a Row> {
+        self.rows.iter().filter(|row| cells[row.cell].why_not_durable.is_none())
+    }
+
+    /// True if the winner had a durable opponent.
+    pub(crate) fn is_contested(&self, cells: &[CellReport]) -> bool {
+        self.durable(cells).count() > 1
+    }
+
+    /// How many times as long `cell` takes as `to`, paired by round. `None` unless both are durable and have the same rounds.
+    pub(crate) fn ratio(&self, cell: usize, to: usize, cells: &[CellReport]) -> Option<Ratio> {
+        let load = self.load.parse::<Load>().ok()?;
+        let (durable, times): (Vec<usize>, Vec<Vec<f64>>) =
+            self.durable(cells).map(|row| (row.cell, row.rounds.times_us(load))).unzip();
+        let at = |cell| durable.iter().position(|it| *it == cell);
+        let (cell, to) = (at(cell)?, at(to)?);
+        // A saved report may contain anything.
+        let is_valid =
+            |rounds: &Vec<f64>| rounds.len() == times[to].len() && rounds.iter().all(|us| us.is_normal() && *us > 0.0);
+        if times[to].is_empty() || !times.iter().all(is_valid) {
+            return None;
+        }
+        let candidates: Vec<_> = times.iter().map(|rounds| Candidate { may_win: true, time: 0.0, rounds }).collect();
+        Some(compare(&candidates, to)[cell])
     }
 
     /// Connections and requests in flight on each; `None` for a fixed rate.
@@ -188,6 +233,8 @@ struct Verdict {
     equal: Vec<usize>,
     /// Those that are as fast, but stall more.
     longer: Vec<usize>,
+    /// Those of `equal` with a lower p99.9 than the best one.
+    lower_p99_9: Vec<usize>,
     tails: Option<Shortest>,
     /// The time of each row, compared with the best one.
     ratios: Vec<Ratio>,
@@ -196,7 +243,7 @@ struct Verdict {
 impl Verdict {
     /// Only the `durable` rows can win. `None` if there is none.
     fn on(rows: &[(Row, Series)], load: Load, durable: Vec<usize>) -> Option<Verdict> {
-        let times: Vec<Vec<f64>> = rows.iter().map(|(_, series)| series.times_us(load)).collect();
+        let times: Vec<Vec<f64>> = rows.iter().map(|(_, series)| series.rounds.times_us(load)).collect();
         let candidate = |at: usize| Candidate {
             may_win: durable.contains(&at),
             time: rows[at].0.figures.time_us(load),
@@ -216,10 +263,19 @@ impl Verdict {
             ratios = compare(&candidates, best);
         }
         let others = fast.into_iter().filter(|at| *at != best);
-        let (longer, equal) = others.partition(|at| stalls_more(*at, best));
+        let (longer, equal): (_, Vec<usize>) = others.partition(|at| stalls_more(*at, best));
+        let has_lower_p99_9 = |at: &usize| {
+            let (it, winner) = (&rows[*at].0.figures, &rows[best].0.figures);
+            let is_lower = it.p99_9_us.zip(winner.p99_9_us).is_some_and(|(it, winner)| it < winner);
+            // The paired test needs stalls in most rounds. Disjoint confidence intervals are evidence, too.
+            let is_apart =
+                it.p99_9_interval_us.zip(winner.p99_9_interval_us).is_some_and(|(it, winner)| it.1 < winner.0);
+            is_lower && (is_apart || is_longer_at(0.999, latencies(best), latencies(*at), durable.len()))
+        };
+        let lower_p99_9 = equal.iter().copied().filter(has_lower_p99_9).collect();
         let tail = |at: usize| Tail { may_win: durable.contains(&at), p99_us: p99_us(at), rounds: latencies(at) };
         let tails = shortest(&(0..rows.len()).map(tail).collect::<Vec<_>>());
-        Some(Verdict { best, equal, longer, tails, ratios })
+        Some(Verdict { best, equal, longer, lower_p99_9, tails, ratios })
     }
 }
 

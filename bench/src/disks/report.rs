@@ -11,12 +11,14 @@ use super::directory::DirReport;
 use super::names::Names;
 use super::plan::{Scene, once};
 use super::ranking::{CellReport, Row, Table};
+use super::sampling::WRITES_PER_ROUND;
 use super::steady::TimeSeries;
 use crate::host::Machine;
 use crate::load::report::Kind;
 use crate::load::stalls::length_needed;
 use crate::load::workload::layout::Layout;
 use crate::probe::floors::{self, DiskFloor};
+use crate::terminal::numbers::short;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -62,6 +64,12 @@ pub(crate) struct Parameters {
 }
 
 impl Parameters {
+    /// The duration of a load in one round, such as `0.4 to 6 s`.
+    pub(crate) fn duration_in_words(&self) -> String {
+        let max = self.max_duration_s.map_or(String::new(), |max| format!(" to {}", short(max)));
+        format!("{}{max} s", short(self.duration_s))
+    }
+
     /// Describes the measured writes, such as `setData of 100 bytes on a flat tree`.
     pub(crate) fn writes_in_words(&self) -> String {
         let writes = match self.workload.as_deref() {
@@ -129,6 +137,10 @@ const REUSE_AFTER_S: f64 = 3.0;
 const BUSY_PERCENT: f64 = 75.0;
 /// Writes of a cell that a p99 needs, with ten above it.
 const WRITES_MIN: f64 = 1_000.0;
+/// The same for a p99.9.
+const WRITES_FOR_P99_9: f64 = 10_000.0;
+/// A suggested duration allows for rounds that are slower than the median.
+const MARGIN: f64 = 1.2;
 
 /// What the load generator can say about a measurement. The asked rate is a matter of single cells.
 const DOUBTS: [(Kind, &str); 5] = [
@@ -194,13 +206,63 @@ impl Report {
             let writes = figures.p99_us.is_none().then(|| (WRITES_MIN / figures.writes as f64).max(2.0));
             stalls.chain(writes).fold(1.0, f64::max)
         };
-        let factor = self.tables.iter().flat_map(|table| &table.rows).map(factor).fold(1.0, f64::max);
         let Parameters { rounds, duration_s, .. } = self.parameters;
+        // The loads of a slow cell were extended.
+        let seconds =
+            |Row { figures, .. }: &Row| duration_s.max(figures.writes as f64 / figures.ops_per_s / rounds as f64);
+        let rows = || self.tables.iter().flat_map(|table| &table.rows);
+        let duration_s = rows().map(|row| seconds(row) * factor(row)).fold(0.0, f64::max);
+        let factor = rows().map(factor).fold(1.0, f64::max);
         let needed = (rounds as f64 * factor).ceil();
         (factor > 1.0).then(|| match needed <= ROUNDS_MANY {
             true => format!("--rounds {needed}"),
-            false => format!("--duration {}s", (duration_s * factor).ceil()),
+            false => format!("--duration {}s", duration_s.ceil()),
         })
+    }
+
+    /// The options with which every cell has enough writes for a p99.9. `None` if that is so already, and for a steady run.
+    pub(super) fn options_for_p99_9(&self) -> Option<String> {
+        let figures = self.tables.iter().flat_map(|table| &table.rows).map(|row| &row.figures);
+        let rate = figures.filter(|it| it.p99_9_us.is_none()).map(|it| it.ops_per_s).reduce(f64::min)?;
+        if !self.time_series.is_empty() || self.interrupted || rate <= 0.0 {
+            return None;
+        }
+        let Parameters { rounds, duration_s, max_duration_s, .. } = self.parameters;
+        let rounds_needed = (WRITES_FOR_P99_9 / WRITES_PER_ROUND as f64) as usize;
+        let seconds = WRITES_PER_ROUND as f64 / rate * MARGIN;
+        let options = [
+            (rounds < rounds_needed).then(|| format!("--rounds {rounds_needed}")),
+            (seconds > max_duration_s.unwrap_or(duration_s)).then(|| format!("--max-duration {}s", seconds.ceil())),
+        ];
+        options.into_iter().flatten().reduce(|first, second| format!("{first} {second}"))
+    }
+
+    /// The recommended Corral cell and the ZooKeeper cell to compare it with: the fastest one in the same directories, if there
+    /// is one.
+    pub(crate) fn corral_and_zookeeper(&self) -> Option<(usize, usize)> {
+        let corral = self.advice.as_ref()?.cell;
+        let rows = self.tables.iter().flat_map(|table| table.durable(&self.cells));
+        let peers = rows.map(|row| row.cell).filter(|cell| self.cells[*cell].zookeeper_settings().is_some());
+        let (ours, theirs) = (&self.cells[corral], |cell: &usize| &self.cells[*cell]);
+        let distance = |cell: &usize| (theirs(cell).log_dirs != ours.log_dirs, theirs(cell).data_dir != ours.data_dir);
+        Some((corral, peers.min_by_key(distance)?))
+    }
+
+    /// True if several durable Corral configurations were measured, so that one of them can be the best.
+    pub(crate) fn has_choice(&self) -> bool {
+        self.tables
+            .iter()
+            .any(|table| table.durable(&self.cells).filter(|row| self.cells[row.cell].is_corral).count() > 1)
+    }
+
+    /// The I/O mode of the rows that are only called Corral, beside ZooKeeper.
+    pub(crate) fn corral_modes(&self) -> Option<String> {
+        let has_zookeeper = self.cells.iter().any(|cell| cell.zookeeper_settings().is_some());
+        let corrals = || self.cells.iter().filter(|cell| cell.is_corral);
+        let [mode] = once(corrals().map(|cell| &cell.mode))[..] else { return None };
+        let picked = once(corrals().filter_map(|cell| cell.picked.as_deref())).join(", ");
+        let picked = if picked.is_empty() { picked } else { format!(" ({picked})") };
+        has_zookeeper.then(|| format!("Corral runs with {mode}{picked}"))
     }
 
     /// Returns true if some table has no intervals, so that all of its cells count as equal.
@@ -285,6 +347,11 @@ impl Report {
         self.names().full(cell)
     }
 
+    /// The name by which a cell is matched with that of another report.
+    pub(crate) fn stable_name(&self, cell: usize) -> String {
+        self.names().stable(cell)
+    }
+
     /// Checks a report from a file: every index must belong to a cell.
     ///
     /// # Errors
@@ -292,7 +359,7 @@ impl Report {
     pub(crate) fn check(&self) -> Result<(), String> {
         let tables = self.tables.iter().flat_map(|table| {
             let rows = table.rows.iter().map(|row| row.cell);
-            let lists = [&table.as_good, &table.longer_tail, &table.tail_as_good];
+            let lists = [&table.as_good, &table.longer_tail, &table.lower_p99_9, &table.tail_as_good];
             rows.chain(table.winner).chain(table.best_tail).chain(lists.into_iter().flatten().copied())
         });
         let others =
@@ -437,6 +504,17 @@ pub(crate) mod tests {
         let rows = &mut report.tables[0].rows;
         (rows[1].figures.p99_9_stalls, rows[0].figures.p99_us, rows[0].figures.writes) = (None, None, 800);
         assert_eq!(report.longer_run().as_deref(), Some("--duration 2s"));
+    }
+
+    #[test]
+    fn a_missing_p99_9_names_the_options_that_yield_it() {
+        let mut report = report();
+        assert_eq!(report.options_for_p99_9().as_deref(), Some("--rounds 10"));
+        (report.parameters.rounds, report.parameters.max_duration_s) = (10, Some(6.0));
+        report.tables[0].rows[3].figures.ops_per_s = 110.0;
+        assert_eq!(report.options_for_p99_9().as_deref(), Some("--max-duration 11s"));
+        report.tables[0].rows.iter_mut().for_each(|row| row.figures.p99_9_us = Some(1.0));
+        assert_eq!(report.options_for_p99_9(), None);
     }
 
     #[test]

@@ -1,20 +1,20 @@
-//! The report of a comparison as text: the directories, one table for each scene and load, and the winners.
+//! The full report of a comparison as text: the directories, one table for each scene and load, and the winners.
 //!
-//! **Not here**: what the report says ([`super::report`]).
+//! **Not here**: what the report says ([`super::report`]); the default output ([`super::summary`]).
 
 use super::advice::Advice;
 use super::figures::{Figures, NO_ROLLOVER};
 use super::modes;
 use super::names::letter;
-use super::noise;
-use super::plan::Load;
+use super::plan::{Load, once};
 use super::ranking::{CellReport, Row, Table};
 use super::report::Report;
 use super::steady::{TimeSeries, format_run_duration};
 use crate::load::slow_writes;
 use crate::load::stalls::ENOUGH;
 use crate::probe::floors;
-use crate::terminal::numbers::{counted, grouped};
+use crate::terminal::numbers::{cell, counted, grouped};
+use crate::terminal::table;
 use std::fmt::{Arguments, Write};
 
 /// Marks in front of a row.
@@ -22,28 +22,23 @@ const WINNER: char = '*';
 const AS_GOOD: char = '=';
 const STALLS_MORE: char = '~';
 const NOT_DURABLE: char = '!';
+pub(super) const MARKS: [(char, &str); 4] = [
+    (WINNER, "best"),
+    (AS_GOOD, "not significantly slower"),
+    (STALLS_MORE, "as fast, but stalls more"),
+    (NOT_DURABLE, "not durable"),
+];
 /// Mark behind a percentile that rests on few stalls.
-const DOUBTFUL: &str = "?";
+pub(super) const DOUBTFUL: &str = "?";
 
 impl Report {
-    /// What the command prints. `page` is the path of the HTML report.
-    pub(crate) fn for_terminal(&self, _verbose: bool, page: Option<&std::path::Path>) -> String {
-        self.text() + &page.map_or(String::new(), |page| format!("page       {}\n", page.display()))
-    }
-
-    /// The report for people.
+    /// The full report for people.
     pub(crate) fn text(&self) -> String {
         let mut out = String::new();
         self.put_head(&mut out);
-        let names = (0..self.cells.len()).map(|at| self.name(at).len() + 2);
-        let names = names.chain(self.tables.iter().map(|table| head(table).len())).max().unwrap_or(0).max(30);
-        self.tables
-            .iter()
-            .filter(|table| !table.rows.is_empty())
-            .for_each(|table| self.put_table(&mut out, table, names));
-        self.tables.iter().for_each(|table| self.put_tails(&mut out, table, names));
+        write!(out, "{}{}", self.results(), self.tails()).expect("a string grows");
         for series in &self.time_series {
-            write!(out, "\n{}", series.table(&self.name(series.cell), names)).expect("a string grows");
+            write!(out, "\n{}", series.table(&self.name(series.cell), 0)).expect("a string grows");
         }
         self.put_slowest_writes(&mut out);
         self.put_end(&mut out);
@@ -62,9 +57,10 @@ impl Report {
             (self.cells.len(), p.writes_in_words(), p.rounds, p.duration_s, p.seed);
         let extent = match self.time_series.is_empty() {
             true => format!(
-                "{} in {}, each load {seconds} s",
+                "{} in {}, each load {}",
                 counted(cells, "cell", "cells"),
-                counted(rounds, "round", "rounds")
+                counted(rounds, "round", "rounds"),
+                p.duration_in_words()
             ),
             false => format!("{} with each cell", format_run_duration(seconds)),
         };
@@ -82,63 +78,48 @@ impl Report {
         }
         let modes = self.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
         modes::explained(modes.map(String::as_str)).iter().for_each(|words| line("modes", format_args!("{words}")));
+        self.corral_modes().iter().for_each(|words| line("modes", format_args!("{words}")));
         self.warnings.iter().for_each(|warning| line("WARNING", format_args!("{warning}")));
     }
 
-    fn put_table(&self, out: &mut String, table: &Table, names: usize) {
-        out.push('\n');
-        let head = head(table);
-        let mut line = |name: &str, columns: [&str; 8]| {
-            write!(out, "{name:<names$}").expect("a string grows");
-            for (column, width) in columns.iter().zip([9, 9, 9, 10, 10, 8, 8, 19]) {
-                write!(out, " {column:>width$}").expect("a string grows");
-            }
-            out.truncate(out.trim_end_matches(' ').len());
-            out.push('\n');
-        };
-        line(&head, ["p50 us", "p99 us", "p99.9 us", "max us", "writes/s", "CPU us", "x floor", "vs best (95% CI)"]);
-        for row in &table.rows {
-            let mark = mark(table, row.cell, &self.cells);
-            let dash = |value: Option<f64>, decimals| value.map_or("-".to_owned(), |value| grouped(value, decimals));
-            let Row { figures, to_floor, .. } = row;
-            line(
-                &format!("{mark} {}", self.name(row.cell)),
-                [
-                    &grouped(figures.p50_us, 1),
-                    &(dash(figures.p99_us, 0) + doubt(figures.p99_stalls)),
-                    &(dash(figures.p99_9_us, 0) + doubt(figures.p99_9_stalls)),
-                    &grouped(figures.max_us, 0),
-                    &grouped(figures.ops_per_s, 0),
-                    &dash(figures.cpu_us_per_op, 2),
-                    &dash(*to_floor, 2),
-                    &if Some(row.cell) == table.winner { String::new() } else { to_winner(row) },
-                ],
+    fn results(&self) -> table::Table {
+        let mut text = table::Table::new();
+        for table in self.tables.iter().filter(|table| !table.rows.is_empty()) {
+            text.blank_row();
+            text.row(
+                &head(table),
+                ["p50 us", "p99 us", "p99.9 us", "max us", "writes/s", "CPU us", "x floor", "vs best (95% CI)"],
             );
+            for row @ Row { figures, .. } in &table.rows {
+                let (rate, cpu) = (grouped(figures.ops_per_s, 0), cell(figures.cpu_us_per_op, 2));
+                let cells =
+                    latencies(figures).into_iter().chain([rate, cpu, cell(row.to_floor, 2), to_winner(table, row)]);
+                text.row(&format!("{} {}", mark(table, row.cell, &self.cells), self.name(row.cell)), cells);
+            }
         }
+        text
     }
 
-    /// How far the high percentiles of a table can be trusted: their intervals, and the stalls that they rest on.
-    fn put_tails(&self, out: &mut String, table: &Table, names: usize) {
+    /// How far the high percentiles can be trusted: their intervals, and the stalls that they are based on.
+    fn tails(&self) -> table::Table {
+        let mut text = table::Table::new();
         let is_known = |row: &Row| row.figures.p99_interval_us.is_some();
-        if !table.rows.iter().any(is_known) {
-            return;
-        }
-        out.push('\n');
-        let mut line = |name: &str, columns: [&str; 4]| {
-            write!(out, "{name:<names$}").expect("a string grows");
-            for (column, width) in columns.iter().zip([25, 8, 25, 8]) {
-                write!(out, " {column:>width$}").expect("a string grows");
+        for table in self.tables.iter().filter(|table| table.rows.iter().any(is_known)) {
+            text.blank_row();
+            text.row(
+                &format!("tail latency, {}", table.title()),
+                ["p99 us (95% CI)", "stalls", "p99.9 us (95% CI)", "stalls"],
+            );
+            for row in &table.rows {
+                let it = &row.figures;
+                let [p99_stalls, p99_9_stalls] =
+                    [it.p99_stalls, it.p99_9_stalls].map(|count| cell(count.map(|count| count as f64), 0));
+                let (p99, p99_9) =
+                    (with_interval(it.p99_us, it.p99_interval_us), with_interval(it.p99_9_us, it.p99_9_interval_us));
+                text.row(&format!("  {}", self.name(row.cell)), [p99, p99_stalls, p99_9, p99_9_stalls]);
             }
-            out.push('\n');
-        };
-        line(&format!("tail latency, {}", title(table)), ["p99 us (95% CI)", "stalls", "p99.9 us (95% CI)", "stalls"]);
-        for Row { cell, figures, .. } in &table.rows {
-            let Figures { p99_us, p99_interval_us, p99_9_us, p99_9_interval_us, .. } = figures;
-            let stalls = |count: Option<u64>| count.map_or("-".to_owned(), |count| grouped(count as f64, 0));
-            let (p99, p99_9) = (with_interval(*p99_us, *p99_interval_us), with_interval(*p99_9_us, *p99_9_interval_us));
-            let [p99_stalls, p99_9_stalls] = [figures.p99_stalls, figures.p99_9_stalls].map(stalls);
-            line(&format!("  {}", self.name(*cell)), [&p99, &p99_stalls, &p99_9, &p99_9_stalls]);
         }
+        text
     }
 
     /// The slowest writes of the winner of the first table.
@@ -147,26 +128,25 @@ impl Report {
         let Some((table, winner)) = winner else { return };
         if let Some(row) = table.row(winner).filter(|row| !row.figures.slowest_writes.is_empty()) {
             let writes = slow_writes::table(&row.figures.slowest_writes);
-            write!(out, "\n{}: {}\n{writes}", title(table), self.name(winner)).expect("a string grows");
+            write!(out, "\n{}: {}\n{writes}", table.title(), self.name(winner)).expect("a string grows");
         }
+    }
+
+    /// One line for each reason why cells failed.
+    pub(super) fn failure_lines(&self) -> Vec<String> {
+        let line = |why: &String| {
+            let cells = self.failures.iter().filter(|failure| failure.why == *why);
+            let cells = once(cells.map(|failure| self.full_name(failure.cell)));
+            let cells = if cells.len() > 2 { format!("{} cells", cells.len()) } else { cells.join("; ") };
+            format!("{cells}: {why}")
+        };
+        once(self.failures.iter().map(|failure| &failure.why)).into_iter().map(line).collect()
     }
 
     fn put_end(&self, out: &mut String) {
         out.push('\n');
         let mut line = |name: &str, text: Arguments<'_>| writeln!(out, "{name:<10} {text}").expect("a string grows");
-        let mut reasons: Vec<(&str, Vec<String>)> = Vec::new();
-        for failure in &self.failures {
-            let name = self.name(failure.cell);
-            match reasons.iter_mut().find(|(why, _)| *why == failure.why) {
-                Some((_, cells)) if cells.contains(&name) => {}
-                Some((_, cells)) => cells.push(name),
-                None => reasons.push((&failure.why, vec![name])),
-            }
-        }
-        for (why, cells) in reasons {
-            let cells = if cells.len() > 2 { format!("{} cells", cells.len()) } else { cells.join("; ") };
-            line("failed", format_args!("{cells}: {why}"));
-        }
+        self.failure_lines().iter().for_each(|text| line("failed", format_args!("{text}")));
         let is_measured = |at: usize| self.tables.iter().any(|table| table.rows.iter().any(|row| row.cell == at));
         if (0..self.cells.len()).any(|at| self.cells[at].why_not_durable.is_some() && is_measured(at)) {
             line(
@@ -192,7 +172,8 @@ impl Report {
                 let (log, device) = (part(figures.log_p50_us, "log"), part(figures.device_p50_us, "device"));
                 format!("{:.1} us{log}{device}", figures.p50_us)
             };
-            line("winner (*)", format_args!("{}: {} ({what})", title(table), self.name(*winner)));
+            let label = if table.is_contested(&self.cells) { "winner (*)" } else { "result" };
+            line(label, format_args!("{}: {} ({what})", table.title(), self.name(*winner)));
             if let Some(sure) = table.how_sure(&self.cells) {
                 line("confidence", format_args!("{sure}"));
             }
@@ -217,7 +198,7 @@ impl Report {
             let equal =
                 if table.tail_as_good.is_empty() { "" } else { "; some others are not significantly different" };
             let p99 = with_interval(figures.p99_us, figures.p99_interval_us);
-            line("best p99", format_args!("{}: {}, {p99} us{equal}", title(table), self.name(*cell)));
+            line("best p99", format_args!("{}: {}, {p99} us{equal}", table.title(), self.name(*cell)));
         }
         if self.tables.iter().any(has_surprise) {
             line(
@@ -243,21 +224,24 @@ impl Report {
         if let Some(text) = floors::verdict(&self.floors) {
             line("floor", format_args!("{text}"));
         }
-        self.put_advice(out);
+        for (nth, text) in self.advice_lines().iter().enumerate() {
+            line(if nth == 0 { "zoo.cfg" } else { "" }, format_args!("{text}"));
+        }
     }
 
     /// What goes into `zoo.cfg`.
-    fn put_advice(&self, out: &mut String) {
-        let Some(Advice { cell, zoo_cfg, is_best_everywhere }) = &self.advice else { return };
+    pub(super) fn advice_lines(&self) -> Vec<String> {
+        let Some(advice @ Advice { cell, zoo_cfg, is_best_everywhere, .. }) = &self.advice else { return Vec::new() };
         if self.has_too_few_rounds() {
-            return writeln!(out, "{:<10} no recommendation: too few rounds to compare the cells", "zoo.cfg")
-                .expect("a string grows");
+            return vec!["no recommendation: too few rounds to compare the cells".to_owned()];
         }
         let CellReport { mode, picked, .. } = &self.cells[*cell];
         let mode = picked.as_ref().unwrap_or(mode);
-        let load = self.tables.first().map_or(String::new(), title);
+        let load = self.tables.first().map_or(String::new(), Table::title);
         let mut lines = zoo_cfg.clone();
+        lines.extend(advice.either().map(|either| format!("# either {either}")));
         match (lines.is_empty(), *is_best_everywhere) {
+            (true, _) if !self.has_choice() => lines.push(format!("nothing to set: {mode} is the default")),
             (true, true) => lines.push(format!("nothing to set: the default ({mode}) is as good as any")),
             (true, false) => lines.push(format!("nothing to set: the default ({mode}) is as good as any under {load}")),
             (false, true) => {
@@ -266,14 +250,14 @@ impl Report {
             }
             (false, false) => lines.push(format!("# the best under {load}; other loads have a different winner")),
         }
-        writeln!(out, "{:<10} {}", "zoo.cfg", lines.join("\n           ")).expect("a string grows");
+        lines
     }
 }
 
 /// The mark in front of a cell's row.
 pub(super) fn mark(table: &Table, cell: usize, cells: &[CellReport]) -> char {
     match () {
-        () if Some(cell) == table.winner => WINNER,
+        () if Some(cell) == table.winner && table.is_contested(cells) => WINNER,
         () if table.as_good.contains(&cell) => AS_GOOD,
         () if table.longer_tail.contains(&cell) => STALLS_MORE,
         () if cells[cell].why_not_durable.is_some() => NOT_DURABLE,
@@ -282,16 +266,9 @@ pub(super) fn mark(table: &Table, cell: usize, cells: &[CellReport]) -> char {
 }
 
 /// The head of a table: its title, and the kind of loop that its figures come from.
-fn head(table: &Table) -> String {
+pub(super) fn head(table: &Table) -> String {
     let kind = if table.rate().is_some() { "open" } else { "closed" };
-    format!("{} ({kind} loop)", title(table))
-}
-
-/// The load and the scene of a table, such as `1x1, 100,000 nodes, during snapshots`.
-pub(super) fn title(table: &Table) -> String {
-    let nodes = (table.nodes > 0).then(|| format!("{} nodes", grouped(table.nodes as f64, 0)));
-    let parts = [Some(table.load.clone()), nodes, noise::in_words(&table.noise).map(str::to_owned)];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    format!("{} ({kind} loop)", table.title())
 }
 
 /// True if a row behind the winner has the better figure over all rounds.
@@ -313,8 +290,15 @@ fn with_interval(us: Option<f64>, interval: Option<(f64, f64)>) -> String {
     grouped(us, 0) + &ends.unwrap_or_default()
 }
 
-pub(super) fn to_winner(row: &Row) -> String {
-    row.to_winner.map_or("-".to_owned(), |ratio| ratio.with_interval('-'))
+/// The p50, p99, p99.9 and maximum of a row.
+pub(super) fn latencies(it: &Figures) -> [String; 4] {
+    let (p99, p99_9) = (cell(it.p99_us, 0) + doubt(it.p99_stalls), cell(it.p99_9_us, 0) + doubt(it.p99_9_stalls));
+    [grouped(it.p50_us, 1), p99, p99_9, grouped(it.max_us, 0)]
+}
+
+/// A row's ratio to the winner; empty for the winner itself, and without one.
+pub(super) fn to_winner(table: &Table, row: &Row) -> String {
+    row.to_winner.filter(|_| Some(row.cell) != table.winner).map_or(String::new(), |ratio| ratio.with_interval('-'))
 }
 
 #[cfg(test)]
@@ -343,7 +327,7 @@ mod tests {
             "modes      uring-direct: io_uring, no page cache; pwrite: system calls",
             "?          based on only a few separate stalls, so the next run may differ; --rounds 80 or more gives",
             "seed 17",
-            "\n1x1 (closed loop)      ",
+            "\n1x1 (closed loop)  ",
             "\n1x1: uring-direct/dsync\nslowest writes us",
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
@@ -365,7 +349,7 @@ mod tests {
     #[test]
     fn too_few_rounds_give_no_advice() {
         let mut report = report();
-        report.advice = Some(Advice { cell: 2, zoo_cfg: vec![], is_best_everywhere: true });
+        report.advice = Some(Advice { cell: 2, zoo_cfg: vec![], is_best_everywhere: true, alternatives: vec![] });
         report.tables[0].rows.iter_mut().flat_map(|row| &mut row.to_winner).for_each(|ratio| ratio.interval = None);
         let end = report.text();
         assert!(end.ends_with("\nzoo.cfg    no recommendation: too few rounds to compare the cells\n"), "{end}");
@@ -374,15 +358,20 @@ mod tests {
     #[test]
     fn the_end_names_what_to_do() {
         let mut report = report();
-        report.advice = Some(Advice { cell: 2, zoo_cfg: vec![], is_best_everywhere: true });
+        report.advice = Some(Advice { cell: 2, zoo_cfg: vec![], is_best_everywhere: true, alternatives: vec![] });
         let end = report.text();
         assert!(end.ends_with("\nzoo.cfg    nothing to set: the default (pwrite/dsync) is as good as any\n"), "{end}");
         report.cells[2].is_default = true;
-        report.advice = Some(Advice { cell: 2, zoo_cfg: vec!["dataDir=/a".to_owned()], is_best_everywhere: true });
+        report.advice = Some(Advice {
+            cell: 2,
+            zoo_cfg: vec!["dataDir=/a".to_owned()],
+            is_best_everywhere: true,
+            alternatives: vec![],
+        });
         let end = report.text();
         assert!(end.ends_with("dataDir=/a\n           # the default mode (pwrite/dsync) is as good as any\n"), "{end}");
         let zoo_cfg = vec!["log.io=pwrite".to_owned(), "log.sync=dsync".to_owned()];
-        report.advice = Some(Advice { cell: 2, zoo_cfg, is_best_everywhere: false });
+        report.advice = Some(Advice { cell: 2, zoo_cfg, is_best_everywhere: false, alternatives: vec![] });
         let floor = |dir: &str, p50_us, low| DiskFloor {
             dir: dir.into(),
             p50_us,

@@ -13,8 +13,10 @@ impl Table {
             true => format!("{} writes/s", grouped(winner.figures.ops_per_s, 0)),
             false => format!("{} us", grouped(winner.figures.p50_us, 1)),
         };
-        let sure = self.how_sure(cells).map_or(String::new(), |sure| format!("; {sure}"));
-        Some(format!("{} is ahead with {does}{sure}", name(winner.cell)))
+        Some(match self.how_sure(cells) {
+            Some(sure) => format!("{} is ahead with {does}; {sure}", name(winner.cell)),
+            None => format!("{}: {does}", name(winner.cell)),
+        })
     }
 
     /// How sure it is that the winner is the best; `None` if there is no other one to compare with.
@@ -56,17 +58,16 @@ mod tests {
             table.verdict(&report.cells, |cell| report.cells[cell].mode.clone())
         };
         for (rounds, cells, sure) in [
-            (1, &[(1, 100.0)][..], ""),
-            (1, &[(1, 100.0), (2, 300.0)], "; each cell was measured only once, so significance is unknown"),
+            (1, &[(1, 100.0), (2, 300.0)][..], "; each cell was measured only once, so significance is unknown"),
             (3, &[(1, 100.0), (2, 300.0)], "; the other is slower (95 % confidence)"),
             (3, &[(1, 100.0), (2, 300.0), (3, 100.0)], "; one of 2 others is slower (95 % family-wise confidence)"),
             (3, &[(1, 100.0), (2, 300.0), (3, 200.0)], "; all 2 others are slower (95 % family-wise confidence)"),
             (2, &[(1, 100.0), (2, 100.0)], "; no other cell is significantly slower"),
-            // The first cell is not durable.
-            (2, &[(1, 100.0), (0, 50.0)], ""),
         ] {
             assert_eq!(verdict(rounds, cells).unwrap(), format!("uring-direct/dsync is ahead with 100.0 us{sure}"));
         }
+        // The first cell is not durable, so it is no opponent.
+        assert_eq!(verdict(2, &[(1, 100.0), (0, 50.0)]).unwrap(), "uring-direct/dsync: 100.0 us");
         assert_eq!(verdict(1, &[(0, 50.0)]), None);
     }
 }

@@ -14,7 +14,9 @@ use super::rows::{self, Rank, Row, Spread};
 use super::table::{NONE, Table, number};
 use super::verdict::{Verdict, floor};
 use super::{budget, curves, environment, matrix, rates, slow_writes, stalls, time_series};
-use crate::disks::{self, Advice, DirReport, Figures, NO_ROLLOVER, Phase, Report, TimeSeries, modes, noise};
+use crate::disks::{
+    self, Advice, Conclusion, DirReport, Figures, NO_ROLLOVER, Phase, Report, TimeSeries, modes, noise,
+};
 use crate::load::events::Event;
 use crate::statistics::percentiles::points;
 use crate::terminal::numbers::{counted, grouped};
@@ -48,14 +50,17 @@ pub(crate) fn page(disks: &Report, json: &Value) -> Page {
         Some(environment::section(&disks.environment, dir_reports(disks), json)),
     ]);
     let found = main.and_then(|main| Verdict::of(disks, main.table));
+    let conclusion = Conclusion::of(disks, time);
     let verdict = match (disks.time_series.as_slice(), &found) {
         ([only], Some(_)) => sentence(&only.summary).trim_end_matches('.').to_owned(),
-        (_, Some(found)) => found.headline(),
-        (_, None) => "No durable configuration could be measured".to_owned(),
+        _ => conclusion.headline.clone(),
     };
-    let mut lead = found.as_ref().map(Verdict::lead).unwrap_or_default();
+    let mut lead = found.as_ref().map(|found| found.lead(&conclusion)).unwrap_or_default();
     let modes = disks.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
-    let mut words = modes::explained(modes.map(String::as_str));
+    let has_closed_loop = disks.tables.iter().any(|table| table.closed().is_some());
+    let loads = has_closed_loop.then(|| "NxM is a load of N connections with M writes in flight on each".to_owned());
+    let mut words: Vec<String> = loads.into_iter().chain(disks.corral_modes()).collect();
+    words.extend(modes::explained(modes.map(String::as_str)));
     words.extend(found.map(|_| {
         format!(
             "Ranges are {} confidence intervals. Those of ratios to the best are \
@@ -89,7 +94,7 @@ impl Comparison<'_> {
 
     fn rank(&self, row: &disks::Row) -> Rank {
         match () {
-            () if self.is_winner(row) && self.table.rows.len() == 1 => Rank::Alone,
+            () if self.is_winner(row) && !self.table.is_contested(&self.disks.cells) => Rank::Alone,
             () if self.is_winner(row) => Rank::Fastest,
             () if self.table.as_good.contains(&row.cell) => Rank::AsGood,
             () if self.table.longer_tail.contains(&row.cell) => Rank::StallsMore,
@@ -141,7 +146,7 @@ impl Comparison<'_> {
         let rows: Vec<Row<Vec<Spread>>> = charted.iter().map(row).collect();
         let ends = rows.iter().flat_map(|row| &row.marks).flat_map(|it| [it.low, it.high]);
         let parameters = &self.disks.parameters;
-        let rounds = format!("{} of {} s", counted(parameters.rounds, "round", "rounds"), short(parameters.duration_s));
+        let rounds = format!("{} of {}", counted(parameters.rounds, "round", "rounds"), parameters.duration_in_words());
         let pace = match self.table.closed() {
             Some(_) => "Closed loop: a client sends its next write when an earlier one is answered.",
             None => "Open loop: latency is measured from a write's scheduled time, even if it was sent late.",
@@ -316,14 +321,17 @@ fn over_time(disks: &Report, it: &TimeSeries) -> [Option<Section>; 2] {
 
 /// What goes into `zoo.cfg`.
 fn settings(disks: &Report) -> Option<Section> {
-    let Advice { cell, zoo_cfg, is_best_everywhere } = disks.advice.as_ref().filter(|_| !disks.has_too_few_rounds())?;
+    let advice @ Advice { cell, zoo_cfg, is_best_everywhere, .. } =
+        disks.advice.as_ref().filter(|_| !disks.has_too_few_rounds())?;
     let name = disks.full_name(*cell);
     let default = disks.sufficient_default(*cell).filter(|_| !zoo_cfg.is_empty() && *is_best_everywhere);
     Some(Section {
-        heading: "Settings of the best configuration".into(),
+        heading: if disks.has_choice() { "Recommended settings" } else { "Settings" }.into(),
         about: html! {
-            @if zoo_cfg.is_empty() { "Nothing to set: the default, " (name) ", is as good as any." }
+            @if zoo_cfg.is_empty() && !disks.has_choice() { "Nothing to set: this is the default configuration." }
+            @else if zoo_cfg.is_empty() { "Nothing to set: the default, " (name) ", is as good as any." }
             @else { "Add these lines to zoo.cfg." }
+            @if let Some(either) = advice.either() { " Use either " (either) "." }
             @if let Some(mode) = default { " The default mode, " (mode) ", is as good as any." }
             @if !is_best_everywhere { " This applies to the first load. Other loads have a different winner." }
         },
@@ -386,5 +394,7 @@ fn dir_reports(disks: &Report) -> Vec<(String, String)> {
         (format!("Directory {dir}"), text)
     };
     let load = Some(("Load average".to_owned(), format!("{} before the run", disks.load_average)));
-    disks.dir_reports.iter().map(line).chain(load.filter(|_| !disks.load_average.is_empty())).collect()
+    let busy =
+        disks.cpu_busy_percent.map(|percent| ("CPU utilization".to_owned(), format!("{percent} % before the run")));
+    disks.dir_reports.iter().map(line).chain(load.filter(|_| !disks.load_average.is_empty())).chain(busy).collect()
 }

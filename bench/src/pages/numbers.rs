@@ -2,30 +2,15 @@
 //!
 //! **Not here**: columns of tables, where all numbers have the same unit.
 
-use crate::terminal::numbers::grouped;
+use crate::terminal::numbers;
+pub(crate) use crate::terminal::numbers::{listed, short};
 
 /// Between a number and its unit, so that no line breaks there.
 pub(super) const SPACE: char = '\u{202f}';
 
 /// A time in µs, such as `148 µs` or `1.2 ms`.
 pub(crate) fn time(us: f64) -> String {
-    let (value, unit) = match us.abs() {
-        us if us < 999.5 => (1.0, "µs"),
-        us if us < 999_500.0 => (1e3, "ms"),
-        _ => (1e6, "s"),
-    };
-    format!("{}{SPACE}{unit}", short(us / value))
-}
-
-/// A number with three significant digits and a comma between thousands.
-pub(crate) fn short(value: f64) -> String {
-    if value == 0.0 || !value.is_finite() {
-        return grouped(value, 0);
-    }
-    let digits = 2 - value.abs().log10().floor() as i32;
-    let scale = 10f64.powi(digits);
-    let text = grouped((value * scale).round() / scale, digits.clamp(0, 9) as usize);
-    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
+    numbers::time(us).replace("us", "µs").replace(' ', &SPACE.to_string())
 }
 
 /// A rate for an axis, such as `200 k/s`.
@@ -48,15 +33,6 @@ pub(crate) fn percentile(one_in: f64) -> String {
 pub(crate) fn sentence(message: &str) -> String {
     let mut letters = message.chars();
     letters.next().map_or(String::new(), |first| format!("{}{}.", first.to_uppercase(), letters.as_str()))
-}
-
-/// The names in a sentence: `a, b and c`.
-pub(crate) fn listed(names: &[String]) -> String {
-    match names {
-        [] => String::new(),
-        [one] => one.clone(),
-        [before @ .., last] => format!("{} and {last}", before.join(", ")),
-    }
 }
 
 #[cfg(test)]

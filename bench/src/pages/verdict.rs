@@ -1,18 +1,17 @@
-//! The top of the page of a comparison: the result in a sentence, the winner's key metrics, and caveats.
+//! The top of the page of a comparison: the key metrics and the remarks below the headline.
 //!
 //! **Not here**: the judgement, which the report already has; the charts ([`super::disks`]).
 
 use super::numbers::{SPACE, listed, percentile, short, time};
 use super::page::{KeyFigure, Lead};
-use crate::disks::{DirReport, Figures, Report, Row, Table};
+use crate::disks::{Conclusion, DirReport, Figures, Report, Row, Table};
 use crate::load::stalls::ENOUGH;
-use crate::statistics::Ratio;
 use crate::terminal::numbers::counted;
 
 /// More configurations than this are counted instead of named.
 const NAMED: usize = 3;
 
-/// A comparison under one load, and its winner.
+/// A comparison under one load, and the row that the headline is about: Corral's beside ZooKeeper, otherwise the winner.
 pub(super) struct Verdict<'a> {
     disks: &'a Report,
     table: &'a Table,
@@ -22,35 +21,19 @@ pub(super) struct Verdict<'a> {
 impl<'a> Verdict<'a> {
     /// `None` without a winner.
     pub(super) fn of(disks: &'a Report, table: &'a Table) -> Option<Verdict<'a>> {
-        Some(Verdict { disks, table, best: table.row(table.winner?)? })
+        let corral = disks.corral_and_zookeeper().and_then(|(corral, _)| table.row(corral));
+        Some(Verdict { disks, table, best: corral.or(table.row(table.winner?))? })
     }
 
-    /// The result in one sentence.
-    pub(super) fn headline(&self) -> String {
-        let Verdict { disks, table, best } = self;
-        let name = disks.full_name(best.cell);
-        let does = match table.compares_throughput() {
-            true => format!("{} writes per second", short(best.figures.ops_per_s)),
-            false => format!("a write takes {}", time(best.figures.p50_us)),
-        };
-        let durable = table.rows.iter().filter(|row| disks.cells[row.cell].why_not_durable.is_none()).count();
-        match self.equals().len() {
-            0 if !table.longer_tail.is_empty() => {
-                format!("{name} is the best: {does}, and equally fast configurations stall more")
-            }
-            0 if durable > 1 => format!("{name} is the fastest: {does}"),
-            count if count > 0 && count + 1 == durable => self
-                .faster_disk()
-                .unwrap_or_else(|| format!("No configuration is significantly faster: {does} with {name}")),
-            _ => format!("With {name}, {does}"),
-        }
-    }
-
-    /// What stands below that sentence.
-    pub(super) fn lead(&self) -> Lead {
-        let best = if self.table.compares_throughput() { "Best throughput" } else { "Best median" };
-        let remarks =
-            [(best, self.median()), ("Best tail", self.tail()), ("Stalls", self.stalls()), ("Floor", self.floors())];
+    /// What stands below the headline.
+    pub(super) fn lead(&self, conclusion: &Conclusion) -> Lead {
+        let remarks = [
+            ("Result", conclusion.details.clone()),
+            ("Caveat", conclusion.caveat.iter().cloned().collect()),
+            ("Best tail", self.tail()),
+            ("Stalls", self.stalls()),
+            ("Floor", self.floors()),
+        ];
         let remarks = remarks.into_iter().filter(|(_, sentences)| !sentences.is_empty());
         Lead {
             figures: self.figures(),
@@ -64,6 +47,7 @@ impl<'a> Verdict<'a> {
             ("Median write".to_owned(), Some(it.p50_us), it.p50_interval_us),
             (format!("{} within", percentile(100.0)), it.p99_us, it.p99_interval_us),
             (format!("{} within", percentile(1e3)), it.p99_9_us, it.p99_9_interval_us),
+            ("Slowest write".to_owned(), Some(it.max_us).filter(|_| it.p99_9_us.is_none()), None),
         ];
         let times = times.into_iter().filter_map(|(name, us, interval)| {
             let note = interval.map(|(low, high)| format!("{} to {}", time(low), time(high)));
@@ -77,33 +61,14 @@ impl<'a> Verdict<'a> {
         times.chain(floor).collect()
     }
 
-    /// The names of those that are as good as the winner.
-    fn equals(&self) -> Vec<String> {
-        self.names(&self.table.as_good)
-    }
-
     fn names(&self, cells: &[usize]) -> Vec<String> {
         cells.iter().filter(|at| **at < self.disks.cells.len()).map(|at| self.disks.full_name(*at)).collect()
     }
 
-    fn median(&self) -> Vec<String> {
-        if self.table.rows.len() == 1 {
-            return Vec::new();
-        }
-        let next = self.table.rows.iter().find_map(|row| {
-            let Ratio { ratio, interval } = row.to_winner.filter(Ratio::is_slower)?;
-            let (next, (low, high)) = (self.disks.full_name(row.cell), interval?);
-            Some(format!("The next, {next}, takes {ratio:.2} times as long ({low:.2} to {high:.2})."))
-        });
-        let winner = format!("{}.", self.disks.full_name(self.best.cell));
-        let stalling = named(&self.names(&self.table.longer_tail));
-        let stalling = stalling.map(|others| format!("As fast, but with more stalls: {others}."));
-        [Some(winner), not_significantly_different(&self.equals()), stalling, next].into_iter().flatten().collect()
-    }
-
     fn tail(&self) -> Vec<String> {
-        let steadiest =
-            self.table.best_tail.and_then(|cell| self.table.row(cell)).filter(|_| self.table.rows.len() > 1);
+        // Reports of earlier versions name a best tail even without an opponent.
+        let compared = self.table.durable(&self.disks.cells).filter(|row| row.figures.p99_us.is_some()).count();
+        let steadiest = self.table.best_tail.and_then(|cell| self.table.row(cell)).filter(|_| compared > 1);
         let Some((row, p99_us)) = steadiest.and_then(|row| Some((row, row.figures.p99_us?))) else { return Vec::new() };
         let best = format!("{}: {} within {}.", self.disks.full_name(row.cell), percentile(100.0), time(p99_us));
         [best].into_iter().chain(not_significantly_different(&self.names(&self.table.tail_as_good))).collect()
@@ -143,16 +108,6 @@ impl<'a> Verdict<'a> {
         let log_dirs = &self.disks.cells[self.best.cell].log_dirs;
         self.disks.dir_reports.iter().find(|dir_report| *log_dirs == [dir_report.dir.as_path()]).and_then(floor)
     }
-
-    /// The fastest of several disks, as a headline. `None` if the rounds cannot tell it from the others.
-    fn faster_disk(&self) -> Option<String> {
-        let [fastest, next, ..] = &self.disks.floors[..] else { return None };
-        self.disks.floors[1..].iter().all(|other| other.to_fastest.is_slower()).then(|| {
-            let (dir, other) = (fastest.dir.display(), next.dir.display());
-            let (fast, slow) = (time(fastest.p50_us), time(next.p50_us));
-            format!("{dir} is the fastest disk: it makes 4{SPACE}KiB durable in {fast}, and {other} in {slow}")
-        })
-    }
 }
 
 fn not_significantly_different(names: &[String]) -> Option<String> {
@@ -172,9 +127,10 @@ pub(super) fn floor(dir_report: &DirReport) -> Option<(f64, f64)> {
 mod tests {
     use super::*;
     use crate::probe::floors::DiskFloor;
+    use crate::statistics::Ratio;
 
     #[test]
-    fn the_top_names_the_best_median_the_best_tail_and_each_disk() {
+    fn the_top_has_the_conclusion_the_best_tail_and_each_disk() {
         let mut disks = crate::disks::example();
         let floor = |dir: &str, ratio: f64| DiskFloor {
             dir: dir.into(),
@@ -188,21 +144,15 @@ mod tests {
         (table.best_tail, table.tail_as_good) = (Some(table.as_good[0]), Vec::new());
         table.rows.iter_mut().for_each(|row| row.figures.p99_us = Some(400.0));
 
-        let verdict = Verdict::of(&disks, &table).unwrap();
+        let conclusion =
+            Conclusion { headline: String::new(), details: vec!["A.".into(), "B.".into()], caveat: Some("C.".into()) };
         let plain = |text: &str| text.replace(SPACE, " ");
-        assert_eq!(
-            plain(&verdict.headline()),
-            "A is the fastest disk: it makes 4 KiB durable in 74 µs, and B in 148 µs"
-        );
-        let Lead { figures, remarks } = verdict.lead();
+        let Lead { figures, remarks } = Verdict::of(&disks, &table).unwrap().lead(&conclusion);
         assert_eq!([plain(&figures[0].value), plain(&figures[1].value)], ["119 µs", "400 µs"]);
+        assert_eq!(figures[2].name, "Slowest write");
         let remark = |name| plain(&remarks.iter().find(|(of, _)| *of == name).unwrap().1);
-        assert!(remark("Best median").starts_with(&disks.full_name(table.winner.unwrap())));
+        assert_eq!([remark("Result"), remark("Caveat")], ["A. B.", "C."]);
         assert_eq!(remark("Best tail"), format!("{}: 99 % within 400 µs.", disks.full_name(table.as_good[0])));
         assert!(remark("Floor").contains("74 µs in A and 148 µs in B"));
-
-        table.longer_tail = vec![table.as_good.remove(0)];
-        let stalling = format!("As fast, but with more stalls: {}.", disks.full_name(table.longer_tail[0]));
-        assert!(Verdict::of(&disks, &table).unwrap().median().contains(&stalling));
     }
 }

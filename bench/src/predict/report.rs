@@ -6,6 +6,7 @@ use crate::probe::{Link, ServiceTimes};
 use crate::statistics::tenths;
 use crate::terminal::numbers::{grouped, rate};
 use crate::terminal::output::SCHEMA;
+use crate::terminal::table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 use std::time::Duration;
@@ -122,12 +123,12 @@ impl Report {
                 (servers, None) => format!("{servers} servers"),
                 (servers, Some(host)) => format!("{servers} servers, led by {host}"),
             };
-            let width = who.len().max(16);
-            line(&format!("\n{who:<width$}{:>10}{:>10}{:>12}", "p50 us", "p99 us", "writes/s"));
+            let mut table = Table::new().min_widths(&[16, 9, 9, 11]);
+            table.row(&who, ["p50 us", "p99 us", "writes/s"]);
             for Row { load, p50_us, p99_us, writes_per_s } in rows {
-                let [p50, p99, per_s] = [p50_us, p99_us, writes_per_s].map(|figure| grouped(*figure, 0));
-                line(&format!("{load:<width$}{p50:>10}{p99:>10}{per_s:>12}"));
+                table.row(load, [p50_us, p99_us, writes_per_s].map(|figure| grouped(*figure, 0)));
             }
+            line(&format!("\n{}", table.to_string().trim_end()));
             let within = format!("p99 <= {} us", grouped(knee.p99_bound_us, 0));
             line(&match knee.sustained_per_s {
                 Some(sustained) => format!("highest rate with {within}: {} writes/s", rate(sustained)),

@@ -39,21 +39,26 @@ pub(crate) struct Shortest {
     pub as_good: Vec<usize>,
 }
 
-/// Compares candidates that were measured in the same rounds. `None` if none that may win has enough requests.
+/// Compares candidates that were measured in the same rounds. `None` unless at least two that may win have enough requests.
 pub(crate) fn shortest(tails: &[Tail<'_>]) -> Option<Shortest> {
     let able = tails.iter().enumerate().filter(|(_, tail)| tail.may_win);
     let able: Vec<(usize, f64)> = able.filter_map(|(at, tail)| Some((at, tail.p99_us?))).collect();
-    let (best, _) = able.iter().copied().min_by(|a, b| a.1.total_cmp(&b.1))?;
+    let (best, _) = able.iter().copied().min_by(|a, b| a.1.total_cmp(&b.1)).filter(|_| able.len() > 1)?;
     let is_as_good = |at: &usize| *at != best && !is_longer(tails[*at].rounds, tails[best].rounds, able.len());
     Some(Shortest { best, as_good: able.iter().map(|(at, _)| *at).filter(is_as_good).collect() })
 }
 
 /// True if the rounds show that one of `candidates` has more slow requests than another one.
 pub(crate) fn is_longer(rounds: &[Round], than: &[Round], candidates: usize) -> bool {
+    is_longer_at(TAIL, rounds, than, candidates)
+}
+
+/// The same for the requests above this quantile.
+pub(crate) fn is_longer_at(quantile: f64, rounds: &[Round], than: &[Round], candidates: usize) -> bool {
     assert_eq!(rounds.len(), than.len(), "every round measures everything");
     let ask = |(one, other): (&Round, &Round)| {
         // Both are the same if the two had each other's round. So they take no side.
-        let [slow, usual] = [1.0 - TAIL, 0.5].map(|slower| slower_ns([one, other].into_iter(), slower));
+        let [slow, usual] = [1.0 - quantile, 0.5].map(|slower| slower_ns([one, other].into_iter(), slower));
         let more = one.share_from(slow) - other.share_from(slow);
         (more != 0.0).then(|| (slow as f64 / usual.max(1) as f64, more > 0.0))
     };
@@ -132,8 +137,8 @@ mod tests {
         assert!(found.best != 0 && !found.as_good.contains(&0), "{found:?}");
         assert!(!is_longer(&measured[1], &measured[0], 2) && is_longer(&measured[0], &measured[1], 2));
         let tail = |at: usize, may_win| Tail { may_win, p99_us: Some(1.0), rounds: &measured[at] };
-        assert_eq!(shortest(&[tail(1, false), tail(0, true)]).map(|it| it.best), Some(1));
-        assert_eq!(shortest(&[Tail { p99_us: None, ..tail(1, true) }]), None);
+        assert_eq!(shortest(&[tail(1, false), tail(0, true), tail(2, true)]).map(|it| it.best), Some(1));
+        assert_eq!(shortest(&[tail(0, true), Tail { p99_us: None, ..tail(1, true) }]), None, "it has no opponent");
     }
 
     #[test]

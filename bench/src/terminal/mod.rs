@@ -9,4 +9,5 @@ pub(crate) mod live_servers;
 pub(crate) mod numbers;
 pub(crate) mod output;
 pub(crate) mod scratch;
+pub(crate) mod table;
 pub(crate) mod volume;

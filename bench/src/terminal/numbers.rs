@@ -1,6 +1,6 @@
-//! Numbers in tables: with a comma between thousands, and a dash for a missing value.
+//! Numbers in tables and sentences: with a comma between thousands, and a dash for a missing value.
 //!
-//! **Not here**: numbers with units ([`crate::pages`]).
+//! **Not here**: the typography of HTML reports ([`crate::pages`]).
 
 /// Formats a figure with a comma between thousands; a dash if it does not exist.
 pub(crate) fn cell(figure: Option<f64>, decimals: usize) -> String {
@@ -28,6 +28,36 @@ pub(crate) fn grouped(value: f64, decimals: usize) -> String {
 pub(crate) fn rate(value: f64) -> String {
     let text = grouped(value, 2);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+/// A number with three significant digits and a comma between thousands.
+pub(crate) fn short(value: f64) -> String {
+    if value == 0.0 || !value.is_finite() {
+        return grouped(value, 0);
+    }
+    let digits = 2 - value.abs().log10().floor() as i32;
+    let scale = 10f64.powi(digits);
+    let text = grouped((value * scale).round() / scale, digits.clamp(0, 9) as usize);
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
+}
+
+/// A time in µs with a unit that keeps it short, such as `148 us` or `1.2 ms`.
+pub(crate) fn time(us: f64) -> String {
+    let (value, unit) = match us.abs() {
+        us if us < 999.5 => (1.0, "us"),
+        us if us < 999_500.0 => (1e3, "ms"),
+        _ => (1e6, "s"),
+    };
+    format!("{} {unit}", short(us / value))
+}
+
+/// The names in a sentence: `a, b and c`.
+pub(crate) fn listed(names: &[String]) -> String {
+    match names {
+        [] => String::new(),
+        [one] => one.clone(),
+        [before @ .., last] => format!("{} and {last}", before.join(", ")),
+    }
 }
 
 /// A number of things, with its noun in the right form.

@@ -65,8 +65,13 @@ fn eventually(what: &str, mut check: impl FnMut() -> bool) {
     }
 }
 
-/// Runs a comparison that measures something. Returns its text and its JSON.
+/// Runs a comparison that measures something. Returns its full text and its JSON.
 fn compare(dir: &Path, arguments: &[&str]) -> (String, Value) {
+    summarize(dir, &[arguments, &["--verbose"]].concat())
+}
+
+/// The same with the default output.
+fn summarize(dir: &Path, arguments: &[&str]) -> (String, Value) {
     let json = dir.join("report.json");
     let output = disks(dir, &[&TINY[..], arguments, &["--json", json.to_str().unwrap()]].concat()).output().unwrap();
     let (table, stderr) = text(&output);
@@ -101,7 +106,7 @@ fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
     assert!(row["to_floor"].as_f64().unwrap() > 0.0);
     let (all, log) = (row["p50_us"].as_f64().unwrap(), row["log_p50_us"].as_f64().unwrap());
     assert!(0.0 < log && log <= all, "the log's time is a part of the client's latency: {row}");
-    for part in ["* pwrite/fdatasync", "! pwrite/none", "failed ", "\nwinner (*) 4x8: "] {
+    for part in ["\n  pwrite/fdatasync", "! pwrite/none", "failed ", "\nresult     4x8: "] {
         assert!(table.contains(part), "{part} is not in\n{table}");
     }
     assert_eq!((left_in(logs.path()).len(), left_in(data.path()).len()), (0, 0));
@@ -149,7 +154,7 @@ fn snapshots_disturb_on_request() {
     let dir = temp_dir();
     let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "5000", "--noise", "snapshots"];
     let (table, _) = compare(dir.path(), &[&arguments[..], &["--rounds", "1"]].concat());
-    assert!(table.contains("\nwinner (*) 4x8, 5,000 nodes, during snapshots: pwrite/dsync"), "{table}");
+    assert!(table.contains("\nresult     4x8, 5,000 nodes, during snapshots: pwrite/dsync"), "{table}");
 }
 
 #[test]
@@ -173,10 +178,10 @@ fn a_disk_that_fills_up_is_a_scene() {
     }
     fs::remove_dir(dir.path().join("disk")).unwrap();
     let bench = [env!("CARGO_BIN_EXE_corral-bench"), "disks", "--log-dir", "disk"];
-    let arguments = ["--noise", "none,filler", "--log-io", "pwrite", "--log-sync", "dsync", "--rounds", "1"];
+    let arguments = ["--noise", "none,filler", "-v", "--log-io", "pwrite", "--log-sync", "dsync", "--rounds", "1"];
     let output = own_mounts(&[&bench[..], &TINY, &arguments].concat()).output().unwrap();
     let (table, stderr) = text(&output);
-    assert!(table.contains("\nwinner (*) 1x1, on a disk that fills up: pwrite/dsync"), "{table}{stderr}");
+    assert!(table.contains("\nresult     1x1, on a disk that fills up: pwrite/dsync"), "{table}{stderr}");
 }
 
 #[test]
@@ -223,7 +228,7 @@ fn a_directory_in_memory_never_wins() {
     assert_eq!(report["cells"][winner]["log_dirs"][0], dirs[1], "{table}");
     assert!(table.contains("! pwrite/fdatasync in B") && table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
     let failed = table.lines().find(|line| line.starts_with("failed ")).unwrap();
-    assert!(failed.contains("uring-direct/fdatasync in B: ") && failed.contains("O_DIRECT"), "{failed}");
+    assert!(failed.contains("uring-direct/fdatasync in /dev/shm: ") && failed.contains("O_DIRECT"), "{failed}");
 }
 
 #[test]
@@ -234,7 +239,7 @@ fn an_ensemble_and_a_peer_that_does_not_start_are_in_the_report() {
     let (table, report) = compare(dir.path(), &[&peers[..], &["--rounds", "1"]].concat());
     assert_eq!(list(&report["tables"][1], "rows").len(), 2, "{table}");
     assert!(
-        table.contains("ensemble of 3 (") && table.contains("failed     apache: no zookeeper-*.jar in empty"),
+        table.contains("ensemble of 3 (") && table.contains("failed     ZooKeeper: no zookeeper-*.jar in empty"),
         "{table}"
     );
     assert_eq!(left_in(dir.path()), ["empty"]);
@@ -247,7 +252,12 @@ fn apaches_server_is_measured_in_the_same_rounds() {
     }
     let (dir, peer) = (temp_dir(), format!("apache={DEBIANS_JARS}"));
     let arguments = ["--peer", &peer, "--log-io", "pwrite", "--log-sync", "dsync", "--rounds", "1"];
-    let (table, report) = compare(dir.path(), &arguments);
+    let (table, report) = summarize(dir.path(), &arguments);
+    let headline = table.lines().next().unwrap();
+    assert!(headline.starts_with("Corral is ") && headline.contains(" as ZooKeeper at 1x1 and "), "{table}");
+    assert!(headline.ends_with(" times as fast at 4x8."), "{table}");
+    let count = |name: &str| table.lines().filter(|line| line.get(2..).is_some_and(|it| it.starts_with(name))).count();
+    assert_eq!([count("Corral  "), count("ZooKeeper  ")], [2, 2], "{table}");
     let rows = list(&report["tables"][0], "rows");
     assert!(rows.len() == 2 && rows.iter().all(|row| list(&row["rounds"], "p50_us").len() == 1), "{table}");
     assert!(left_in(dir.path()).is_empty());
@@ -332,7 +342,7 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
     let output = run.end();
     let (table, _) = text(&output);
     assert!(output.status.success() && table.contains("interrupted: some rounds are missing"), "{table}");
-    assert!(table.contains("\nwinner (*) 1x1: pwrite/") && table.contains("\nconfidence "), "{table}");
+    assert!(table.lines().next().unwrap().contains(" at 1x1") && table.contains("\n* pwrite/"), "{table}");
     assert!(left_in(dir.path()).is_empty());
 }
 
@@ -340,7 +350,7 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
 fn a_steady_run_has_a_course_and_a_picture_of_it() {
     let dir = temp_dir();
     let page = dir.path().join("page.html");
-    let arguments = ["--steady", "2s", "--warmup", "10ms", "--html", "page.html", "--json", "report.json"];
+    let arguments = ["--steady", "2s", "--warmup", "10ms", "--html", "page.html", "--json", "report.json", "-v"];
     let output = disks(dir.path(), &arguments).output().unwrap();
     let (table, stderr) = text(&output);
     assert!(output.status.success() && stderr.contains("this takes 2 s"), "{table}{stderr}");

@@ -1,0 +1,123 @@
+//! Renders text tables. Each column is as wide as its widest cell.
+//!
+//! **Invariants**: cells never touch, and no line ends with a space. A row is one line: control characters, which a path or a
+//! server's reply may contain, are escaped.
+//!
+//! **Not here**: formatting numbers ([`super::numbers`]); the tables of HTML reports.
+
+use std::fmt;
+
+/// A table. By default, the first column is aligned left and the others right.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Table {
+    rows: Vec<Vec<String>>,
+    left: Vec<usize>,
+    min_widths: Vec<usize>,
+    gap: usize,
+}
+
+impl Table {
+    /// A table without rows. A header is an ordinary row, so a table can have several sections with aligned columns.
+    pub(crate) fn new() -> Table {
+        Table { left: vec![0], gap: 2, ..Table::default() }
+    }
+
+    /// Aligns exactly these columns left. The first one is 0.
+    pub(crate) fn align_left(self, columns: &[usize]) -> Table {
+        Table { left: columns.to_vec(), ..self }
+    }
+
+    /// Sets the minimum widths of the first columns, and separates the columns by only one space.
+    pub(crate) fn min_widths(self, widths: &[usize]) -> Table {
+        Table { min_widths: widths.to_vec(), gap: 1, ..self }
+    }
+
+    /// Adds a row: its first cell, and the others. Rows may differ in length.
+    pub(crate) fn row(&mut self, first: &str, others: impl IntoIterator<Item = impl AsRef<str>>) {
+        let others = others.into_iter().map(|cell| printable(cell.as_ref()));
+        self.rows.push([printable(first)].into_iter().chain(others).collect());
+    }
+
+    /// Adds an empty line.
+    pub(crate) fn blank_row(&mut self) {
+        self.rows.push(Vec::new());
+    }
+
+    /// Shortens the first column so that the lines have at most `width` characters, if the other columns allow that.
+    pub(crate) fn fit(&mut self, width: usize) {
+        let others: usize = self.widths().iter().skip(1).map(|width| width + self.gap).sum();
+        let available = width.saturating_sub(others);
+        self.rows.iter_mut().filter_map(|row| row.first_mut()).for_each(|cell| *cell = elided(cell, available));
+    }
+
+    fn widths(&self) -> Vec<usize> {
+        let width = |column: usize| {
+            let cells = self.rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
+            cells.chain(self.min_widths.get(column).copied()).max().unwrap_or(0)
+        };
+        (0..self.rows.iter().map(Vec::len).max().unwrap_or(0)).map(width).collect()
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (widths, gap) = (self.widths(), " ".repeat(self.gap));
+        for row in &self.rows {
+            let padded = |(column, cell): (usize, &String)| {
+                let padding = " ".repeat(widths[column] - cell.chars().count());
+                if self.left.contains(&column) { format!("{cell}{padding}") } else { padding + cell }
+            };
+            // A column without any text takes no space.
+            let cells = row.iter().enumerate().filter(|(column, _)| widths[*column] > 0);
+            writeln!(f, "{}", cells.map(padded).collect::<Vec<_>>().join(&gap).trim_end())?;
+        }
+        Ok(())
+    }
+}
+
+/// The text with its control characters escaped.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars().map(|it| if it.is_control() { it.escape_default().to_string() } else { it.to_string() }).collect()
+}
+
+/// Replaces the middle of a text that is longer than `width`. Paths and settings differ mostly at their ends, so more of the end
+/// is kept.
+pub(crate) fn elided(text: &str, width: usize) -> String {
+    const DOTS: &str = "...";
+    let (length, kept) = (text.chars().count(), width.saturating_sub(DOTS.len()));
+    if length <= width.max(DOTS.len()) {
+        return text.to_owned();
+    }
+    let (start, end) = (text.chars().take(kept / 3), text.chars().skip(length - (kept - kept / 3)));
+    start.chain(DOTS.chars()).chain(end).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filled(mut table: Table) -> Table {
+        table.row("name", ["p50 us", "", "note"]);
+        table.row("größer", ["1,234,567", "", "a"]);
+        table.blank_row();
+        table.row("a\nb", ["1"]);
+        table
+    }
+
+    #[test]
+    fn columns_are_as_wide_as_their_cells_and_a_row_is_one_line() {
+        let expected = "name       p50 us  note\ngrößer  1,234,567  a\n\na\\nb            1\n";
+        assert_eq!(filled(Table::new().align_left(&[0, 3])).to_string(), expected);
+        let fixed = filled(Table::new().min_widths(&[8, 3])).to_string();
+        assert!(fixed.starts_with("name        p50 us note\ngrößer   1,234,567    a\n"), "{fixed}");
+    }
+
+    #[test]
+    fn a_long_name_loses_its_middle() {
+        let mut table = Table::new();
+        table.row("/mnt/a/very/long/path/nvme0", ["12"]);
+        table.fit(19);
+        assert_eq!(table.to_string(), "/mnt...th/nvme0  12\n");
+        assert_eq!([elided("abc", 0), elided("abcdef", 0)], ["abc", "..."]);
+    }
+}
