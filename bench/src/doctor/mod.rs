@@ -21,6 +21,8 @@ mod verdict;
 pub(crate) use options::DoctorOptions;
 
 use crate::host::cpu::CpuTimes;
+use crate::host::hardware::Hardware;
+use crate::host::raid::{self, MemberCounters};
 use crate::host::storage::Storage;
 use crate::host::{Host, IS_DEBUG, Machine};
 use crate::probe::FloorRounds;
@@ -71,7 +73,9 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<Report, String> {
         ChosenMode::new(server, log_dir, dir.path())?
     };
     let other_writers = log.disks().next().and_then(|(disk, _)| OtherWriters::watch(&disk.name));
+    let members_before = MemberCounters::now(&log);
     let checkup = Checkup::measure(log_dir, stop)?;
+    let raid_members = members_before.writes_since();
     let snapshots_or_log = snapshots.as_ref().unwrap_or(&log);
     let is_shared = log.shared_disk(snapshots_or_log).is_some();
     let measured = Measured {
@@ -81,7 +85,10 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<Report, String> {
         other_writers,
     };
     host.cpu.stolen_percent = Some(CpuTimes::now().stolen_percent(before));
-    let known = [host.findings(&log, Some(snapshots_or_log)), host.load_findings()].concat();
+    // After the measurement, the disk is warm and its link has left any power-saving state.
+    let hardware = Hardware::inspect(&log);
+    let mut known = [host.findings(&log, Some(snapshots_or_log)), host.load_findings()].concat();
+    known.extend(hardware.iter().flat_map(|disk| disk.findings(&host.cpu)).chain(raid::slow_members(&raid_members)));
     let mut findings = weigh(known, &measured, &mode, &log.durability);
     // If a trial has chosen the page cache, it is the fastest way here.
     findings.retain(|one| one.id != "buffered-log" || trial.is_none());
@@ -91,6 +98,8 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<Report, String> {
         findings,
         measured,
         log,
+        hardware,
+        raid_members,
         snapshots,
         host,
         environment: Machine::inspect(),

@@ -6,6 +6,8 @@
 
 use super::verdict::Measured;
 use crate::host::finding::{Finding, Severity};
+use crate::host::hardware::Hardware;
+use crate::host::raid::MemberWrites;
 use crate::host::storage::Storage;
 use crate::host::{Host, Machine};
 use corral_engine::disk::block::BlockDevice;
@@ -30,6 +32,12 @@ pub(crate) struct Report {
     pub measured: Measured,
     /// Where the log is.
     pub log: Storage,
+    /// The state of the log's disks after the measurement.
+    #[serde(default)]
+    pub hardware: Vec<Hardware>,
+    /// The writes of each member during the measurement, if the log is on a software RAID.
+    #[serde(default)]
+    pub raid_members: Vec<MemberWrites>,
     /// Where the snapshots are, if that is another directory.
     pub snapshots: Option<Storage>,
     /// Cores, memory, kernel and limits.
@@ -55,6 +63,7 @@ impl Report {
             );
         }
         put_storage(&mut out, "log", &self.log);
+        self.put_hardware(&mut out);
         match &self.snapshots {
             Some(snapshots) => put_storage(&mut out, "snapshots", snapshots),
             None => line(&mut out, "snapshots", "in the same directory"),
@@ -63,6 +72,15 @@ impl Report {
         self.put_measured(&mut out);
         self.put_findings(&mut out);
         out
+    }
+
+    fn put_hardware(&self, out: &mut String) {
+        for hardware in &self.hardware {
+            hardware.lines().iter().for_each(|text| line(out, "", &format!("{}: {text}", hardware.disk)));
+        }
+        for MemberWrites { array, member, writes, mean_us } in &self.raid_members {
+            line(out, "", &format!("{member}: {writes} writes as a member of {array}, mean {mean_us:.1} us"));
+        }
     }
 
     fn put_host(&self, out: &mut String) {
@@ -197,6 +215,8 @@ mod tests {
             findings,
             measured: measured(),
             log: Storage::inspect(std::path::Path::new(".")),
+            hardware: vec![Hardware { disk: "sda".into(), ..Hardware::default() }],
+            raid_members: vec![MemberWrites { array: "md0".into(), member: "sda1".into(), writes: 70, mean_us: 31.0 }],
             snapshots: None,
             host: Host::inspect(),
             environment: Machine::inspect(),
@@ -208,6 +228,7 @@ mod tests {
         let table = report().table();
         for part in [
             "snapshots  in the same directory\n",
+            "sda: temperature unknown\n           sda1: 70 writes as a member of md0, mean 31.0 us\n",
             "kernel     Linux ",
             "  commit                              100.0  uring-direct/dsync, p99 200.0, range 98.0-104.0\n",
             "    after a pause of 0.12 s           130.0\n",

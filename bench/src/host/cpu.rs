@@ -109,7 +109,6 @@ pub(super) fn parse_list(list: &str) -> BTreeSet<usize> {
 }
 
 /// Formats CPUs as the kernel does.
-#[cfg(test)]
 pub(super) fn format_list(cpus: &BTreeSet<usize>) -> String {
     let cpus: Vec<usize> = cpus.iter().copied().collect();
     let range = |run: &[usize]| match run {

@@ -10,7 +10,9 @@ const SECTORS_PER_KIB: f64 = 2.0;
 pub(super) struct DiskStat {
     pub read_kib: f64,
     pub read_ms: f64,
+    pub writes: f64,
     pub written_kib: f64,
+    pub write_ms: f64,
     /// No request is in flight.
     pub is_idle: bool,
     /// Time with at least one request in flight.
@@ -29,6 +31,8 @@ impl DiskStat {
             read_kib: columns[2] / SECTORS_PER_KIB,
             read_ms: columns[3],
             written_kib: columns[6] / SECTORS_PER_KIB,
+            writes: columns[4],
+            write_ms: columns[7],
             is_idle: columns[8] == 0.0,
             busy_ms: columns[9],
             requests_ms,
@@ -45,6 +49,7 @@ mod tests {
     fn the_columns_are_those_of_the_kernels_documentation() {
         let stat = DiskStat::parse("  1 2 30 4 5 6 70 8 9 10 11 12 13 14 15 16 17\n").unwrap();
         assert_eq!((stat.read_kib, stat.read_ms, stat.written_kib, stat.is_idle), (15.0, 4.0, 35.0, false));
+        assert_eq!((stat.writes, stat.write_ms), (5.0, 8.0));
         assert_eq!((stat.busy_ms, stat.requests_ms, stat.discard_ms), (10.0, 11.0, 15.0));
         assert_eq!(
             DiskStat::parse("1 2 3 4 5 6 7 8 0 10 11").map(|old| (old.is_idle, old.discard_ms)),

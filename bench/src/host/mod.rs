@@ -6,6 +6,7 @@
 //!
 //! cpu_usage        how busy its CPUs are
 //! idle, origin     what it does while something is measured
+//! hardware, raid   the state of a disk after a measurement, and the latency of each RAID member during it
 //! placement        the NUMA node on which a server of the benchmark runs
 //! messages         the facts on which messages between hosts depend, which another host may learn
 //! ```
@@ -22,12 +23,14 @@ pub(crate) mod cpu_usage;
 pub(crate) mod device;
 mod disk_stat;
 pub(crate) mod finding;
+pub(crate) mod hardware;
 pub(crate) mod idle;
 mod machine_findings;
 mod messages;
 mod network;
 pub(crate) mod origin;
 pub(crate) mod placement;
+pub(crate) mod raid;
 mod root;
 pub(crate) mod storage;
 mod storage_findings;

@@ -118,7 +118,29 @@ pub(crate) fn latency(storage: &Storage, is_virtual: bool) -> Vec<Finding> {
             "put the log on an SSD with power-loss protection",
         )
     });
-    mounted_slowly(storage).into_iter().chain(volumes).chain(disks).chain(rotating).collect()
+    mounted_slowly(storage)
+        .into_iter()
+        .chain(volumes)
+        .chain(disks)
+        .chain(rotating)
+        .chain(empty_ssd(storage, is_virtual))
+        .collect()
+}
+
+/// An SSD with many erased blocks needs no garbage collection. The file system's usage is the only evidence, and a virtual disk
+/// counts only if it accepts discards, as the local SSDs of cloud machines do.
+fn empty_ssd(storage: &Storage, is_virtual: bool) -> Option<Finding> {
+    storage.space.filter(|space| space.free_bytes > space.total_bytes / 2)?;
+    let (disk, _) = storage.disks().find(|(disk, settings)| {
+        let is_hardware = disk.file.is_none() && !disk.name.starts_with("zram") && !disk.name.starts_with("ram");
+        is_hardware && disk.rotational == Some(false) && (!is_virtual || settings.discards == Some(true))
+    })?;
+    Some(note(
+        "empty-ssd",
+        format!("{} is an SSD, and more than half of its file system is free", disk.name),
+        "an empty SSD needs no garbage collection, so the results may be better than they will be in production",
+        "before it goes into service, fill it with random data to the expected level, and run disks --steady",
+    ))
 }
 
 /// Finds out whether the snapshots share a disk with the log.

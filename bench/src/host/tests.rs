@@ -1,6 +1,10 @@
-//! Reads recorded samples of `/proc` and `/sys`, and checks the facts and findings.
+//! Reads samples of `/proc` and `/sys`, and checks the facts and findings.
 
 use super::finding::{Finding, Severity};
+use super::hardware::Hardware;
+use super::placement::Placement;
+use super::raid::MemberCounters;
+use super::storage::Space;
 use super::*;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::{self, MountedAs};
@@ -28,6 +32,8 @@ impl Sample {
                 let full_path = full_path(path);
                 let before = fs::read_to_string(&full_path).unwrap_or_default();
                 fs::write(full_path, format!("{before}{content}\n")).unwrap();
+            } else if line.ends_with('/') && !line.contains(" -> ") {
+                fs::create_dir_all(full_path(line)).unwrap();
             } else {
                 let (path, target) = line.split_once(" -> ").expect("a file or a link");
                 let full_path = full_path(path);
@@ -106,6 +112,96 @@ fn a_disk_of_another_numa_node() {
     let found = sample.host.findings(&sample.storage("/srv/log", "9:0"), None);
     let numa = found.iter().find(|finding| finding.id == "numa").unwrap();
     assert!(numa.what.ends_with("NUMA node 1, with the cores 2-3"), "{}", numa.what);
+}
+
+const TWO_SOCKETS: &str = include_str!("samples/two-sockets.txt");
+
+/// The hardware of the device with this number, and its findings.
+fn hardware(text: &str, number: &str) -> (Vec<Hardware>, Vec<Finding>) {
+    let sample = Sample::new(text);
+    let hardware = Hardware::read_all(&Root::sample(sample.dir.path()), &sample.storage("/srv/log", number));
+    let findings = hardware.iter().flat_map(|disk| disk.findings(&sample.host.cpu)).collect();
+    (hardware, findings)
+}
+
+#[test]
+fn a_server_runs_on_the_node_of_its_log_disk() {
+    let sample = Sample::new(TWO_SOCKETS);
+    // The SATA disk, the multipath NVMe disk, and the array.
+    for (number, node, cpus) in [("8:0", 0, "0-3,8-11"), ("259:1", 1, "4-7,12-15"), ("9:0", 1, "4-7,12-15")] {
+        let device = sample.storage("/srv/log", number).block_device;
+        let found = Placement::choose(&sample.host.cpu.nodes, &(0..16).collect(), device.as_ref(), &[]);
+        assert_eq!(found, Some(Placement { node, cpus: cpu::parse_list(cpus), is_disk_local: true }), "{number}");
+    }
+}
+
+#[test]
+fn healthy_disks_report_temperature_link_and_interrupts() {
+    let (disks, findings) = hardware(TWO_SOCKETS, "9:0");
+    let multipath = [
+        "temperature 42 C (limit 70 C)",
+        "controller 0000:82:00.0 on NUMA node 1, PCIe link 16 GT/s x4 (maximum 16 GT/s x4)",
+        "2 I/O interrupts, handled by CPUs 1,7",
+    ];
+    assert_eq!((disks[1].lines(), findings), (multipath.map(str::to_owned).to_vec(), vec![]));
+    let sata = [
+        "temperature 31 C",
+        "controller 0000:00:17.0 on NUMA node 0, PCIe link unknown",
+        "1 I/O interrupt, handled by CPU 2",
+    ];
+    assert_eq!(hardware(TWO_SOCKETS, "8:0").0[0].lines(), sata);
+    let older_kernel = TWO_SOCKETS.replace("nvme/nvme0/hwmon0", "hwmon/hwmon0").replace(".0 GT/s PCIe", " GT/s");
+    assert_eq!(hardware(&older_kernel, "9:0").0, disks);
+}
+
+#[test]
+fn heat_a_slow_link_and_remote_interrupts_are_findings() {
+    let narrow = ("82:00.0/current_link_width = 4", "82:00.0/current_link_width = 2");
+    type Changes<'a> = &'a [(&'a str, &'a str)];
+    let cases: [(Changes<'_>, &[&str]); 8] = [
+        (&[("= 41850", "= 71850")], &["hot-disk"]),
+        (&[("= 41850", "= 64850")], &["warm-disk"]),
+        (&[("= 41850", "= 64850"), ("temp1_max = 69850", "temp1_max = -273150")], &[]),
+        (&[narrow], &["degraded-link"]),
+        (&[("82:00.0/current_link_speed = 16.0", "82:00.0/current_link_speed = 2.5")], &["degraded-link"]),
+        (&[narrow, ("80:02.0/max_link_width = 4", "80:02.0/max_link_width = 2")], &["slow-slot"]),
+        (&[("current_link_speed = 16.0 GT/s PCIe", "current_link_speed = Unknown")], &[]),
+        // The admin queue's interrupt stays on the disk's node.
+        (&[("112/effective_affinity_list = 7", "112/effective_affinity_list = 2")], &["remote-interrupts"]),
+    ];
+    for (changes, expected) in cases {
+        let text = changes.iter().fold(TWO_SOCKETS.to_owned(), |text, (from, to)| text.replace(from, to));
+        let (_, found) = hardware(&text, "9:0");
+        assert_eq!(found.iter().map(|finding| &finding.id).collect::<Vec<_>>(), expected, "{changes:?}");
+        assert!(found.iter().all(|finding| finding.what.contains("nvme1n1")), "{found:?}");
+    }
+}
+
+#[test]
+fn a_slow_raid_member_is_named() {
+    let sample = Sample::new(TWO_SOCKETS);
+    let root = Root::sample(sample.dir.path());
+    let before = MemberCounters::read(root.clone(), &sample.storage("/srv/log", "9:0"));
+    for (member, ms) in [("nvme0n1", 90), ("nvme1n1", 830)] {
+        let stat = format!("10 0 80 1 3000 0 24000 {ms} 0 900 900 0 0 0 0 0 0");
+        fs::write(root.path(&format!("/sys/class/block/{member}/stat")), stat).unwrap();
+    }
+    let found: Vec<String> = raid::slow_members(&before.writes_since()).into_iter().map(|it| it.what).collect();
+    assert_eq!(found, ["nvme1n1 took 400 us per write, and the other members of md0 took 30 us"]);
+    let idle = MemberCounters::read(root, &sample.storage("/srv/log", "9:0"));
+    assert_eq!(idle.writes_since(), []);
+}
+
+#[test]
+fn only_an_ssd_that_is_mostly_free_is_called_empty() {
+    let is_empty = |text: &str, free_gib: u64| {
+        let sample = Sample::new(text);
+        let space = Some(Space { total_bytes: 1000 << 30, free_bytes: free_gib << 30, free_files: None });
+        let found = sample.host.findings(&Storage { space, ..sample.storage("/srv/log", "9:0") }, None);
+        ids(&found).1.contains(&"empty-ssd")
+    };
+    assert!(is_empty(TWO_SOCKETS, 990) && !is_empty(TWO_SOCKETS, 300));
+    assert!(!is_empty(&TWO_SOCKETS.replace("rotational = 0", "rotational = 1"), 990));
 }
 
 #[test]

@@ -18,7 +18,7 @@ mod ledger;
 mod process;
 pub(crate) mod watch;
 
-use crate::statistics::tenths;
+use crate::statistics::{median, tenths};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -175,8 +175,10 @@ const OTHERS_SHARE: f64 = 0.1;
 const QUEUED: f64 = 4.0;
 /// A smaller burst of the servers' own writes does not explain a stall.
 const BURST_KIB: f64 = 4096.0;
+/// Readings are too far apart to explain a wait if they also cover more than this, and more than twice the wait, outside it.
+const MARGIN_MAX_S: f64 = 0.03;
 
-/// Where a wait of `ms` came from, if the machine counted `found` meanwhile, and counts `usual` in such a time on average.
+/// Where a wait of `ms` came from, if the machine counted `found` meanwhile, and usually counts `usual` in such a time.
 fn origin(ms: f64, found: &Counts, usual: &Counts) -> Origin {
     let explains = |part_ms: f64| part_ms >= ms * ENOUGH;
     match () {
@@ -186,10 +188,8 @@ fn origin(ms: f64, found: &Counts, usual: &Counts) -> Origin {
         () if explains(found.core_wait_ms) && found.core_wait_ms > found.disk_busy_ms => Origin::Scheduler,
         () if !explains(found.disk_busy_ms) => Origin::Unknown,
         () if explains(found.discard_ms) && found.discard_ms * QUEUED >= found.requests_ms => Origin::Discard,
-        () => match busy_disk_origin(found, usual) {
-            Origin::Device | Origin::Queue if explains(found.discard_ms) => Origin::Unknown,
-            origin => origin,
-        },
+        () if explains(found.discard_ms) => Origin::Unknown,
+        () => busy_disk_origin(found, usual),
     }
 }
 
@@ -227,33 +227,58 @@ fn common_origin(members: &[(Origin, Counts)]) -> (Origin, Counts) {
     members.iter().copied().find(|member| blocks_quorum(member.0)).unwrap_or((Origin::Unknown, leader.1))
 }
 
-/// The time of each reading of one server, in ascending order, and what was counted until then.
+/// What was counted in a second between two readings.
+fn rate((begin, before): &(f64, Counts), (end, after): &(f64, Counts)) -> Option<Counts> {
+    (end > begin).then(|| after.without(before, 1.0).times(1.0 / (end - begin)))
+}
+
+/// What was counted for one server.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Readings(Vec<(f64, Counts)>);
+struct Readings {
+    /// The time of each reading, in ascending order, and what was counted until then.
+    all: Vec<(f64, Counts)>,
+    /// The median of what was counted in a second, which bursts do not affect.
+    median: Counts,
+}
 
 impl Readings {
-    /// What was counted in a second on average. A median would be 0 for counters that grow in rare steps, as steal does.
-    fn mean(&self) -> Counts {
-        match (self.0.first(), self.0.last()) {
-            (Some((begin, first)), Some((end, last))) if end > begin => {
-                last.without(first, 1.0).times(1.0 / (end - begin))
-            }
-            _ => Counts::default(),
-        }
+    fn new(all: Vec<(f64, Counts)>) -> Readings {
+        let rates: Vec<_> = all.windows(2).filter_map(|pair| Some(rate(&pair[0], &pair[1])?.all())).collect();
+        let median = match rates.is_empty() {
+            true => Counts::default(),
+            false => Counts::each(|at| median(rates.iter().map(|rate| rate[at]).collect())),
+        };
+        Readings { all, median }
+    }
+
+    /// What is usually counted in a second. That is the mean, because the median is 0 for counters that grow in rare steps, as steal
+    /// does. The writes of others are the exception: their steady part may be the journal, and their bursts are not.
+    fn usual(&self) -> Counts {
+        let mean = self.all.first().zip(self.all.last()).and_then(|(first, last)| rate(first, last));
+        Counts { others_kib: self.median.others_kib, ..mean.unwrap_or_default() }
+    }
+
+    /// What was counted between the readings around two moments, and how many of those seconds lie outside the moments.
+    fn around(&self, from_s: f64, until_s: f64) -> Option<(Counts, f64)> {
+        let before = self.all.partition_point(|(at, _)| *at <= from_s).checked_sub(1)?;
+        let after = self.all.partition_point(|(at, _)| *at < until_s);
+        let ((begin, first), (end, last)) = (self.all[before], *self.all.get(after)?);
+        Some((last.without(&first, 1.0), ((end - begin) - (until_s - from_s)).max(0.0)))
     }
 
     fn between(&self, from_s: f64, until_s: f64) -> Option<Counts> {
-        let before = self.0.partition_point(|(at, _)| *at <= from_s).checked_sub(1)?;
-        let after = self.0.partition_point(|(at, _)| *at < until_s);
-        let ((begin, first), (end, last)) = (self.0[before], *self.0.get(after)?);
-        let around = ((end - begin) - (until_s - from_s)).max(0.0);
-        Some(last.without(&first, 1.0).without(&self.mean(), around))
+        self.around(from_s, until_s).map(|(counts, margin_s)| counts.without(&self.median, margin_s))
     }
 
     fn origin(&self, from_s: f64, until_s: f64) -> (Origin, Counts) {
-        let Some(found) = self.between(from_s, until_s) else { return (Origin::Unknown, Counts::default()) };
-        let seconds = until_s - from_s;
-        (origin(seconds * 1e3, &found, &self.mean().times(seconds)), found)
+        let Some((counts, margin_s)) = self.around(from_s, until_s) else {
+            return (Origin::Unknown, Counts::default());
+        };
+        let (found, seconds) = (counts.without(&self.median, margin_s), until_s - from_s);
+        if margin_s > MARGIN_MAX_S.max(2.0 * seconds) {
+            return (Origin::Unknown, found);
+        }
+        (origin(seconds * 1e3, &found, &self.usual().times(seconds)), found)
     }
 
     fn why_slower(&self, before: (f64, f64), slow: (f64, f64), ratio: f64) -> Origin {
@@ -283,16 +308,16 @@ impl FromIterator<Record> for Record {
 impl Record {
     /// From the readings of one server, in ascending order.
     pub(crate) fn new(readings: Vec<(f64, Counts)>) -> Record {
-        Record { servers: vec![Readings(readings)] }
+        Record { servers: vec![Readings::new(readings)] }
     }
 
     /// True if nothing was read, such as for servers on other machines.
     pub(crate) fn is_empty(&self) -> bool {
-        self.servers.iter().all(|readings| readings.0.is_empty())
+        self.servers.iter().all(|readings| readings.all.is_empty())
     }
 
     /// What was counted for the first server between two moments; `None` if there is no reading before and after them. For the time
-    /// between a reading and its moment, the mean is subtracted.
+    /// between a reading and its moment, the median is subtracted.
     pub(crate) fn between(&self, from_s: f64, until_s: f64) -> Option<Counts> {
         self.servers.first()?.between(from_s, until_s)
     }
@@ -433,9 +458,12 @@ mod tests {
         assert_eq!(record.origin(980.0 * MS, 1_020.0 * MS), (Origin::Unknown, Counts::default()));
         assert_eq!(Record::new(vec![(5.0, Counts::default())]).origin(1.0, 2.0).0, Origin::Unknown);
         assert_eq!((Record::default().between(0.0, 1.0), Record::default().is_empty()), (None, true));
+        let busy = |ms: f64| (ms * MS, Counts { disk_busy_ms: ms, ..Counts::default() });
+        let coarse = Record::new(vec![busy(0.0), busy(500.0)]);
+        assert_eq!([20.0, 300.0].map(|ms| coarse.origin(0.0, ms * MS).0), [Origin::Unknown, Origin::Device]);
         // Between two readings, the usual counts are taken off for the rest of the time.
         let quiet = record.between(205.0 * MS, 206.0 * MS).unwrap();
-        assert!((quiet.disk_busy_ms - 0.8).abs() < 0.4 && quiet.written_kib < 60.0, "{quiet:?}");
+        assert!((quiet.disk_busy_ms - 0.8).abs() < 0.01 && quiet.written_kib < 41.0, "{quiet:?}");
     }
 
     #[test]

@@ -9,6 +9,7 @@
 
 use super::counters::Counters;
 use super::{Counts, Record, Watched};
+use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
@@ -62,7 +63,7 @@ fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, has_end
     loop {
         // Looked at first, so that there is a reading after the end.
         let is_last = has_ended.load(Relaxed);
-        let begin = now();
+        let (begin, cpu_before) = (now(), cpu_time());
         readings.iter_mut().zip(counters.read()).for_each(|(server, counts)| server.push((begin, counts)));
         if is_last {
             return readings.into_iter().map(Record::new).collect();
@@ -71,9 +72,15 @@ fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, has_end
             readings.iter_mut().for_each(thin_out);
             period *= 2;
         }
-        let cost = Duration::from_secs_f64((now() - begin).clamp(0.0, 1.0));
+        // The elapsed time would include preemption, and leave long gaps just when the machine is busy.
+        let cost = cpu_time().saturating_sub(cpu_before);
         thread::park_timeout(period.max(cost * COST_SHARE));
     }
+}
+
+/// The CPU time that this thread has used.
+fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 /// Leaves out every second reading. The counts are sums, so nothing is lost but precision.

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Prints what corral-bench reads about this machine from /proc and /sys, as a sample for the tests.
 #
-# Each line is "PATH = line of the file" or "PATH -> target of the symbolic link".
+# Each line is "PATH = line of the file", "PATH -> target of the symbolic link", or "PATH/" for a directory.
 
 file() {
     for path; do
@@ -46,7 +46,7 @@ find /sys/fs/cgroup \( -name cpu.max -o -name cpu.stat -o -name io.max -o -name 
 for device in /sys/class/block/*; do
     [ "$(cat "$device/size")" = 0 ] && continue
     link "/sys/dev/block/$(cat "$device/dev")" "$device" "$device/device" "$device/device/driver" "$device"/slaves/*
-    for fact in dev partition start dm/name dm/uuid loop/backing_file md/level md/raid_disks md/degraded \
+    for fact in dev stat partition start dm/name dm/uuid loop/backing_file md/level md/raid_disks md/degraded \
         md/chunk_size md/sync_action md/bitmap/location device/model device/rev device/firmware_rev \
         device/device/numa_node device/power/pm_qos_latency_tolerance_us 'device/scsi_disk/*/cache_type' \
         queue/rotational queue/logical_block_size queue/physical_block_size queue/write_cache queue/fua \
@@ -55,3 +55,12 @@ for device in /sys/class/block/*; do
     done
 done
 file /sys/class/scsi_host/*/link_power_management_policy
+
+# Controllers: the paths of multipath NVMe, temperature sensors, PCIe links and interrupts.
+link /sys/class/nvme-subsystem/*/nvme*
+file /sys/class/hwmon/*/temp1_input /sys/class/hwmon/*/temp1_max /sys/class/hwmon/*/temp1_crit
+for function in /sys/bus/pci/devices/*; do
+    file "$function"/numa_node "$function"/irq "$function"/*_link_speed "$function"/*_link_width "$function"/msi_irqs/*
+done
+file /proc/irq/*/effective_affinity_list /proc/irq/*/smp_affinity_list
+find /proc/irq -mindepth 2 -type d | sed 's|$|/|'

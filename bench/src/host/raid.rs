@@ -1,0 +1,117 @@
+//! Finds a slow member of a software RAID from the members' own counters. The array's counters only show that it waits.
+//!
+//! **Invariants**: reading never fails. A member is only compared with those of the same array, and only if both completed enough
+//! writes.
+//!
+//! **Not here**: the state and the settings of an array ([`super::device`]).
+
+use super::disk_stat::DiskStat;
+use super::finding::{Finding, slow};
+use super::root::Root;
+use super::storage::Storage;
+use crate::statistics::{median, tenths};
+use serde::{Deserialize, Serialize};
+
+/// With fewer writes, a member's mean latency says too little. A spare has none.
+const WRITES_MIN: f64 = 50.0;
+/// A slow member takes this many times as long as the median of the others, and at least so many µs longer.
+const SLOW_RATIO: f64 = 2.0;
+const SLOW_US: f64 = 20.0;
+
+/// The counters of all RAID members below a directory, at one moment.
+#[derive(Debug)]
+pub(crate) struct MemberCounters {
+    root: Root,
+    /// The names of the array and of the member, and the member's counters.
+    members: Vec<(String, String, DiskStat)>,
+}
+
+/// The writes that a member completed during a measurement.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct MemberWrites {
+    pub array: String,
+    /// The disk or partition.
+    pub member: String,
+    pub writes: u64,
+    pub mean_us: f64,
+}
+
+impl MemberCounters {
+    /// Reads the counters on this machine.
+    pub(crate) fn now(storage: &Storage) -> MemberCounters {
+        MemberCounters::read(Root::real(), storage)
+    }
+
+    pub(super) fn read(root: Root, storage: &Storage) -> MemberCounters {
+        let mut members = Vec::new();
+        for (array, _) in storage.devices().filter(|(_, settings)| settings.raid.is_some()) {
+            for name in array.below.iter().map(|member| member.partition.as_ref().unwrap_or(&member.name)) {
+                members.extend(stat(&root, name).map(|stat| (array.name.clone(), name.clone(), stat)));
+            }
+        }
+        MemberCounters { root, members }
+    }
+
+    /// What the members have written since then. Those with too few writes are left out.
+    pub(crate) fn writes_since(self) -> Vec<MemberWrites> {
+        let since = |(array, member, before): (String, String, DiskStat)| {
+            let now = stat(&self.root, &member)?;
+            let (writes, ms) = (now.writes - before.writes, now.write_ms - before.write_ms);
+            let mean_us = tenths(ms * 1e3 / writes);
+            (writes >= WRITES_MIN && ms >= 0.0).then_some(MemberWrites {
+                array,
+                member,
+                writes: writes as u64,
+                mean_us,
+            })
+        };
+        self.members.into_iter().filter_map(since).collect()
+    }
+}
+
+fn stat(root: &Root, device: &str) -> Option<DiskStat> {
+    DiskStat::parse(&root.text(&format!("/sys/class/block/{device}/stat"))?)
+}
+
+/// A finding for each member that is much slower than the others of its array.
+pub(crate) fn slow_members(members: &[MemberWrites]) -> Vec<Finding> {
+    let finding = |MemberWrites { array, member, mean_us, .. }: &MemberWrites| {
+        let others = members.iter().filter(|other| other.array == *array && other.member != *member);
+        let others: Vec<f64> = others.map(|other| other.mean_us).collect();
+        let usual_us = (!others.is_empty()).then(|| median(others))?;
+        (*mean_us >= (usual_us * SLOW_RATIO).max(usual_us + SLOW_US)).then(|| {
+            slow(
+                "slow-raid-member",
+                format!(
+                    "{member} took {mean_us:.0} us per write, and the other members of {array} took {usual_us:.0} us"
+                ),
+                "a commit waits for the slowest member that it is written to",
+                format!(
+                    "check /dev/{member} with smartctl -x, and for other I/O on its disk; replace it if it stays slow"
+                ),
+            )
+        })
+    };
+    members.iter().filter_map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_difference_within_an_array_is_a_finding() {
+        let slow = |members: &[(&str, f64)]| {
+            let member = |(index, (array, mean_us)): (usize, &(&str, f64))| MemberWrites {
+                array: (*array).to_owned(),
+                member: index.to_string(),
+                writes: 100,
+                mean_us: *mean_us,
+            };
+            slow_members(&members.iter().enumerate().map(member).collect::<Vec<_>>()).len()
+        };
+        assert_eq!(slow(&[("md0", 100.0), ("md0", 110.0), ("md0", 400.0), ("md0", 90.0)]), 1);
+        assert_eq!((slow(&[("md0", 100.0), ("md0", 190.0)]), slow(&[("md0", 8.0), ("md0", 20.0)])), (0, 0));
+        assert_eq!(slow(&[("md0", 100.0), ("md1", 900.0)]), 0);
+    }
+}
