@@ -63,6 +63,10 @@ fn why_unfit(figures: &Figures) -> Option<String> {
     }
 }
 
-fn warnings(report: &Saved) -> &[String] {
-    if let Figures::Disks(disks) = &report.figures { &disks.warnings } else { &[] }
+fn warnings(report: &Saved) -> Vec<String> {
+    match &report.figures {
+        Figures::Disks(disks) => disks.warnings.clone(),
+        Figures::Load(load) => load.omission_warning().into_iter().collect(),
+        Figures::Sweep(_) => Vec::new(),
+    }
 }

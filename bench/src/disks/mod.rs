@@ -29,6 +29,7 @@ pub(crate) mod matrix;
 pub(crate) mod modes;
 mod names;
 pub(crate) mod noise;
+mod omission;
 mod options;
 mod order;
 mod plan;

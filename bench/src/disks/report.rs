@@ -307,6 +307,7 @@ impl Report {
         ];
         let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning);
         self.warnings = warnings.chain(self.shared_disks()).chain(self.doubts()).collect();
+        self.warnings.extend(self.tables.iter().filter_map(super::omission::warning));
         self
     }
 

@@ -1,10 +1,11 @@
 //! Coordinated omission: a closed loop sends nothing while it waits, so a stall of any length is one slow sample, and percentiles
 //! hide a disk that is frozen half the time. Here a stall counts by its duration.
 //!
-//! **Invariants**: no I/O. Latencies are in ns, of a closed loop with one request in flight.
+//! **Invariants**: no I/O. Latencies are in ns, of a closed loop. With several requests in flight, their times add up.
 //!
 //! **Not here**: open loops, which measure each request from the time when it was due ([`crate::load`]).
 
+use super::latencies::counts;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,7 @@ const STALL_FACTOR: u64 = 10;
 /// From this share of the time on, stalls make the median misleading.
 const MISLEADING_SHARE: f64 = 0.2;
 
-/// Adds the requests that stalls have held back, as if one were due at every median latency.
+/// Adds the requests that stalls have held back in a loop with one in flight, as if one were due at every median latency.
 pub(crate) fn corrected(latencies: &Histogram<u64>) -> Histogram<u64> {
     latencies.clone_correct(latencies.value_at_quantile(0.5))
 }
@@ -28,6 +29,13 @@ pub(crate) struct StalledTime {
 }
 
 impl StalledTime {
+    /// That of one measurement.
+    pub(crate) fn of(latencies: &Histogram<u64>) -> StalledTime {
+        let mut time = StalledTime::default();
+        time.add(counts(latencies), latencies.value_at_quantile(0.5));
+        time
+    }
+
     /// Adds a measurement of something that usually takes `median_ns`.
     pub(crate) fn add(&mut self, latencies: impl IntoIterator<Item = (u64, u64)>, median_ns: u64) {
         for (ns, count) in latencies {
@@ -45,7 +53,7 @@ impl StalledTime {
         let share = self.stalled_s / self.measured_s;
         (share >= MISLEADING_SHARE).then(|| {
             let (percent, longest_ms) = (share * 100.0, self.longest_s * 1e3);
-            format!("commits stalled for {percent:.0} % of the measured time, for up to {longest_ms:.0} ms")
+            format!("requests stalled for {percent:.0} % of the measured time, for up to {longest_ms:.0} ms")
         })
     }
 }
@@ -75,7 +83,7 @@ mod tests {
             time.warning()
         };
         let frozen = warning([(MS, 2_000), (1_000 * MS, 2)]).unwrap();
-        assert_eq!(frozen, "commits stalled for 50 % of the measured time, for up to 1000 ms");
+        assert_eq!(frozen, "requests stalled for 50 % of the measured time, for up to 1000 ms");
         assert_eq!([warning([(40 * MS, 50), (120 * MS, 40)]), warning([(MS, 2_000), (50 * MS, 2)])], [None, None]);
         assert_eq!(StalledTime::default().warning(), None);
     }

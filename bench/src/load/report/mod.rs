@@ -33,6 +33,7 @@ use crate::load::replay::Facts;
 use crate::load::workload::layout::Layout;
 use crate::load::workload::{Mix, Operation, Workload};
 use crate::statistics::histogram::histogram;
+use crate::statistics::omission::StalledTime;
 use crate::statistics::{percentiles, tenths};
 use crate::terminal::command_line;
 use crate::terminal::output::SCHEMA;
@@ -286,6 +287,8 @@ pub(crate) struct Report {
     pub intervals: Vec<Moment>,
     /// Since when the latency stayed the same. `None` if there are too few intervals.
     pub steadiness: Option<Steadiness>,
+    /// In a closed loop: the time that requests spent in stalls, which the percentiles do not show.
+    pub stalled_time: Option<StalledTime>,
     /// What happened in the servers meanwhile ([`crate::load::events`]).
     pub events: Vec<Event>,
     /// The environment of the run.
@@ -383,6 +386,7 @@ impl Outcome {
             cpu_us_per_op: CpuPerOp { client: per_op(client_cpu_us), server: server_cpu_us.and_then(per_op) },
             servers,
             steadiness: Steadiness::of(&moments, seconds, !is_open),
+            stalled_time: (!is_open).then(|| StalledTime::of(&all)),
             intervals: moments,
             events,
             environment,
@@ -432,6 +436,7 @@ impl Report {
             warnings.push(format!("{}: {why}. NOTHING WAS DURABLE, so these are not disk latencies", storage.dir));
         }
         warnings.extend(verdict::shared_cores(self));
+        warnings.extend(self.omission_warning());
         warnings.extend(self.stalls.words(self.seconds));
         warnings.extend(self.steadiness.and_then(|steadiness| steadiness.words()));
         warnings

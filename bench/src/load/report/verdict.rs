@@ -120,6 +120,12 @@ pub(super) fn problems(report: &Report) -> Vec<Problem> {
 }
 
 impl Report {
+    /// A warning if the percentiles of a closed loop hide its stalls.
+    pub(crate) fn omission_warning(&self) -> Option<String> {
+        let stalls = self.stalled_time?.warning()?;
+        Some(format!("{stalls}, which the percentiles of a closed loop hide (coordinated omission): use --rate"))
+    }
+
     /// Everything that makes these figures doubtful.
     pub(crate) fn doubts(&self) -> Vec<Kind> {
         let shared = shared_cores(self).map(|_| Kind::SharedCores);
@@ -171,6 +177,19 @@ mod tests {
         let busy = ThreadTime { cpu_ns: 1_950 * MS, core_wait_ns: Some(0) };
         assert_eq!(kinds(1_000.0, |tally| tally.threads.push(busy)), [Kind::GeneratorBusy]);
         assert_eq!(kinds(1_000.0, |tally| (0..9).for_each(|_| tally.late(0, 3 * MS))), [Kind::GeneratorLate]);
+    }
+
+    #[test]
+    fn a_closed_loop_that_is_frozen_half_the_time_warns() {
+        let warns = |rate, stall_ms: u64| {
+            let report = report(rate, |tally| {
+                let request = |at| InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set };
+                (0..900).for_each(|ms| tally.answered(&request(ms * MS), (ms + 1) * MS));
+                tally.answered(&request(900 * MS), (900 + stall_ms) * MS);
+            });
+            report.warnings.iter().any(|warning| warning.contains("coordinated omission"))
+        };
+        assert_eq!([warns(None, 900), warns(None, 20), warns(Some(500.0), 900)], [true, false, false]);
     }
 
     #[test]

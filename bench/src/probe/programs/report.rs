@@ -112,7 +112,10 @@ impl Report {
                 )
             }
             (None, Some(Decision::TooMany(share))) => {
-                format!("{is}: {:.1} % of durable writes reach the limit of {limit_ms}, and 1 % may", share * 100.0)
+                format!(
+                    "{is}: {:.1} % of durable writes reach the limit of {limit_ms}, and a p99 allows 1 %",
+                    share * 100.0
+                )
             }
             (None, Some(Decision::Undecided)) => format!(
                 "no verdict for {dir}: {changes} commits are too few to check a p99 of {limit_ms}; one client of \
