@@ -22,6 +22,7 @@ use crate::statistics::change::Change;
 use crate::statistics::median;
 use crate::terminal::numbers::grouped;
 use crate::terminal::output::{cannot_write, create, overwrite, print, print_stderr};
+use crate::terminal::table::Table;
 use condition::{Condition, Metric};
 use fitness::Fit;
 use std::collections::BTreeMap;
@@ -228,17 +229,8 @@ impl Comparison {
         };
         let is_listed = |it: &Line| self.subjects.len() == 1 || is_notable(&it.change);
         let listed: Vec<(&str, &Line)> = all().filter(|(_, it)| is_listed(it)).collect();
-        let names = listed
-            .iter()
-            .map(|(name, _)| name.chars().count())
-            .max()
-            .map_or(0, |longest| if longest > 0 { longest + 2 } else { 0 });
-        let mut row = |name: &str, cells: [&str; 6]| {
-            let [metric, before, after, change, interval, word] = cells;
-            line(&format!("{name:<names$}{metric:<8} {before:>13} {after:>13} {change:>9} {interval:>20}  {word}"));
-        };
-        row("", [""; 6]);
-        row("", ["", "before", "after", "change", "95% CI", ""]);
+        let mut table = Table::new().align_left(&[0, 1, 6]);
+        table.row("", ["", "before", "after", "change", "95% CI"]);
         let mut above = "";
         for (name, it) in &listed {
             let (unit, decimals) = if it.metric == Metric::Ops { ("/s", 0) } else { (" us", 1) };
@@ -252,9 +244,10 @@ impl Comparison {
             let (metric, change) = (format!("{}{unit}", it.metric), percent(it.change.ratio));
             let cells =
                 [&metric, &middle(&it.before), &middle(&it.after), &change, interval.as_deref().unwrap_or("-"), word];
-            row(if *name == above { "" } else { name }, cells);
+            table.row(if *name == above { "" } else { name }, cells);
             above = name;
         }
+        line(&format!("\n{table}"));
         let count = all().count();
         if listed.len() < count {
             let others = count - listed.len();

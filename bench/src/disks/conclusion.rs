@@ -75,7 +75,7 @@ impl Writer<'_> {
             Some(all) => format!("The 95 % confidence intervals are {}.", listed(all)),
         };
         let (ours, theirs) = (self.result(main, main.row(corral)?), self.value(main, main.row(zookeeper)?));
-        let absolute = format!("At {}, {ours}, against ZooKeeper's {theirs}.", main.title());
+        let absolute = format!("With Corral at {}, {ours}, against ZooKeeper's {theirs}.", main.title());
         Some((format!("{} is {}", self.name(corral), listed(&clauses)), vec![confidence, absolute]))
     }
 
@@ -95,7 +95,7 @@ impl Writer<'_> {
         let headline = match (&table.as_good[..], &table.longer_tail[..]) {
             ([other], _) if is_tie => {
                 let other = self.name(*other);
-                format!("{name} and {other} are not significantly different at {load}: {result}")
+                format!("{name} and {other} are not significantly different at {load}")
             }
             _ if is_tie => format!("No configuration is significantly faster at {load}: {result} with {name}"),
             ([], []) => format!("{name} is the fastest at {load}: {result}"),
@@ -107,9 +107,10 @@ impl Writer<'_> {
         let next = self.next_slower(table).map(|(row, ratio)| {
             format!("It is {} times as fast as {}{}.", factor(ratio.ratio), self.name(row.cell), interval(ratio))
         });
+        let absolute = (is_tie && opponents.len() == 1).then(|| format!("With {name}, {result}."));
         let others = others.iter().take(OTHER_LOADS).filter_map(|other| self.other_load(*other, winner.cell));
         let floor = self.faster_disk().filter(|_| is_tie);
-        (headline, stalling.into_iter().chain(next).chain(others).chain(floor).collect())
+        (headline, absolute.into_iter().chain(stalling).chain(next).chain(others).chain(floor).collect())
     }
 
     /// How `cell`, the winner of the first load, does under another one.
@@ -259,11 +260,7 @@ pub(super) mod tests {
         let alone = measured(&[in_dir("/a")], &[("1x1", &[(100.0, 900.0)])]);
         assert_eq!(text(&alone), "With auto/auto, a write takes 104 us at 1x1");
         let mut tie = measured(&[in_dir("/a"), in_dir("/b")], &[("1x1", &[(100.0, 900.0); 2])]);
-        assert!(
-            text(&tie).ends_with(" are not significantly different at 1x1: a write takes 104 us"),
-            "{}",
-            text(&tie)
-        );
+        assert!(text(&tie).contains(" are not significantly different at 1x1|With /"), "{}", text(&tie));
         let floor = |dir: &str, ratio: f64| DiskFloor {
             dir: dir.into(),
             p50_us: 40.0 * ratio,

@@ -338,7 +338,8 @@ impl Report {
     /// The mode of a cell if it needs no setting, although others were measured in the same directory.
     pub(crate) fn sufficient_default(&self, cell: usize) -> Option<&str> {
         let it = &self.cells[cell];
-        let has_others = self.cells.iter().any(|other| other.log_dirs == it.log_dirs && other.mode != it.mode);
+        let has_others =
+            self.cells.iter().any(|other| other.is_corral && other.log_dirs == it.log_dirs && other.mode != it.mode);
         // Behind a space, the name has other settings.
         (it.is_default && has_others && !it.mode.contains(' ')).then_some(it.mode.as_str())
     }

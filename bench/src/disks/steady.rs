@@ -16,8 +16,8 @@ use crate::statistics::change_points::{SIDE_MIN, change_points};
 use crate::statistics::trends::{Throughput, collapses, drift, slowest};
 use crate::statistics::{median, tenths};
 use crate::terminal::numbers::grouped;
+use crate::terminal::table::Table;
 use serde::{Deserialize, Serialize};
-use std::fmt::Write;
 use std::time::Duration;
 
 /// The run is recorded in this number of intervals, unless they would be shorter than [`INTERVAL_MIN`].
@@ -89,27 +89,19 @@ impl TimeSeries {
         }
     }
 
-    /// The table of its phases. The first column has `width` letters.
-    pub(super) fn table(&self, name: &str, width: usize) -> String {
-        let mut out = String::new();
-        let mut row = |name: &str, cells: [&str; 8]| {
-            write!(out, "{name:<width$}").expect("a string grows");
-            for (cell, width) in cells.iter().zip([9, 9, 9, 9, 9, 10, 12, 12]) {
-                write!(out, " {cell:>width$}").expect("a string grows");
-            }
-            out.truncate(out.trim_end_matches(' ').len());
-            out.push('\n');
-        };
-        row(name, ["from", "until", "p50 us", "p99 us", "max us", "writes/s", "GiB before", "origin"]);
+    /// The table of its phases.
+    pub(super) fn table(&self, name: &str) -> String {
+        let mut table = Table::new();
+        table.row(name, ["from", "until", "p50 us", "p99 us", "max us", "writes/s", "GiB before", "origin"]);
         let us = |us: Option<f64>| us.map_or("-".to_owned(), |us| grouped(us, 0));
         for it in &self.phases {
             let [p50, p99, max] = [it.p50_us, it.p99_us, it.max_us].map(us);
             let written = it.written_gib.map_or("-".to_owned(), |gib| format!("{gib:.1}"));
             let origin = it.origin.map_or(String::new(), |origin| origin.to_string());
             let (from, until) = (clock(it.from_s), clock(it.until_s));
-            row("", [&from, &until, &p50, &p99, &max, &grouped(it.ops_per_s, 0), &written, &origin]);
+            table.row("", [&from, &until, &p50, &p99, &max, &grouped(it.ops_per_s, 0), &written, &origin]);
         }
-        out
+        table.to_string()
     }
 }
 
@@ -398,8 +390,8 @@ mod tests {
         let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
         let (intervals, longest_stalls) = (vec![], vec![]);
         let series = TimeSeries { cell: 0, nodes: 0, noise, load, phases, summary, intervals, longest_stalls };
-        let table = series.table("/disk", 10);
-        let slow = "               12:05     30:00       210         -     9,000      3,850         86.2       device";
+        let table = series.table("/disk");
+        let slow = "       12:05  30:00     210       -   9,000     3,850        86.2  device";
         assert_eq!((table.lines().count(), table.lines().nth(2)), (3, Some(slow)), "{table}");
     }
 }

@@ -132,7 +132,9 @@ impl Report {
         });
         let load = shown.iter().any(|(table, _)| table.closed().is_some());
         let load = load.then(|| "NxM: N connections with M writes in flight on each".to_owned());
-        marks.chain(doubtful).chain(missing).chain(load).collect()
+        let has_ratios = shown.iter().any(|(table, _)| table.is_contested(&self.cells));
+        let paired = has_ratios.then(|| "ratios are paired by round".to_owned());
+        marks.chain(doubtful).chain(missing).chain(load).chain(paired).collect()
     }
 
     fn warning_lines(&self) -> Vec<String> {
@@ -245,6 +247,13 @@ mod tests {
                 assert_eq!(text.contains(" more rows"), loads > 1, "{text}");
             }
         }
+    }
+
+    #[test]
+    fn zookeeper_is_not_one_of_corrals_modes() {
+        let mut report = measured(&[in_dir("/a"), zookeeper("/a")], &[("1x1", &[(100.0, 900.0), (200.0, 900.0)])]);
+        report.cells[0].is_default = true;
+        assert!(summary(&report).contains("zoo.cfg    dataDir=/a\n\n"), "{}", summary(&report));
     }
 
     #[test]

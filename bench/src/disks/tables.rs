@@ -38,7 +38,7 @@ impl Report {
         self.put_head(&mut out);
         write!(out, "{}{}", self.results(), self.tails()).expect("a string grows");
         for series in &self.time_series {
-            write!(out, "\n{}", series.table(&self.name(series.cell), 0)).expect("a string grows");
+            write!(out, "\n{}", series.table(&self.name(series.cell))).expect("a string grows");
         }
         self.put_slowest_writes(&mut out);
         self.put_end(&mut out);

@@ -10,6 +10,7 @@ use crate::host::hardware::Hardware;
 use crate::host::raid::MemberWrites;
 use crate::host::storage::Storage;
 use crate::host::{Host, Machine};
+use crate::terminal::table::Table;
 use corral_engine::disk::block::BlockDevice;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
@@ -121,7 +122,9 @@ impl Report {
 
     fn put_measured(&self, out: &mut String) {
         let Measured { checkup, beside_snapshots_us, log_mode, .. } = &self.measured;
-        out.push_str("\n4 KiB in the log's directory         p50 us\n");
+        let mut table = Table::new().align_left(&[0, 2]);
+        table.blank_row();
+        table.row("4 KiB in the log's directory", ["p50 us"]);
         let (floor, (low, high)) = (&checkup.floor, checkup.floor_range_us);
         let own_mode = checkup.mode(log_mode).filter(|own| own.mode != floor.mode);
         let p99 = |us: Option<f64>| us.map_or(String::new(), |us| format!(", p99 {us:.1}"));
@@ -139,9 +142,10 @@ impl Report {
         ];
         for (name, us, more) in rows {
             if let Some(us) = us {
-                writeln!(out, "{}", format!("  {name:<32} {us:>8.1}  {more}").trim_end()).expect("a string grows");
+                table.row(&format!("  {name}"), [format!("{us:.1}"), more]);
             }
         }
+        *out += &table.to_string();
         if checkup.is_disturbed() {
             out.push_str(
                 "  The results vary widely because of other load on the machine, so the costs are approximate.\n",
@@ -230,9 +234,9 @@ mod tests {
             "snapshots  in the same directory\n",
             "sda: temperature unknown\n           sda1: 70 writes as a member of md0, mean 31.0 us\n",
             "kernel     Linux ",
-            "  commit                              100.0  uring-direct/dsync, p99 200.0, range 98.0-104.0\n",
-            "    after a pause of 0.12 s           130.0\n",
-            "    while snapshots are written       180.0  p99 900.0\n",
+            "  commit                          100.0  uring-direct/dsync, p99 200.0, range 98.0-104.0\n",
+            "    after a pause of 0.12 s       130.0\n",
+            "    while snapshots are written   180.0  p99 900.0\n",
             "LOSS              no-barriers: it has none\n                  data is lost\n                  -> mount again\n",
             "slow    +80.0 us  shared-disk: one disk\n",
             "note              swap: some\n",

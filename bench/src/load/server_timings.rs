@@ -6,10 +6,10 @@
 //!
 //! **Invariant**: values that cannot be read are left out, never estimated.
 
+use crate::terminal::table::Table;
 use corral_engine::histogram::{Histogram, Summary};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 /// The stages of a write, in order.
 pub(crate) const STAGES: [&str; 7] = ["decode", "queue", "sequence", "log", "quorum", "apply", "reply"];
@@ -106,15 +106,10 @@ impl ServerTimings {
 
     /// The tables of the report.
     pub(crate) fn table(&self) -> String {
-        let mut out = String::new();
         if self.is_empty() {
-            return out;
+            return String::new();
         }
-        let mut row = |name: &str, cells: [&str; 6]| {
-            write!(out, "{name:<19}").expect("a string grows");
-            cells.iter().for_each(|cell| write!(out, " {cell:>12}").expect("a string grows"));
-            out.push('\n');
-        };
+        let mut table = Table::new();
         let cells = |it: &Distribution| {
             let decimals = if it.unit == "us" { 2 } else { 0 };
             // Most batches have one or two records, and their mean is in between.
@@ -124,22 +119,23 @@ impl ServerTimings {
         };
         let whole = self.mean_us();
         // A load of reads has a few writes, too: those of its sessions.
-        row("writes in server us", ["% of mean", "mean", "p50", "p99", "p99.9", "max"]);
+        table.row("writes in server us", ["% of mean", "mean", "p50", "p99", "p99.9", "max"]);
         for stage in &self.stages {
             let [mean, p50, p99, p99_9, max] = cells(stage);
             let share = format!("{:.1}", 100.0 * stage.mean / whole);
-            row(stage.name.trim_start_matches("stage_"), [&share, &mean, &p50, &p99, &p99_9, &max]);
+            table.row(stage.name.trim_start_matches("stage_"), [&share, &mean, &p50, &p99, &p99_9, &max]);
         }
-        row("sum of the means", ["100.0", &format!("{whole:.2}"), "", "", "", ""]);
+        table.row("sum of the means", ["100.0", &format!("{whole:.2}")]);
         if !self.other.is_empty() {
-            row("\ndisk I/O", ["count", "mean", "p50", "p99", "p99.9", "max"]);
+            table.blank_row();
+            table.row("disk I/O", ["count", "mean", "p50", "p99", "p99.9", "max"]);
         }
         for it in &self.other {
             let [mean, p50, p99, p99_9, max] = cells(it);
             let name = format!("{} {}", it.name.replace('_', " "), it.unit);
-            row(&name, [&it.count.to_string(), &mean, &p50, &p99, &p99_9, &max]);
+            table.row(&name, [&it.count.to_string(), &mean, &p50, &p99, &p99_9, &max]);
         }
-        out
+        table.to_string()
     }
 }
 

@@ -6,9 +6,9 @@
 //! **Not here**: the distribution of the same times ([`super::server_timings`]).
 
 use super::server_timings::STAGES;
+use crate::terminal::table::Table;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 /// How many writes a report has, and how many of them its text shows.
 const COUNT: usize = 20;
@@ -73,25 +73,19 @@ pub(crate) fn slowest(writes: impl IntoIterator<Item = SlowWrite>) -> Vec<SlowWr
 
 /// A table of the slowest of `writes`; empty if there are none.
 pub(crate) fn table(writes: &[SlowWrite]) -> String {
-    let mut out = String::new();
     if writes.is_empty() {
-        return out;
+        return String::new();
     }
-    let mut row = |name: &str, cells: Vec<String>| {
-        write!(out, "{name:<17}").expect("a string grows");
-        cells.iter().for_each(|cell| write!(out, " {cell:>9}").expect("a string grows"));
-        out.truncate(out.trim_end_matches(' ').len());
-        out.push('\n');
-    };
+    let mut table = Table::new();
     let head = ["total"].into_iter().chain(STAGES).chain(["in batch", "at (UTC)", "background"]);
-    row("slowest writes us", head.map(str::to_owned).collect());
+    table.row("slowest writes us", head);
     for write in writes.iter().take(SHOWN) {
         let times = [Some(write.total_us)].into_iter().chain(STAGES.map(|stage| write.stages_us.get(stage).copied()));
         let time = write.answered.split(['T', '.']).nth(1).unwrap_or_default().to_owned();
-        let rest = [write.batch_txns.to_string(), time, format!("{:>10}", write.beside.as_deref().unwrap_or_default())];
-        row(&write.op, times.map(|us| us.map_or("-".to_owned(), |us| format!("{us:.1}"))).chain(rest).collect());
+        let rest = [write.batch_txns.to_string(), time, write.beside.clone().unwrap_or_default()];
+        table.row(&write.op, times.map(|us| us.map_or("-".to_owned(), |us| format!("{us:.1}"))).chain(rest));
     }
-    out
+    table.to_string()
 }
 
 #[cfg(test)]
@@ -123,7 +117,7 @@ pub(crate) mod tests {
         let table = table(&found);
         assert_eq!(table.lines().count(), 1 + SHOWN);
         assert!(table.lines().skip(1).all(|line| line.ends_with("segment")), "{table}");
-        assert!(table.contains("3020.5") && table.lines().all(|line| line.len() == 128), "{table}");
+        assert!(table.contains("3020.5") && table.lines().all(|line| line.len() == 112), "{table}");
     }
 
     #[test]

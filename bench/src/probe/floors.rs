@@ -13,6 +13,7 @@ use crate::statistics::rounds::shuffled;
 use crate::statistics::{Candidate, Ratio, rank};
 use crate::terminal::numbers::cell;
 use crate::terminal::output::{SCHEMA, as_text};
+use crate::terminal::table::Table;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;
 use serde::{Deserialize, Serialize};
@@ -149,16 +150,15 @@ impl Report {
 
     /// For the terminal.
     pub(super) fn table(&self) -> String {
-        let line =
-            |[p50, p99, ratio, mode, dir]: [&str; 5]| format!("{p50:>9} {p99:>9}  {ratio:<18} {mode:<23} {dir}\n");
-        let mut out = line(["p50 us", "p99 us", "vs best (95% CI)", "mode", "directory (durable 4 KiB appends)"]);
+        let mut table = Table::new().align_left(&[2, 3, 4]);
+        table.row("p50 us", ["p99 us", "vs best (95% CI)", "mode", "directory (durable 4 KiB appends)"]);
         for DirReport { dir, floor, .. } in &self.dir_reports {
             let slower = self.floors.iter().skip(1).find(|it| it.dir == *dir);
             let ratio = slower.map_or(String::new(), |it| it.to_fastest.with_interval('-'));
             let (p50, p99) = (cell(Some(floor.p50_us), 1), cell(floor.p99_us, 0));
-            out += &line([&p50, &p99, &ratio, &floor.mode, &dir.to_string_lossy()]);
+            table.row(&p50, [&*p99, &ratio, &floor.mode, &dir.to_string_lossy()]);
         }
-        out.push('\n');
+        let mut out = format!("{table}\n");
         let warnings = self.warnings().into_iter().map(|text| ("WARNING", text));
         let note = ratio_note(&self.floors).map(|text| ("vs best", text));
         for (name, text) in warnings.chain(note).chain(verdict(&self.floors).map(|text| ("floor", text))) {

@@ -10,6 +10,7 @@ use super::plan::{Cell, STATES, State, size_name};
 use super::service_times::ServiceTimes;
 use crate::host::Machine;
 use crate::statistics::omission::StalledTime;
+use crate::terminal::table::Table;
 use corral_engine::disk::LogIo;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
@@ -260,12 +261,8 @@ impl Report {
         let baseline = find(&self.cells, Cell::baseline(bytes));
         let ratios = if baseline.is_some() { " (ratio to pwrite/fdatasync on a growing file)" } else { "" };
         writeln!(out, "\n{}, one at a time: p50 us{ratios}", size_name(bytes)).expect("a string grows");
-        let width = self.cells.iter().map(|one| name_of(&one.cell).len()).max().unwrap_or(0);
-        write!(out, "{:<width$}", "").expect("a string grows");
-        for state in STATES {
-            write!(out, " {:>16}", state.name()).expect("a string grows");
-        }
-        out.push('\n');
+        let mut table = Table::new().min_widths(&[0, 16, 16, 16, 16]);
+        table.row("", STATES.map(State::name));
         let mut modes: Vec<&CellName> = Vec::new();
         for cell in self.cells.iter().map(|one| &one.cell).filter(|cell| (cell.bytes, cell.depth) == (bytes, 1)) {
             if !modes.iter().any(|known| known.mode == cell.mode) {
@@ -273,18 +270,17 @@ impl Report {
             }
         }
         for mode in modes {
-            write!(out, "{:<width$}", name_of(mode)).expect("a string grows");
-            for state in STATES {
+            let p50 = |state: State| {
                 let cell = CellName { state: state.name().to_owned(), ..mode.clone() };
-                let text = match (named(&self.cells, &cell), baseline) {
+                match (named(&self.cells, &cell), baseline) {
                     (Some(found), Some(to)) => format!("{:.1} ({:.2})", found.p50_us, found.p50_us / to.p50_us),
                     (Some(found), None) => format!("{:.1}", found.p50_us),
                     (None, _) => "-".to_owned(),
-                };
-                write!(out, " {text:>16}").expect("a string grows");
-            }
-            out.push('\n');
+                }
+            };
+            table.row(&name_of(mode), STATES.map(p50));
         }
+        *out += &table.to_string();
     }
 
     /// All figures of all modes at the size of the floor on a zeroed file, and of the fastest cells.
@@ -329,20 +325,17 @@ impl Report {
     }
 
     fn put_rows(&self, out: &mut String, title: &str, rows: Vec<(String, &CellReport)>) {
-        let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0).max(title.len());
-        let columns = ["p50 us", "p90 us", "p99 us", "max us", "commits/s", "CPU us each"];
-        write!(out, "\n{title:<width$}").expect("a string grows");
-        columns.iter().try_for_each(|column| write!(out, " {column:>11}")).expect("a string grows");
-        out.push('\n');
+        let mut table = Table::new();
+        table.blank_row();
+        table.row(title, ["p50 us", "p90 us", "p99 us", "max us", "commits/s", "CPU us each"]);
         for (name, one) in rows {
             let f = &one.figures;
-            write!(out, "{name:<width$}").expect("a string grows");
-            for us in [Some(f.p50_us), f.p90_us, f.p99_us, Some(f.max_us)] {
-                let us = us.map_or("-".to_owned(), |us| format!("{us:.1}"));
-                write!(out, " {us:>11}").expect("a string grows");
-            }
-            writeln!(out, " {:>11.0} {:>11.1}", f.commits_per_s, f.cpu_us_per_commit).expect("a string grows");
+            let latencies = [Some(f.p50_us), f.p90_us, f.p99_us, Some(f.max_us)];
+            let latencies = latencies.map(|us| us.map_or("-".to_owned(), |us| format!("{us:.1}")));
+            let costs = [format!("{:.0}", f.commits_per_s), format!("{:.1}", f.cpu_us_per_commit)];
+            table.row(&name, latencies.into_iter().chain(costs));
         }
+        *out += &table.to_string();
     }
 
     /// The refused cells, grouped by reason, because many cells have the same one.

@@ -6,9 +6,9 @@ use crate::host::origin::{Counts, Origin, Record};
 use crate::load::slow_writes::SlowWrite;
 use crate::load::stalls::Stall;
 use crate::statistics::tenths;
+use crate::terminal::table::Table;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::fmt::Write;
 
 /// The machine's counters are read every 10 ms, so they say nothing about shorter waits.
 const LEAST_MS: f64 = 5.0;
@@ -80,20 +80,12 @@ impl Known<'_> {
 
 /// A table of the longest of `stalls`; empty if there are none.
 pub(crate) fn table(stalls: &[LongStall]) -> String {
-    let mut out = String::new();
     if stalls.is_empty() {
-        return out;
+        return String::new();
     }
-    let mut row = |name: &str, cells: [&str; 8]| {
-        write!(out, "{name:<17}").expect("a string grows");
-        for (cell, width) in cells.iter().zip([9, 11, 9, 9, 10, 9, 9, 15]) {
-            write!(out, " {cell:>width$}").expect("a string grows");
-        }
-        out.truncate(out.trim_end_matches(' ').len());
-        out.push('\n');
-    };
+    let mut table = Table::new().min_widths(&[17, 9, 11, 9, 9, 10, 9, 9, 15]);
     let head = ["at s", "origin", "disk busy", "requests", "others KiB", "core wait", "CPU steal", "background work"];
-    row("longest stalls ms", head);
+    table.row("longest stalls ms", head);
     for LongStall { at_s, ms, origin, counts, beside } in stalls.iter().take(SHOWN) {
         let Counts { disk_busy_ms, requests_ms, core_wait_ms, stolen_ms, .. } = counts;
         let [busy, requests, core_wait, stolen] =
@@ -101,9 +93,9 @@ pub(crate) fn table(stalls: &[LongStall]) -> String {
         let (at, origin, others) =
             (format!("{at_s:.2}"), origin.to_string(), format!("{:.0}", counts.others_total_kib()));
         let beside = beside.as_deref().unwrap_or("-");
-        row(&format!("{ms:.1}"), [&at, &origin, &busy, &requests, &others, &core_wait, &stolen, beside]);
+        table.row(&format!("{ms:.1}"), [at, origin, busy, requests, others, core_wait, stolen, beside.to_owned()]);
     }
-    out
+    table.to_string()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use crate::load::observe::Server;
 use crate::terminal::command_line;
 use crate::terminal::numbers::{cell, grouped, rate};
 use crate::terminal::output::SCHEMA;
+use crate::terminal::table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 use std::time::Duration;
@@ -145,20 +146,17 @@ impl SweepReport {
 
     /// The report for people: the steps by rate, then the verdict.
     pub(crate) fn table(&self) -> String {
-        let mut out = String::new();
-        let mut row = |cells: [&str; 8]| {
-            cells.iter().for_each(|cell| write!(out, "{cell:>12}").expect("a string grows"));
-            out.push('\n');
-        };
-        row(["target/s", "achieved/s", "p50 us", "p99 us", "p99.9 us", "max us", "errors", ""]);
+        let mut table = Table::new().align_left(&[]);
+        table.row("target/s", ["achieved/s", "p50 us", "p99 us", "p99.9 us", "max us", "errors"]);
         let mut points: Vec<&Point> = self.points.iter().collect();
         points.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
         for point in points {
             let Latency { p50, p99, p99_9, max, .. } = point.latency_us;
             let [p50, p99, p99_9, max] = [p50, p99, p99_9, max].map(|figure| cell(figure, 0));
             let (asked, ops, errors) = (rate(point.asked_per_s), rate(point.ops_per_s), point.errors.to_string());
-            row([&asked, &ops, &p50, &p99, &p99_9, &max, &errors, if point.held { "pass" } else { "fail" }]);
+            table.row(&asked, [&*ops, &p50, &p99, &p99_9, &max, &errors, if point.held { "pass" } else { "fail" }]);
         }
+        let mut out = table.to_string();
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
         line("");
         for server in &self.servers {

@@ -6,6 +6,7 @@ use super::{Errors, Report};
 use crate::load::measure::Kinds;
 use crate::load::slow_writes;
 use crate::terminal::numbers::{cell, counted, grouped, rate};
+use crate::terminal::table::Table;
 use std::fmt::Write;
 
 /// Parts of the names of metrics that say nothing about the load beside a server's histograms. Only the JSON has them then.
@@ -109,9 +110,9 @@ impl Report {
                 writeln!(out, "\nother metrics of {address} (counters show the increase during the measurement)")
                     .expect("a string grows");
             }
-            for (name, value) in telling {
-                writeln!(out, "  {name:<44} {value}").expect("a string grows");
-            }
+            let mut metrics = Table::new().align_left(&[0, 1]);
+            telling.for_each(|(name, value)| metrics.row(&format!("  {name}"), [value.to_string()]));
+            out += &metrics.to_string();
         }
         out
     }
@@ -189,21 +190,13 @@ impl Report {
         if self.requests.refused > 0 {
             rows.push(("answered with an error", &self.latency_of_refused_us));
         }
-        let head = format!("latency us, {} loop", self.loop_kind);
-        let names = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0).max(head.len());
-        write!(out, "{head:<names$}").expect("a string grows");
-        for column in ["p50", "p90", "p99", "p99.9", "p99.99", "max"] {
-            write!(out, " {column:>12}").expect("a string grows");
-        }
-        out.push('\n');
+        let mut table = Table::new();
+        table.row(&format!("latency us, {} loop", self.loop_kind), ["p50", "p90", "p99", "p99.9", "p99.99", "max"]);
         for (name, latency) in rows {
-            write!(out, "{name:<names$}").expect("a string grows");
             let Latency { p50, p90, p99, p99_9, p99_99, max, .. } = *latency;
-            for figure in [p50, p90, p99, p99_9, p99_99, max] {
-                write!(out, " {:>12}", cell(figure, 1)).expect("a string grows");
-            }
-            out.push('\n');
+            table.row(name, [p50, p90, p99, p99_9, p99_99, max].map(|us| cell(us, 1)));
         }
+        *out += &table.to_string();
     }
 }
 

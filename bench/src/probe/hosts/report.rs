@@ -10,6 +10,7 @@ use crate::probe::plan::size_name;
 use crate::statistics::latencies::Latencies;
 use crate::terminal::numbers::{cell, grouped};
 use crate::terminal::output::SCHEMA;
+use crate::terminal::table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 
@@ -87,15 +88,16 @@ impl Report {
     pub(super) fn table(&self) -> String {
         let [from, to] = &self.hosts;
         let title = format!("round trip from {} to {} ({})", from.name, to.name, self.to);
-        let width = title.len().max(28);
-        let mut out = format!("{title:<width$} {:>10} {:>10} {:>10}\n", "p50 us", "p99 us", "max us");
-        let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
+        let mut table = Table::new();
+        table.row(&title, ["p50 us", "p99 us", "max us"]);
         for Row { bytes, per_s, p50_us, p99_us, max_us, .. } in &self.round_trips {
             let how = per_s.map_or("back to back".to_owned(), |per_s| format!("{per_s} per second"));
             let what = format!("{}, {how}", size_name(*bytes));
             let [p50, max] = [p50_us, max_us].map(|us| grouped(*us, 1));
-            line(&format!("{what:<width$} {p50:>10} {:>10} {max:>10}", cell(*p99_us, 1)));
+            table.row(&what, [p50, cell(*p99_us, 1), max]);
         }
+        let mut out = table.to_string();
+        let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
         let p50 = |is_paced: bool| {
             let row = self.round_trips.iter().find(|row| row.bytes == SIZES[0] && row.per_s.is_some() == is_paced);
             row.map_or(0.0, |row| row.p50_us)
