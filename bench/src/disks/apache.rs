@@ -1,4 +1,4 @@
-//! Starts Apache ZooKeeper as a peer in the comparison: standalone, with a fixed heap, and with logging at WARN.
+//! Starts Apache ZooKeeper as a peer in the comparison: with a fixed heap, and with logging at WARN.
 //!
 //! Its logging library is not known in advance, so all usual ones are configured. The default of some logs every
 //! request, which costs most of the throughput.
@@ -8,8 +8,8 @@
 use super::process::Process;
 use std::ffi::OsString;
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 /// Heap for an empty tree, in MiB.
@@ -32,13 +32,12 @@ const LOGGING: [(&str, &str, &str); 2] = [
 ];
 
 /// Starts the server of a release. `jars` is the directory of its jars, or one with the folder `lib`. `nodes` is the
-/// size of the tree that it will hold.
+/// size of the tree that it will hold. The `settings` include its addresses.
 ///
 /// # Errors
 /// One line. The server may still fail later.
 pub(crate) fn start(
     jars: &Path,
-    host: SocketAddr,
     log: &Path,
     data: &Path,
     settings: &[String],
@@ -52,12 +51,9 @@ pub(crate) fn start(
         fs::write(&path, text).map_err(|error| cannot(&path, error)).map(|()| path)
     };
     let config = format!(
-        "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\ndataLogDir={}\nclientPort={}\nclientPortAddress={}\n\
-         maxClientCnxns=0\n4lw.commands.whitelist=*\nadmin.enableServer=false\n{}\n",
-        data.join("data").display(),
-        log.join("log").display(),
-        host.port(),
-        host.ip(),
+        "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\ndataLogDir={}\nmaxClientCnxns=0\nadmin.enableServer=false\n{}\n",
+        property(&data.join("data")),
+        property(&log.join("log")),
         settings.join("\n")
     );
     let config = write("zoo.cfg", &config)?;
@@ -73,6 +69,24 @@ pub(crate) fn start(
     let class_path = folders.map(|folder| folder.join("*").display().to_string()).join(":");
     command.extend(["-cp".into(), class_path.into(), MAIN_CLASS.into(), config.into()]);
     Process::attached(command, log, data.join("said"))
+}
+
+/// A path as a value in a Java properties file, which is not UTF-8, and in which backslashes and line breaks have a meaning.
+fn property(path: &Path) -> String {
+    let escaped = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii_graphic() && byte != b'\\' => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    path.to_string_lossy().encode_utf16().map(escaped).collect()
+}
+
+/// Checks that Java is installed.
+///
+/// # Errors
+/// One line.
+pub(crate) fn check_java() -> Result<(), String> {
+    let started = Command::new("java").arg("-version").output();
+    started.map(drop).map_err(|error| format!("cannot run java, which ZooKeeper needs in the PATH: {error}"))
 }
 
 /// Checks that a release is there.

@@ -6,23 +6,24 @@
 //! **Not here**: one measurement ([`super::visit`]); what the results say ([`super::report`]).
 
 use super::advice::Advice;
-use super::directory::{DirReport, ROOM_FOR_LONG, Site};
+use super::directory::DirReport;
 use super::figures::{self, Series};
 use super::live::Live;
 use super::names::Names;
 use super::options::DisksOptions;
 use super::order::Pass;
-use super::plan::{Cell, Load, Plan, Scene, Server, once};
+use super::plan::{Cell, Load, Plan, Scene};
 use super::ranking::{self, CellReport, Table};
+use super::remote::{Hosts, MemberSample};
 use super::report::{Failure, Parameters, Report};
 use super::servers::Servers;
+use super::sites::Sites;
 use super::steady::TimeSeries;
+use super::testbed::Testbed;
 use super::visit::{self, Round, Subject};
-use crate::host::Machine;
 use crate::terminal::command_line;
 use crate::terminal::output::SCHEMA;
-use corral_engine::disk::{LogSync, WriteMode};
-use corral_server::config::{self, Choice, Defaults};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -32,6 +33,8 @@ struct Entry {
     cell: usize,
     scene: Scene,
     series: Vec<Series>,
+    /// The members on other hosts, under each load.
+    samples: Vec<Vec<MemberSample>>,
     failed: Option<String>,
     /// Servers that continue in the next round.
     kept: Option<Servers>,
@@ -41,6 +44,7 @@ struct Entry {
 #[derive(Debug, Default)]
 struct Brought {
     results: Vec<(usize, Vec<figures::Round>)>,
+    samples: Vec<(usize, Vec<Vec<MemberSample>>)>,
     time_series: Vec<TimeSeries>,
     disturbed: usize,
 }
@@ -54,7 +58,7 @@ pub(crate) struct Comparison {
     scenes: Vec<Scene>,
     loads: Vec<Load>,
     is_steady: bool,
-    sites: Vec<Site>,
+    testbed: Testbed,
     entries: Vec<Entry>,
     time_series: Vec<TimeSeries>,
     /// Number of complete rounds of the main load.
@@ -67,23 +71,21 @@ pub(crate) struct Comparison {
 const FLOORS_STEADY: u64 = 5;
 
 impl Comparison {
-    /// Looks at the directories. Cells that cannot use theirs have failed already.
-    pub(crate) fn new(plan: Plan) -> Comparison {
+    /// Inspects the directories, on this machine unless there are `hosts`. Cells that cannot use theirs have failed already.
+    pub(crate) fn new(plan: Plan, hosts: Option<Rc<Hosts>>) -> Comparison {
         let Plan { cells, scenes, loads, is_steady } = plan;
-        let mut sites: Vec<Site> = once(cells.iter().flat_map(Cell::dirs)).into_iter().map(Site::new).collect();
-        if is_steady {
-            sites.iter_mut().for_each(|site| site.needs(ROOM_FOR_LONG));
-        }
+        let testbed = hosts.map_or_else(|| Testbed::Local(Sites::new(&cells, is_steady)), Testbed::Remote);
         let entry = |cell: usize, scene: &Scene| Entry {
             cell,
             scene: *scene,
             series: loads.iter().map(|_| Series::none()).collect(),
-            failed: sites_of(&cells[cell], &sites).find_map(|site| site.dir_report.why_unusable.clone()),
+            samples: vec![Vec::new(); loads.len()],
+            failed: testbed.why_unusable(&cells[cell]),
             kept: None,
         };
         let entries = (0..cells.len()).flat_map(|cell| scenes.iter().map(move |scene| (cell, scene)));
         let entries = entries.map(|(cell, scene)| entry(cell, scene)).collect();
-        let described = cells.iter().map(|cell| describe(cell, &sites)).collect();
+        let described = testbed.describe(&cells);
         let (time_series, rounds, measurements, disturbed) = (Vec::new(), 0, 0, 0);
         Comparison {
             cells,
@@ -91,7 +93,7 @@ impl Comparison {
             scenes,
             loads,
             is_steady,
-            sites,
+            testbed,
             entries,
             time_series,
             rounds,
@@ -106,8 +108,8 @@ impl Comparison {
     }
 
     /// Why directories cannot be used, one line for each.
-    pub(crate) fn unusable(&self) -> impl Iterator<Item = &str> {
-        self.sites.iter().filter_map(|site| site.dir_report.why_unusable.as_deref())
+    pub(crate) fn unusable(&self) -> impl Iterator<Item = String> {
+        self.testbed.dir_reports().into_iter().filter_map(|dir_report| dir_report.why_unusable)
     }
 
     /// Measures everything once under the loads of `pass`, in this order.
@@ -123,25 +125,27 @@ impl Comparison {
         let is_main = pass.loads.start == 0;
         if is_main {
             live.measures("the floor");
-            self.measure_floors(round.seed, stop);
+            let times = if self.is_steady { FLOORS_STEADY } else { 1 };
+            (0..times).for_each(|time| self.testbed.measure_floors(round.seed + time, stop));
         }
         let loads = self.loads[pass.loads.clone()].to_vec();
         let mut brought = Brought::default();
         for at in order {
             let Entry { cell, scene, failed, kept, .. } = &mut self.entries[*at];
             let (index, scene) = (*cell, *scene);
-            live.measures(&names(&self.described, &self.sites).short(index));
-            let why_replaced = || sites_of(&self.cells[index], &self.sites).find_map(Site::why_replaced);
+            live.measures(&names(&self.described, &self.testbed.dir_reports()).short(index));
+            let why_unusable = || self.testbed.why_unusable(&self.cells[index]);
             if failed.is_none() {
-                *failed = why_replaced();
+                *failed = why_unusable();
             }
             if failed.is_none() && !stop.load(Relaxed) {
-                let subject = Subject { cell: &with_mode(&self.cells[index], &self.sites), scene, loads: &loads };
+                let subject = Subject { testbed: &self.testbed, cell: &self.cells[index], scene, loads: &loads };
                 match visit::measure(subject, options, round, kept, live.filling(), stop) {
                     // What a steady run has seen until an interrupt is a result, too.
                     Ok(visit) if self.is_steady || !stop.load(Relaxed) => {
                         let results = visit.outcomes.iter().map(|outcomes| figures::Round::of(outcomes)).collect();
                         brought.results.push((*at, results));
+                        brought.samples.push((*at, visit.samples));
                         brought.disturbed += visit.disturbed;
                         if self.is_steady {
                             let last =
@@ -150,7 +154,7 @@ impl Comparison {
                             brought.time_series.extend(time_series);
                         }
                     }
-                    Err(why) if !stop.load(Relaxed) => *failed = why_replaced().or(Some(why)),
+                    Err(why) if !stop.load(Relaxed) => *failed = why_unusable().or(Some(why)),
                     // An interrupt looks like a failure.
                     _ => {}
                 }
@@ -167,15 +171,6 @@ impl Comparison {
         }
     }
 
-    fn measure_floors(&mut self, seed: u64, stop: &AtomicBool) {
-        let Comparison { cells, sites, is_steady, .. } = self;
-        let times = if *is_steady { FLOORS_STEADY } else { 1 };
-        let has_log = |site: &Site| cells.iter().any(|cell| cell.log_dirs().contains(&site.dir));
-        for time in 0..times {
-            sites.iter_mut().filter(|site| has_log(site)).for_each(|site| site.measure_floor(seed + time, stop));
-        }
-    }
-
     /// Adds the results of a pass. One that is not complete has no results.
     fn end_pass(&mut self, pass: &Pass, brought: Brought, is_complete: bool) {
         if !is_complete {
@@ -185,6 +180,10 @@ impl Comparison {
             self.measurements += results.len();
             let series = &mut self.entries[at].series[pass.loads.clone()];
             series.iter_mut().zip(results).for_each(|(series, round)| series.add(round));
+        }
+        for (at, samples) in brought.samples {
+            let all = &mut self.entries[at].samples[pass.loads.clone()];
+            all.iter_mut().zip(samples).for_each(|(all, samples)| all.extend(samples));
         }
         self.time_series.extend(brought.time_series);
         self.disturbed += brought.disturbed;
@@ -207,9 +206,9 @@ impl Comparison {
         };
         let of_scene = |at: &usize| self.entries[*at].scene == scene && self.entries[*at].failed.is_none();
         let results = (0..self.entries.len()).filter(of_scene).map(|at| (self.entries[at].cell, series(at)));
-        let dir_reports: Vec<DirReport> = self.sites.iter().map(|site| site.dir_report.clone()).collect();
+        let dir_reports = self.testbed.dir_reports();
         let table = Table::new(scene, self.loads[0], results.collect(), &self.described, &dir_reports);
-        let names = names(&self.described, &self.sites);
+        let names = names(&self.described, &dir_reports);
         live.show(&table, &self.described, |cell| names.short(cell), self.rounds > 0);
     }
 
@@ -220,15 +219,19 @@ impl Comparison {
 
     /// The report of the complete rounds, without its warnings.
     pub(crate) fn report(self, parameters: Parameters, load_average: String, interrupted: bool) -> Report {
-        let Comparison { described: cells, scenes, loads, sites, mut entries, time_series, .. } = self;
+        let Comparison { described: cells, scenes, loads, testbed, mut entries, time_series, .. } = self;
         let Comparison { rounds, measurements, disturbed, is_steady, .. } = self;
-        let environment = Machine::inspect().with_logs_in(sites.iter().map(|site| site.dir.as_path()));
-        let dir_reports: Vec<DirReport> = sites.into_iter().map(|site| site.dir_report).collect();
+        let ((environment, mut hosts), dir_reports) = (testbed.machines(), testbed.dir_reports());
         let failure = |Entry { cell, scene, failed, .. }: &Entry| {
             failed.as_ref().map(|why| Failure::new(*cell, *scene, why.clone()))
         };
         let failures = entries.iter().filter_map(failure).collect();
         entries.retain(|entry| entry.failed.is_none() && rounds > 0);
+        for Entry { cell, scene, samples, .. } in &entries {
+            for (load, samples) in loads.iter().zip(samples) {
+                hosts.iter_mut().enumerate().for_each(|(at, host)| host.add_member(at, *cell, *scene, *load, samples));
+            }
+        }
         let mut table = |scene: Scene, at: usize| {
             let results = entries.iter_mut().filter(|entry| entry.scene == scene);
             let results = results.map(|entry| (entry.cell, std::mem::replace(&mut entry.series[at], Series::none())));
@@ -249,6 +252,7 @@ impl Comparison {
             cells,
             failures,
             environment,
+            hosts,
             load_average,
             cpu_busy_percent: None,
             parameters,
@@ -261,58 +265,8 @@ impl Comparison {
 }
 
 /// The names of the cells.
-fn names<'a>(cells: &'a [CellReport], sites: &'a [Site]) -> Names<'a> {
-    Names::new(cells, sites.iter().map(|site| site.dir_report.dir.as_path()))
-}
-
-/// The cell's directories.
-fn sites_of<'a>(cell: &Cell, sites: &'a [Site]) -> impl Iterator<Item = &'a Site> {
-    cell.dirs().filter_map(|dir| sites.iter().find(|site| site.dir == dir))
-}
-
-/// Finds out what `auto` means for a cell, and whether its writes are durable.
-fn describe(cell: &Cell, sites: &[Site]) -> CellReport {
-    let (config, _) =
-        config::load(None, &cell.settings(), &Defaults { cores: 1 }).expect("the options have checked the settings");
-    let (io, sync) = (config.log.io.only(), config.log.sync.only());
-    let is_auto = io.is_none() || sync.is_none();
-    let is_usable = sites_of(cell, sites).all(|site| site.dir_report.why_unusable.is_none());
-    let log_site = sites.iter().find(|site| site.dir == cell.log_dir).filter(|_| is_usable);
-    let chosen = |io, sync| log_site?.log_mode(&config.log, io, sync);
-    let picked = if is_auto && !matches!(cell.server, Server::Apache(_)) { chosen(io, sync) } else { None };
-    let names = |mode: WriteMode| (mode.io, mode.sync);
-    let is_default = cell.server == Server::Corral
-        && chosen(None, None).is_some_and(|default| chosen(io, sync).map(names) == Some(names(default)));
-    // Apache's server writes, and then calls fdatasync.
-    let sync = sync.or(picked.as_ref().map(|mode| mode.sync)).unwrap_or(LogSync::Fdatasync);
-    let is_log = |site: &&Site| cell.log_dirs().contains(&site.dir);
-    let mut logs = sites_of(cell, sites).filter(is_log);
-    let why_lost = logs.find_map(|site| site.durability.why_lost(sync));
-    let why_volatile = || sites_of(cell, sites).find_map(|site| site.dir_report.why_volatile.clone());
-    let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
-    let report = CellReport::new(cell, picked, why_lost.or_else(why_volatile));
-    CellReport { is_default, ..report }
-}
-
-/// The cell as its servers are started. If it leaves the mode of the log open, that is chosen here: each server has a new log,
-/// and would try the disk again.
-fn with_mode(cell: &Cell, sites: &[Site]) -> Cell {
-    let (config, _) =
-        config::load(None, &cell.settings(), &Defaults { cores: 1 }).expect("the options have checked the settings");
-    let mut cell = cell.clone();
-    if matches!(cell.server, Server::Apache(_)) || config.log.sync != Choice::Auto {
-        return cell;
-    }
-    let logs = sites.iter().filter(|site| cell.log_dirs().contains(&site.dir));
-    let modes =
-        logs.map(|site| site.log_mode(&config.log, config.log.io.only(), None).map(|mode| (mode.io, mode.sync)));
-    // The members of an ensemble choose by themselves if their disks differ.
-    if let [Some((io, sync))] = once(modes)[..] {
-        cell.settings.extend(
-            [("log.io", io.to_string()), ("log.sync", sync.to_string())].map(|(key, value)| (key.into(), value)),
-        );
-    }
-    cell
+fn names<'a>(cells: &'a [CellReport], dir_reports: &'a [DirReport]) -> Names<'a> {
+    Names::new(cells, dir_reports.iter().map(|dir_report| dir_report.dir.as_path()))
 }
 
 #[cfg(test)]
@@ -327,7 +281,7 @@ mod tests {
         let scene = Scene { nodes: 0, noise: Noise::None };
         let loads = vec!["1x1".parse().unwrap(), "16x64".parse().unwrap()];
         let plan = Plan { cells: vec![cell("pwrite", "dsync")], scenes: vec![scene], loads, is_steady: false };
-        let mut comparison = Comparison::new(plan);
+        let mut comparison = Comparison::new(plan, None);
         let brought =
             |us| Brought { results: vec![(0, vec![round(&[(us, 2000)])])], disturbed: 1, ..Brought::default() };
         let pass = |loads| Pass { round: 0, loads };
@@ -348,22 +302,8 @@ mod tests {
             ["/no/such", "."].map(|dir| Cell { log_dir: dir.into(), data_dir: dir.into(), ..cell("pwrite", "dsync") });
         let loads = vec!["1x1".parse().unwrap()];
         let comparison =
-            Comparison::new(Plan { cells: vec![missing, here], scenes: vec![scene], loads, is_steady: false });
+            Comparison::new(Plan { cells: vec![missing, here], scenes: vec![scene], loads, is_steady: false }, None);
         assert_eq!(comparison.entries(), [1]);
         assert!(comparison.unusable().all(|why| why.starts_with("cannot use /no/such: ")));
-    }
-
-    /// Otherwise a comparison would take a second longer for each server, and luck could give each another mode.
-    #[test]
-    fn all_servers_of_a_cell_write_in_the_mode_that_was_chosen_once() {
-        let dir = tempfile::tempdir_in(".").unwrap();
-        let site = Site::new(dir.path());
-        let with = |io, sync| {
-            with_mode(&Cell { log_dir: dir.path().into(), ..cell(io, sync) }, std::slice::from_ref(&site)).mode()
-        };
-        let auto = with("auto", "auto");
-        assert!(!auto.contains("auto") && (0..3).all(|_| with("auto", "auto") == auto), "{auto}");
-        assert_eq!([with("pwrite", "auto"), with("pwrite", "none")], ["pwrite/fdatasync", "pwrite/none"]);
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

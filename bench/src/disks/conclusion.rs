@@ -33,11 +33,13 @@ impl Conclusion {
         let writer = Writer { report, time };
         let ranked: Vec<Ranked<'_>> =
             report.tables.iter().filter_map(|table| Some((table, table.row(table.winner?)?))).collect();
-        let (headline, details) = match ranked.split_first() {
+        let (headline, mut details) = match ranked.split_first() {
             None if report.has_figures() => ("No durable configuration was measured".to_owned(), Vec::new()),
             None => ("Nothing was measured".to_owned(), Vec::new()),
             Some((main, others)) => writer.against_zookeeper().unwrap_or_else(|| writer.ranking(*main, others)),
         };
+        let hosts: Vec<String> = report.hosts.iter().map(|host| host.name.clone()).collect();
+        details.extend((!hosts.is_empty()).then(|| format!("The servers ran as an ensemble on {}.", listed(&hosts))));
         Conclusion { headline, details, caveat: ranked.iter().find_map(|ranked| writer.worse_tail(*ranked)) }
     }
 }

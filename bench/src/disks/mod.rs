@@ -8,7 +8,8 @@
 //! | step | modules |
 //! |---|---|
 //! | planning | `matrix` and `options` define the `plan`, `order` schedules its passes, and `sampling` limits each load |
-//! | measuring | `comparison` runs the passes; `visit` measures one cell in one scene on new `servers` |
+//! | measuring | `comparison` runs the passes; `visit` measures one cell in one scene on new `servers`, each a `member` |
+//! | machines | the `testbed` is this machine with its `sites`, or the `remote` hosts of `--ensemble` |
 //! | baseline | `directory` checks each directory under test, and measures its floor |
 //! | statistics | `figures` computes a cell's summary statistics, and `steady` analyzes sustained load |
 //! | conclusions | `ranking` compares the cells, `advice` recommends settings, `conclusion` states the result, and `verdict` an interim one |
@@ -26,6 +27,7 @@ mod directory;
 mod figures;
 mod live;
 pub(crate) mod matrix;
+mod member;
 pub(crate) mod modes;
 mod names;
 pub(crate) mod noise;
@@ -35,12 +37,15 @@ mod order;
 mod plan;
 mod process;
 mod ranking;
+mod remote;
 mod report;
 mod sampling;
 mod servers;
+mod sites;
 mod steady;
 mod summary;
 mod tables;
+mod testbed;
 mod verdict;
 mod visit;
 
@@ -52,8 +57,9 @@ pub(crate) use options::DisksOptions;
 pub(crate) use plan::{Load, Plan};
 // `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
 // program so that it is killed when the benchmark exits.
-pub(crate) use process::{AttachedOptions, ServeOptions, attached, serve};
+pub(crate) use process::{AttachedOptions, ServeOptions, attached};
 pub(crate) use ranking::{Row, Table};
+pub(crate) use remote::{HostReport, MemberReport, members};
 pub(crate) use report::Report;
 #[cfg(test)]
 pub(crate) use report::tests::report as example;
@@ -71,19 +77,28 @@ use jiff::Timestamp;
 use live::Live;
 use order::passes;
 use plan::Server;
+use remote::Hosts;
 use report::{Failure, Parameters};
 use sampling::{Sampling, WRITES_PER_ROUND};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use visit::Round;
 
+/// Runs one server, or the agent on a host of an ensemble, until standard input ends.
+pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
+    options.agent.map_or_else(|| process::serve(options), remote::run_agent)
+}
+
 /// Runs the comparison and prints the report. An error is a one-line message.
 pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
     let options = &options.resolved();
-    for cell in &plan.cells {
+    // Other hosts check and guard their own directories.
+    let local_cells = if options.ensemble.hosts.is_empty() { plan.cells.as_slice() } else { &[] };
+    for cell in local_cells {
         if let Server::Apache(jars) = &cell.server
             && let Err(why) = apache::check(jars)
         {
@@ -92,7 +107,7 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
         }
     }
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
-    let _guard = VolumeGuard::start(plan.cells.iter().flat_map(plan::Cell::dirs), &stop)?;
+    let _guard = VolumeGuard::start(local_cells.iter().flat_map(plan::Cell::dirs), &stop)?;
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
     }
@@ -101,7 +116,9 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
     if !options.no_html && page.is_none() && tempfile::tempfile_in(".").is_err() {
         print_stderr("cannot write the HTML report in this directory: choose a file with --html");
     }
-    let report = compare(options, plan, &stop);
+    let hosts = Hosts::connect(&options.ensemble, &plan, &stop)?;
+    let report = compare(options, plan, hosts.clone(), &stop);
+    let why_lost = hosts.as_ref().and_then(|hosts| hosts.why_lost());
     // If every cell failed for the same reason, the error message is enough and no report is printed.
     let has_one_reason = report.failures.windows(2).all(|two| two[0].why == two[1].why);
     let prints_report = report.has_figures() || report.interrupted || !has_one_reason;
@@ -110,6 +127,7 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
     let text = if prints_report { report.for_terminal(options.verbose, page) } else { String::new() };
     output.write(&text, &report)?;
     written?;
+    why_lost.map_or(Ok(()), Err)?;
     match report.failures.first() {
         _ if report.has_figures() => Ok(()),
         _ if report.interrupted => Err("interrupted before every cell was measured once".into()),
@@ -142,14 +160,14 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &Report) -
     Ok(Some(page.name().to_owned()))
 }
 
-fn compare(options: &DisksOptions, plan: Plan, stop: &Arc<AtomicBool>) -> Report {
+fn compare(options: &DisksOptions, plan: Plan, hosts: Option<Rc<Hosts>>, stop: &Arc<AtomicBool>) -> Report {
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let cpu_busy_percent = cpu_usage::busy_percent();
     // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.
     let has_slow_setup = plan.scenes.iter().any(|scene| scene.nodes > 0);
     let passes = passes(options.rounds, plan.loads.len(), has_slow_setup);
     let loads_run: usize = passes.iter().map(|pass| pass.loads.len()).sum();
-    let mut comparison = Comparison::new(plan);
+    let mut comparison = Comparison::new(plan, hosts);
     // An entry is one cell (configuration) paired with one scene. These are the indices of the entries that can run.
     let all = comparison.entries();
     if !all.is_empty() {

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: the disk keeps [`RESERVE`] bytes of free space for the server and for other programs.
 //!
-//! **Not here**: snapshots of the server itself, which a setting causes ([`super::servers`]).
+//! **Not here**: snapshots of the server itself, which a setting causes ([`super::member`]).
 
 #![expect(clippy::disallowed_methods, reason = "the noise comes from another thread")]
 
@@ -13,6 +13,7 @@ use corral_engine::disk::filesystem::free_bytes;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use rustix::fs::{FallocateFlags, fallocate};
+use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -22,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
 
 /// What disturbs the disks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub(crate) enum Noise {
     /// No background activity.
     None,

@@ -6,6 +6,7 @@
 
 use super::noise::Noise;
 use super::plan::{Axes, Load, Plan, Scene, Server, once};
+use super::remote::EnsembleOptions;
 use super::sampling::Sampling;
 use crate::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE, KEYS_MAX};
 use crate::load::workload::Mix;
@@ -55,7 +56,7 @@ const MEASUREMENTS_MAX: usize = 1000;
                   With six cells, each individual interval is therefore a 98 % interval. The mark = means not \
                   significantly different from the best. Its absence is weaker evidence: one of several \
                   equivalent cells may be reported as slower by chance.\n\n\
-                  Exit codes: 0 if at least one cell was measured, 1 if none was, 2 for invalid options. The \
+                  Exit codes: 0 if at least one cell was measured, 1 if none was or a host was lost, 2 for invalid options. The \
                   report lists every cell that failed, with the reason."
 )]
 pub(crate) struct DisksOptions {
@@ -63,7 +64,7 @@ pub(crate) struct DisksOptions {
     #[arg(value_name = "DIR")]
     pub dirs: Vec<PathBuf>,
 
-    /// Log directory; may be repeated. Unlike with DIR, each one is measured in every I/O mode
+    /// Log directory; may be repeated. Unlike with DIR, each one is measured in every I/O mode, except with --ensemble
     #[arg(long, value_name = "DIR")]
     pub log_dir: Vec<PathBuf>,
 
@@ -72,12 +73,12 @@ pub(crate) struct DisksOptions {
     pub data_dir: Vec<PathBuf>,
 
     /// How the log is written: uring-direct (io_uring, bypassing the page cache), uring-buffered (io_uring, buffered),
-    /// pwrite (ordinary system calls, buffered), or auto [default: the first three; auto with several DIRs or --steady]
+    /// pwrite (ordinary system calls, buffered), or auto [default: the first three; auto with several DIRs, --steady or --ensemble]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub log_io: Vec<String>,
 
     /// How writes are made durable: dsync (a write returns only once it is durable), fdatasync or fsync (a sync call
-    /// follows each write), none, or auto [default: dsync,fdatasync; auto with several DIRs or --steady]
+    /// follows each write), none, or auto [default: dsync,fdatasync; auto with several DIRs, --steady or --ensemble]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub log_sync: Vec<String>,
 
@@ -190,6 +191,9 @@ pub(crate) struct DisksOptions {
     /// Do not write an HTML report
     #[arg(long, conflicts_with = "html")]
     pub no_html: bool,
+
+    #[command(flatten)]
+    pub ensemble: EnsembleOptions,
 }
 
 /// What follows `--steady`: a time, or already the first directory.
@@ -254,7 +258,7 @@ impl DisksOptions {
         let first = if let Some(Steady::Dir(dir)) = &self.steady { Some(dir) } else { None };
         let dirs: Vec<PathBuf> = first.into_iter().chain(&self.dirs).cloned().collect();
         // Whoever names several directories asks which one is better, and not how to write there.
-        let compares_modes = dirs.len() < 2 && self.steady.is_none();
+        let compares_modes = dirs.len() < 2 && self.steady.is_none() && self.ensemble.hosts.is_empty();
         let modes = |given: &[String], all: &[&str]| -> Vec<String> {
             match given {
                 [] if compares_modes => all.iter().map(|mode| (*mode).to_owned()).collect(),
@@ -289,6 +293,7 @@ impl DisksOptions {
         let is_here = log_dirs.is_empty() && self.data_dir.is_empty();
         let log_dirs = if is_here { vec![".".into()] } else { log_dirs };
         let cells = Axes { log_dirs, data_dirs: self.data_dir.clone(), settings, peers: self.peers.clone() }.cells();
+        self.ensemble.check(&cells)?;
         let scene = |nodes: &usize, noise: &Noise| Scene { nodes: *nodes, noise: *noise };
         let scenes = once(self.nodes.iter().flat_map(|nodes| self.noise.iter().map(move |noise| scene(nodes, noise))));
         if scenes.contains(&Scene { nodes: 0, noise: Noise::Snapshots }) {
@@ -365,6 +370,12 @@ mod tests {
             (&["--max-duration", "0"], "--max-duration"),
             (&["--duration", "2s", "--max-duration", "1s"], "--max-duration"),
             (&["--noise", "snapshots"], "--nodes"),
+            (&["--ensemble", "a,b", "/log"], "3 to 7 different hosts"),
+            (&["--ensemble", "a,b,a", "/log"], "3 to 7 different hosts"),
+            (&["--ensemble", "a,b,c"], "absolute"),
+            (&["--ensemble", "a,b,c", "/log", "--peer", "apache=lib"], "absolute"),
+            (&["--ensemble", "a,b,c", "/log", "--peer", "ensemble=/log"], "--peer ensemble="),
+            (&["--ensemble", "a,b,c", "/log", "--ssh-timeout", "0"], "--ssh-timeout"),
             (&["--workload", "get"], "set, multi or production"),
             (&["--workload", "production", "--tree", "flat"], "--tree deep"),
             (&["--tree", "deep", "--nodes", "0"], "--nodes"),

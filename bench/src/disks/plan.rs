@@ -7,14 +7,15 @@
 //! result).
 
 use super::noise::Noise;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 /// What serves a cell.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Server {
-    /// One Corral server.
+    /// One Corral server, or one on each host of `--ensemble`.
     Corral,
     /// An ensemble of three Corral servers. They take these directories in turn, for log and snapshots.
     Ensemble(Vec<PathBuf>),
@@ -53,7 +54,7 @@ impl FromStr for Server {
 }
 
 /// One configuration of a server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cell {
     /// What serves it.
     pub server: Server,
@@ -154,7 +155,7 @@ pub(crate) fn once<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Vec<T> 
 }
 
 /// The conditions in which cells are measured. Cells in different scenes are not compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Scene {
     /// Number of nodes that the tree has before the first load.
     pub nodes: usize,

@@ -10,6 +10,7 @@
 #![expect(clippy::disallowed_methods, reason = "the wait for a child needs a time limit")]
 
 use crate::host::placement;
+use crate::terminal::arguments::parse_duration;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -26,17 +27,20 @@ use std::time::{Duration, Instant};
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ServeOptions {
     /// Data directory of the server
-    #[arg(long)]
-    dir: PathBuf,
+    #[arg(long, required_unless_present = "agent")]
+    dir: Option<PathBuf>,
     /// A setting, as in the server's configuration file; may be repeated
     #[arg(short = 'o', value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    /// Act for `disks --ensemble` on this host instead, until heartbeats are missing for this long
+    #[arg(long, value_name = "TIME", conflicts_with = "dir", value_parser = parse_duration)]
+    pub agent: Option<Duration>,
 }
 
 /// Runs a server until standard input ends.
-pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
-    let embedded = EmbeddedOptions { dir: options.dir.clone(), settings: options.settings.clone() };
-    let server = placement::start_server(&options.dir, &options.settings, || Embedded::start(&embedded))?;
+pub(super) fn serve(options: &ServeOptions) -> Result<(), String> {
+    let embedded = EmbeddedOptions { dir: options.dir.clone().unwrap_or_default(), settings: options.settings.clone() };
+    let server = placement::start_server(&embedded.dir, &options.settings, || Embedded::start(&embedded))?;
     let mut out = io::stdout();
     writeln!(out, "{}", server.address()).and_then(|()| out.flush()).map_err(|error| error.to_string())?;
     // The content of standard input does not matter, only its end.
@@ -177,7 +181,7 @@ impl Drop for Process {
 }
 
 /// This program. The system says where it is only if /proc is mounted. Otherwise the word that started it does.
-fn own_program() -> OsString {
+pub(super) fn own_program() -> OsString {
     std::env::current_exe().map_or_else(|_| std::env::args_os().next().unwrap_or_default(), Into::into)
 }
 

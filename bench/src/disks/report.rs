@@ -11,6 +11,7 @@ use super::directory::DirReport;
 use super::names::Names;
 use super::plan::{Scene, once};
 use super::ranking::{CellReport, Row, Table};
+use super::remote::{self, HostReport};
 use super::sampling::WRITES_PER_ROUND;
 use super::steady::TimeSeries;
 use crate::host::Machine;
@@ -109,8 +110,11 @@ pub(crate) struct Report {
     /// The directories, with the floor of each.
     #[serde(rename = "places")]
     pub dir_reports: Vec<DirReport>,
-    /// The machine and the build.
+    /// The machine and the build. With `--ensemble`, it is the machine of the load generator.
     pub environment: Machine,
+    /// The hosts of `--ensemble`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<HostReport>,
     /// Load of the machine before the run: the kernel's average over one minute.
     pub load_average: String,
     /// Utilization of the CPUs just before the run.
@@ -306,15 +310,32 @@ impl Report {
             (self.has_too_few_rounds(), too_few.to_owned()),
         ];
         let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning);
-        self.warnings = warnings.chain(self.shared_disks()).chain(self.doubts()).collect();
+        self.warnings = remote::slow_disks(&self.hosts)
+            .into_iter()
+            .chain(warnings)
+            .chain(self.shared_disks())
+            .chain(self.doubts())
+            .collect();
         self.warnings.extend(self.tables.iter().filter_map(super::omission::warning));
         self
     }
 
     /// One line for each disk that is compared with itself.
     fn shared_disks(&self) -> Vec<String> {
+        let of_host = |host: &HostReport| -> Vec<String> {
+            self.shared_among(&host.dir_reports).iter().map(|line| format!("host {}: {line}", host.name)).collect()
+        };
+        if self.hosts.is_empty() {
+            self.shared_among(&self.dir_reports)
+        } else {
+            self.hosts.iter().flat_map(of_host).collect()
+        }
+    }
+
+    /// The same for the directories of one machine.
+    fn shared_among(&self, dir_reports: &[DirReport]) -> Vec<String> {
         let device = |dir: &PathBuf| {
-            let dir_report = self.dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
+            let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
             dir_report.file_system.as_ref().filter(|_| dir_report.why_volatile.is_none()).map(|it| it.device.as_str())
         };
         // A log and its snapshots, or the members of an ensemble, may share a disk.
@@ -367,6 +388,7 @@ impl Report {
         let others =
             self.failures.iter().map(|failure| failure.cell).chain(self.advice.iter().map(|advice| advice.cell));
         let others = others.chain(self.time_series.iter().map(|series| series.cell));
+        let others = others.chain(self.hosts.iter().flat_map(|host| &host.members).map(|member| member.cell));
         let strange = tables.chain(others).find(|at| *at >= self.cells.len());
         strange.map_or(Ok(()), |at| Err(format!("is not a complete report: it has no cell {at}")))
     }
@@ -420,6 +442,7 @@ pub(crate) mod tests {
             cells,
             failures: vec![Failure::new(4, scene, "no such luck".into())],
             dir_reports: vec![],
+            hosts: vec![],
             environment: Machine::inspect(),
             load_average: "0.10".into(),
             cpu_busy_percent: Some(2.0),

@@ -1,68 +1,97 @@
-//! The running servers of a cell.
+//! The running servers of a cell, on this machine or on other hosts.
 //!
-//! **Invariants**: a cell uses new directories inside those that the user named, removes them afterwards, and
-//! touches nothing else there.
-//!
-//! **Not here**: how a process is started and ended ([`super::process`]).
+//! **Not here**: one server and its directories ([`super::member`]); reaching other hosts ([`super::remote`]).
 
 #![expect(clippy::disallowed_methods, reason = "servers do not say when they serve, and the wait has a time limit")]
 
-use super::noise::Noise;
+use super::member::{Member, START_TIMEOUT, Seat};
+use super::noise::{Neighbour, Noise};
 use super::plan::{Cell, Scene, Server};
-use super::{apache, process::Process};
+use super::remote::{Ensemble, Hosts, MemberSample};
+use crate::host::idle::Disks;
 use crate::load;
-use crate::terminal::scratch::ScratchDir;
+use crate::load::report::Outcome;
 use corral_net::client::four_letter_word;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-/// Time limit for servers until they serve clients.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size in bytes of a segment of the log, unless the user sets another.
 const SEGMENT: f64 = (64 << 20) as f64;
 /// Time limit for using a part of a segment. On a slow disk, a load uses less of it, too.
 const LOG_TIMEOUT: Duration = Duration::from_secs(1);
-/// The servers of an ensemble.
+/// The servers of a local ensemble.
 const MEMBERS: u8 = 3;
 const CLIENT_PORT: u16 = 2181;
-/// Writes between two snapshots, if they are to disturb the measurement: so few that one follows the other.
-const SNAP_COUNT: u32 = 1000;
 
 /// Running servers. They are stopped when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Servers {
-    processes: Vec<Process>,
+    members: Members,
     /// Their addresses for clients. The leader is the first.
     pub hosts: Vec<SocketAddr>,
-    /// Dropped last: the processes write there.
-    _dirs: Vec<ScratchDir>,
+}
+
+#[derive(Debug)]
+enum Members {
+    Local(Vec<Member>),
+    Remote(Ensemble),
 }
 
 impl Servers {
-    /// Starts the servers of `cell` for `scene`, and waits until they serve.
+    /// Starts the servers of `cell` for `scene` on this machine, and waits until they serve.
     ///
     /// # Errors
     /// One line: the server's last line, or why its process could not be started.
-    pub(crate) fn start(cell: &Cell, scene: Scene) -> Result<Servers, String> {
-        let mut settings = cell.settings();
-        if scene.noise == Noise::Snapshots {
-            settings.push(format!("snapCount={SNAP_COUNT}"));
-        }
-        match &cell.server {
-            Server::Corral => standalone(cell, settings),
-            Server::Ensemble(dirs) => ensemble(dirs, &settings),
-            Server::Apache(jars) => apache(jars, cell, &settings, scene.nodes),
-        }
+    pub(super) fn start(cell: &Cell, scene: Scene) -> Result<Servers, String> {
+        let seats = |count: u8| {
+            let network = free_network()?;
+            let members: Vec<SocketAddr> = (1..=count).map(|id| (network(id), CLIENT_PORT).into()).collect();
+            Ok::<_, String>((0..members.len()).map(move |index| Seat { members: members.clone(), index }))
+        };
+        let members: Result<Vec<Member>, String> = match &cell.server {
+            Server::Corral => Member::start(cell, scene, None).map(|member| vec![member]),
+            Server::Apache(_) => seats(1)?.map(|seat| Member::start(cell, scene, Some(&seat))).collect(),
+            // The members take the directories in turn.
+            Server::Ensemble(dirs) => {
+                let cell_in = |dir: &PathBuf| Cell { log_dir: dir.clone(), data_dir: dir.clone(), ..cell.clone() };
+                let start = |(seat, dir)| Member::start(&cell_in(dir), scene, Some(&seat));
+                seats(MEMBERS)?.zip(dirs.iter().cycle()).map(start).collect()
+            }
+        };
+        let members = members?;
+        let hosts = members.iter().map(|member| member.address).collect();
+        Servers { members: Members::Local(members), hosts }.serving(cell)
     }
 
-    /// Their process ids.
-    pub(crate) fn pids(&self) -> Vec<u32> {
-        self.processes.iter().map(Process::pid).collect()
+    /// The same with one member on each of `hosts`.
+    pub(super) fn start_on(hosts: &Rc<Hosts>, cell: &Cell, scene: Scene) -> Result<Servers, String> {
+        let ensemble = Ensemble::start(hosts, cell, scene)?;
+        Servers { hosts: ensemble.clients.clone(), members: Members::Remote(ensemble) }.serving(cell)
+    }
+
+    /// Waits until all serve with the settings of `cell`. The leader becomes the first of the hosts.
+    fn serving(mut self, cell: &Cell) -> Result<Servers, String> {
+        if cell.server != Server::Corral || self.hosts.len() > 1 {
+            self.wait_for(if self.hosts.len() > 1 { "leader" } else { "standalone" })?;
+        }
+        let refused = self.hosts.iter().find_map(|host| {
+            let why = refused_setting(*host, cell)?;
+            Some(if self.hosts.len() > 1 { format!("{}: {why}", host.ip()) } else { why })
+        });
+        refused.map_or(Ok(self), Err)
+    }
+
+    /// The process ids of those on this machine.
+    pub(super) fn pids(&self) -> Vec<u32> {
+        match &self.members {
+            Members::Local(members) => members.iter().map(|member| member.watched.pid).collect(),
+            Members::Remote(_) => Vec::new(),
+        }
     }
 
     /// Writes to the log until about this part of a segment is in use.
@@ -81,8 +110,9 @@ impl Servers {
                 self.hosts.swap(0, first);
                 return Ok(());
             }
-            if let Some(ended) = self.processes.iter_mut().find_map(|process| process.has_ended().then_some(process)) {
-                return Err(ended.why_failed());
+            match &mut self.members {
+                Members::Local(members) => members.iter_mut().try_for_each(Member::check)?,
+                Members::Remote(ensemble) => ensemble.check()?,
             }
             if Instant::now() > until {
                 return Err(format!("the server was not serving clients after {} s", START_TIMEOUT.as_secs()));
@@ -91,27 +121,60 @@ impl Servers {
         }
     }
 
+    /// Waits until the disks of `cell` are idle. Returns false if they did not become idle.
+    pub(super) fn settle(&self, cell: &Cell) -> Result<bool, String> {
+        match &self.members {
+            Members::Local(_) => Ok(Disks::below(cell.dirs()).settle(&self.pids())),
+            Members::Remote(ensemble) => ensemble.settle(),
+        }
+    }
+
+    /// Calls `body` while `noise` disturbs the log disks of `cell`.
+    pub(super) fn with_noise<T>(
+        &self,
+        noise: Noise,
+        cell: &Cell,
+        body: impl FnOnce() -> Result<T, String>,
+    ) -> Result<T, String> {
+        match &self.members {
+            Members::Local(_) => Neighbour::start(noise, &cell.log_dir).and_then(|_neighbour| body()),
+            Members::Remote(ensemble) => {
+                let result = ensemble.disturb(noise).and_then(|()| body())?;
+                ensemble.disturb(Noise::None).map(|()| result)
+            }
+        }
+    }
+
+    /// Runs a load. On other hosts, it also returns a sample for each member.
+    pub(super) fn observe(
+        &self,
+        load: impl FnOnce() -> Result<Outcome, String>,
+    ) -> Result<(Outcome, Vec<MemberSample>), String> {
+        match &self.members {
+            // The load itself watches the processes on its machine.
+            Members::Local(_) => Ok((load()?, Vec::new())),
+            Members::Remote(ensemble) => ensemble.observe(load),
+        }
+    }
+
     /// Stops them.
     ///
     /// # Errors
     /// The last line of a server whose exit code was not 0.
-    pub(crate) fn stop(mut self) -> Result<(), String> {
-        let failed = self.processes.iter_mut().filter_map(|process| (!process.end()).then(|| process.why_failed()));
-        failed.last().map_or(Ok(()), Err)
+    pub(super) fn stop(mut self) -> Result<(), String> {
+        match &mut self.members {
+            Members::Local(members) => members.iter_mut().try_for_each(Member::stop),
+            Members::Remote(ensemble) => ensemble.stop(),
+        }
     }
 
-    /// The last line that one of them said, if any.
-    pub(crate) fn last_line(&self) -> Option<String> {
-        self.processes.iter().find_map(Process::last_line)
+    /// The last line that one of them printed, if any.
+    pub(super) fn last_line(&self) -> Option<String> {
+        match &self.members {
+            Members::Local(members) => members.iter().find_map(Member::last_line),
+            Members::Remote(ensemble) => ensemble.last_line(),
+        }
     }
-}
-
-fn standalone(cell: &Cell, mut settings: Vec<String>) -> Result<Servers, String> {
-    let (log, data) = (ScratchDir::make(&cell.log_dir, "")?, ScratchDir::make(&cell.data_dir, "")?);
-    settings.push(format!("dataLogDir={}", log.path().join("log").display()));
-    let (process, address) = Process::serve(&data.path().join("data"), &settings, data.path().join("said"))?;
-    let servers = Servers { processes: vec![process], hosts: vec![address], _dirs: vec![log, data] };
-    refused_setting(address, cell).map_or(Ok(servers), Err)
 }
 
 /// A server runs without these settings if the host refuses them. Then it is not what the cell's name says.
@@ -130,35 +193,6 @@ fn refused_setting(host: SocketAddr, cell: &Cell) -> Option<String> {
     Some(format!(
         "this host refuses {key}={value}; start corral-server with this setting and see its log for the reason"
     ))
-}
-
-fn apache(jars: &Path, cell: &Cell, settings: &[String], nodes: usize) -> Result<Servers, String> {
-    let (log, data) = (ScratchDir::make(&cell.log_dir, "")?, ScratchDir::make(&cell.data_dir, "")?);
-    let host = SocketAddr::from((free_network()?(1), CLIENT_PORT));
-    let process = apache::start(jars, host, log.path(), data.path(), settings, nodes)?;
-    let mut servers = Servers { processes: vec![process], hosts: vec![host], _dirs: vec![log, data] };
-    servers.wait_for("standalone")?;
-    Ok(servers)
-}
-
-/// Starts three Corral servers. They take the directories in turn.
-fn ensemble(dirs: &[PathBuf], settings: &[String]) -> Result<Servers, String> {
-    let network = free_network()?;
-    let members: Vec<String> = (1..=MEMBERS).map(|id| format!("server.{id}={}:2888:3888", network(id))).collect();
-    let mut servers = Servers { processes: Vec::new(), hosts: Vec::new(), _dirs: Vec::new() };
-    for (id, parent) in (1..=MEMBERS).zip(dirs.iter().cycle()) {
-        let dir = ScratchDir::make(parent, "")?;
-        let data = dir.path().join("data");
-        let made = fs::create_dir(&data).and_then(|()| fs::write(data.join("myid"), id.to_string()));
-        made.map_err(|error| format!("cannot write to {}: {error}", data.display()))?;
-        let settings = [members.as_slice(), settings].concat();
-        let (process, address) = Process::serve(&data, &settings, dir.path().join("said"))?;
-        servers.processes.push(process);
-        servers.hosts.push(address);
-        servers._dirs.push(dir);
-    }
-    servers.wait_for("leader")?;
-    Ok(servers)
 }
 
 /// `leader`, `follower` or `standalone`; `None` while the server does not serve.

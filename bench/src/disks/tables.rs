@@ -41,6 +41,7 @@ impl Report {
             write!(out, "\n{}", series.table(&self.name(series.cell))).expect("a string grows");
         }
         self.put_slowest_writes(&mut out);
+        out += &super::remote::text(&self.hosts, |cell| self.name(cell));
         self.put_end(&mut out);
         out
     }
@@ -66,7 +67,7 @@ impl Report {
         };
         line("disks", format_args!("{writes}; {extent}; seed {seed}"));
         line(
-            "machine",
+            if self.hosts.is_empty() { "machine" } else { "generator" },
             format_args!(
                 "Linux {}, {} x {}, load average {}; corral {} ({})",
                 m.kernel, m.cores, m.cpu_model, self.load_average, m.client_version, m.build_profile

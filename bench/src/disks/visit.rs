@@ -12,12 +12,12 @@
 //!
 //! **Not here**: the order of the visits; what the results say.
 
-use super::noise::Neighbour;
 use super::options::DisksOptions;
 use super::plan::{Cell, Load, Scene, Server};
+use super::remote::MemberSample;
 use super::servers::Servers;
 use super::steady;
-use crate::host::idle::Disks;
+use super::testbed::Testbed;
 use crate::load;
 use crate::load::options::{LoadOptions, RunOptions};
 use crate::load::progress::Progress;
@@ -33,6 +33,8 @@ use std::time::Duration;
 pub(crate) struct Visit {
     /// The outcomes of each load, in order.
     pub outcomes: Vec<Vec<Outcome>>,
+    /// The members on other hosts, under each load.
+    pub samples: Vec<Vec<MemberSample>>,
     /// Number of loads before which the disks did not become idle: another program used them.
     pub disturbed: usize,
 }
@@ -49,9 +51,10 @@ pub(crate) struct Round {
     pub segment_used: f64,
 }
 
-/// What a visit measures: `cell` in `scene`, under each of `loads`.
+/// What a visit measures: `cell` on `testbed` in `scene`, under each of `loads`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Subject<'a> {
+pub(super) struct Subject<'a> {
+    pub testbed: &'a Testbed,
     pub cell: &'a Cell,
     pub scene: Scene,
     pub loads: &'a [Load],
@@ -62,18 +65,17 @@ pub(crate) struct Subject<'a> {
 ///
 /// # Errors
 /// One line: why this cell cannot be measured.
-pub(crate) fn measure(
-    Subject { cell, scene, loads }: Subject<'_>,
+pub(super) fn measure(
+    Subject { testbed, cell, scene, loads }: Subject<'_>,
     options: &DisksOptions,
     round: Round,
     kept: &mut Option<Servers>,
     filling: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<Visit, String> {
-    let disks = Disks::below(cell.dirs());
     let is_java = matches!(cell.server, Server::Apache(_));
     let is_new = kept.is_none();
-    let servers = kept.take().map_or_else(|| Servers::start(cell, scene), Ok)?;
+    let servers = kept.take().map_or_else(|| testbed.start(cell, scene), Ok)?;
     let pids = servers.pids();
     // If a server failed, its last line is the cause of the client's error.
     let explain = |why: String| servers.last_line().map_or(why.clone(), |line| format!("{why} ({line})"));
@@ -108,10 +110,10 @@ pub(crate) fn measure(
             if is_deep { base.clone() } else { LoadOptions { workload: options.workload, ..LoadOptions::plain() } };
         run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..warm_up })?;
     }
-    let mut visit = Visit { outcomes: Vec::new(), disturbed: 0 };
+    let mut visit = Visit { outcomes: Vec::new(), samples: Vec::new(), disturbed: 0 };
     let sampling = options.sampling();
     for load in loads {
-        visit.disturbed += usize::from(!disks.settle(&pids));
+        visit.disturbed += usize::from(!servers.settle(cell)?);
         let run_options = LoadOptions::plain().run;
         let interval = options.steady.as_ref().map_or(run_options.interval, |_| steady::interval(sampling.min));
         let plain = LoadOptions {
@@ -130,20 +132,23 @@ pub(crate) fn measure(
             }
             Load::Open(rate) => LoadOptions { rate: Some(rate), ..plain },
         };
-        let neighbour = Neighbour::start(scene.noise, &cell.log_dir)?;
-        let (mut outcomes, mut ops, mut elapsed) = (Vec::new(), 0, Duration::ZERO);
-        while let Some(duration) = sampling.next(ops, elapsed).filter(|_| !stop.load(Relaxed)) {
-            let outcome = run(&LoadOptions { duration, ..load_options.clone() })?;
-            elapsed += duration;
-            // Throughput counts replies, and latency counts requests. Both are needed.
-            ops += outcome.report.ops.min(outcome.latencies.len());
-            outcomes.push(outcome);
-        }
-        drop(neighbour);
+        let (mut outcomes, mut samples, mut ops, mut elapsed) = (Vec::new(), Vec::new(), 0, Duration::ZERO);
+        servers.with_noise(scene.noise, cell, || {
+            while let Some(duration) = sampling.next(ops, elapsed).filter(|_| !stop.load(Relaxed)) {
+                let (outcome, members) = servers.observe(|| run(&LoadOptions { duration, ..load_options.clone() }))?;
+                samples.extend(members);
+                elapsed += duration;
+                // Throughput counts replies, and latency counts requests. Both are needed.
+                ops += outcome.report.ops.min(outcome.latencies.len());
+                outcomes.push(outcome);
+            }
+            Ok(())
+        })?;
         if ops == 0 {
             return Err(explain(format!("no write succeeded under the load {load}")));
         }
         visit.outcomes.push(outcomes);
+        visit.samples.push(samples);
     }
     if is_java {
         *kept = Some(servers);

@@ -292,7 +292,8 @@ impl Prepared<'_> {
         now: impl Fn() -> f64 + Send + 'static,
     ) -> Option<Watch> {
         let mut pids = options.run.server_pid.clone();
-        if pids.is_empty() && self.run.embedded {
+        // Only a server in this process has its storage here.
+        if pids.is_empty() && self.run.storage.is_some() {
             pids.push(std::process::id());
         }
         (!pids.is_empty()).then(|| Watch::start(&local_servers::find(&pids, servers), now))

@@ -45,6 +45,7 @@ pub(crate) fn page(disks: &Report, json: &Value) -> Page {
         main.and_then(Comparison::curves),
         main.and_then(Comparison::slowest_writes),
         throughput(&comparisons),
+        super::hosts::section(disks),
         failures(disks),
         environment::findings(&disks.environment),
         Some(environment::section(&disks.environment, dir_reports(disks), json)),

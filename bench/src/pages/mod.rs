@@ -22,6 +22,7 @@ pub(crate) mod card;
 mod curves;
 mod disks;
 mod environment;
+mod hosts;
 mod lines;
 mod load;
 mod markdown;

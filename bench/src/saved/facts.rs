@@ -9,6 +9,7 @@ use serde_json::Value;
 /// The parts of a report that hold facts. A directory also has measured results, so only some of its fields count.
 const PARTS: [&str; 2] = ["environment", "parameters"];
 const PARTS_OF_DIR_REPORT: [&str; 5] = ["storage", "journal", "space", "block_device", "devices"];
+const PARTS_OF_HOST: [&str; 3] = ["kernel", "cores", "host"];
 
 /// The facts in the order of the report, each with its name.
 pub(crate) fn facts(json: &Value) -> Vec<(String, String)> {
@@ -16,13 +17,11 @@ pub(crate) fn facts(json: &Value) -> Vec<(String, String)> {
     for part in PARTS {
         add(&mut facts, "", &json[part]);
     }
-    for dir_report in json["places"].as_array().into_iter().flatten() {
-        let dir = dir_report["dir"].as_str().unwrap_or_default();
-        for part in PARTS_OF_DIR_REPORT {
-            // The names inside these two say enough.
-            let name = if matches!(part, "storage" | "block_device") { "" } else { part };
-            add(&mut facts, format!("{dir}: {name}").trim_end(), &dir_report[part]);
-        }
+    add_dirs(&mut facts, "", json);
+    for host in json["hosts"].as_array().into_iter().flatten() {
+        let prefix = format!("{}:", host["name"].as_str().unwrap_or_default());
+        PARTS_OF_HOST.iter().for_each(|part| add(&mut facts, &format!("{prefix} {part}"), &host["environment"][part]));
+        add_dirs(&mut facts, &prefix, host);
     }
     for (nth, server) in (1..).zip(json["servers"].as_array().into_iter().flatten()) {
         for part in ["environment", "settings"] {
@@ -30,6 +29,18 @@ pub(crate) fn facts(json: &Value) -> Vec<(String, String)> {
         }
     }
     facts
+}
+
+/// Adds the directories of a report, or of one of its hosts.
+fn add_dirs(facts: &mut Vec<(String, String)>, prefix: &str, json: &Value) {
+    for dir_report in json["places"].as_array().into_iter().flatten() {
+        let dir = dir_report["dir"].as_str().unwrap_or_default();
+        for part in PARTS_OF_DIR_REPORT {
+            // The names inside these two say enough.
+            let name = if matches!(part, "storage" | "block_device") { "" } else { part };
+            add(facts, format!("{prefix}{dir}: {name}").trim_end(), &dir_report[part]);
+        }
+    }
 }
 
 fn add(facts: &mut Vec<(String, String)>, name: &str, value: &Value) {

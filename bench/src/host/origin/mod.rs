@@ -311,6 +311,12 @@ impl Record {
         Record { servers: vec![Readings::new(readings)] }
     }
 
+    /// The same record with all times later by `seconds`, which aligns the clock of another host.
+    pub(crate) fn delayed(mut self, seconds: f64) -> Record {
+        self.servers.iter_mut().flat_map(|readings| &mut readings.all).for_each(|(at, _)| *at += seconds);
+        self
+    }
+
     /// True if nothing was read, such as for servers on other machines.
     pub(crate) fn is_empty(&self) -> bool {
         self.servers.iter().all(|readings| readings.all.is_empty())

@@ -44,11 +44,10 @@ pub(crate) struct Known<'a> {
 }
 
 impl LongStall {
-    /// The long ones of `stalls`, longest first. Empty if the servers run on another machine. `usual_us` is the time of most
-    /// requests.
+    /// The long ones of `stalls`, longest first. `usual_us` is the time of most requests.
     pub(crate) fn find(stalls: &[Stall], usual_us: f64, known: &Known<'_>) -> Vec<LongStall> {
         let is_long = |stall: &&Stall| stall.ns as f64 / 1e6 >= LEAST_MS.max(usual_us * UNUSUAL / 1e3);
-        let long = stalls.iter().filter(|_| !known.record.is_empty()).filter(is_long).take(COUNT);
+        let long = stalls.iter().filter(is_long).take(COUNT);
         let explain = |stall: &Stall| {
             let from_s = stall.due.saturating_sub(known.began.0) as f64 / 1e9;
             let until_s = from_s + stall.ns as f64 / 1e9;
@@ -62,6 +61,11 @@ impl LongStall {
             }
         };
         long.map(explain).collect()
+    }
+
+    /// Its origin according to a record, and what was counted meanwhile.
+    pub(crate) fn origin_in(&self, record: &Record) -> (Origin, Counts) {
+        record.origin(self.at_s, self.at_s + self.ms / 1e3)
     }
 }
 
@@ -125,6 +129,9 @@ mod tests {
         let table = table(&found);
         assert!(table.lines().nth(1).unwrap().ends_with("segment") && table.contains("   device      40.0"), "{table}");
         let elsewhere = Known { record: &Record::default(), ..known };
-        assert!(LongStall::find(&stalls, 100.0, &elsewhere).is_empty());
+        let unknown = LongStall::find(&stalls, 100.0, &elsewhere);
+        assert_eq!((unknown[0].origin, unknown[0].origin_in(&record).0), (Origin::Unknown, Origin::Device));
+        let later = LongStall { at_s: unknown[0].at_s + 100.0, ..unknown[0].clone() };
+        assert_eq!(later.origin_in(&record.delayed(100.0)).0, Origin::Device, "the clock of another host");
     }
 }

@@ -303,6 +303,10 @@ pub(crate) struct Outcome {
     pub latencies: Histogram<u64>,
     /// The longest wait in each stall, longest first.
     pub stalls_ns: Vec<u64>,
+    /// The longest stalls if there is no record, because the servers run on other hosts. The report omits them.
+    pub unattributed_stalls: Vec<LongStall>,
+    /// When the measured time began.
+    pub began: Timestamp,
     /// What the machine counted, in seconds since the start of the measured time.
     pub record: Record,
     /// Why the interval log is incomplete.
@@ -327,7 +331,9 @@ impl Outcome {
         let (latency_us, stalls) = (Latency::of(&all), tally.waits.stalls());
         let slow_writes = servers.iter().flat_map(|server| &server.slowest_writes).collect();
         let known = Known { record: &record, began: (window.from, began), slow_writes };
-        let longest_stalls = LongStall::find(&stalls, latency_us.p50.unwrap_or(0.0), &known);
+        let found = LongStall::find(&stalls, latency_us.p50.unwrap_or(0.0), &known);
+        let (longest_stalls, unattributed_stalls) =
+            if record.is_empty() { (Vec::new(), found) } else { (found, Vec::new()) };
         let stalls_ns: Vec<u64> = stalls.iter().map(|stall| stall.ns).collect();
         let ops = match environment.parameters.rate {
             // With this latency, so many requests are in flight at any time, also when the window begins.
@@ -394,7 +400,17 @@ impl Outcome {
         report.problems = verdict::problems(&report);
         report.problems.extend(incomplete.map(|why| Problem { kind: Kind::Workers, why }));
         report.warnings = report.find_warnings();
-        Outcome { report, latencies: all, stalls_ns, record, log_error }
+        Outcome { report, latencies: all, stalls_ns, unattributed_stalls, began, record, log_error }
+    }
+
+    /// Adds the longest stalls to the report, with their origins according to what the servers' hosts have recorded.
+    pub(crate) fn attribute_stalls(&mut self, record: Record) {
+        let attributed = |stall: LongStall| {
+            let (origin, counts) = stall.origin_in(&record);
+            LongStall { origin, counts: counts.rounded(), ..stall }
+        };
+        self.report.longest_stalls.extend(self.unattributed_stalls.drain(..).map(attributed));
+        self.record = record;
     }
 }
 
