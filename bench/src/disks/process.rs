@@ -129,6 +129,8 @@ impl Process {
         let errors = File::options().create(true).append(true).open(&output_path).map_err(cannot_start)?;
         let mut command = Command::new(own_program());
         command.args(arguments).stdin(Stdio::piped()).stdout(out).stderr(errors);
+        // Java decodes file names by the locale, and an ssh session often has none.
+        command.env("LC_ALL", "C.UTF-8");
         // The terminal sends an interrupt only to this process, which then stops the server cleanly.
         command.process_group(0);
         Ok(Process { child: command.spawn().map_err(cannot_start)?, output_path, is_corral })
@@ -168,7 +170,9 @@ impl Process {
     /// The last line that it printed. Java adds indented lines, which say where in the program an error occurred.
     pub(crate) fn last_line(&self) -> Option<String> {
         let output_text = fs::read_to_string(&self.output_path).ok()?;
-        let line = output_text.lines().rev().find(|line| !line.is_empty() && !line.starts_with(char::is_whitespace))?;
+        // ZooKeeper's last line only announces the exit.
+        let mut lines = output_text.lines().rev().filter(|line| !line.contains("Exiting JVM with code"));
+        let line = lines.find(|line| !line.is_empty() && !line.starts_with(char::is_whitespace))?;
         let line = line.trim_start_matches("corral-bench: ");
         Some(line.trim_start_matches("the embedded server did not start: ").to_owned())
     }
