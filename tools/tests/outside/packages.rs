@@ -184,7 +184,7 @@ fn a_release_compares_disks() {
 tar -xzf "$ARCHIVE" -C "$SYSTEM" --strip-components=1
 timeout --foreground --signal INT 25 chroot "$SYSTEM" /corral-bench disks / || test $? = 124"#;
     let output = run(&mut shell(script, &[("SYSTEM", system.path()), ("ARCHIVE", &archive)]));
-    assert!(output.code == Some(0) && output.out.contains("winner (*)"), "{output:#?}");
+    assert!(output.code == Some(0) && output.out.contains("\n* "), "{output:#?}");
 }
 
 /// From the last commit. Without optimization, because that takes minutes.
