@@ -160,7 +160,7 @@ impl Peer {
                 out.push(Action::Commit(upto));
             }
             LearnerAction::CatchUp(upto) => self.catch_up_limit = upto,
-            LearnerAction::Configuration(text) => self.leaders_configuration(&text)?,
+            LearnerAction::Configuration(text) => self.leaders_configuration(&text, out)?,
             LearnerAction::UpToDate => self.activate_leaders_configuration(now, out),
             LearnerAction::Activate(zxid, designated) => self.reconfiguration_committed(now, zxid, designated, out)?,
             LearnerAction::Serve => {

@@ -181,7 +181,7 @@ impl Peer {
     }
 
     /// `NEWLEADER` has come with this configuration. It supersedes what the history has said, but not a proposal of this leader.
-    pub(super) fn leaders_configuration(&mut self, text: &[u8]) -> Result<(), String> {
+    pub(super) fn leaders_configuration(&mut self, text: &[u8], out: &mut Vec<Action>) -> Result<(), String> {
         let Role::Following(following) = &mut self.role else { return Ok(()) };
         if self.options.reconfig.is_none() {
             following.ignores_configuration = true;
@@ -198,6 +198,11 @@ impl Peer {
             return Ok(());
         }
         let (leaders, epoch) = (Arc::new(parse(text)?), Zxid::new(following.learner.epoch(), 0));
+        // A change of this epoch proves that the leader's history is committed, so an earlier change in it must be activated first.
+        if leaders.version() > epoch && following.received.as_ref().is_some_and(|it| it.version() < leaders.version()) {
+            self.receive_change(leaders.clone(), out);
+        }
+        let Role::Following(following) = &mut self.role else { return Ok(()) };
         let proposed = following.received.take().filter(|received| received.version() > epoch.max(leaders.version()));
         following.received = Some(proposed.unwrap_or(leaders));
         Ok(())
