@@ -58,6 +58,8 @@ struct Link<S> {
     readable: bool,
     /// The other side will send no more. Bytes that it sent before may still be unread.
     half_closed: bool,
+    /// Why a write to the leader has failed. The link ends when everything that the leader sent before has been read.
+    write_error: Option<String>,
     ended: Option<String>,
 }
 
@@ -152,6 +154,7 @@ impl<S: Read + Write> Links<S> {
                 data_max,
                 readable,
                 half_closed,
+                write_error: None,
                 ended: None,
             },
         );
@@ -293,7 +296,13 @@ impl<S: Read + Write> Links<S> {
         let Some(link) = self.links.get_mut(&id) else { return FlushProgress::Nothing };
         let before = link.outbound.sent;
         if let Err(error) = link.outbound.write(&mut link.stream) {
-            link.ended.get_or_insert_with(|| error.to_string());
+            if link.is_accepted || link.ended.is_some() {
+                link.ended.get_or_insert_with(|| error.to_string());
+            } else {
+                // A leader that hands over closes the link right after the activation, which a slow learner has yet to read.
+                link.write_error.get_or_insert_with(|| error.to_string());
+                (link.readable, link.half_closed) = (true, true);
+            }
             self.dirty.push(id);
         } else if link.outbound.failed_before_start {
             self.dirty.push(id);
@@ -328,7 +337,9 @@ impl<S: Read + Write> Links<S> {
                     // stream may already have been announced, so read on in that case.
                     link.readable = link.half_closed || room == 0;
                 }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => link.readable = false,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    (link.readable, link.ended) = (false, link.write_error.take());
+                }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => link.ended = Some(error.to_string()),
             }
@@ -436,6 +447,25 @@ mod tests {
         links.send(other, Message::about(PacketKind::Ping, Zxid(1)), 0);
         links.flush(other);
         reads.read_exact(&mut [0; 20]).unwrap();
+    }
+
+    /// Otherwise the learner would miss a handover, and the client that has asked for it would get no reply.
+    #[test]
+    fn a_learner_reads_the_last_packets_of_its_leader_after_a_failed_write() {
+        let mut links = Links::new(1 << 20, QUEUE_MAX);
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let ours = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (mut theirs, remote) = listener.accept().unwrap();
+        let link = links.dialed(ours, remote, &mut |_, _| Ok(())).unwrap();
+        theirs.write_all(&Packet::without_data(PacketKind::Commit, Zxid(1)).to_vec()).unwrap();
+        drop(theirs);
+        while links.links[&link].outbound.is_empty() {
+            links.send(link, Message::about(PacketKind::Ack, Zxid(1)), 0);
+            links.flush(link);
+        }
+        links.fill(link);
+        assert!(matches!(links.next(link), Some(LinkEvent::Message(Message { kind: PacketKind::Commit, .. }))));
+        assert!(matches!(links.next(link), Some(LinkEvent::End(_))));
     }
 
     /// Regression: the piece came while the core was awake, so no wake-up was sent, and it waited for a timer.
