@@ -156,7 +156,7 @@ fn attribute(file: &Path) -> Option<String> {
 }
 
 /// The directories of a disk's controllers, given the disk's link `device`. For a multipath NVMe namespace, that link leads to a
-/// virtual subsystem, which has a link `nvmeN` to each controller.
+/// virtual subsystem, which has a link to each controller, such as nvme0.
 pub fn controllers(hardware: &Path) -> Vec<PathBuf> {
     let Ok(hardware) = fs::canonicalize(hardware) else { return Vec::new() };
     if !hardware.file_name().is_some_and(|name| name.to_string_lossy().starts_with("nvme-subsys")) {

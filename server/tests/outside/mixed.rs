@@ -56,11 +56,12 @@ pub(crate) fn tests() -> Vec<Test> {
 const CORRAL: Implementation = Implementation::Corral;
 
 /// What only one of the admin servers has. A star stands for the rest.
-const DIFFERENCES: [&str; 15] = [
+const DIFFERENCES: [&str; 16] = [
     "command restore",
     "command shed_connections",
     "command slowest_writes",
     "command snapshot",
+    "environment log.*",
     "server_stats client_response*",
     "server_stats server_stats client_response_stats*",
     "server_stats server_stats non_mtls*",
