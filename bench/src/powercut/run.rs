@@ -9,7 +9,7 @@
 use super::link::Link;
 use super::location::Location;
 use super::progress::RunId;
-use super::run_dir::{Run, RunDir};
+use super::run_dir::{Claim, Run, RunDir};
 use super::writer::Writer;
 use crate::terminal::command_line::quoted;
 use crate::terminal::output::print_stderr;
@@ -64,18 +64,21 @@ pub(super) fn write(dirs: &[PathBuf], witness: &str, load: Load, stop: &AtomicBo
             "the witness at {witness} records only one run at a time; use the same corral-bench on both machines"
         ));
     }
+    let claims = dirs.iter().map(|dir| RunDir::of(dir).claim(&RealFiles)).collect::<Result<Vec<_>, _>>()?;
+    volume::check_room(dirs, load.bytes)?;
     let runs = Runs { dirs, witness, is_single_run, load, stop, ready: AtomicUsize::new(0) };
     let runs = &runs;
     Ok(thread::scope(|scope| {
-        let threads: Vec<_> = dirs.iter().map(|dir| scope.spawn(move || runs.run(dir))).collect();
+        let threads: Vec<_> =
+            dirs.iter().zip(claims).map(|(dir, claim)| scope.spawn(move || runs.run(dir, claim))).collect();
         threads.into_iter().filter_map(|thread| thread.join().ok()).filter(|is_ok| *is_ok).count() == dirs.len()
     }))
 }
 
 impl Runs<'_> {
     /// One run from its start to its end. Returns false if it has failed.
-    fn run(&self, dir: &Path) -> bool {
-        let ended = self.write_in(dir);
+    fn run(&self, dir: &Path, claim: Claim) -> bool {
+        let ended = self.write_in(dir, claim);
         let is_ok = ended.is_ok();
         // After the prompt, one failure may be a drive that was pulled, and the other runs go on.
         if !is_ok && self.ready.load(Relaxed) < self.dirs.len() {
@@ -92,23 +95,18 @@ impl Runs<'_> {
     }
 
     /// Returns the number of noted writes.
-    fn write_in(&self, dir: &Path) -> Result<u64, String> {
+    fn write_in(&self, dir: &Path, claim: Claim) -> Result<u64, String> {
         let run_dir = RunDir::of(dir);
-        run_dir.clear(&RealFiles)?;
-        let lock = run_dir.lock();
-        let (writer, link) = self.begin(&run_dir, dir).inspect_err(|_| run_dir.remove())?;
-        let noted = self.write_until_stopped(writer, link).map_err(|error| {
+        let (writer, link) = self.begin(&run_dir, dir)?;
+        self.write_until_stopped(writer, link).map_err(|error| {
+            claim.keep(&RealFiles);
             let (name, verify) = (run_dir.path().display(), self.verify_command());
             format!("{error}; {name} is kept: if the power was cut, reboot and run `{verify}`, otherwise delete it")
-        })?;
-        drop(lock);
-        run_dir.remove();
-        Ok(noted)
+        })
     }
 
     /// Makes the files, and announces the run to the witness.
     fn begin(&self, run_dir: &RunDir, dir: &Path) -> Result<(Writer<Device>, Link), String> {
-        volume::check_room(dir, self.load.bytes)?;
         let (io, sync) = self.load.mode.unzip();
         let trial = || Trial::find(dir, run_dir.path());
         let mode = WriteMode::choose_fastest(run_dir.path(), io, sync, Some(BlockSize::MAX), trial)?;

@@ -3,7 +3,8 @@
 //! The files are made like segments of a server's log: filled with zeros and synced, so that a write changes nothing but its
 //! blocks. The description is written last. So a run that has one is complete.
 //!
-//! **Invariant**: the state left by a power cut is not overwritten before it has been verified.
+//! **Invariants**: the state left by a power cut is not overwritten before it has been verified. Only the holder of a [`Claim`]
+//! deletes files, and only those that a run creates.
 //!
 //! **Not here**: what must be in the blocks ([`super::verdict`]).
 
@@ -17,6 +18,7 @@ use corral_engine::disk::replace_file::{make_dir, replace_file};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufReader, ErrorKind, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -24,6 +26,8 @@ const DIR: &str = "corral-powercut";
 const DESCRIPTION: &str = "run.json";
 /// This file is there when the run has had its verdict.
 const CHECKED: &str = "checked";
+/// This file is there if the writer has outlived its run, which the power cut then cannot have interrupted.
+const STOPPED: &str = "stopped";
 /// A server's log has several files, too.
 const FILES: u64 = 4;
 const CHUNK: usize = 1 << 20;
@@ -68,6 +72,37 @@ fn boot() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|text| text.trim().to_owned())
 }
 
+/// What a directory contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Contents {
+    /// No file of a run.
+    Nothing,
+    /// Files of a run that has had no verdict.
+    Unchecked,
+    /// Files of a run that has had its verdict.
+    Checked,
+}
+
+/// The exclusive right to write to a run's directory. Dropping it removes the run, unless [`Claim::keep`] was called.
+#[derive(Debug)]
+pub(super) struct Claim {
+    run_dir: Option<RunDir>,
+    _lock: File,
+}
+
+impl Claim {
+    /// Leaves the files of a run that has failed, and records that it has ended, if the disk still works.
+    pub(super) fn keep(mut self, files: &dyn Files) {
+        let _ = self.run_dir.take().map(|run_dir| replace_file(files, run_dir.path(), STOPPED, b""));
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        let _ = self.run_dir.take().map(|run_dir| run_dir.remove_files().and_then(|()| fs::remove_dir(run_dir.path())));
+    }
+}
+
 /// The directory of a run.
 #[derive(Clone, Debug)]
 pub(super) struct RunDir(PathBuf);
@@ -87,41 +122,70 @@ impl RunDir {
         self.0.join(format!("blocks-{at}"))
     }
 
-    /// Marks the run as running until the returned file is closed. `None` if the file system has no locks.
-    pub(super) fn lock(&self) -> Option<File> {
-        File::open(&self.0).ok().filter(|dir| dir.lock().is_ok())
+    /// The files of a run. [`CHECKED`] is last, so that an interrupted removal leaves no run that seems to await its verdict.
+    fn own_files(&self) -> impl Iterator<Item = PathBuf> {
+        let small = [DESCRIPTION, STOPPED].into_iter().flat_map(|name| [name.to_owned(), format!("{name}.new")]);
+        (0..FILES).map(|at| self.file(at)).chain(small.chain([CHECKED.to_owned()]).map(|name| self.0.join(name)))
     }
 
-    /// Checks that no writer holds the [`RunDir::lock`].
+    fn remove_files(&self) -> io::Result<()> {
+        self.own_files().try_for_each(|file| match fs::remove_file(file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        })
+    }
+
+    pub(super) fn contents(&self) -> Contents {
+        match (self.0.join(CHECKED).exists(), self.own_files().any(|file| file.exists())) {
+            (true, _) => Contents::Checked,
+            (false, true) => Contents::Unchecked,
+            (false, false) => Contents::Nothing,
+        }
+    }
+
+    /// Returns true if the run has ended with an error while its machine and its disk still worked.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.0.join(STOPPED).exists()
+    }
+
+    fn busy(&self) -> String {
+        format!("a run is still writing to {}; cut the power, or stop it with Ctrl-C", self.0.display())
+    }
+
+    /// Checks that no writer holds a [`Claim`].
     ///
     /// # Errors
     /// One line: one does.
     pub(super) fn check_idle(&self) -> Result<(), String> {
         match File::open(&self.0).map(|dir| dir.try_lock_shared()) {
-            Ok(Err(TryLockError::WouldBlock)) => {
-                Err(format!("a run is still writing to {}; cut the power, or stop it with Ctrl-C", self.0.display()))
-            }
+            Ok(Err(TryLockError::WouldBlock)) => Err(self.busy()),
             _ => Ok(()),
         }
     }
 
-    /// Makes an empty directory for a new run.
+    /// Creates and locks the directory for a new run, and removes the last run from it.
     ///
     /// # Errors
-    /// One line: the last run has had no verdict yet, or the directory cannot be made.
-    pub(super) fn clear(&self, files: &dyn Files) -> Result<(), String> {
+    /// One line: the last run is still writing or has had no verdict yet, or the directory cannot be used.
+    pub(super) fn claim(&self, files: &dyn Files) -> Result<Claim, String> {
         let name = self.0.display();
-        self.check_idle()?;
-        if self.0.join(DESCRIPTION).exists() && !self.0.join(CHECKED).exists() {
+        if self.0.is_symlink() {
+            return Err(format!("{name} is a symbolic link, which may lead to another disk; remove it"));
+        }
+        make_dir(files, &self.0).map_err(|error| error.to_string())?;
+        let lock = File::open(&self.0).map_err(|error| format!("cannot open {name}: {error}"))?;
+        // Some file systems have no locks. A directory without links was removed by the last holder of the lock.
+        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) || lock.metadata().is_ok_and(|it| it.nlink() == 0) {
+            return Err(self.busy());
+        }
+        if self.contents() == Contents::Unchecked {
             return Err(format!(
                 "{name} contains a run that did not finish. If the power was cut, check it first with --verify; \
                  otherwise delete the directory"
             ));
         }
-        match fs::remove_dir_all(&self.0) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("cannot remove {name}: {error}")),
-            _ => make_dir(files, &self.0).map_err(|error| error.to_string()),
-        }
+        self.remove_files().map_err(|error| format!("cannot remove the last run from {name}: {error}"))?;
+        Ok(Claim { run_dir: Some(self.clone()), _lock: lock })
     }
 
     /// Makes the files of a run, and opens them for its writes.
@@ -197,12 +261,7 @@ impl RunDir {
 
     /// From now on, a new run may replace this one.
     pub(super) fn mark_checked(&self) -> io::Result<()> {
-        File::create(self.0.join(CHECKED)).map(drop)
-    }
-
-    /// Removes the directory with all files.
-    pub(super) fn remove(&self) {
-        let _ = fs::remove_dir_all(&self.0);
+        File::create_new(self.0.join(CHECKED)).map(drop)
     }
 }
 
@@ -221,7 +280,7 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20, Location::default()));
         assert_eq!(run_dir.run(), Ok(None));
-        run_dir.clear(&RealFiles).unwrap();
+        let _claim = run_dir.claim(&RealFiles).unwrap();
         let files = run_dir.make(&RealFiles, &run, &mode()).unwrap();
         assert_eq!((run_dir.run().unwrap(), run.blocks, run.has_rebooted()), (Some(run.clone()), 256, false));
         let mut block = AlignedBuf::zeroed(BLOCK);
@@ -242,19 +301,41 @@ mod tests {
     fn the_traces_of_a_power_cut_are_kept_until_somebody_has_looked() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20, Location::default()));
-        run_dir.clear(&RealFiles).unwrap();
-        run_dir.clear(&RealFiles).unwrap();
+        let claim = run_dir.claim(&RealFiles).unwrap();
+        assert!(run_dir.claim(&RealFiles).unwrap_err().contains("still writing"));
         run_dir.make(&RealFiles, &run, &mode()).unwrap();
-        assert!(run_dir.clear(&RealFiles).unwrap_err().contains("--verify"));
+        claim.keep(&RealFiles);
+        // The worst disks lose the description.
+        fs::remove_file(run_dir.path().join(DESCRIPTION)).unwrap();
+        let claim_when_idle = || loop {
+            // A child process that another test is starting shares the lock until it executes its program.
+            match run_dir.claim(&RealFiles) {
+                Err(why) if why.contains("still writing") => std::thread::yield_now(),
+                claimed => return claimed,
+            }
+        };
+        assert!(claim_when_idle().unwrap_err().contains("--verify") && run_dir.has_stopped());
         run_dir.mark_checked().unwrap();
-        run_dir.clear(&RealFiles).unwrap();
-        assert_eq!(run_dir.run(), Ok(None));
+        let claim = claim_when_idle().unwrap();
+        assert_eq!((run_dir.contents(), run_dir.has_stopped()), (Contents::Nothing, false));
         fs::write(run_dir.path().join(DESCRIPTION), "{}").unwrap();
         assert_eq!(run_dir.run(), Ok(None));
         let released = r#"{"version": 1, "run": "07", "mode": "pwrite/dsync", "blocks": 256, "boot": "earlier"}"#;
         fs::write(run_dir.path().join(DESCRIPTION), released).unwrap();
         assert!(run_dir.run().unwrap().is_some_and(|run| run.run == RunId(7) && run.has_rebooted()));
-        run_dir.remove();
+        drop(claim);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn files_of_the_user_are_neither_deleted_nor_truncated() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let run_dir = RunDir::of(dir.path());
+        let (claim, notes) = (run_dir.claim(&RealFiles).unwrap(), run_dir.path().join("notes.txt"));
+        fs::write(&notes, "mine").unwrap();
+        std::os::unix::fs::symlink("notes.txt", run_dir.path().join(CHECKED)).unwrap();
+        assert!(run_dir.mark_checked().is_err());
+        drop(claim);
+        assert_eq!(fs::read(notes).unwrap(), b"mine");
     }
 }

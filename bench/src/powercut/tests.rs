@@ -25,7 +25,7 @@ fn cut(seed: u64, lies: f64) -> Verdict {
     let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
     let (disk, mut random) = (SimulatedDisk::new(dir.path(), seed), SmallRng::seed_from_u64(seed));
     let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(seed), &mode, BYTES, Location::default()));
-    run_dir.clear(&disk).unwrap();
+    let _claim = run_dir.claim(&disk).unwrap();
     let files = run_dir.make(&disk, &run, &mode).unwrap();
     let mut writer = Writer::new(disk.clone(), &run, files, 4);
     let mut noted = Noted { run: run.run, ..Noted::default() };
@@ -69,7 +69,7 @@ fn notes_without_writes_are_no_verdict() {
     let dir = tempfile::tempdir_in(".").unwrap();
     let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() };
     let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(1), &mode, 1 << 20, Location::default()));
-    run_dir.clear(&corral_engine::disk::files::RealFiles).unwrap();
+    let _claim = run_dir.claim(&corral_engine::disk::files::RealFiles).unwrap();
     run_dir.make(&corral_engine::disk::files::RealFiles, &run, &mode).unwrap();
     let noted = Noted { run: run.run, ..Noted::default() };
     assert!(check_blocks(&run_dir, &run, noted).unwrap_err().contains("has recorded no write"));

@@ -12,7 +12,7 @@ use super::link::Link;
 use super::location::Location;
 use super::notes::{Noted, Record, Runs};
 use super::options::Source;
-use super::run_dir::{Run, RunDir};
+use super::run_dir::{Contents, Run, RunDir};
 use super::verdict::{Check, Verdict};
 use std::path::Path;
 
@@ -43,7 +43,7 @@ pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String>
             (runs.find(location), id.map(|id| runs.of(id)))
         }
     };
-    let outcome = match subject(&name, location, run.zip(noted), latest)? {
+    let outcome = match subject(&name, location, run_dir.contents(), run.zip(noted), latest)? {
         Subject::Missing(Noted { run, writes }) => Outcome {
             is_kept: false,
             text: format!(
@@ -60,6 +60,13 @@ pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String>
                     "no verdict for {name}: all {} checked writes are readable, but this machine has not been \
                      rebooted since the run, so they may come from a cache; verify after a power cut, or delete the \
                      directory to start again",
+                    verdict.checked
+                ));
+            }
+            if verdict.is_good() && run_dir.has_stopped() {
+                return Err(format!(
+                    "no verdict for {name}: all {} checked writes are readable, but the run had stopped before the \
+                     power was cut, so the disk had time to store them; delete the directory and start again",
                     verdict.checked
                 ));
             }
@@ -85,6 +92,7 @@ enum Subject {
 fn subject(
     name: &str,
     location: Location,
+    contents: Contents,
     on_disk: Option<(Run, Noted)>,
     latest: Option<Record>,
 ) -> Result<Subject, String> {
@@ -98,14 +106,23 @@ fn subject(
         }
         // A disk that was mounted elsewhere during its run has nothing to do with the other runs of this location.
         let has_moved = run.dir_hash.is_some_and(|hash| hash != location.dir);
-        let is_obsolete = |latest: Record| {
-            latest.location.is_known() && !has_moved && (latest.noted.run != run.run || latest.is_cancelled)
+        // A cancelled run has not met a power cut, so it says nothing about an earlier one.
+        let supersedes = |latest: &Record| {
+            latest.location.is_known() && !has_moved && (latest.noted.run == run.run) == latest.is_cancelled
         };
-        if !latest.is_some_and(is_obsolete) {
-            return Ok(Subject::Present(run, noted));
+        let Some(later) = latest.filter(supersedes) else { return Ok(Subject::Present(run, noted)) };
+        // A run begins only after the verdict for the one before it on the same disk.
+        if contents == Contents::Unchecked && !later.is_cancelled {
+            return Err(format!(
+                "{name} contains run {}, but the latest run at this path is {}. If that run used this disk, the disk \
+                 has lost it; if it used another one, mount this disk at another path to verify it",
+                run.run, later.noted.run
+            ));
         }
     }
-    let Some(Record { noted, location: then, is_cancelled }) = latest else {
+    // A run without a location may belong to any directory, so only its files can show that it was here.
+    let may_be_here = |latest: &Record| latest.location.is_known() || contents != Contents::Nothing;
+    let Some(Record { noted, location: then, is_cancelled }) = latest.filter(may_be_here) else {
         return Err(format!(
             "neither {name} nor the witness has a run for this host and path: specify the directory of the run, and \
              mount its disk where it was"
@@ -156,11 +173,15 @@ mod tests {
 
     #[test]
     fn a_disk_that_has_no_run_or_an_earlier_one_has_lost_the_latest() {
-        let of = |on_disk: Option<Run>, latest| subject("d", HERE, on_disk.map(|run| (run, noted(1))), Some(latest));
+        let of = |on_disk: Option<Run>, latest| {
+            subject("d", HERE, Contents::Checked, on_disk.map(|run| (run, noted(1))), Some(latest))
+        };
         assert_eq!(of(Some(run(1, HERE)), record(1)), Ok(Subject::Present(run(1, HERE), noted(1))));
         assert_eq!(of(None, record(2)), Ok(Subject::Missing(noted(2))));
         assert_eq!(of(None, Record { location: Location::default(), ..record(2) }), Ok(Subject::Missing(noted(2))));
         assert_eq!(of(Some(run(1, HERE)), record(2)), Ok(Subject::Missing(noted(2))));
+        let cancelled = Record { is_cancelled: true, ..record(2) };
+        assert_eq!(of(Some(run(1, HERE)), cancelled), Ok(Subject::Present(run(1, HERE), noted(1))));
         let moved = run(1, Location { dir: 5, mount: 6 });
         assert_eq!(of(Some(moved.clone()), record(2)), Ok(Subject::Present(moved, noted(1))));
     }
@@ -169,12 +190,15 @@ mod tests {
     fn a_mistake_of_the_user_is_no_loss() {
         for (on_disk, latest, words) in [
             (None, None, "specify the directory of the run"),
+            (None, Some(Record { location: Location::default(), ..record(1) }), "specify the directory of the run"),
+            (Some((run(1, HERE), noted(1))), Some(record(2)), "mount this disk at another path"),
             (None, Some(Record { is_cancelled: true, ..record(1) }), "was stopped without a power cut"),
             (None, Some(Record { location: Location { mount: 9, ..HERE }, ..record(1) }), "mount its disk"),
             (None, Some(Record { noted: Noted::default(), ..record(1) }), "has recorded no write"),
             (Some((run(1, HERE), noted(2))), Some(record(2)), "has notes of run 0000000000000002"),
         ] {
-            let error = subject("d", HERE, on_disk, latest).unwrap_err();
+            let contents = if on_disk.is_some() { Contents::Unchecked } else { Contents::Nothing };
+            let error = subject("d", HERE, contents, on_disk, latest).unwrap_err();
             assert!(error.contains(words), "{error}");
         }
     }

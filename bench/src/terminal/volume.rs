@@ -115,9 +115,12 @@ fn inspect(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Vec<Volume> {
     volumes
 }
 
-/// For a command that writes `bytes` to `dir` and no more. Warns of live servers, and fails if the volume is too full.
-pub(crate) fn check_room(dir: &Path, bytes: u64) -> Result<(), String> {
-    inspect([dir]).iter().try_for_each(|volume| volume.admit(bytes))
+/// For a command that writes `bytes` to each of `dirs` and no more. Warns of live servers, and fails if a volume is too full.
+pub(crate) fn check_room(dirs: &[PathBuf], bytes: u64) -> Result<(), String> {
+    inspect(dirs).iter().try_for_each(|volume| {
+        let sharing = dirs.iter().filter(|dir| dir.metadata().is_ok_and(|it| it.dev() == volume.device));
+        volume.admit(bytes.saturating_mul(sharing.count() as u64))
+    })
 }
 
 /// For a step that fills the volume of `dir` on purpose. Fails if a live server uses that volume.

@@ -14,6 +14,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -116,14 +117,24 @@ fn hangup() {
 
 fn refusals() {
     let live = LiveServer::on_volume_of(1024);
+    let out = temp_dir();
+    let mut witness = bench("powercut --listen 127.0.0.1:0 --notes", &live.dir);
+    let mut witness = witness.arg(out.path().join("notes")).stdout(Stdio::piped()).spawn().unwrap();
+    let mut line = String::new();
+    BufReader::new(witness.stdout.take().unwrap()).read_line(&mut line).unwrap();
+    // Each of the two directories alone would fit.
+    let (second, address) = (live.dir.parent().unwrap(), line.trim_end().rsplit(' ').next().unwrap());
+    let mut powercut = bench(&format!("powercut --witness {address} --size 400 DIR"), &live.dir);
+    let powercut = end(powercut.arg(second).spawn().unwrap());
+    witness.kill().and_then(|()| witness.wait()).unwrap();
+    let run = |arguments| end(bench(arguments, &live.dir).spawn().unwrap());
     let filler = "disks DIR --no-html --noise filler --log-io pwrite --log-sync dsync --rounds 1";
-    for (arguments, why) in [
-        ("load --dir DIR -o preAllocSize=300000", "the run needs 878 MiB, but the volume of "),
-        ("powercut DIR --witness 127.0.0.1:1 --size 800", "the run needs 800 MiB, but the volume of "),
-        (filler, "--noise filler would fill the volume of "),
+    for ((code, stderr), why) in [
+        (run("load --dir DIR -o preAllocSize=300000"), "the run needs 878 MiB, but the volume of "),
+        (powercut, "the run needs 800 MiB, but the volume of "),
+        (run(filler), "--noise filler would fill the volume of "),
     ] {
-        let (code, stderr) = end(bench(arguments, &live.dir).spawn().unwrap());
-        assert!(code != Some(0) && stderr.contains(WARNING) && stderr.contains(why), "{arguments}: {stderr}");
+        assert!(code != Some(0) && stderr.contains(WARNING) && stderr.contains(why), "{why}: {stderr}");
     }
 }
 

@@ -107,14 +107,17 @@ fn an_interrupt_removes_the_files_and_an_error_keeps_them() {
     let (code, printed) = run(dir, &["disk", "--verify", "--witness", &address]);
     assert!(code == Some(2) && printed.contains("was stopped without a power cut"), "{printed}");
 
-    // The network loses its power first.
+    // The witness fails, and the power is cut only later.
     let (mut writer, messages) = write(dir, &address, &["disk"]);
     drop(witness);
     let printed = std::io::read_to_string(messages).unwrap();
     assert!(writer.0.wait().unwrap().code() == Some(2) && printed.contains("is kept"), "{printed}");
     reboot(&dir.join("disk"));
     let (code, printed) = run(dir, &["disk", "--verify", "--notes", "notes"]);
-    assert!(code == Some(0) && printed.starts_with("KEPT    "), "{printed}");
+    assert!(code == Some(2) && printed.contains("had stopped before the power was cut"), "{printed}");
+    fs::remove_file(dir.join("disk/corral-powercut/blocks-1")).unwrap();
+    let (code, printed) = run(dir, &["disk", "--verify", "--notes", "notes"]);
+    assert!(code == Some(1) && printed.starts_with("LOST    "), "{printed}");
 }
 
 #[test]
