@@ -71,7 +71,9 @@ fn lines(cell: &CellReport) -> Vec<String> {
         // Behind a symbolic link, only the system knows where `..` leads.
         let leads_up = dir.components().any(|part| part == Component::ParentDir);
         let found = if leads_up { dir.canonicalize() } else { std::path::absolute(dir) };
-        found.unwrap_or_else(|_| dir.to_owned()).display().to_string()
+        // In a properties file, a line break would begin another setting, and a backslash an escape sequence.
+        let escaped = |c: char| if c.is_control() || c == '\\' { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+        found.unwrap_or_else(|_| dir.to_owned()).to_string_lossy().chars().map(escaped).collect::<String>()
     };
     let mut lines = Vec::new();
     // Without options, the user has not asked for a directory.
@@ -113,6 +115,8 @@ mod tests {
         assert!(line.starts_with("dataDir=/") && line.ends_with("/disk"), "{line}");
         cell_in(&mut report.cells[2], "/proc/../usr");
         assert_eq!(advice(&report.cells, &report.tables).zoo_cfg, ["dataDir=/usr"]);
+        cell_in(&mut report.cells[2], "/a\\b\nforceSync=no");
+        assert_eq!(advice(&report.cells, &report.tables).zoo_cfg, [r"dataDir=/a\u005cb\u000aforceSync=no"]);
     }
 
     fn cell_in(cell: &mut CellReport, dir: &str) {

@@ -33,6 +33,7 @@ use crate::terminal::arguments::{check_dir, parse_duration};
 use crate::terminal::command_line;
 use crate::terminal::interrupt::{self, SecondInterrupt};
 use crate::terminal::output::{Output, print_stderr};
+use crate::terminal::volume::VolumeGuard;
 use hosts::{Hosts, MEASURED};
 use report::{Host, Knee, Prediction, Report, Row};
 use serde::de::DeserializeOwned;
@@ -178,6 +179,7 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
                     "WARNING: this is a debug build, so its results are meaningless (use cargo build --release)",
                 );
             }
+            let _guard = VolumeGuard::start([&dir], &stop)?;
             probe::service_times(&dir, seed, &stop)?
         }
         Source::Hosts(hosts, links) => {

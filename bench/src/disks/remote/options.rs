@@ -55,6 +55,9 @@ impl EnsembleOptions {
                 Server::Apache(jars) => Some(jars.as_path()),
                 Server::Ensemble(_) => return Err("--peer ensemble= runs locally: omit it with --ensemble".into()),
             };
+            if cell.settings.iter().any(|(key, _)| key == "quorumListenOnAllIPs") {
+                return Err("the test servers of --ensemble listen on one address: omit quorumListenOnAllIPs".into());
+            }
             if let Some(dir) = cell.dirs().chain(jars).find(|dir| !is_portable(dir)) {
                 return Err(format!(
                     "--ensemble needs directories on the hosts as absolute UTF-8 paths without \"..\", not {dir:?}"

@@ -21,7 +21,7 @@ use std::path::Path;
 
 /// A disk is slow if its floor is this many times that of the same directory on the fastest host.
 const SLOW_RATIO: f64 = 2.0;
-/// A few rounds give no confidence interval, or a very wide one. Then every round must show this ratio.
+/// A few rounds give no confidence interval, or a very wide one. Then each of at least two must show this ratio.
 const OBVIOUS_RATIO: f64 = 5.0;
 
 /// One host of an ensemble.
@@ -190,7 +190,7 @@ fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
         hosts.iter().filter_map(|host| Some((host, host.dir_report(dir).filter(|it| it.why_volatile.is_none())?)));
     let disks: Vec<(&HostReport, &DirReport, &Floor)> =
         durable.filter_map(|(host, it)| Some((host, it, it.floor.as_ref()?))).collect();
-    let rounds = disks.iter().map(|(.., floor)| floor.rounds_p50_us.len()).min().filter(|rounds| *rounds > 0);
+    let rounds = disks.iter().map(|(.., floor)| floor.rounds_p50_us.len()).min().filter(|rounds| *rounds > 1);
     let Some(rounds) = rounds else { return Vec::new() };
     let candidates =
         disks.iter().map(|(.., it)| Candidate { may_win: true, time: it.p50_us, rounds: &it.rounds_p50_us[..rounds] });
@@ -243,7 +243,7 @@ mod tests {
     fn a_disk_is_slow_only_if_the_difference_is_large_and_consistent() {
         let (fast, slow): (&[f64], &[f64]) = (&[100.0, 110.0, 90.0], &[900.0, 800.0, 950.0]);
         assert!(slow_disks(&hosts([fast, &[150.0, 165.0, 135.0], &[100.0, 900.0, 300.0]])).is_empty());
-        assert!(slow_disks(&hosts([&[150.0], &[340.0], &[310.0]])).is_empty(), "one round proves little");
+        assert!(slow_disks(&hosts([&[150.0], &[3400.0], &[310.0]])).is_empty(), "one round proves little");
         let (one, two) = (hosts([fast, slow, fast]), hosts([slow, slow, fast]));
         let lines = slow_disks(&one);
         assert!(lines.len() == 1 && lines[0].starts_with("host zk2 has a slow disk in /log"), "{lines:?}");
