@@ -184,7 +184,10 @@ fn compare(options: &DisksOptions, plan: Plan, hosts: Option<Rc<Hosts>>, stop: &
     } else if max > min && !all.is_empty() {
         let total = |each: Duration| steady::format_run_duration(each.as_secs_f64() * (loads_run * all.len()) as f64);
         let (writes, least, most) = (grouped(WRITES_PER_ROUND as f64, 0), total(min), total(max));
-        print_stderr(&format!("the loads take {least}, or up to {most} on slow disks ({writes} writes per round)"));
+        print_stderr(&format!(
+            "the loads take {least}, or up to {most} on slow disks ({writes} writes per round), plus the time to start \
+             and warm up each server"
+        ));
     }
     let seed = seed(options.seed);
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());

@@ -158,7 +158,11 @@ impl Report {
 /// Breaks a text into lines at spaces, indented behind a label unless that is empty.
 fn wrapped(label: &str, text: &str) -> Vec<String> {
     let indent = if label.is_empty() { 0 } else { LABEL };
-    let lines = fill(printable(text).split(' ').filter(|word| !word.is_empty()), " ", WIDTH - indent);
+    let text = printable(text);
+    let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
+    // A number and its unit stay on one line.
+    let phrases = words.chunk_by(|_, next| matches!(next.trim_end_matches(['.', ',', ';']), "us" | "ms" | "s" | "%"));
+    let lines = fill(phrases.map(|phrase| phrase.join(" ")), " ", WIDTH - indent);
     let labels = [label].into_iter().chain(std::iter::repeat(""));
     labels.zip(lines).map(|(label, line)| format!("{label:indent$}{line}")).collect()
 }
@@ -204,6 +208,12 @@ mod tests {
         assert!(text.lines().count() <= 30 && text.lines().all(|line| line.chars().count() <= 100), "{text}");
         assert!(text.ends_with("\npage       report.html\n"), "{text}");
         text
+    }
+
+    #[test]
+    fn a_line_does_not_break_before_a_unit() {
+        let long = "x".repeat(WIDTH - 5);
+        assert_eq!(wrapped("", &format!("{long} 8.58 ms.")), [&long, "8.58 ms."]);
     }
 
     #[test]
