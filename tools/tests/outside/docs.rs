@@ -22,8 +22,8 @@ program=target/release/$4; shift 4
 exec "$program" "$@"
 "#;
 
-/// These lines of a verdict need more writes or rounds than the short run here has.
-const OF_LONG_RUNS: [&str; 3] = ["stalls ", "best p99 ", "zoo.cfg "];
+/// Lines of a verdict with these words need more writes or rounds than the short run here has.
+const OF_LONG_RUNS: [&str; 2] = [" for the fastest at ", "zoo.cfg    "];
 const PROGRAMS: [&str; 4] = ["corral-server", "corral-bench", "corral-cli", "corral-tool"];
 
 /// The tests of this module.
@@ -194,7 +194,7 @@ fn the_commands_work(page: &str) {
 /// about this machine.
 fn assert_alike(shown: &str, output: &str, commands: &str) {
     let printed: Vec<String> = output.lines().map(shape).collect();
-    let is_expected = |line: &&str| *line != "[…]" && !OF_LONG_RUNS.iter().any(|start| line.starts_with(start));
+    let is_expected = |line: &&str| *line != "[…]" && !OF_LONG_RUNS.iter().any(|words| line.contains(words));
     let missing = shown.lines().filter(is_expected).find(|line| !printed.contains(&shape(line)));
     assert!(missing.is_none(), "`{}` is not in the output of\n{commands}\n{output}", missing.unwrap());
 }
