@@ -3,12 +3,12 @@
 //! Keys, accounts and configuration exist only in a temporary directory. Each host has its own process namespace, so nothing
 //! outlives a test.
 
-#![expect(clippy::disallowed_methods, reason = "it polls for processes, and searches the path for sshd")]
+#![expect(clippy::disallowed_methods, reason = "it searches the path for sshd")]
 
 use crate::network::Network;
 use crate::slow_disk::{self, SlowDisk};
-use crate::temp_dir;
 use crate::trials::{Test, is_full, test};
+use crate::{poll, temp_dir};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 use std::fs;
@@ -16,7 +16,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// The name of a directory that no shell and no configuration file may interpret.
@@ -165,13 +165,10 @@ impl Lab {
         files.chain(processes.filter(|line| line.contains(root) && line.contains("/corral-bench-"))).collect()
     }
 
-    fn wait_until(&self, what: &str, mut holds: impl FnMut() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(90);
-        while !holds() {
-            let log = || fs::read_to_string(self.path("sshd.log")).unwrap_or_default();
-            assert!(Instant::now() < deadline, "timeout until {what}: {:?}\n{}", self.leftovers(), log());
-            std::thread::sleep(Duration::from_millis(50));
-        }
+    fn wait_until(&self, what: &str, holds: impl FnMut() -> bool) {
+        let has_held = poll(Duration::from_secs(90), Duration::from_millis(50), holds);
+        let log = || fs::read_to_string(self.path("sshd.log")).unwrap_or_default();
+        assert!(has_held, "timeout until {what}: {:?}\n{}", self.leftovers(), log());
     }
 }
 

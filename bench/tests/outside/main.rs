@@ -25,6 +25,7 @@ mod verdicts;
 mod volumes;
 
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use trials::run;
 
@@ -45,6 +46,20 @@ fn main() -> ExitCode {
         ("ensemble", ensemble::tests(network.as_ref().or(mounts.as_ref()))),
     ];
     run(None, modules)
+}
+
+/// Checks a condition every `interval`. Returns false if it does not hold before the `timeout`.
+#[must_use]
+#[expect(clippy::disallowed_methods, reason = "it polls with a timeout")]
+fn poll(timeout: Duration, interval: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let deadline = Instant::now() + timeout;
+    while !holds() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        std::thread::sleep(interval);
+    }
+    true
 }
 
 /// A directory on the disk of the build directory.

@@ -3,13 +3,11 @@
 //!
 //! It needs the mount namespace of [`crate::image::with_own_mounts`].
 
-#![expect(clippy::disallowed_methods, reason = "it polls for the servers that it starts")]
-
-use crate::temp_dir;
+use crate::{poll, temp_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// A mounted file system on a slow disk.
@@ -60,11 +58,11 @@ impl SlowDisk {
     fn serve(&mut self, command: &mut Command, pid_file: &str) {
         let started = command.current_dir(self.dir.path()).stdout(Stdio::null()).spawn();
         self.servers.push(started.expect("the program is installed"));
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !self.dir.path().join(pid_file).exists() {
-            assert!(Instant::now() < deadline, "{command:?} does not become ready");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let is_ready = || self.dir.path().join(pid_file).exists();
+        assert!(
+            poll(Duration::from_secs(60), Duration::from_millis(10), is_ready),
+            "{command:?} does not become ready"
+        );
     }
 }
 

@@ -2,11 +2,9 @@
 //!
 //! **Not here**: the size of the reserve (`src/terminal/volume.rs`).
 
-#![expect(clippy::disallowed_methods, reason = "it polls the free space, and waits with a time limit")]
-
 use crate::image::Image;
-use crate::temp_dir;
 use crate::trials::{Test, test};
+use crate::{poll, temp_dir};
 use corral_engine::disk::filesystem::free_bytes;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use rustix::process::{Pid, Signal, kill_process};
@@ -17,7 +15,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const WARNING: &str = "WARNING: a live server uses the volume of ";
 
@@ -75,12 +73,8 @@ fn end(child: Child) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-fn wait_until(mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+fn wait_until(holds: impl FnMut() -> bool) {
+    assert!(poll(Duration::from_secs(120), Duration::from_millis(5), holds), "timed out");
 }
 
 fn load_ends_early() {
