@@ -106,9 +106,11 @@ fn subject(
         }
         // A disk that was mounted elsewhere during its run has nothing to do with the other runs of this location.
         let has_moved = run.dir_hash.is_some_and(|hash| hash != location.dir);
-        // A cancelled run has not met a power cut, so it says nothing about an earlier one.
         let supersedes = |latest: &Record| {
-            latest.location.is_known() && !has_moved && (latest.noted.run == run.run) == latest.is_cancelled
+            let is_this_run = latest.noted.run == run.run;
+            // A later run that was cancelled has not met a power cut, so it says nothing about this one.
+            let ends_this_run = if latest.is_cancelled { is_this_run } else { !is_this_run };
+            latest.location.is_known() && !has_moved && ends_this_run
         };
         let Some(later) = latest.filter(supersedes) else { return Ok(Subject::Present(run, noted)) };
         // A run begins only after the verdict for the one before it on the same disk.
