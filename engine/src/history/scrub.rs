@@ -18,6 +18,7 @@ use crate::disk::files::Files;
 use crate::error::{Damage, StorageError};
 use crate::snapshot::{self, reader};
 use crate::txnlog::DurablePart;
+use crate::txnlog::compacted::SegmentStream;
 use crate::txnlog::format::{Batch, BatchHeader, FIRST_BATCH, Position, SegmentHeader};
 use std::collections::BTreeSet;
 use std::fs;
@@ -108,6 +109,7 @@ fn is_bad_medium(error: &io::Error) -> bool {
 fn check_segment(part: &DurablePart, file: &mut impl Read) -> Result<(), StorageError> {
     let corrupt =
         |offset: u64, why: &str| StorageError::from(Damage { file: part.path.clone(), offset, why: why.to_owned() });
+    let mut file = SegmentStream::new(file).map_err(StorageError::io("read", &part.path))?;
     let mut fill = |bytes: &mut [u8], at: u32| {
         file.read_exact(bytes).map_err(|source| match source.kind() {
             ErrorKind::UnexpectedEof => corrupt(at.into(), "the file ends here, before the end of the log"),

@@ -68,7 +68,7 @@ pub struct SegmentHeader {
     pub block: BlockSize,
 }
 
-const SEGMENT_MAGIC: &[u8; 8] = b"CORRALTL";
+pub(super) const SEGMENT_MAGIC: &[u8; 8] = b"CORRALTL";
 const FORMAT_VERSION: u32 = 1;
 const SEGMENT_HEADER_LEN: usize = 40;
 
@@ -304,7 +304,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
+pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 

@@ -16,6 +16,7 @@ use super::recovery::{Extent, Recovered};
 use super::segment::parse_name;
 use corral_proto::Zxid;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// A full segment, and the last transaction in it.
@@ -98,6 +99,11 @@ impl FullSegments {
             end: full.extent.bytes as u32,
         };
         self.all().map(part)
+    }
+
+    /// The paths of the segments with these numbers.
+    pub(super) fn paths_in(&self, numbers: Range<u32>) -> Vec<PathBuf> {
+        self.all().filter(|full| numbers.contains(&full.number)).map(|full| full.path.clone()).collect()
     }
 
     /// The paths of `count` segments from the one at `from` on. After the last segment comes the first one.

@@ -452,6 +452,13 @@ impl<D: Disk> Log<D> {
         self.full.numbers().chain(current).collect()
     }
 
+    /// The full segments from number `from` on that a durable batch in a later segment follows, and the number after them. `None`
+    /// if the log has not moved past segment `from` yet.
+    pub fn finished_segments(&self, from: u32) -> Option<(Vec<PathBuf>, u32)> {
+        let next = self.durable_to.segment;
+        (from < next).then(|| (self.full.paths_in(from..next), next))
+    }
+
     /// Everything that is durable, oldest first, for readers that check it.
     pub fn durable_parts(&self) -> Vec<DurablePart> {
         let current = self.current.as_ref().map(|Current { segment, at, .. }| DurablePart {

@@ -11,6 +11,7 @@
 //! - [`full_segments`]: the segments that are only read, until they are not needed any more.
 //! - [`reach`]: how far back a learner can be sent the log instead of a snapshot.
 //! - [`reader`]: reads one segment back.
+//! - `compacted`: the compressed form of a full segment.
 //! - [`chain`]: finds the next batch, in the same segment or a later one.
 //! - [`recovery`]: finds the end of the log, and distinguishes a torn tail from corruption.
 //! - [`live_reader`]: reads transactions from a log that is in use.
@@ -22,6 +23,7 @@
 
 pub mod allocator;
 pub mod chain;
+pub(crate) mod compacted;
 pub mod format;
 pub mod full_segments;
 pub mod group;

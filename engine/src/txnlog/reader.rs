@@ -11,6 +11,7 @@
 //!
 //! **Not here**: the order of the batches, and the end of the log ([`super::recovery`]).
 
+use super::compacted::SegmentFile;
 use super::format::{Batch, BatchHeader, FIRST_BATCH, Position, RECORD_HEAD, SegmentHeader, batch_crc};
 use super::segment::{self, SEGMENT_BYTES_MAX};
 use crate::disk::BlockSize;
@@ -21,7 +22,7 @@ use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::io;
 use std::ops::ControlFlow;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Bytes that are read of a batch at first. Most batches need no more.
@@ -32,7 +33,7 @@ const FIRST_READ: usize = 4096;
 pub struct OpenSegment {
     path: PathBuf,
     /// `None` while the file is closed by [`OpenSegment::close_file`].
-    file: Mutex<Option<File>>,
+    file: Mutex<Option<SegmentFile>>,
     header: SegmentHeader,
     /// The segment was closed: its name says where it ends.
     closed: bool,
@@ -166,7 +167,7 @@ impl OpenSegment {
     /// Turns read-ahead on, for a segment that is no longer written to.
     pub fn read_ahead(&self) {
         if let Some(file) = &*self.file.lock() {
-            let _ = fadvise(file, 0, None, Advice::Sequential);
+            let _ = fadvise(file.file(), 0, None, Advice::Sequential);
         }
     }
 
@@ -174,7 +175,7 @@ impl OpenSegment {
     /// from the disk. After a failed write the cache may show data that the disk does not have.
     pub fn drop_cache(&self) {
         if let Some(file) = &*self.file.lock() {
-            let _ = fadvise(file, 0, None, Advice::DontNeed);
+            let _ = fadvise(file.file(), 0, None, Advice::DontNeed);
         }
     }
 
@@ -224,7 +225,8 @@ impl OpenSegment {
     }
 
     fn read_header(number: u32, path: PathBuf, file: File) -> Result<(OpenSegment, Option<String>), StorageError> {
-        let len = file.metadata().map_err(StorageError::io("read the size of", &path))?.len();
+        let mut file = SegmentFile::new(file).map_err(StorageError::io("read", &path))?;
+        let len = file.len().map_err(StorageError::io("read the size of", &path))?;
         let mut block = vec![0; u64::from(FIRST_BATCH).min(len) as usize];
         file.read_exact_at(&mut block, 0).map_err(StorageError::io("read", &path))?;
         let end = segment::parse_name(&path).and_then(|(_, end)| end).map(u64::from);
@@ -290,9 +292,10 @@ impl OpenSegment {
         let file = &mut *self.file.lock();
         let file = match file {
             Some(file) => file,
-            parked => parked.insert(File::open(&self.path).map_err(StorageError::io("open", &self.path))?),
+            // The segment may have been compacted since the file was closed.
+            parked => parked.insert(SegmentFile::open(&self.path).map_err(StorageError::io("open", &self.path))?),
         };
-        file.read_exact_at(&mut bytes, u64::from(at)).map_err(StorageError::io("read", &self.path))?;
+        file.read_exact_at(&mut bytes, at).map_err(StorageError::io("read", &self.path))?;
         Ok(bytes)
     }
 

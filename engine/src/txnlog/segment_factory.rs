@@ -10,6 +10,7 @@
 //! **Not here**: when a segment is created, and the thread that does it ([`super::allocator`]); how fast it is filled
 //! (`super::preparation`).
 
+use super::compacted::SegmentFile;
 use super::format::{FIRST_BATCH, Position, SegmentHeader};
 use super::options::LogOptions;
 use super::preparation::{Preparation, Share};
@@ -273,7 +274,11 @@ impl SegmentFactory {
                 // Keep whole blocks. A file system zeroes the rest of a partly kept block, and so would rewrite
                 // acknowledged data.
                 let end = parse_name(&path).and_then(|(_, end)| end).map(|end| round_up(end as usize) as u64);
-                let cut = end.map_or(Ok(None), |end| Shrinking::cut(&*self.files, &path, end));
+                // The offsets of a compacted segment are not those of its file.
+                let cut = end.map_or(Ok(None), |end| match SegmentFile::open(&path)?.is_compacted() {
+                    true => Ok(None),
+                    false => Shrinking::cut(&*self.files, &path, end),
+                });
                 (path, cut)
             }
             Chore::Recycle(path) if self.spares.len() < self.spares_max && self.keep(&path) => return true,

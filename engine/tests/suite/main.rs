@@ -5,6 +5,7 @@
 mod common;
 
 mod adoption;
+mod compaction;
 mod killed_adoption;
 mod layouts;
 mod log;

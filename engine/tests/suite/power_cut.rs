@@ -4,11 +4,13 @@
 //! **Not here**: appends to the log (`power_loss.rs`), long sequences of events (the simulator).
 
 use crate::common::{LogRun, memory_dir, mode};
+use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::{Files, RealFiles, real};
 use corral_engine::disk::removal;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::adoption::{self, adopt};
+use corral_engine::history::compaction::compact;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::known_end::KnownEnd;
@@ -197,6 +199,21 @@ fn a_snapshot_does_not_change_the_history() {
         take(&home.options(files).0, &tree, 0, &AtomicBool::new(false)).map(drop)
     };
     changes(snapshot, OLD);
+}
+
+#[test]
+fn a_compaction_does_not_change_the_history() {
+    let home = Home::empty();
+    let mut run = LogRun::on_device(&home.log(), &home.options(real()).1.mode, SEGMENT_BYTES, 1);
+    (0..OLD.0).for_each(|_| run.commit_one(100));
+    drop(run);
+    let oldest = |home: &Home| segment::list(&home.log()).unwrap().remove(0).1;
+    let compaction = |home: &Home, files: Arc<dyn Files>| {
+        compact(&*files, &oldest(home), &mut Series::new(0, Arc::default())).map(drop)
+    };
+    at_every_step(&home, compaction, |home, _| assert_eq!(home.end(), OLD));
+    compaction(&home, real()).unwrap();
+    assert!(oldest(&home).metadata().unwrap().len() < SEGMENT_BYTES / 8);
 }
 
 #[test]
