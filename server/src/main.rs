@@ -42,6 +42,9 @@ struct Options {
     /// Check the configuration, print each security setting with its source, and exit: 0 if it is valid, 2 if not.
     #[arg(long)]
     check_config: bool,
+    /// Convert the data of this stopped server back into Apache ZooKeeper's format, in place, and exit.
+    #[arg(long, conflicts_with = "check_config")]
+    revert: bool,
     #[command(flatten)]
     logging: LoggingOptions,
 }
@@ -57,7 +60,7 @@ fn main() -> ExitCode {
     if let Some(code) = manuals::write_if_asked(Options::command) {
         return code;
     }
-    let Options { config, file, settings, check_config, logging } = match Options::try_parse() {
+    let Options { config, file, settings, check_config, revert, logging } = match Options::try_parse() {
         Ok(options) => options,
         Err(error) => return usage::explain("corral-server", &error),
     };
@@ -77,6 +80,16 @@ fn main() -> ExitCode {
         }
         Err(error) => return fail(2, &error.to_string()),
     };
+    if revert {
+        return match corral_server::process::revert(&config) {
+            Ok(report) => {
+                logger.end();
+                println!("{report}");
+                ExitCode::SUCCESS
+            }
+            Err(error) => fail(3, &error.to_string()),
+        };
+    }
     if let Err(error) = raise_descriptor_limit() {
         tracing::warn!("cannot raise the open-file limit (RLIMIT_NOFILE): {error}");
     }

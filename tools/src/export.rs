@@ -1,23 +1,18 @@
-//! `corral-tool export`: writes the data of a Corral server for an Apache server.
+//! `corral-tool export`: writes the data of a stopped Corral server into a new `dataDir` for an Apache server.
 //!
-//! The snapshots and the log are restored as at a start of the server. The resulting tree becomes one snapshot in
-//! Apache's format, without a log.
-//!
-//! **Invariants**: the server's files are only read. The Apache server starts with the same nodes, access control
-//! lists, sessions, epochs and last transaction, and checks the digest of the tree.
+//! **Not here**: the conversion itself ([`corral_server::process::conversion::export`]).
 
-use crate::apache::{directory::LEVEL, snapshot};
 use crate::backup::base::Base;
 use crate::failure::Failure;
-use crate::log::counted;
 use crate::log::repair::refuse_inside;
-use crate::new_dir::NewDir;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, RealFiles};
-use corral_engine::disk::replace_file::{make_dir, replace_file, sync_dir};
+use corral_engine::disk::replace_file::{replace_file, sync_dir};
 use corral_engine::history::History;
-use corral_engine::history::epochs::Promised;
-use corral_engine::history::restore;
+use corral_server::process::conversion::apache::directory::LEVEL;
+use corral_server::process::conversion::export::{Export, members_reminder};
+use corral_server::process::conversion::new_dir::NewDir;
+use corral_server::process::conversion::summary;
 use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
@@ -56,46 +51,23 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
              restore BACKUP COPY`, `corral-tool export COPY {to}`"
         )));
     };
-    let restored = restore::restore(&files.snapshots, &files.log, 0, |_| ())?;
-    restored.unusable.iter().for_each(|damage| notes(&format!("{damage}; falling back to the previous snapshot")));
-    if let Some(why) = files.missing(restored.recovered.last, restored.recovered.log_last)? {
-        return Err(Failure::Failed(format!(
-            "{why}; if the server has a separate dataLogDir, specify it with --log-dir"
-        )));
-    }
-    let (tree, last) = (&restored.tree, restored.tree.last_applied());
-
+    let export = Export::read(from, &files, |_| (), notes)?;
     let target = NewDir::create(to)?;
     let unfinished = to.join("version-2.new");
-    make_dir(&RealFiles, &unfinished)?;
-    let promised = files.promised()?;
-    if files.is_given_up() || promised.is_some_and(|promised| promised.current < last.epoch()) {
-        let why = "this member has not finished synchronizing with its leader; export another member";
-        return Err(Failure::Failed(format!("{}: {why}", from.display())));
-    }
-    if let Some(Promised { accepted, current, .. }) = promised {
-        for (name, epoch) in [("acceptedEpoch", accepted), ("currentEpoch", current)] {
-            replace_file(&RealFiles, &unfinished, name, epoch.to_string().as_bytes())?;
-        }
-    }
-    let accepted = promised.map_or(0, |promised| promised.accepted);
+    export.write(&unfinished)?;
     let id = from.join("myid");
     match fs::read(&id) {
         Ok(id) => replace_file(&RealFiles, to, "myid", &id)?,
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(StorageError::io("read", &id)(error).into()),
     }
-    snapshot::write(&RealFiles, &unfinished, tree, accepted)?;
     let final_path = to.join(LEVEL);
     RealFiles.rename(&unfinished, &final_path).map_err(StorageError::io("rename the data to", &final_path))?;
     sync_dir(&RealFiles, to)?;
     target.keep();
-    let (nodes, sessions) = (counted(tree.len() as u64, "node"), counted(tree.sessions().len() as u64, "session"));
-    writeln!(out, "{}: {nodes} and {sessions}, up to transaction {last}", to.display())?;
-    // The server's zoo.cfg may be read-only, and have older members.
-    let members = from.join("membership/zoo.cfg.dynamic");
-    if members.exists() {
-        writeln!(out, "ZooKeeper's configuration must list the members in {}", members.display())?;
+    writeln!(out, "{}: {}", to.display(), summary(&export.tree))?;
+    if let Some(reminder) = members_reminder(from) {
+        writeln!(out, "{reminder}")?;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 //! (`| head`), that is not a failure.
 
 use corral_engine::StorageError;
+use corral_server::process::conversion::error::ConversionError;
 use std::fmt;
 use std::io;
 
@@ -60,6 +61,16 @@ impl From<corral_lab::Failure> for Failure {
             corral_lab::Failure::Usage(why) => Failure::Usage(why),
             corral_lab::Failure::Failed(why) => Failure::Failed(why),
             corral_lab::Failure::Output(error) => Failure::Output(error),
+        }
+    }
+}
+
+impl From<ConversionError> for Failure {
+    fn from(error: ConversionError) -> Failure {
+        match error {
+            ConversionError::Usage(why) => Failure::Usage(why),
+            ConversionError::Failed(why) => Failure::Failed(why),
+            ConversionError::Storage(error) => error.into(),
         }
     }
 }

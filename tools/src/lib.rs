@@ -3,7 +3,7 @@
 //! - [`shell`] is `corral-cli`.
 //! - [`log`] prints, checks and repairs transaction logs.
 //! - [`snapshot`] prints, checks and compares snapshots.
-//! - [`mod@import`] and [`export`] exchange data with Apache ZooKeeper, whose files are in [`apache`].
+//! - [`mod@import`] and [`export`] exchange data with Apache ZooKeeper.
 //! - [`migrate`] says what must change before Corral replaces the servers of a running ensemble.
 //! - [`backup`] copies the log and snapshots of a running server, and restores them to a point in time.
 //! - [`ensemble`] runs several servers on this machine, and restarts or changes the members of any ensemble.
@@ -17,12 +17,10 @@ pub mod failure;
 pub mod notation;
 pub mod time;
 
-pub mod apache;
 pub mod backup;
 pub mod export;
 pub mod import;
 pub mod migrate;
-pub mod new_dir;
 
 pub mod ensemble;
 pub mod log;
@@ -31,3 +29,5 @@ pub mod sim;
 pub mod snapshot;
 
 pub mod notices;
+
+pub use corral_server::process::conversion::{apache, new_dir};

@@ -373,7 +373,8 @@ pub const KEYS: &[Key] = &[
     supported("autopurge.snapRetainCount", Kind::Int(1, i32::MAX as i64), "3",
         "number of snapshots to keep, with the log that the oldest of them needs; at least 3"),
     supported("autopurge.purgeInterval", Kind::Interval, "1",
-        "0 keeps all snapshots and the whole log; any positive interval purges after each new snapshot"),
+        "0 keeps all snapshots and the whole log, whose full segments are compacted; any positive interval purges \
+         after each new snapshot"),
     supported("localSessionsEnabled", Kind::Bool, "false",
         "in an ensemble, a new session is known only to its server and costs no write; the same on all members"),
     supported("localSessionsUpgradingEnabled", Kind::Bool, "false",

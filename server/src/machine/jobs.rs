@@ -1,4 +1,5 @@
-//! Slow storage work that must not run on a core thread: taking a snapshot, scrubbing files, or replacing the log and snapshots.
+//! Slow storage work that must not run on a core thread: taking a snapshot, scrubbing or compacting files, or
+//! replacing the log and snapshots.
 //!
 //! **Not here**: when a job is due ([`super::maintenance`]); the threads that do them ([`crate::process`]).
 
@@ -26,6 +27,8 @@ pub enum Job {
     NoteEnd(SnapshotDir, KnownEnd),
     /// Check the files of the history.
     Scrub(ScrubOrder),
+    /// Compact these segments of the log.
+    Compact(Vec<PathBuf>),
 }
 
 /// What a job has found or done.
@@ -34,6 +37,8 @@ pub enum JobEvent {
     Snapshot(SnapshotOutcome),
     /// A check has come further.
     Scrub(ScrubEvent),
+    /// A compaction has ended early, because the disk has no room for a compacted segment.
+    CompactionLackedSpace,
 }
 
 /// What a check has found or done.
@@ -59,6 +64,10 @@ pub trait Jobs {
     /// How many snapshots [`Job::Snapshot`] retains. `None` if it deletes none.
     fn retained_snapshots(&self) -> Option<usize> {
         None
+    }
+    /// Returns true if the whole log is kept, and no [`Job::Compact`] is running.
+    fn can_compact(&mut self) -> bool {
+        false
     }
     /// Cancels all jobs, and waits until nobody else uses the files of the history.
     fn cancel_jobs(&mut self, history: &mut History);

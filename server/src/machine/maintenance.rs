@@ -1,5 +1,5 @@
 //! Storage maintenance on a running member: takes a snapshot when one is due, records the end of the log, and schedules
-//! scrubbing.
+//! scrubbing and compaction.
 //!
 //! **Not here**: how often snapshots are due ([`corral_engine::snapshot::schedule`]); the repair of corruption
 //! ([`super::scrubbing`]); log retention ([`super::retention`]); the threads that do the work ([`super::jobs`]).
@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// Ticks between two notes of the log's end: 90 s by default.
 const NOTE_EVERY: u32 = 30;
+/// The pause before a compaction is retried on a full disk.
+const COMPACTION_RETRY: Duration = Duration::from_secs(10);
 /// Upper bound in bytes for the log that replaces a snapshot, if there is no snapshot to compare it with.
 const REACH_DEFAULT: u64 = 256 << 20;
 
@@ -35,6 +37,8 @@ pub(super) struct Maintenance {
     uncompressed_bytes: u64,
     /// The newest transaction for which a note of the log's end was requested, and the time of the next note.
     noted: (Zxid, Duration),
+    /// The first segment that was not given to a compaction yet, and the earliest time of the next one.
+    uncompacted: (u32, Duration),
     /// What the schedule knows of the log.
     counted: LogCounters,
     /// How long the snapshots took, and how many failed.
@@ -50,6 +54,7 @@ impl Maintenance {
             newest_bytes: None,
             uncompressed_bytes: 0,
             noted: (Zxid::ZERO, Duration::ZERO),
+            uncompacted: (0, Duration::ZERO),
             counted: LogCounters::default(),
             snapshots: Histogram::default(),
             failures: 0,
@@ -87,6 +92,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         maintenance.schedule.restart();
         maintenance.schedule.logged(0, bytes);
         maintenance.counted = LogCounters::default();
+        maintenance.uncompacted = (0, Duration::ZERO);
         self.note_snapshot_size();
         Ok(())
     }
@@ -116,6 +122,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             match event {
                 JobEvent::Scrub(event) => self.scrub_event(event, now.uptime),
                 JobEvent::Snapshot(outcome) => self.snapshot_ended(outcome, now.uptime),
+                JobEvent::CompactionLackedSpace => self.maintenance.uncompacted = (0, now.uptime + COMPACTION_RETRY),
             }
         }
         self.release_log(now.uptime, environment);
@@ -137,6 +144,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
         }
         self.note_end(now.uptime, environment);
+        self.compact(now.uptime, environment);
+    }
+
+    /// Compacts the segments that the log has left behind.
+    fn compact(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
+        let (from, not_before) = self.maintenance.uncompacted;
+        if environment.can_compact()
+            && now >= not_before
+            && let Some((segments, next)) = self.log().finished_segments(from)
+            && environment.begin(Job::Compact(segments))
+        {
+            self.maintenance.uncompacted.0 = next;
+        }
     }
 
     fn snapshot_ended(&mut self, outcome: SnapshotOutcome, now: Duration) {

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `host` | threads, CPU affinity, file descriptors, name resolution, and the log on stderr |
 //! | `auth` | loads certificates and SASL settings |
+//! | `conversion` | imports Apache ZooKeeper's data, and exports data for it |
 //! | `shared` | the state that all threads share, and the queues between them |
 //! | `storage` | opens and monitors the data directories, and runs snapshots and scrubbing |
 //! | `peers` | connections to other members: handshakes, votes, and transfers to learners |
@@ -25,6 +26,7 @@
 //! | `prealloc` | new log segments under a temporary name, and retired ones that it recycles or deletes | |
 //! | `snapshot` | one snapshot at a time, and the log's high-water mark | the tree (under its lock, a few nodes at a time) |
 //! | `scrub` | hard links named `damaged-…`, which preserve corrupt files for analysis | log and snapshots on the disk |
+//! | `compact` | the compacted form of full segments, if purging is disabled | those segments |
 //! | `dir-monitor` | metadata files, such as `corral-identity`, if another program deletes them | the directories, once a second |
 //! | `heap-trim` | nothing; it returns free heap memory to the kernel after the tree has shrunk | |
 //! | `transfer` | a snapshot or log range for one learner | the tree (like `snapshot`), or the log on the disk |
@@ -49,6 +51,9 @@
 mod host;
 
 mod auth;
+
+#[doc(hidden)]
+pub mod conversion;
 
 mod shared;
 
@@ -86,5 +91,5 @@ pub use {
     core::environment::replica_options,
     host::{host_defaults, logging, manuals, usage, variables},
     peers::sasl as peer_sasl,
-    storage::store,
+    storage::{revert::revert, store},
 };

@@ -318,6 +318,13 @@ impl Ensemble {
         child.wait().expect("the test owns this process");
     }
 
+    /// The exit status of a member that has exited by itself.
+    pub(crate) fn try_wait(&mut self, id: usize) -> Option<std::process::ExitStatus> {
+        let child = &mut self.members[id - 1].child;
+        let status = child.as_mut().expect("the member was started").try_wait().expect("the test owns this process");
+        status.inspect(|_| *child = None)
+    }
+
     /// Pauses a member until [`Ensemble::resume`].
     pub(crate) fn pause(&self, id: usize) {
         pause(self.members[id - 1].child.as_ref().expect("the member runs"));

@@ -27,6 +27,7 @@ mod replacement;
 mod rust_client;
 mod sasl;
 mod status_page;
+mod swap;
 mod tls;
 
 use common::image::with_own_mounts;
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         ("oracle", oracle::tests()),
         ("programs", programs::tests()),
         ("mixed", mixed::tests()),
+        ("swap", swap::tests()),
         ("reconfig", reconfig::tests(mounts.as_ref())),
         ("reconfig_clients", reconfig_clients::tests()),
         ("reconfig_oracle", reconfig_oracle::tests()),

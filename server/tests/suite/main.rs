@@ -9,11 +9,13 @@ mod model;
 
 mod admin;
 mod audit;
+mod compaction;
 mod configuration_page;
 mod dedicated;
 mod download;
 mod durability;
 mod ensemble;
+mod in_place;
 mod limits;
 mod local_sessions;
 mod long_lists;

@@ -8,7 +8,7 @@ use corral_proto::request::{PathWatch, Request};
 use std::fs;
 
 /// Checks that the server does not start, exits with `code`, and has all these words in the last line of its stderr.
-fn refused(dir: &std::path::Path, settings: &[&str], code: i32, words: &[&str]) {
+pub(crate) fn refused(dir: &std::path::Path, settings: &[&str], code: i32, words: &[&str]) {
     let (status, stderr) = run_to_end(dir, settings);
     assert_eq!(status, Some(code), "{stderr}");
     let last = stderr.lines().last().unwrap_or_default();

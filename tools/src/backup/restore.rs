@@ -7,7 +7,8 @@
 use super::moment::{Found, Wanted, find};
 use crate::failure::Failure;
 use crate::log::repair::refuse_inside;
-use crate::log::{counted, zxid};
+use crate::log::writer::SEGMENT_BYTES;
+use crate::log::zxid;
 use crate::new_dir::NewServer;
 use crate::time::{format_ms, parse_ms};
 use corral_engine::StorageError;
@@ -15,6 +16,7 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::history::{from_backup, identity};
 use corral_engine::txnlog::recover_after;
 use corral_proto::Zxid;
+use corral_server::process::conversion::summary;
 use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -58,7 +60,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
             others.collect::<Vec<_>>().join(", ")
         ));
     }
-    let mut server = NewServer::create(to, log_dir.as_deref(), tree)?;
+    let mut server = NewServer::create(to, log_dir.as_deref(), SEGMENT_BYTES, tree)?;
     let (mut done, mut time_ms) = (Ok(()), None);
     recover_after(&base.log(), server.tree.last_applied(), |record| {
         if done.is_ok() && record.entry.header.zxid <= upto {
@@ -81,10 +83,9 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     // Without the note, a server could take a reconfiguration in this history for a pending one of its own ensemble.
     from_backup::note(&RealFiles, to, server.tree.last_applied())?;
     let tree = server.finish(None, None)?;
-    let (nodes, sessions) = (counted(tree.len() as u64, "node"), counted(tree.sessions().len() as u64, "session"));
     let time = time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms)));
     let last = tree.last_applied();
-    writeln!(out, "{}: {nodes} and {sessions}, up to transaction {last}{time}", to.display())?;
+    writeln!(out, "{}: {}{time}", to.display(), summary(&tree))?;
     if last.epoch() > 0 {
         notes(&format!(
             "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \

@@ -23,7 +23,8 @@ pub mod survey;
 pub mod transaction;
 pub mod verify;
 pub mod walk;
-pub mod writer;
+
+pub use corral_server::process::conversion::log_writer as writer;
 
 use crate::failure::Failure;
 use clap::Subcommand;

@@ -247,7 +247,7 @@ impl Repair<'_> {
         self.rewritten += u64::from(record.entry.to_vec() != record.bytes);
         self.first.get_or_insert(zxid);
         self.last = zxid;
-        self.writer.append(&record.entry)
+        Ok(self.writer.append(&record.entry)?)
     }
 }
 

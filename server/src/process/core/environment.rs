@@ -349,6 +349,10 @@ impl Jobs for ThreadEnvironment {
         self.core_zero_io().jobs.next_event()
     }
 
+    fn can_compact(&mut self) -> bool {
+        self.core_zero_io().jobs.can_compact()
+    }
+
     fn retained_snapshots(&self) -> Option<usize> {
         self.shared.config.snapshots.retain
     }

@@ -75,6 +75,11 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
         has_begun
     }
 
+    /// Returns true until the last result of a job was taken.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
     /// The next result. Each result is returned once.
     pub(crate) fn result(&mut self) -> Option<Outcome> {
         let (outcome, is_last) = self.results.try_recv().ok()?;

@@ -6,18 +6,21 @@
 //!
 //! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start ([`super::store`]).
 
+use super::forecast::{Forecast, roughly};
 use super::store::lock;
 use crate::admin::storage::{DirectoryFigures, newest_snapshot};
 use crate::process::shared::Shared;
 use crate::process::shared::background::Background;
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
+use corral_engine::disk::filesystem::volume_bytes;
 use corral_engine::disk::opened_dir::OpenedDir;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::{History, SnapshotDir, log_location};
 use corral_engine::txnlog::segment;
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -68,6 +71,7 @@ impl DirectoryMonitor {
             has_changed: false,
             lacks_segments: false,
             next_sizes: Duration::ZERO,
+            forecasts: forecasts(shared, history),
         };
         let thread = Background::start(shared, "dir-monitor", move |request, _| checker.check(request))?;
         Ok(DirectoryMonitor { shared: shared.clone(), thread, reported: None })
@@ -136,6 +140,15 @@ struct DirectoryChecker {
     lacks_segments: bool,
     /// When the sizes of the directories are read again.
     next_sizes: Duration,
+    /// The forecasts for the log's volume and, if it is another one, for that of the snapshots. There are none if old files are purged.
+    forecasts: Vec<Forecast>,
+}
+
+fn forecasts(shared: &Shared, history: &History) -> Vec<Forecast> {
+    let [data, log] = history.layout().homes().map(|dir| dir.metadata().map(|dir| dir.dev()).ok());
+    let volumes = if shared.config.snapshots.retain.is_some() { 0 } else { 1 + usize::from(data != log) };
+    let segment_bytes = shared.config.log.segment_bytes.of(volume_bytes(&history.layout().log_home));
+    (0..volumes).map(|_| Forecast::new(segment_bytes)).collect()
 }
 
 /// Returns true if one of `segments` is not in `dir`. False if that cannot be read.
@@ -183,7 +196,19 @@ impl DirectoryChecker {
         let newest = newest_snapshot(&facts.snapshot_dir);
         let mut storage = shared.storage.lock();
         (storage.data, storage.newest_snapshot, storage.reading) = (figures, newest, None);
+        let free = [(&facts.log_dir, storage.log.free), (&facts.data_dir, storage.data.free)];
         drop(storage);
+        for (forecast, (dir, free)) in self.forecasts.iter_mut().zip(free) {
+            if let Some(left) = forecast.observe(shared.uptime(), free) {
+                tracing::warn!(
+                    "the volume of {} will be full in about {} at the current rate ({} MiB are free), because \
+                     autopurge.purgeInterval=0 keeps all snapshots and the whole log; set it to 1, or enlarge the volume",
+                    dir.display(),
+                    roughly(left),
+                    free >> 20
+                );
+            }
+        }
 
         // A change within the same tick of the file system's clock as the last check does not show. So the check after a change
         // counts as one, too.

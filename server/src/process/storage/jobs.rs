@@ -1,5 +1,5 @@
-//! The threads for slow storage work. One takes snapshots, purges old ones, and records the end of the log. The other scrubs the
-//! log and snapshots at the lowest priority.
+//! The threads for slow storage work. One takes snapshots, purges old ones, and records the end of the log. Another scrubs the
+//! log and snapshots at the lowest priority. If purging is disabled, a third compacts the log.
 //!
 //! **Not here**: when a job is due ([`crate::machine`]); how it is done ([`corral_engine::history`]).
 
@@ -7,13 +7,15 @@ use crate::machine::{Job, JobEvent, ScrubEvent};
 use crate::process::shared::Shared;
 use crate::process::shared::background::{Background, Run};
 use crate::stages::side_work::SideWork;
+use corral_engine::StorageError;
 use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::RealFiles;
+use corral_engine::history::compaction::compact;
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
 use corral_engine::history::scrub::{ScrubOrder, check};
 use corral_engine::snapshot::writer::SnapshotOptions;
 use rustix::process::setpriority_process;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The lowest priority for the processor. Schedulers of the disk follow it.
@@ -23,6 +25,7 @@ const NICE: i32 = 19;
 pub(crate) struct HistoryThreads {
     snapshots: Background<Job, Option<JobEvent>>,
     scrubber: Background<ScrubOrder, ScrubEvent>,
+    compactor: Option<Background<Vec<PathBuf>, Option<JobEvent>>>,
 }
 
 impl HistoryThreads {
@@ -30,7 +33,9 @@ impl HistoryThreads {
     pub(crate) fn start(shared: &Arc<Shared>, options: SnapshotOptions) -> Result<HistoryThreads, String> {
         let (rate_limit, dir) = (shared.config.scrub.rate_limit, options.dir.clone());
         let (taker, activity) = (shared.clone(), shared.side_activity.clone());
+        let keeps_everything = shared.config.snapshots.retain.is_none();
         Ok(HistoryThreads {
+            compactor: keeps_everything.then(|| Background::start(shared, "compact", compact_all)).transpose()?,
             snapshots: Background::start(shared, "snapshot", move |job, run| snapshot(&taker, &options, job, run))?,
             scrubber: Background::start(shared, "scrub", move |order, run| {
                 // On Linux this concerns only the calling thread.
@@ -46,8 +51,14 @@ impl HistoryThreads {
     pub(crate) fn begin(&mut self, job: Job) -> bool {
         match job {
             Job::Scrub(order) => self.scrubber.begin(order),
+            Job::Compact(segments) => self.compactor.as_mut().is_some_and(|compactor| compactor.begin(segments)),
             job => self.snapshots.begin(job),
         }
+    }
+
+    /// Returns true if a compaction can begin.
+    pub(crate) fn can_compact(&self) -> bool {
+        self.compactor.as_ref().is_some_and(|compactor| !compactor.is_busy())
     }
 
     /// What a job has found or done next.
@@ -57,13 +68,15 @@ impl HistoryThreads {
                 return ended;
             }
         }
-        self.scrubber.result().map(JobEvent::Scrub)
+        let compacted = self.compactor.as_mut().and_then(Background::result).flatten();
+        compacted.or_else(|| self.scrubber.result().map(JobEvent::Scrub))
     }
 
     /// Cancels all jobs, and waits until their threads use no files any more.
     pub(crate) fn interrupt(&mut self) {
         self.snapshots.interrupt();
         self.scrubber.interrupt();
+        self.compactor.iter_mut().for_each(Background::interrupt);
     }
 }
 
@@ -87,8 +100,23 @@ fn snapshot(shared: &Shared, options: &SnapshotOptions, job: Job, run: &Run<'_, 
             }
             None
         }
-        Job::Scrub(_) => unreachable!("another thread checks files"),
+        Job::Scrub(_) | Job::Compact(_) => unreachable!("these jobs have their own threads"),
     }
+}
+
+/// Compacts segments. There is no rate limit, because the compaction must keep up with the log.
+fn compact_all(segments: Vec<PathBuf>, run: &Run<'_, Option<JobEvent>>) -> Option<JobEvent> {
+    let _ = setpriority_process(None, NICE);
+    let mut series = Series::new(0, run.cancel.clone());
+    for path in segments {
+        match compact(&RealFiles, &path, &mut series) {
+            _ if series.is_cancelled() => break,
+            Ok(saved) => tracing::debug!(saved_bytes = saved, "compacted {}", path.display()),
+            Err(StorageError::Full { .. }) => return Some(JobEvent::CompactionLackedSpace),
+            Err(error) => tracing::warn!("{error}; the segment keeps its size"),
+        }
+    }
+    None
 }
 
 /// Checks all files of an order, and tells each result.

@@ -1,12 +1,14 @@
 //! The directories of one server: checks that they are usable, locks them, and opens the log and snapshots in them.
 //!
-//! A lock file in each directory keeps a second server out. If a directory holds Apache ZooKeeper data, the server leaves it
-//! untouched and refuses to start. Otherwise it would serve an empty tree next to that data.
+//! A lock file in each directory keeps a second server out. If the directories hold Apache ZooKeeper's data, it is
+//! imported first.
 //!
 //! **Not here**: whether the log and snapshots are complete ([`corral_engine::history`]); whether the directories stay in place
 //! (`super::directory_monitor`).
 
 use crate::config::{Choice, Config, Members};
+use crate::process::conversion::error::ConversionError;
+use crate::process::conversion::in_place::{self, Volumes};
 use crate::process::host::spawn;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{self, RealFiles};
@@ -42,15 +44,22 @@ impl Store {
     /// Creates missing directories if that is allowed, locks them, and chooses how the log is written.
     pub fn open(config: &Config) -> Result<Store, StorageError> {
         let layout = layout(config);
-        let [data_dir, log_home] = layout.homes();
-        let dirs = &[data_dir, log_home][..if data_dir == log_home { 1 } else { 2 }];
+        let volumes = volumes(&layout);
         let (mut locks, mut made) = (Vec::new(), Vec::new());
-        dirs.iter().try_for_each(|dir| refuse_apache_data(dir))?;
-        for dir in dirs {
+        for dir in volumes.each() {
             if make(dir, config.datadir_autocreate)? {
                 made.push(dir.to_path_buf());
             }
-            locks.push(lock(dir, log_home)?);
+            locks.push(lock(dir, &layout.log_home)?);
+        }
+        let segment_bytes = config.log.segment_bytes.of(volume_bytes(&layout.log_home));
+        if let Err(error) = in_place::take_over(volumes, segment_bytes) {
+            // ZooKeeper finds its directories as it left them.
+            if matches!(volumes.has_corral_data(), Ok(false)) {
+                volumes.each().for_each(|dir| _ = fs::remove_file(dir.join(log_location::FILE)));
+            }
+            made.iter().for_each(|dir| unmake(dir));
+            return Err(refusal(error, &config.data_dir));
         }
         let new = Identity(rand::rngs::SmallRng::from_os_rng().random());
         let opened = History::open(files::real(), layout, new);
@@ -78,7 +87,7 @@ impl Store {
 }
 
 /// Where a server with this configuration has its history.
-fn layout(config: &Config) -> DataLayout {
+pub(super) fn layout(config: &Config) -> DataLayout {
     // A member that is a quorum by itself may have acknowledged writes that the others lack. Its data must not be replaced by
     // theirs.
     let has_others = |members: &Members| !members.ensemble.is_quorum_alone(members.me);
@@ -90,6 +99,24 @@ fn layout(config: &Config) -> DataLayout {
         member: config.members.as_ref().map(|members| members.me),
         has_others: config.members.as_ref().is_some_and(has_others),
         accept_loss: config.accept_loss.map(Identity),
+    }
+}
+
+/// The directories of a layout, each once.
+pub(super) fn volumes(layout: &DataLayout) -> Volumes<'_> {
+    let [data, log] = layout.homes();
+    Volumes { data, log: (log != data).then_some(log) }
+}
+
+/// Turns a failed conversion in `data_dir` into the error of a start.
+pub(super) fn refusal(error: ConversionError, data_dir: &Path) -> StorageError {
+    match error {
+        ConversionError::Storage(error) => error,
+        error => {
+            let why = error.to_string();
+            let why = why.strip_prefix(&format!("{}: ", data_dir.display())).unwrap_or(&why);
+            StorageError::Refused { path: data_dir.to_owned(), why: why.to_owned() }
+        }
     }
 }
 
@@ -182,7 +209,8 @@ fn make(dir: &Path, create: bool) -> Result<bool, StorageError> {
 
 /// Removes a directory that has nothing but a lock.
 fn unmake(dir: &Path) {
-    let _ = fs::remove_file(dir.join(log_location::FILE)).and_then(|()| fs::remove_dir(dir));
+    let _ = fs::remove_file(dir.join(log_location::FILE));
+    let _ = fs::remove_dir(dir);
 }
 
 /// Locks a directory as long as the file is open. The file says that the log is in `log_home`.
@@ -204,21 +232,4 @@ pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<File, StorageError> {
         }),
         Err(TryLockError::Error(error)) => Err(io(error)),
     }
-}
-
-fn refuse_apache_data(dir: &Path) -> Result<(), StorageError> {
-    let theirs = dir.join("version-2");
-    let is_data = |name: &str| name.starts_with("log.") || name.starts_with("snapshot.");
-    let found = fs::read_dir(&theirs).is_ok_and(|mut entries| {
-        entries.any(|entry| entry.is_ok_and(|entry| entry.file_name().to_str().is_some_and(is_data)))
-    });
-    if found {
-        let why = format!(
-            "this directory contains Apache ZooKeeper data; `corral-tool import {} NEW_DIR` copies it into a new \
-             dataDir for this server",
-            dir.display()
-        );
-        return Err(StorageError::Refused { path: theirs, why });
-    }
-    Ok(())
 }

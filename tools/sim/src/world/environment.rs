@@ -349,6 +349,7 @@ impl Jobs for SimulatedEnvironment<'_> {
                 self.elsewhere += self.file_calls() - before;
             }
             Job::Scrub(order) => self.scrub(order),
+            Job::Compact(_) => unreachable!("simulated members purge their logs"),
         }
         true
     }

@@ -6,10 +6,8 @@
 //!
 //! **Invariants**: an existing file is never touched; an error leaves nothing behind.
 
-#![expect(clippy::disallowed_methods, reason = "snapshots and transactions say when they were made")]
-
-use crate::failure::Failure;
-use crate::log::writer::{self, SEGMENT_BYTES, Writer};
+use super::error::ConversionError;
+use super::log_writer::{self, Writer};
 use corral_engine::disk::files::{Files, RealFiles, real};
 use corral_engine::disk::replace_file::{make_dir, replace_file, sync_dir};
 use corral_engine::history::epochs::Epochs;
@@ -41,9 +39,9 @@ impl NewDir {
     ///
     /// # Errors
     /// When it is not empty or cannot be created.
-    pub fn create(path: &Path) -> Result<NewDir, Failure> {
+    pub fn create(path: &Path) -> Result<NewDir, ConversionError> {
         let existed = path.exists();
-        writer::prepare(path)?;
+        log_writer::prepare(path)?;
         Ok(NewDir { path: path.to_owned(), existed, is_kept: false })
     }
 
@@ -91,7 +89,12 @@ impl NewServer {
     ///
     /// # Errors
     /// When a directory is not empty, or a file cannot be written.
-    pub fn create(data: &Path, log: Option<&Path>, tree: Tree) -> Result<NewServer, Failure> {
+    pub fn create(
+        data: &Path,
+        log: Option<&Path>,
+        segment_bytes: u64,
+        tree: Tree,
+    ) -> Result<NewServer, ConversionError> {
         let mut dirs = vec![NewDir::create(data)?];
         if let Some(log) = log.filter(|log| *log != data) {
             dirs.push(NewDir::create(log)?);
@@ -103,7 +106,7 @@ impl NewServer {
         let log = dirs[dirs.len() - 1].path.join(UNFINISHED_LOG);
         make_dir(&RealFiles, &log)?;
         identity.write(&RealFiles, &log)?;
-        let log = Writer::new(&log, SEGMENT_BYTES, BatchRef::default(), tree.last_applied())?;
+        let log = Writer::new(&log, segment_bytes, BatchRef::default(), tree.last_applied())?;
         Ok(NewServer { tree, log, dirs })
     }
 
@@ -111,7 +114,7 @@ impl NewServer {
     ///
     /// # Errors
     /// When a write fails.
-    pub fn apply(&mut self, entry: &TxnEntry<'_>) -> Result<Applied, Failure> {
+    pub fn apply(&mut self, entry: &TxnEntry<'_>) -> Result<Applied, ConversionError> {
         let applied = self.tree.apply(entry, None);
         self.log.append(entry)?;
         Ok(applied)
@@ -123,14 +126,16 @@ impl NewServer {
     ///
     /// # Errors
     /// When a write fails.
-    pub fn open_missing_sessions(&mut self) -> Result<(), Failure> {
+    pub fn open_missing_sessions(&mut self) -> Result<(), ConversionError> {
         let owners = self.tree.all_ephemerals().map(|(session, _)| session);
         let missing: Vec<SessionId> = owners.filter(|owner| !self.tree.sessions().contains_key(owner)).collect();
         for session in missing {
             let last = self.tree.last_applied();
             let Some(zxid) = last.next() else {
                 let dir = self.dirs[0].path.display();
-                return Err(Failure::Failed(format!("{dir}: {last} is the highest possible zxid of its epoch")));
+                return Err(ConversionError::Failed(format!(
+                    "{dir}: {last} is the highest possible zxid of its epoch"
+                )));
             };
             let header = TxnHeader { session, cxid: Xid(0), zxid, time_ms: now_ms() };
             self.apply(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: TIMEOUT_MS }, digest: None })?;
@@ -142,7 +147,7 @@ impl NewServer {
     ///
     /// # Errors
     /// When a file cannot be written, or the log reads back differently.
-    pub fn finish(self, epochs: Option<(u32, u32)>, id: Option<&str>) -> Result<Tree, Failure> {
+    pub fn finish(self, epochs: Option<(u32, u32)>, id: Option<&str>) -> Result<Tree, ConversionError> {
         // After an error the log is dropped first: its thread may be creating a segment.
         let NewServer { dirs, tree, log } = self;
         let data = &dirs[0].path;

@@ -10,12 +10,12 @@
 //! Even an exact snapshot lacks the server's later writes. A directory therefore needs its log, unless `corral-tool export`
 //! wrote it, or the user accepts the loss with `--without-log`.
 
-use super::{Options, finish, newest};
-use crate::apache;
-use crate::apache::directory::{Directory, snapshot_zxid};
-use crate::apache::snapshot::{self, Image};
-use crate::failure::Failure;
-use crate::new_dir::NewServer;
+use super::{Source, Target, finish, newest};
+use crate::process::conversion::apache;
+use crate::process::conversion::apache::directory::{Directory, snapshot_zxid};
+use crate::process::conversion::apache::snapshot::{self, Image};
+use crate::process::conversion::error::ConversionError;
+use crate::process::conversion::new_dir::NewServer;
 use corral_engine::{StorageError, Tree};
 use corral_proto::{TreeDigest, Zxid};
 use std::fs::File;
@@ -66,10 +66,10 @@ pub(super) fn same_digest(digest: TreeDigest) -> String {
 }
 
 /// Imports a single snapshot. Also returns what it is worth.
-pub(super) fn import_file(options: &Options) -> Result<(Tree, String), Failure> {
-    let from = &options.from;
-    let refuse = |why: &str| Err(Failure::Usage(format!("{}: {why}", from.display())));
-    if options.log_dir.is_some() {
+pub(super) fn import_file(source: Source<'_>, to: Target<'_>) -> Result<(Tree, String), ConversionError> {
+    let from = source.path;
+    let refuse = |why: &str| Err(ConversionError::Usage(format!("{}: {why}", from.display())));
+    if source.log.is_some() {
         return refuse(
             "this is a single snapshot, which needs no log; specify the server's dataDir to import its log, too",
         );
@@ -87,27 +87,24 @@ pub(super) fn import_file(options: &Options) -> Result<(Tree, String), Failure> 
         );
     }
     let worth = Worth::of(&image, named);
-    if worth == Worth::Partial && !options.without_log {
+    if worth == Worth::Partial && !source.without_log {
         let why = worth.words();
         let way_out = "import the server's dataDir with its log, or add --without-log if the log is lost";
-        return Err(Failure::Failed(format!("{}: {why}; {way_out}", from.display())));
+        return Err(ConversionError::Failed(format!("{}: {why}; {way_out}", from.display())));
     }
-    Ok((start(options, image)?.finish(None, None)?, worth.words()))
+    Ok((start(to, image)?.finish(None, None)?, worth.words()))
 }
 
 /// Imports the newest whole snapshot of a directory. Also returns what it is worth.
 pub(super) fn import_newest(
-    options: &Options,
     source: &Directory,
+    without_log: bool,
+    to: Target<'_>,
     notes: &mut dyn FnMut(&str),
-) -> Result<(Tree, String), Failure> {
-    let accepted = source.epochs.accepted.unwrap_or_default();
-    let is_complete = match source.snapshots.first() {
-        Some((_, path)) if source.logs.is_empty() => snapshot::complete_in(path)? == Some(accepted),
-        _ => false,
-    };
-    if let Some((named, _)) = source.snapshots.first().filter(|_| !is_complete && !options.without_log) {
-        return Err(Failure::Usage(format!(
+) -> Result<(Tree, String), ConversionError> {
+    let is_complete = snapshot::is_exported(source)?;
+    if let Some((named, _)) = source.snapshots.first().filter(|_| !is_complete && !without_log) {
+        return Err(ConversionError::Usage(format!(
             "{}: there are snapshots but no log; specify the server's dataLogDir with --log-dir. If the log is lost, \
              --without-log imports the newest snapshot, without the writes after {named}",
             source.path.display()
@@ -115,12 +112,12 @@ pub(super) fn import_newest(
     }
     let (named, image) = newest(source, notes, |path, start| snapshot::read_alone(path, Some(start)))?;
     let words = Worth::of(&image, Some(named)).words();
-    let tree = finish(start(options, image)?, source, notes)?;
+    let tree = finish(start(to, image)?, source, notes)?;
     Ok((tree, if is_complete { words } else { format!("later writes are lost with the log; {words}") }))
 }
 
-fn start(options: &Options, image: Image) -> Result<NewServer, Failure> {
-    let mut server = NewServer::create(&options.to, options.corral_log_dir.as_deref(), image.tree)?;
+fn start(to: Target<'_>, image: Image) -> Result<NewServer, ConversionError> {
+    let mut server = to.create(image.tree)?;
     server.open_missing_sessions()?;
     Ok(server)
 }

@@ -6,14 +6,15 @@
 //!
 //! The files do not refer to each other, so a missing file shows only as a gap between zxids.
 
-use super::failure;
-use crate::failure::Failure;
+use super::{PROGRESS_INTERVAL, failure};
+use crate::process::conversion::error::ConversionError;
+use crate::process::host::progress::ProgressTimer;
 use corral_engine::StorageError;
 use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
 use simd_adler32::adler32;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// Size of the header of a file, in bytes.
@@ -44,10 +45,11 @@ pub fn replay(
     logs: &[(Zxid, PathBuf)],
     progress: &mut Progress,
     notes: &mut dyn FnMut(&str),
-    mut each: impl FnMut(&TxnEntry<'_>) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let begin = logs.partition_point(|(first, _)| first.0 <= progress.last.0.saturating_add(1)).saturating_sub(1);
-    for (_, path) in &logs[begin..] {
+    mut each: impl FnMut(&TxnEntry<'_>) -> Result<(), ConversionError>,
+) -> Result<(), ConversionError> {
+    let logs = needed_after(logs, progress.last);
+    let (total, mut done, mut timer) = (written_bytes(logs), 0, ProgressTimer::start(PROGRESS_INTERVAL));
+    for (_, path) in logs {
         let mut log = LogFile::open(path)?;
         let mut bytes = Vec::new();
         while log.next(&mut bytes, notes).map_err(failure)? {
@@ -69,9 +71,23 @@ pub fn replay(
                 progress.digest = entry.digest;
             }
             each(&entry)?;
+            done += (HEAD + bytes.len() + 1) as u64;
+            if timer.is_due() {
+                tracing::info!("replaying {}: {}", path.display(), timer.describe(done, total));
+            }
         }
     }
     Ok(())
+}
+
+/// The logs that may hold transactions after `last`. `logs` are all logs of the server, oldest first.
+pub fn needed_after(logs: &[(Zxid, PathBuf)], last: Zxid) -> &[(Zxid, PathBuf)] {
+    &logs[logs.partition_point(|(first, _)| first.0 <= last.0.saturating_add(1)).saturating_sub(1)..]
+}
+
+/// Estimates the bytes of the transactions in these logs. ZooKeeper preallocates a log as a sparse file, so its size says little.
+pub fn written_bytes(logs: &[(Zxid, PathBuf)]) -> u64 {
+    logs.iter().filter_map(|(_, path)| fs::metadata(path).ok()).map(|file| file.len().min(file.blocks() * 512)).sum()
 }
 
 fn follows(last: Zxid, next: Zxid) -> bool {

@@ -13,14 +13,18 @@ pub mod directory;
 pub mod log;
 pub mod snapshot;
 
-use crate::failure::Failure;
+use crate::process::conversion::error::ConversionError;
 use corral_engine::StorageError;
+use std::time::Duration;
+
+/// The interval between two progress messages while a file is read.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The message for an error in Apache's files. Damage there has another remedy than in the files of a Corral
 /// server.
-pub fn failure(error: StorageError) -> Failure {
+pub fn failure(error: StorageError) -> ConversionError {
     match error {
-        StorageError::Corrupt { file, offset, why } => Failure::Failed(format!(
+        StorageError::Corrupt { file, offset, why } => ConversionError::Failed(format!(
             "{} is corrupt at offset {offset}: {why}; use the data of another member, or a copy",
             file.display()
         )),

@@ -1,4 +1,4 @@
-//! `corral-tool import`: turns the data of an Apache server into that of a Corral server.
+//! Turns the data of an Apache server into that of a Corral server.
 //!
 //! | the files are | the new server has |
 //! |---|---|
@@ -12,72 +12,73 @@
 
 mod alone;
 
-use crate::apache;
-use crate::apache::directory::Directory;
-use crate::apache::log::{self, Progress};
-use crate::apache::snapshot::{self, Image};
-use crate::failure::Failure;
-use crate::log::counted;
-use crate::log::repair::refuse_inside;
-use crate::new_dir::NewServer;
+use super::apache;
+use super::apache::directory::Directory;
+use super::apache::log::{self, Progress};
+use super::apache::snapshot::{self, Image};
+use super::error::ConversionError;
+use super::new_dir::NewServer;
+use super::summary;
+use corral_engine::history::restore::is_before;
 use corral_engine::tree::{Applied, NodeId};
 use corral_engine::{StorageError, Tree};
 use corral_proto::{Txn, Zxid};
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// What to import, and where to.
-#[derive(Debug, clap::Args)]
-pub struct Options {
-    /// The dataDir of the stopped ZooKeeper server, or a single snapshot
-    #[arg(value_name = "APACHE_DIR|SNAPSHOT")]
-    from: PathBuf,
-    /// The dataDir of the new server, which must be empty or not exist yet
-    #[arg(value_name = "CORRAL_DIR")]
-    to: PathBuf,
-    /// The ZooKeeper server's dataLogDir, if it has one
-    #[arg(long, value_name = "DIR")]
-    log_dir: Option<PathBuf>,
-    /// The new server's dataLogDir, if it is separate from the dataDir
-    #[arg(long, value_name = "DIR")]
-    corral_log_dir: Option<PathBuf>,
-    /// Import the newest snapshot even though the log after it is missing; all later writes are lost
-    #[arg(long, conflicts_with = "log_dir")]
-    without_log: bool,
+/// The directories of the new server. They must be empty or not exist yet.
+#[derive(Clone, Copy, Debug)]
+pub struct Target<'a> {
+    /// Its `dataDir`.
+    pub data: &'a Path,
+    /// Its `dataLogDir`, if that is separate.
+    pub log: Option<&'a Path>,
+    /// The size of a log segment in bytes.
+    pub segment_bytes: u64,
 }
 
-/// Imports, and reports what the new server has.
+impl Target<'_> {
+    fn create(self, tree: Tree) -> Result<NewServer, ConversionError> {
+        NewServer::create(self.data, self.log, self.segment_bytes, tree)
+    }
+}
+
+/// What to import.
+#[derive(Clone, Copy, Debug)]
+pub struct Source<'a> {
+    /// The `dataDir` of the stopped ZooKeeper server, or a single snapshot.
+    pub path: &'a Path,
+    /// Its `dataLogDir`, if it has one.
+    pub log: Option<&'a Path>,
+    /// The operator accepts the loss of all writes after the newest snapshot.
+    pub without_log: bool,
+}
+
+/// Imports. Returns a line that says what the new server has. Remarks about the source go to `notes`.
 ///
 /// # Errors
-/// See [`Failure`]. Nothing new is left then.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let Options { from, to, log_dir, corral_log_dir, without_log } = options;
-    for new in [to].into_iter().chain(corral_log_dir) {
-        [from].into_iter().chain(log_dir).try_for_each(|old| refuse_inside(new, old))?;
-    }
-    let (tree, evidence) = if from.is_file() {
-        alone::import_file(options)?
+/// See [`ConversionError`]. Nothing new is left then.
+pub fn run(from: Source<'_>, to: Target<'_>, notes: &mut dyn FnMut(&str)) -> Result<String, ConversionError> {
+    let (tree, evidence) = if from.path.is_file() {
+        alone::import_file(from, to)?
     } else {
-        let source = Directory::open(from, log_dir.as_deref())?;
-        let has_log = !source.logs.is_empty() || log_dir.is_some();
-        if *without_log || !has_log {
-            alone::import_newest(options, &source, notes)?
+        let source = Directory::open(from.path, from.log)?;
+        let has_log = !source.logs.is_empty() || from.log.is_some();
+        if from.without_log || !has_log {
+            alone::import_newest(&source, from.without_log, to, notes)?
         } else {
-            import_with_log(options, &source, notes)?
+            import_with_log(&source, to, notes)?
         }
     };
-    let (nodes, sessions) = (counted(tree.len() as u64, "node"), counted(tree.sessions().len() as u64, "session"));
-    writeln!(out, "{}: {nodes} and {sessions}, up to transaction {}; {evidence}", to.display(), tree.last_applied())?;
-    Ok(())
+    Ok(format!("{}; {evidence}", summary(&tree)))
 }
 
 /// Imports a snapshot and the log after it, or the whole log if there is no snapshot. Also returns what shows that the tree
 /// is right.
-fn import_with_log(
-    options: &Options,
+pub(super) fn import_with_log(
     source: &Directory,
+    to: Target<'_>,
     notes: &mut dyn FnMut(&str),
-) -> Result<(Tree, String), Failure> {
+) -> Result<(Tree, String), ConversionError> {
     let source_path = source.path.display();
     let (start, image) = match source.snapshots.is_empty() {
         true => (Zxid::ZERO, Image { tree: Tree::new(0), digest: None }),
@@ -86,7 +87,7 @@ fn import_with_log(
     // A server that has applied nothing yet writes a digest of zero.
     let digest = image.digest.filter(|(zxid, _)| *zxid == start && start > Zxid::ZERO).map(|(_, digest)| digest);
     let mut progress = Progress { last: start, digest, gap: None };
-    let mut server = NewServer::create(&options.to, options.corral_log_dir.as_deref(), image.tree)?;
+    let mut server = to.create(image.tree)?;
     let mut beginning = source.snapshots.is_empty().then(Beginning::default);
     log::replay(&source.logs, &mut progress, notes, |entry| {
         let applied = server.apply(entry)?;
@@ -94,9 +95,17 @@ fn import_with_log(
         Ok(())
     })?;
     if beginning.as_ref().is_some_and(|beginning| beginning.is_missing(&server.tree, &progress)) {
-        return Err(Failure::Usage(format!(
+        return Err(ConversionError::Usage(format!(
             "{source_path}: there is no snapshot here, and the log does not begin with the server's first transaction; \
              specify the server's dataDir, and its dataLogDir with --log-dir"
+        )));
+    }
+    if let Some((newest, path)) = source.snapshots.first().filter(|(newest, _)| is_before(progress.last, *newest)) {
+        return Err(ConversionError::Failed(format!(
+            "{} is corrupt, and without it the data ends with transaction {} instead of {newest}. Nothing was \
+             imported: import the data of another member",
+            path.display(),
+            progress.last
         )));
     }
     check(&server.tree, &progress, image.digest.map(|(zxid, _)| zxid)).map_err(|why| {
@@ -104,7 +113,9 @@ fn import_with_log(
             true => String::new(),
             false => format!(", or with --without-log only the newest snapshot, up to {start}"),
         };
-        Failure::Failed(format!("{source_path}: {why}. Nothing was imported: import the data of another member{other}"))
+        ConversionError::Failed(format!(
+            "{source_path}: {why}. Nothing was imported: import the data of another member{other}"
+        ))
     })?;
     let tree = finish(server, source, notes)?;
     let digest = match progress.digest {
@@ -118,7 +129,7 @@ fn import_with_log(
 }
 
 /// Gives the new server the epochs and the id of the old one.
-fn finish(server: NewServer, source: &Directory, notes: &mut dyn FnMut(&str)) -> Result<Tree, Failure> {
+fn finish(server: NewServer, source: &Directory, notes: &mut dyn FnMut(&str)) -> Result<Tree, ConversionError> {
     let last = server.tree.last_applied();
     let epochs = source.epochs.of(last);
     if let Some((_, current)) = epochs.filter(|(_, current)| *current < last.epoch()) {
@@ -138,7 +149,7 @@ fn newest(
     source: &Directory,
     notes: &mut dyn FnMut(&str),
     read: impl Fn(&Path, Zxid) -> Result<Image, StorageError>,
-) -> Result<(Zxid, Image), Failure> {
+) -> Result<(Zxid, Image), ConversionError> {
     let mut damage = None;
     for (start, path) in &source.snapshots {
         match read(path, *start) {
@@ -150,7 +161,7 @@ fn newest(
             Err(error) => return Err(error.into()),
         }
     }
-    let none = || Failure::Usage(format!("{}: there is no snapshot here", source.path.display()));
+    let none = || ConversionError::Usage(format!("{}: there is no snapshot here", source.path.display()));
     Err(damage.unwrap_or_else(none))
 }
 

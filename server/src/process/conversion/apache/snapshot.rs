@@ -3,6 +3,10 @@
 //! **Not here**: the frame of a snapshot file ([`corral_proto::snapshot_file`]), the log that completes a snapshot
 //! ([`super::log`]).
 
+use super::PROGRESS_INTERVAL;
+use super::directory::Directory;
+use crate::process::host::progress::ProgressTimer;
+use crate::transfer::{SnapshotDecoder, SnapshotEncoder};
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::{StorageError, Tree};
@@ -10,9 +14,8 @@ use corral_proto::jute::Decoder;
 use corral_proto::peer::snapshot::SnapshotRecord;
 use corral_proto::snapshot_file::{DIGEST_VERSION, FileSum, HEADER, SEAL};
 use corral_proto::{Jute, TreeDigest, Zxid};
-use corral_server::transfer::{SnapshotDecoder, SnapshotEncoder};
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 
 /// Upper bound for one node, in bytes. Memory is used only for bytes that the file has.
@@ -55,16 +58,18 @@ pub fn read_alone(path: &Path, named: Option<Zxid>) -> Result<Image, StorageErro
     }
 }
 
-/// The epoch that its server had promised, if the snapshot has everything that the server had ([`write()`]).
+/// Returns true if [`write()`] made the newest snapshot of this directory, and ZooKeeper has not written there since. The snapshot
+/// then has everything and needs no log.
 ///
 /// # Errors
 /// [`StorageError::Io`].
-pub fn complete_in(path: &Path) -> Result<Option<u32>, StorageError> {
+pub fn is_exported(dir: &Directory) -> Result<bool, StorageError> {
+    let Some((_, path)) = dir.snapshots.first().filter(|_| dir.logs.is_empty()) else { return Ok(false) };
     let mut header = Vec::new();
     let read = File::open(path).and_then(|file| file.take(HEADER.len() as u64).read_to_end(&mut header));
     read.map_err(StorageError::io("read", path))?;
     let epoch = header.strip_prefix(&HEADER[..8]).and_then(|number| number.strip_prefix(COMPLETE));
-    Ok(epoch.and_then(|epoch| epoch.try_into().ok()).map(u32::from_be_bytes))
+    Ok(epoch == Some(&dir.epochs.accepted.unwrap_or_default().to_be_bytes()))
 }
 
 /// The newest transaction that any node shows.
@@ -83,9 +88,10 @@ pub fn newest(tree: &Tree) -> Zxid {
 /// Reads a snapshot without the nodes that were created after `start`. `last` gets the transaction of the digest, and returns
 /// that of the tree.
 fn parse(path: &Path, start: Zxid, last: impl Fn(Option<Zxid>) -> Zxid) -> Result<Image, StorageError> {
-    let file = File::open(path).map_err(StorageError::io("open the snapshot", path))?;
-    let file = BufReader::with_capacity(CHUNK, file);
-    let reader: Box<dyn Read> = match path.extension().and_then(|extension| extension.to_str()) {
+    let opened = File::open(path).map_err(StorageError::io("open the snapshot", path))?;
+    let file = BufReader::with_capacity(CHUNK, &opened);
+    let mut timer = ProgressTimer::start(PROGRESS_INTERVAL);
+    let reader: Box<dyn Read + '_> = match path.extension().and_then(|extension| extension.to_str()) {
         Some("gz") => Box::new(flate2::bufread::MultiGzDecoder::new(file)),
         Some("snappy") => Box::new(Snappy { file, is_begun: false, block: Vec::new(), at: 0 }),
         _ => Box::new(file),
@@ -104,6 +110,10 @@ fn parse(path: &Path, start: Zxid, last: impl Fn(Option<Zxid>) -> Zxid) -> Resul
             }
             if !source.fill()? {
                 return Err(invalid("the file ends before its last node"));
+            }
+            if timer.is_due() {
+                let progress = timer.describe((&opened).stream_position()?, opened.metadata()?.len());
+                tracing::info!("reading {}: {progress}", path.display());
             }
         }
         if !source.seal()? {
@@ -139,8 +149,8 @@ fn invalid(why: impl ToString) -> io::Error {
 }
 
 /// The uncompressed bytes of a snapshot, with their checksum.
-struct Source {
-    reader: Box<dyn Read>,
+struct Source<'a> {
+    reader: Box<dyn Read + 'a>,
     bytes: Vec<u8>,
     /// Number of used bytes in `bytes`.
     at: usize,
@@ -149,7 +159,7 @@ struct Source {
     sum: FileSum,
 }
 
-impl Source {
+impl Source<'_> {
     /// Reads more bytes. Returns false at the end.
     fn fill(&mut self) -> io::Result<bool> {
         self.bytes.drain(..std::mem::take(&mut self.at));
@@ -233,9 +243,13 @@ pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Resul
     let file = files.create(&path, false).map_err(io)?;
     let header = [&HEADER[..8], COMPLETE, &accepted.to_be_bytes()].concat();
     let (mut out, mut sum, mut written) = (header, FileSum::default(), 0);
+    let mut timer = ProgressTimer::start(PROGRESS_INTERVAL);
     let mut put = |out: &mut Vec<u8>| {
         files.write(&file, out, written).map_err(io)?;
         written += out.len() as u64;
+        if timer.is_due() {
+            tracing::info!("writing {}: {}", path.display(), timer.describe(written, tree.snapshot_bytes()));
+        }
         out.clear();
         Ok::<_, StorageError>(())
     };

@@ -2,7 +2,7 @@
 //!
 //! **Invariants**: a finished log is durable; a new log begins in an empty directory.
 
-use crate::failure::Failure;
+use super::error::ConversionError;
 use corral_engine::StorageError;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::files::RealFiles;
@@ -65,12 +65,12 @@ impl Written {
 ///
 /// # Errors
 /// When `dir` is not empty, is a file, or cannot be created.
-pub fn prepare(dir: &Path) -> Result<(), Failure> {
-    let failed = |what: &str, error| Failure::Failed(format!("cannot {what} {}: {error}", dir.display()));
+pub fn prepare(dir: &Path) -> Result<(), ConversionError> {
+    let failed = |what: &str, error| ConversionError::Failed(format!("cannot {what} {}: {error}", dir.display()));
     match fs::read_dir(dir) {
         Ok(mut entries) => match entries.next() {
             None => Ok(()),
-            Some(_) => Err(Failure::Usage(format!("{} is not empty; specify a new directory", dir.display()))),
+            Some(_) => Err(ConversionError::Usage(format!("{} is not empty; specify a new directory", dir.display()))),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => {
             fs::create_dir_all(dir).map_err(|error| failed("create the directory", error))?;
@@ -78,7 +78,7 @@ pub fn prepare(dir: &Path) -> Result<(), Failure> {
             parent.map_or(Ok(()), |parent| Ok(sync_dir(&RealFiles, &parent)?))
         }
         Err(error) if error.kind() == ErrorKind::NotADirectory => {
-            Err(Failure::Usage(format!("{} is a file; specify a new directory", dir.display())))
+            Err(ConversionError::Usage(format!("{} is a file; specify a new directory", dir.display())))
         }
         Err(error) => Err(failed("read", error)),
     }
@@ -91,7 +91,7 @@ impl Writer {
     ///
     /// # Errors
     /// When a file cannot be created or written.
-    pub fn new(dir: &Path, segment_bytes: u64, prev: BatchRef, after: Zxid) -> Result<Writer, Failure> {
+    pub fn new(dir: &Path, segment_bytes: u64, prev: BatchRef, after: Zxid) -> Result<Writer, ConversionError> {
         let before = Recovered {
             end: prev.at,
             end_crc: prev.crc,
@@ -113,7 +113,7 @@ impl Writer {
     ///
     /// # Errors
     /// When a file cannot be created or written.
-    pub fn resume(dir: &Path, segment_bytes: u64, before: &Recovered) -> Result<Writer, Failure> {
+    pub fn resume(dir: &Path, segment_bytes: u64, before: &Recovered) -> Result<Writer, ConversionError> {
         // The largest block size works on every disk, and large batches need little padding anyway.
         let block = BlockSize::MAX;
         let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block, why: String::new() };
@@ -141,7 +141,7 @@ impl Writer {
     ///
     /// # Errors
     /// When a write fails. The new log is then useless.
-    pub fn append(&mut self, entry: &TxnEntry<'_>) -> Result<(), Failure> {
+    pub fn append(&mut self, entry: &TxnEntry<'_>) -> Result<(), ConversionError> {
         let bytes = entry.to_vec();
         self.log.group.append(entry, NOW);
         self.written.add(entry.header.zxid, &bytes);
@@ -149,7 +149,7 @@ impl Writer {
         if self.gathered >= GATHER_BYTES { self.write_out() } else { Ok(()) }
     }
 
-    fn write_out(&mut self) -> Result<(), Failure> {
+    fn write_out(&mut self) -> Result<(), ConversionError> {
         self.gathered = 0;
         Ok(self.log.flush_blocking(&self.ready)?)
     }
@@ -158,7 +158,7 @@ impl Writer {
     ///
     /// # Errors
     /// When a file cannot be written or read, or the log reads back differently.
-    pub fn finish(mut self) -> Result<Written, Failure> {
+    pub fn finish(mut self) -> Result<Written, ConversionError> {
         self.write_out()?;
         let Writer { options, log, after, written, .. } = self;
         // This also ends the thread that prepares segments.
@@ -168,7 +168,7 @@ impl Writer {
         let mut recovered = recover_after(&options.dir, after, add)?;
         let same = back.hasher.finish() == written.hasher.finish() && back.records == written.records;
         if !same || recovered.torn.is_some() || back.last != written.last {
-            return Err(Failure::Failed(format!(
+            return Err(ConversionError::Failed(format!(
                 "{} reads back differently from what was written; do not use it",
                 options.dir.display()
             )));

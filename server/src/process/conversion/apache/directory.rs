@@ -3,7 +3,7 @@
 //! Apache keeps its files in a directory `version-2` below `dataDir` and `dataLogDir`. A copy may lack that
 //! level, so a directory that holds the files itself works, too.
 
-use crate::failure::Failure;
+use crate::process::conversion::error::ConversionError;
 use corral_engine::StorageError;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
@@ -61,29 +61,29 @@ impl Directory {
     ///
     /// # Errors
     /// When a directory cannot be read, files are missing, or a server is using them.
-    pub fn open(data: &Path, log: Option<&Path>) -> Result<Directory, Failure> {
+    pub fn open(data: &Path, log: Option<&Path>) -> Result<Directory, ConversionError> {
         let dir = level(data)?;
         let log_dir = log.map_or(Ok(dir.clone()), level)?;
         let mut snapshots = list(&dir, snapshot_zxid)?;
         snapshots.reverse();
-        let logs = list(&log_dir, |name| hex(name.strip_prefix("log.")?))?;
+        let logs = list(&log_dir, log_zxid)?;
         if snapshots.is_empty() && logs.is_empty() {
             let what = match [SNAPSHOT_DIR, LOG_DIR].iter().any(|name| dir.join(name).is_dir()) {
                 true => "this is the data of a Corral server, which needs no import",
                 false => "no Apache ZooKeeper files (snapshot.… or log.…) were found here",
             };
-            return Err(Failure::Usage(format!("{}: {what}", dir.display())));
+            return Err(ConversionError::Usage(format!("{}: {what}", dir.display())));
         }
         if let Some(process) = writer(&log_dir) {
             let why = format!("process {process} is writing here; stop the ZooKeeper server first");
-            return Err(Failure::Usage(format!("{}: {why}", log_dir.display())));
+            return Err(ConversionError::Usage(format!("{}: {why}", log_dir.display())));
         }
-        let epoch = |name: &str| -> Result<Option<u32>, Failure> {
+        let epoch = |name: &str| -> Result<Option<u32>, ConversionError> {
             let path = dir.join(name);
             let Some(text) = read(&path)? else { return Ok(None) };
             let number = text.lines().next().and_then(|line| line.trim().parse().ok());
             let why = "the file does not contain a valid epoch; delete it to use the epoch of the last transaction";
-            number.map(Some).ok_or_else(|| Failure::Failed(format!("{}: {why}", path.display())))
+            number.map(Some).ok_or_else(|| ConversionError::Failed(format!("{}: {why}", path.display())))
         };
         let epochs = EpochFiles {
             accepted: epoch("acceptedEpoch")?,
@@ -97,17 +97,17 @@ impl Directory {
 }
 
 /// The directory with the files: `version-2` below `path`, or `path` itself.
-fn level(path: &Path) -> Result<PathBuf, Failure> {
+fn level(path: &Path) -> Result<PathBuf, ConversionError> {
     let below = path.join(LEVEL);
     let dir = if below.is_dir() { below } else { path.to_owned() };
     fs::canonicalize(&dir).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => Failure::Usage(format!("{}: no such directory", path.display())),
+        ErrorKind::NotFound => ConversionError::Usage(format!("{}: no such directory", path.display())),
         _ => StorageError::io("open", &dir)(error).into(),
     })
 }
 
 /// The files whose name has a zxid, in ascending order.
-fn list(dir: &Path, zxid: impl Fn(&str) -> Option<Zxid>) -> Result<Vec<(Zxid, PathBuf)>, Failure> {
+fn list(dir: &Path, zxid: impl Fn(&str) -> Option<Zxid>) -> Result<Vec<(Zxid, PathBuf)>, ConversionError> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).map_err(StorageError::io("list", dir))? {
         let path = entry.map_err(StorageError::io("list", dir))?.path();
@@ -122,6 +122,11 @@ fn hex(digits: &str) -> Option<Zxid> {
     i64::from_str_radix(digits, 16).ok().filter(|number| *number >= 0).map(Zxid)
 }
 
+/// The transaction in the name of a log.
+pub fn log_zxid(name: &str) -> Option<Zxid> {
+    hex(name.strip_prefix("log.")?)
+}
+
 /// The transaction in the name of a snapshot.
 pub fn snapshot_zxid(name: &str) -> Option<Zxid> {
     let name = name.strip_prefix("snapshot.")?;
@@ -129,7 +134,7 @@ pub fn snapshot_zxid(name: &str) -> Option<Zxid> {
 }
 
 /// The text of a small file. `None` if it does not exist.
-fn read(path: &Path) -> Result<Option<String>, Failure> {
+fn read(path: &Path) -> Result<Option<String>, ConversionError> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

@@ -1,0 +1,164 @@
+//! Imports ZooKeeper's data into the directories that hold it.
+//!
+//! 1. The data is converted into `corral-import-N` in each directory. ZooKeeper could still start.
+//! 2. The fence replaces `version-2` in `dataDir`. This is the commit point: `version-2.imported-N` is a directory from now on.
+//! 3. The same happens in `dataLogDir`, and the staged files move to their places, those in `dataDir` last.
+//!
+//! **Invariant**: staged data is deleted only while `version-2` still has the original.
+
+use super::revert::REVERTED;
+use super::volumes::{
+    self, IMPORTED, Volumes, fence, is_dir, metadata, move_entries, names, numbered, path_of, remove,
+};
+use crate::process::conversion::apache::directory::{Directory, LEVEL, log_zxid};
+use crate::process::conversion::apache::{log, snapshot};
+use crate::process::conversion::error::ConversionError;
+use crate::process::conversion::import::{Target, import_with_log};
+use crate::process::conversion::summary;
+use corral_engine::StorageError;
+use corral_engine::history::layout::LOG_DIR;
+use corral_proto::Zxid;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+/// The name of the staging directories, before their number.
+const STAGED: &str = "corral-import-";
+
+/// Imports the data in `version-2`. Corral has none here.
+pub(super) fn run(volumes: Volumes<'_>, segment_bytes: u64) -> Result<(), ConversionError> {
+    let number = volumes.free_number(IMPORTED)?;
+    let staged = stage(volumes, number, segment_bytes).map_err(explain);
+    let committed = staged.and_then(|report| Ok(fence(volumes.data, number).map(|()| report)?));
+    let recovered = recover(volumes);
+    let report = committed?;
+    recovered?;
+    tracing::info!(
+        "imported {report}. ZooKeeper's files are kept in {}, and ZooKeeper does not start here until `corral-server \
+         --revert` has converted the data back",
+        path_of(volumes.data, IMPORTED, number).display()
+    );
+    Ok(())
+}
+
+/// Publishes the staged data of a committed import, and discards that of any other.
+pub(super) fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
+    let Some(number) = numbered(volumes.data, STAGED)? else { return Ok(()) };
+    let (staged, has_original) = (|dir| path_of(dir, STAGED, number), volumes::has_apache_data(volumes.data)?);
+    let is_committed = is_dir(&path_of(volumes.data, IMPORTED, number))?;
+    match (is_committed, has_original) {
+        (false, true) => return Ok(volumes.each().rev().try_for_each(|dir| remove(&staged(dir)))?),
+        (false, false) => {
+            return Err(ConversionError::Failed(format!(
+                "{}: an import was interrupted, and ZooKeeper's data is no longer here. Put {LEVEL} back, or move this \
+                 directory away to start empty",
+                staged(volumes.data).display()
+            )));
+        }
+        (true, true) => volumes.refuse_apache_data()?,
+        (true, false) => {}
+    }
+    let log_home = volumes.log.unwrap_or(volumes.data);
+    if !is_dir(&staged(log_home).join(LOG_DIR))? && !is_dir(&log_home.join(LOG_DIR))? {
+        let why = "the log of an interrupted import is missing from this directory; is its disk mounted?";
+        return Err(ConversionError::Failed(format!("{}: {why}", log_home.display())));
+    }
+    volumes.each().try_for_each(|dir| fence(dir, number))?;
+    for dir in volumes.each().rev() {
+        let staged = staged(dir);
+        if is_dir(&staged)? {
+            move_entries(&names(&staged)?, &staged, dir)?;
+            remove(&staged)?;
+        }
+    }
+    Ok(())
+}
+
+/// Converts the data into the staging directories. Returns a description of it.
+fn stage(volumes: Volumes<'_>, number: u32, segment_bytes: u64) -> Result<String, ConversionError> {
+    let before = listing(volumes)?;
+    let mut source = open(volumes)?;
+    // The file `myid` stays where it is.
+    source.id = None;
+    tracing::info!("importing the data of Apache ZooKeeper in {}", source.path.display());
+    let (start, snapshot_bytes) = match source.snapshots.first() {
+        Some((start, path)) => (*start, metadata(path)?.map_or(0, |file| file.len())),
+        None => (Zxid::ZERO, 0),
+    };
+    let log_bytes = log::written_bytes(log::needed_after(&source.logs, start));
+    // The running server needs a segment and prepares the next one.
+    volumes.check_space(snapshot_bytes, log_bytes + 2 * segment_bytes)?;
+    let (data, log) = (path_of(volumes.data, STAGED, number), volumes.log.map(|log| path_of(log, STAGED, number)));
+    let target = Target { data: &data, log: log.as_deref(), segment_bytes };
+    let (tree, evidence) = import_with_log(&source, target, &mut |note| tracing::warn!("{note}"))?;
+    if source.snapshots.is_empty() && tree.last_applied() == Zxid::ZERO {
+        let why = "there is no snapshot, and the log has no transaction; `corral-tool import` can import a copy";
+        return Err(refuse(&source.path, why));
+    }
+    // A process in another container cannot be seen, but its writes can.
+    if listing(volumes)? != before {
+        return Err(refuse(&source.path, "the files changed during the import; stop the ZooKeeper server first"));
+    }
+    Ok(format!("{}; {evidence}", summary(&tree)))
+}
+
+/// Finds ZooKeeper's files, and checks that it has used the directories that are configured here.
+fn open(volumes: Volumes<'_>) -> Result<Directory, ConversionError> {
+    // ZooKeeper creates both directories at every start.
+    for dir in volumes.each() {
+        if !is_dir(&dir.join(LEVEL))? {
+            let why = format!(
+                "the directory {LEVEL} is missing here; check that the disk is mounted, and that dataDir and dataLogDir \
+                 are the same as ZooKeeper's"
+            );
+            return Err(refuse(dir, &why));
+        }
+    }
+    if volumes.log.is_some() && names(&volumes.data.join(LEVEL))?.iter().any(|name| log_zxid(name).is_some()) {
+        let why =
+            "there are logs in dataDir although dataLogDir is set; use the same dataDir and dataLogDir as ZooKeeper";
+        return Err(refuse(&volumes.data.join(LEVEL), why));
+    }
+    let source = Directory::open(volumes.data, volumes.log)?;
+    if let Some((newest, _)) = source.snapshots.first().filter(|_| source.logs.is_empty())
+        && !snapshot::is_exported(&source)?
+    {
+        // A server has no log before its first transaction, after a snapshot from its leader, and after a revert.
+        let is_plausible =
+            *newest == Zxid::ZERO || source.epochs.accepted.is_some() || numbered(volumes.data, REVERTED)?.is_some();
+        if !is_plausible {
+            let why = format!(
+                "there are snapshots but no log; set dataLogDir as it was for ZooKeeper. If the log is lost, \
+                 --without-log imports the newest snapshot, without the writes after {newest}"
+            );
+            return Err(refuse(&source.path, &why));
+        }
+        tracing::warn!(
+            "{}: ZooKeeper has no log, so its data ends with the snapshot of {newest}. If it had another dataLogDir, \
+             the later writes are there",
+            source.path.display()
+        );
+    }
+    Ok(source)
+}
+
+/// The size and the modification time of each of ZooKeeper's files.
+fn listing(volumes: Volumes<'_>) -> Result<Vec<(PathBuf, u64, Option<SystemTime>)>, StorageError> {
+    let mut files = Vec::new();
+    for dir in volumes.each().map(|dir| dir.join(LEVEL)) {
+        for path in names(&dir)?.into_iter().map(|name| dir.join(name)) {
+            files.extend(metadata(&path)?.map(|file| (path, file.len(), file.modified().ok())));
+        }
+    }
+    Ok(files)
+}
+
+fn refuse(path: &Path, why: &str) -> ConversionError {
+    ConversionError::Usage(format!("{}: {why}", path.display()))
+}
+
+/// Adds to the importer's message what failed, and whose options it names.
+fn explain(error: ConversionError) -> ConversionError {
+    let why = error.to_string();
+    let options = if why.contains(" --") { " (options of `corral-tool import`)" } else { "" };
+    ConversionError::Failed(format!("cannot import the data of Apache ZooKeeper: {why}{options}"))
+}

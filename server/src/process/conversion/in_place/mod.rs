@@ -1,0 +1,67 @@
+//! Converts the directories of a server in place: from ZooKeeper's format at startup, and back on request.
+//!
+//! The directories belong to one of the two servers at a time. While they are Corral's, `version-2` is a regular file, the
+//! *fence*, so ZooKeeper cannot start with stale data or with none. Each direction writes the new data under a staging name, and
+//! has one rename as its commit point. After a crash, the staged data is discarded before that point and published after it.
+//!
+//! | direction | staged as | commit point | the old data is kept as |
+//! |---|---|---|---|
+//! | import | `corral-import-N` | `version-2` in `dataDir` is exchanged with the fence | `version-2.imported-N` |
+//! | revert | `version-2.export` | it is renamed to `version-2.export-N` | `corral.reverted-N` |
+//!
+//! **Invariants**: no file of the old data is changed or deleted. ZooKeeper can start only when `version-2` has every
+//! acknowledged write. Corral does not start while `version-2` has data beside its own, because each may have writes that the
+//! other lacks.
+//!
+//! **Not here**: the locks on the directories, which the caller holds.
+
+mod import;
+mod revert;
+mod volumes;
+
+pub(in crate::process) use volumes::Volumes;
+
+use super::error::ConversionError;
+use corral_engine::history::restore::Progress;
+
+/// Makes the directories ready for a Corral server: imports ZooKeeper's data if they have any.
+///
+/// # Errors
+/// The data cannot be imported, or both servers have data here. ZooKeeper's files are unchanged then.
+pub(in crate::process) fn take_over(volumes: Volumes<'_>, segment_bytes: u64) -> Result<(), ConversionError> {
+    recover(volumes)?;
+    if volumes.has_apache_data()? {
+        import::run(volumes, segment_bytes)
+    } else if volumes.was_imported()? {
+        // An operator may have removed a fence.
+        volumes.fence()
+    } else {
+        Ok(())
+    }
+}
+
+/// Gives the directories back to ZooKeeper, with all data. Returns a line for the operator.
+///
+/// # Errors
+/// Corral's data is incomplete or cannot be converted, or both servers have data here.
+pub(in crate::process) fn give_back(
+    volumes: Volumes<'_>,
+    progress: impl FnMut(Progress<'_>),
+) -> Result<String, ConversionError> {
+    recover(volumes)?;
+    let data = volumes.data.display();
+    if volumes.has_corral_data()? {
+        revert::run(volumes, progress)
+    } else if volumes.has_apache_data()? {
+        Ok(format!("{data}: the data is in ZooKeeper's format, and ZooKeeper can start here"))
+    } else {
+        Err(ConversionError::Usage(format!("{data}: there is no data to convert here; check dataDir")))
+    }
+}
+
+/// Completes or discards an interrupted conversion, and checks that only one of the servers has data.
+fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
+    revert::recover(volumes)?;
+    import::recover(volumes)?;
+    if volumes.has_corral_data()? { volumes.refuse_apache_data() } else { Ok(()) }
+}

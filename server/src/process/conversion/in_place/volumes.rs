@@ -1,0 +1,210 @@
+//! The directories of a server during a conversion: which server has data in them, and the steps that both directions share.
+//!
+//! **Invariant**: each step is durable when it returns, and can be repeated after a crash.
+
+use crate::process::conversion::apache::directory::{LEVEL, log_zxid, snapshot_zxid};
+use crate::process::conversion::error::ConversionError;
+use corral_engine::StorageError;
+use corral_engine::disk::files::{Files, RealFiles};
+use corral_engine::disk::replace_file::{replace_file, sync_dir};
+use corral_engine::history::identity;
+use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
+use rustix::io::Errno;
+use std::fs::{self, Metadata};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The name of ZooKeeper's directory after an import, before its number.
+pub(super) const IMPORTED: &str = "version-2.imported-";
+
+/// The contents of the fence.
+const FENCE: &str = "\
+The data in this directory belongs to Corral. This file keeps Apache ZooKeeper from starting with outdated data.
+To return to ZooKeeper with all writes, run corral-server with its usual configuration and the option --revert.
+Do not delete this file. The directory version-2.imported-N lacks every write since the import.
+";
+
+/// `dataDir` and `dataLogDir`.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::process) struct Volumes<'a> {
+    pub(in crate::process) data: &'a Path,
+    /// `None` if the log is in `dataDir`.
+    pub(in crate::process) log: Option<&'a Path>,
+}
+
+impl<'a> Volumes<'a> {
+    /// Each directory once, `dataDir` first.
+    pub(in crate::process) fn each(self) -> impl DoubleEndedIterator<Item = &'a Path> {
+        [self.data].into_iter().chain(self.log)
+    }
+
+    /// Returns true if a Corral server has stored anything here.
+    pub(in crate::process) fn has_corral_data(self) -> Result<bool, StorageError> {
+        for dir in self.each() {
+            for name in [identity::FILE, LOG_DIR, SNAPSHOT_DIR] {
+                if metadata(&dir.join(name))?.is_some() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns true if ZooKeeper would find a snapshot or a log here.
+    pub(super) fn has_apache_data(self) -> Result<bool, StorageError> {
+        self.each().try_fold(false, |found, dir| Ok(found || has_apache_data(dir)?))
+    }
+
+    /// Returns true if ZooKeeper's data from before an import is still here.
+    pub(super) fn was_imported(self) -> Result<bool, StorageError> {
+        Ok(numbered(self.data, IMPORTED)?.is_some())
+    }
+
+    /// Fails if ZooKeeper has data here. The caller knows that Corral has some, too.
+    pub(super) fn refuse_apache_data(self) -> Result<(), ConversionError> {
+        if !self.has_apache_data()? {
+            return Ok(());
+        }
+        let also = self.log.map_or(String::new(), |log| format!(". Do the same in {}", log.display()));
+        Err(ConversionError::Failed(format!(
+            "{}: Apache ZooKeeper has data in {LEVEL} beside Corral's, so each may have writes that the other lacks. \
+             Nothing was changed. To continue with Corral's data, move {LEVEL} away. To continue with ZooKeeper's, \
+             move corral-* and epochs* away{also}",
+            self.data.display()
+        )))
+    }
+
+    /// Puts up the fences that are missing. ZooKeeper has no data here.
+    pub(super) fn fence(self) -> Result<(), ConversionError> {
+        let number = self.free_number(IMPORTED)?;
+        Ok(self.each().try_for_each(|dir| fence(dir, number))?)
+    }
+
+    /// A number for which no directory's name is `prefix` and that number. It is higher than all that are in use.
+    pub(super) fn free_number(self, prefix: &str) -> Result<u32, StorageError> {
+        let highest = self
+            .each()
+            .try_fold(0, |highest, dir| Ok::<_, StorageError>(numbered(dir, prefix)?.unwrap_or(0).max(highest)))?;
+        Ok(highest.saturating_add(1))
+    }
+
+    /// Fails unless each volume has room for these bytes.
+    pub(super) fn check_space(self, data_bytes: u64, log_bytes: u64) -> Result<(), ConversionError> {
+        let device = |dir: &Path| fs::metadata(dir).map(|dir| dir.dev()).ok();
+        let needs = match self.log {
+            Some(log) if device(log) != device(self.data) => vec![(self.data, data_bytes), (log, log_bytes)],
+            _ => vec![(self.data, data_bytes + log_bytes)],
+        };
+        for (dir, needed) in needs {
+            let free = RealFiles.room(dir).map_err(StorageError::io("read the free space of", dir))?;
+            if free < needed {
+                return Err(ConversionError::Failed(format!(
+                    "{}: the conversion needs about {} MiB, but only {} MiB are free. Nothing was changed. Enlarge the \
+                     volume, or delete old snapshots and logs",
+                    dir.display(),
+                    needed.div_ceil(1 << 20),
+                    free >> 20
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if `version-2` in `dir` has a snapshot or a log.
+pub(super) fn has_apache_data(dir: &Path) -> Result<bool, StorageError> {
+    Ok(names(&dir.join(LEVEL))?.iter().any(|name| snapshot_zxid(name).or(log_zxid(name)).is_some()))
+}
+
+/// Makes `version-2` in `dir` a fence. If it is a directory, that becomes `version-2.imported-N`, which must be no directory yet.
+pub(super) fn fence(dir: &Path, number: u32) -> Result<(), StorageError> {
+    let (theirs, aside) = (dir.join(LEVEL), format!("{IMPORTED}{number}"));
+    match metadata(&theirs)? {
+        // The process that put it up may have died before it was durable.
+        Some(found) if !found.is_dir() => return sync_dir(&RealFiles, dir),
+        Some(_) => {
+            replace_file(&RealFiles, dir, &aside, FENCE.as_bytes())?;
+            let aside = dir.join(aside);
+            if exchange(&theirs, &aside).inspect_err(|_| _ = RealFiles.remove(&aside))? {
+                return sync_dir(&RealFiles, dir);
+            }
+            remove(&aside)?;
+            rename(&theirs, &aside)?;
+        }
+        None => {}
+    }
+    replace_file(&RealFiles, dir, LEVEL, FENCE.as_bytes())
+}
+
+/// Exchanges two names atomically. Returns false if the file system cannot do that, such as NFS.
+pub(super) fn exchange(one: &Path, other: &Path) -> Result<bool, StorageError> {
+    match RealFiles.exchange(one, other) {
+        Ok(()) => Ok(true),
+        Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP)) => {
+            Ok(false)
+        }
+        Err(error) => Err(StorageError::io("rename", one)(error)),
+    }
+}
+
+pub(super) fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
+    RealFiles.rename(from, to).map_err(StorageError::io("rename", from))
+}
+
+/// Moves the entries with these names from one directory to another.
+pub(super) fn move_entries(names: &[String], from: &Path, to: &Path) -> Result<(), StorageError> {
+    names.iter().try_for_each(|name| rename(&from.join(name), &to.join(name)))?;
+    sync_dir(&RealFiles, to)?;
+    sync_dir(&RealFiles, from)
+}
+
+/// Deletes a file, or a directory with its contents, if it exists.
+pub(super) fn remove(path: &Path) -> Result<(), StorageError> {
+    let Some(found) = metadata(path)? else { return Ok(()) };
+    let removed = if found.is_dir() { fs::remove_dir_all(path) } else { RealFiles.remove(path) };
+    removed.map_err(StorageError::io("delete", path))?;
+    sync_dir(&RealFiles, path.parent().unwrap_or(path))
+}
+
+/// The path in `dir` whose name is `prefix` and this number.
+pub(super) fn path_of(dir: &Path, prefix: &str, number: u32) -> PathBuf {
+    dir.join(format!("{prefix}{number}"))
+}
+
+/// The highest number of a directory in `dir` whose name is `prefix` and a number.
+pub(super) fn numbered(dir: &Path, prefix: &str) -> Result<Option<u32>, StorageError> {
+    let mut highest = None;
+    for number in names(dir)?.iter().filter_map(|name| name.strip_prefix(prefix)?.parse().ok()) {
+        if is_dir(&path_of(dir, prefix, number))? {
+            highest = highest.max(Some(number));
+        }
+    }
+    Ok(highest)
+}
+
+/// The names in a directory, sorted. There are none if `dir` is no directory.
+pub(super) fn names(dir: &Path) -> Result<Vec<String>, StorageError> {
+    if !is_dir(dir)? {
+        return Ok(Vec::new());
+    }
+    let io = StorageError::io("list", dir);
+    let entries = fs::read_dir(dir).map_err(io)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names: Vec<String> = entries.collect::<Result<_, _>>().map_err(io)?;
+    names.sort();
+    Ok(names)
+}
+
+/// Returns true for a directory. An I/O error does not count as a missing one.
+pub(super) fn is_dir(path: &Path) -> Result<bool, StorageError> {
+    Ok(metadata(path)?.is_some_and(|found| found.is_dir()))
+}
+
+/// `None` if nothing is at `path`.
+pub(super) fn metadata(path: &Path) -> Result<Option<Metadata>, StorageError> {
+    match fs::metadata(path) {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(error) => Err(StorageError::io("check for", path)(error)),
+    }
+}
