@@ -389,6 +389,8 @@ pub const KEYS: &[Key] = &[
     supported("fsync.warningthresholdms", Kind::Int(0, i64::MAX), "1000",
         "milliseconds after which a log sync is reported as slow"),
     supported("datadir.autocreate", Kind::Bool, "true", "creates missing data directories"),
+    supported("datadir.fence", Kind::Bool, "false",
+        "keeps ZooKeeper from starting empty on Corral's directories; imported directories are always fenced"),
     supported("snapCount", Kind::Int(0, i32::MAX as i64), "100000",
         "maximum number of transactions between snapshots; the actual number is random, at least half of this; if \
          it is not set, a large tree waits longer"),

@@ -138,6 +138,10 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Directory of the txn log. Often the same as `data_dir`.
     pub log_dir: PathBuf,
+    /// `dataLogDir` was set, possibly to `dataDir`.
+    pub is_log_dir_set: bool,
+    /// ZooKeeper is kept from starting on these directories even if it has never used them (`datadir.fence`).
+    pub fences_data_dir: bool,
     /// Create missing directories. If false, the server refuses to start without them, because their disk may
     /// not be mounted.
     pub datadir_autocreate: bool,

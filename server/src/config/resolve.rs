@@ -199,6 +199,8 @@ pub(super) fn resolve(
         hosts,
         data_dir,
         log_dir,
+        is_log_dir_set: given.get("dataLogDir").is_some(),
+        fences_data_dir: given.flag("datadir.fence"),
         datadir_autocreate: given.flag("datadir.autocreate"),
         db_autocreate: keys::parse_bool(given.text("db.autocreate")),
         accept_loss: keys::parse_history(given.text("log.acceptLoss")),

@@ -6,7 +6,7 @@
 use crate::common::ensemble::{Ensemble, Implementation, connect, debians_zookeeper, dump, other_zookeeper};
 use crate::common::load::Load;
 use crate::common::trials::{Test, is_full, test};
-use crate::common::{create, eventually};
+use crate::common::{create, eventually, is_logged};
 use std::fs;
 use std::process::Command;
 
@@ -21,6 +21,7 @@ pub(crate) fn tests() -> Vec<Test> {
     let newest = || other_zookeeper().or_else(debians_zookeeper);
     let mut tests = vec![
         trial("members_are_swapped_and_swapped_back_under_load", newest(), rolling_swap),
+        trial("an_uncommitted_tail_is_truncated_after_each_conversion", newest(), uncommitted_tail),
         trial("zookeeper_does_not_start_with_stale_data", newest(), forgotten_revert),
         trial("debian::zookeeper_does_not_start_with_stale_data", debians_zookeeper(), forgotten_revert),
     ];
@@ -58,6 +59,36 @@ fn rolling_swap(apache: &Implementation) {
         }
     }
     load.finish(&ensemble);
+}
+
+/// Regression: after a revert, ZooKeeper could not truncate the tail and exited. After an import, Corral reported the tail as a
+/// committed write that the others had lost.
+fn uncommitted_tail(apache: &Implementation) {
+    for (before, after) in [(&CORRAL, apache), (apache, &CORRAL)] {
+        let mut ensemble = Ensemble::new(3, 0);
+        ensemble.start_each(&[&CORRAL, &CORRAL, before]);
+        let mut client = connect(&[ensemble.address(3)]);
+        create(&mut client, "/committed", b"").unwrap();
+        for id in [1, 2] {
+            eventually("the follower has the write", || is_logged(ensemble.dir(id), b"/committed").then_some(()));
+            ensemble.pause(id);
+        }
+        std::thread::scope(|scope| {
+            scope.spawn(|| create(&mut client, "/uncommitted", b"").unwrap_err());
+            eventually("the leader logs the write", || is_logged(ensemble.dir(3), b"/uncommitted").then_some(()));
+            (1..=3).for_each(|id| ensemble.kill(id));
+        });
+        if after == apache {
+            revert(&ensemble, 3);
+        }
+        (1..=2).for_each(|id| ensemble.start(id, &CORRAL));
+        ensemble.await_all();
+        ensemble.start(3, after);
+        ensemble.await_all();
+        let tree = dump(ensemble.address(3));
+        assert!(tree.contains_key("/committed") && tree == dump(ensemble.address(1)), "{:?}", tree.keys());
+        assert!(!ensemble.log_text(3).contains("the other members have lost it"));
+    }
 }
 
 fn forgotten_revert(apache: &Implementation) {

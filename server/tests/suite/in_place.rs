@@ -7,14 +7,17 @@ use crate::common::ensemble::{Node, dump};
 use crate::common::{Server, command, create, has_strace, temp_dir};
 use crate::start::refused;
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, Permissions};
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 const SNAPSHOT: &[u8] = include_bytes!("../../../tools/tests/golden/snapshot.0");
 const LOG: &[u8] = include_bytes!("../../../tools/tests/golden/log.100000001");
+/// The offset of the last record in the log.
+const LAST_RECORD: usize = 1511;
 
 /// The system calls that change a name. An architecture has only some of them.
 const STEPS: [&str; 8] = ["rename", "renameat", "renameat2", "mkdir", "mkdirat", "unlink", "unlinkat", "rmdir"];
@@ -80,6 +83,7 @@ impl Volumes {
     fn kill_at(&self, step: &str, nth: usize, can_exchange: bool, arguments: &[&str]) -> bool {
         let (server, mut strace) = (command(&self.data, &self.settings()), Command::new("strace"));
         strace.args(["-o", "/dev/null", "-e", &format!("inject=?{step}:signal=KILL:when={nth}")]);
+        strace.args(["-e", "inject=io_uring_setup:error=ENOSYS"]);
         if !can_exchange {
             strace.args(["-e", "inject=renameat2:error=EINVAL"]);
         }
@@ -138,11 +142,9 @@ fn the_data_moves_to_corral_and_back_any_number_of_times() {
 #[test]
 fn an_import_that_is_killed_at_any_step_loses_nothing() {
     let tree = Volumes::of_zookeeper(false).tree();
-    // The server exits after the import, because it cannot bind this port.
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = format!("clientPort={}", taken.local_addr().unwrap().port());
     at_each_step(|volumes, step, nth, can_exchange| {
-        let is_killed = volumes.kill_at(step, nth, can_exchange, &["-o", &port]);
+        // The server exits after the import, because it gets no io_uring.
+        let is_killed = volumes.kill_at(step, nth, can_exchange, &["-o", "log.io=uring-direct"]);
         let is_untouched = volumes.has_zookeepers_files("version-2");
         let is_between_renames = !can_exchange && !volumes.data.join("version-2").exists();
         assert!(is_untouched || volumes.is_fenced() || is_between_renames, "{step} {nth}");
@@ -192,6 +194,47 @@ fn data_that_zookeeper_has_written_in_between_stops_the_start_and_the_revert() {
 }
 
 #[test]
+fn writes_of_a_zookeeper_that_was_still_running_stop_the_next_start() {
+    let volumes = Volumes::of_zookeeper(true);
+    fs::write(&volumes.files("version-2")[1].0, &LOG[..LAST_RECORD]).unwrap();
+    volumes.start();
+    let log = &volumes.files("version-2.imported-1")[1].0;
+    // A copy of the volume has new modification times.
+    fs::write(log, &LOG[..LAST_RECORD]).unwrap();
+    volumes.start();
+    fs::write(log, LOG).unwrap();
+    volumes.refuses(&["ZooKeeper was still running", "0x100000010", "delete corral-imported"]);
+    assert!(stderr(&volumes.revert()).contains("ZooKeeper was still running"));
+    fs::remove_file(volumes.data.join("corral-imported")).unwrap();
+    volumes.start();
+}
+
+#[test]
+fn imported_directories_do_not_start_empty() {
+    let volumes = Volumes::of_zookeeper(false);
+    volumes.start();
+    for name in ["corral-log", "corral-snapshots", "corral-identity"] {
+        fs::rename(volumes.data.join(name), volumes.data.join(format!("moved-{name}"))).unwrap();
+    }
+    volumes.refuses(&["the data that Corral imported here is missing", "version-2.imported-1"]);
+}
+
+#[test]
+fn new_directories_are_fenced_on_request_and_can_be_given_to_zookeeper() {
+    let dir = temp_dir();
+    let theirs = dir.path().join("version-2");
+    Server::start(dir.path(), &[]);
+    assert!(!theirs.exists());
+    Server::start(dir.path(), &["datadir.fence=true"]);
+    assert!(theirs.is_file());
+    // ZooKeeper may run as another member of the group.
+    fs::set_permissions(dir.path().join("corral-snapshots"), Permissions::from_mode(0o2775)).unwrap();
+    assert!(command(dir.path(), &[]).arg("--revert").output().unwrap().status.success());
+    let modes = [theirs.join("snapshot.0"), theirs].map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
+    assert_eq!(modes, [0o664, 0o775]);
+}
+
+#[test]
 fn input_that_cannot_be_imported_stops_the_start_and_changes_nothing() {
     let refuses = |damage: fn(&Volumes), words: &[&str]| {
         let volumes = Volumes::of_zookeeper(true);
@@ -210,10 +253,22 @@ fn input_that_cannot_be_imported_stops_the_start_and_changes_nothing() {
     let corrupt_snapshot =
         |volumes: &Volumes| fs::write(volumes.data.join("version-2/snapshot.200000005"), b"?").unwrap();
     refuses(corrupt_snapshot, &["snapshot.200000005 is corrupt", "instead of 0x200000005"]);
+    let linked = |volumes: &Volumes| {
+        fs::rename(volumes.log.join("version-2"), volumes.log.join("elsewhere")).unwrap();
+        std::os::unix::fs::symlink("elsewhere", volumes.log.join("version-2")).unwrap();
+    };
+    refuses(linked, &["symbolic link or a mount point"]);
     let too_large = |volumes: &Volumes| {
         fs::File::options().write(true).open(&volumes.files("version-2")[0].0).unwrap().set_len(15 << 40).unwrap()
     };
     refuses(too_large, &["the conversion needs about", "are free"]);
+
+    let (volumes, taken) = (Volumes::of_zookeeper(true), TcpListener::bind("127.0.0.1:0").unwrap());
+    let port = format!("clientPort={}", taken.local_addr().unwrap().port());
+    refused(&volumes.data, &[&volumes.setting, &port], 3, &["stop the ZooKeeper server first"]);
+    // Regression: with a forgotten dataLogDir, the first snapshot was imported as the whole data.
+    refused(&volumes.data, &[], 3, &["there is no log here", "set dataLogDir"]);
+    assert!(volumes.has_zookeepers_files("version-2"));
 
     let empty = temp_dir();
     let output = command(empty.path(), &[]).arg("--revert").output().unwrap();

@@ -1,11 +1,12 @@
 //! Writes the data of a Corral server for an Apache server.
 //!
-//! The snapshots and the log are restored as at a start of the server. The resulting tree becomes one snapshot in
-//! Apache's format, without a log.
+//! The snapshots and the log are restored as at a start of the server. The result becomes one snapshot in Apache's
+//! format ([`Export::write`]), or a snapshot and a log ([`Export::write_with_log`]).
 //!
 //! **Invariants**: the server's files are only read. The Apache server starts with the same nodes, access control
 //! lists, sessions, epochs and last transaction, and checks the digest of the tree.
 
+use super::apache::log::LogWriter;
 use super::apache::snapshot;
 use super::error::ConversionError;
 use corral_engine::disk::files::RealFiles;
@@ -13,8 +14,11 @@ use corral_engine::disk::replace_file::{make_dir, replace_file};
 use corral_engine::history::StoredHistory;
 use corral_engine::history::epochs::Promised;
 use corral_engine::history::restore::{self, Progress};
+use corral_engine::snapshot::reader;
+use corral_engine::txnlog::recover_after;
 use corral_engine::{StorageError, Tree};
-use std::path::Path;
+use corral_proto::{ErrorCode, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use std::path::{Path, PathBuf};
 
 /// The complete state of a stopped server.
 #[derive(Debug)]
@@ -22,6 +26,9 @@ pub struct Export {
     /// Its tree.
     pub tree: Tree,
     promised: Option<Promised>,
+    /// The snapshot from which the tree was restored, and the directory of the log.
+    snapshot: Option<PathBuf>,
+    log: PathBuf,
 }
 
 impl Export {
@@ -49,7 +56,12 @@ impl Export {
                 data_dir.display()
             )));
         }
-        Ok(Export { tree: restored.tree, promised })
+        Ok(Export {
+            tree: restored.tree,
+            promised,
+            snapshot: restored.snapshot.map(|(path, _)| path),
+            log: files.log.clone(),
+        })
     }
 
     /// Creates the directory `dir` with what ZooKeeper keeps in `version-2`, durably.
@@ -65,6 +77,64 @@ impl Export {
         }
         snapshot::write(&RealFiles, dir, &self.tree, self.promised.map_or(0, |promised| promised.accepted)).map(drop)
     }
+
+    /// An upper bound in bytes for the log of [`Export::write_with_log`].
+    ///
+    /// # Errors
+    /// When the log cannot be read.
+    pub fn log_bytes(&self) -> Result<u64, StorageError> {
+        let mut bytes = 0;
+        if self.promised.is_some() {
+            let start = self.snapshot.as_deref().and_then(corral_engine::snapshot::start).unwrap_or_default();
+            recover_after(&self.log, start, |record| bytes += LogWriter::record_bytes(record.bytes))?;
+        }
+        Ok(bytes)
+    }
+
+    /// Like [`Export::write`], with a log in the directory `log_dir`, which may be `dir`.
+    ///
+    /// A member's last transactions may be uncommitted, and ZooKeeper can truncate only its log. So the snapshot is of the first
+    /// exact state after the member's own snapshot, which is committed, and the log has the rest.
+    ///
+    /// # Errors
+    /// When a file cannot be read or written.
+    pub fn write_with_log(mut self, dir: &Path, log_dir: &Path) -> Result<(), StorageError> {
+        if self.promised.is_none() {
+            self.write(dir)?;
+            return begin_log(log_dir, self.tree.last_applied())?.finish();
+        }
+        // Two trees need not fit into memory.
+        self.tree = Tree::new(0);
+        if let Some(path) = &self.snapshot {
+            self.tree = reader::load(path, 0, |_| ())?.0;
+        }
+        // A leader's snapshot does not record how far it is fuzzy, but its nodes show that.
+        let (start, newest) = (self.tree.last_applied(), snapshot::newest(&self.tree));
+        let mut base = start;
+        recover_after(&self.log, start, |record| {
+            if base < newest || self.tree.is_whole().is_err() {
+                self.tree.apply(&record.entry, None);
+                base = record.entry.header.zxid;
+            }
+        })?;
+        self.write(dir)?;
+        let mut log = begin_log(log_dir, base)?;
+        let mut written = Ok(());
+        recover_after(&self.log, start, |record| {
+            if written.is_ok() && record.entry.header.zxid > base {
+                written = log.append(record.bytes);
+            }
+        })?;
+        written.and_then(|()| log.finish())
+    }
+}
+
+/// Begins a log with a placeholder for the snapshot's last transaction. ZooKeeper truncates its log after the first record from the
+/// leader's zxid on, so without this one it would keep an uncommitted transaction that follows the snapshot.
+fn begin_log(dir: &Path, last: Zxid) -> Result<LogWriter, StorageError> {
+    make_dir(&RealFiles, dir)?;
+    let header = TxnHeader { session: SessionId::NONE, cxid: Xid(0), zxid: last, time_ms: 0 };
+    LogWriter::create(dir, &TxnEntry { header, txn: Txn::Error(ErrorCode::RuntimeInconsistency.code()), digest: None })
 }
 
 /// A reminder for a member whose ensemble was reconfigured. Its `zoo.cfg` may be read-only, and have older members.

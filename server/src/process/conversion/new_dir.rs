@@ -71,6 +71,7 @@ pub struct NewServer {
     /// The tree so far.
     pub tree: Tree,
     log: Writer,
+    has_snapshot: bool,
     /// `dataDir` and, if it is another one, `dataLogDir`.
     dirs: Vec<NewDir>,
 }
@@ -107,7 +108,7 @@ impl NewServer {
         make_dir(&RealFiles, &log)?;
         identity.write(&RealFiles, &log)?;
         let log = Writer::new(&log, segment_bytes, BatchRef::default(), tree.last_applied())?;
-        Ok(NewServer { tree, log, dirs })
+        Ok(NewServer { tree, log, has_snapshot: false, dirs })
     }
 
     /// Applies and logs the next transaction. Returns what it did to the tree.
@@ -143,13 +144,32 @@ impl NewServer {
         Ok(())
     }
 
+    /// Writes the server's only snapshot now, unless it has one. Later transactions are then only in the log, from which a leader
+    /// can have them truncated.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn ensure_snapshot(&mut self) -> Result<(), ConversionError> {
+        if std::mem::replace(&mut self.has_snapshot, true) {
+            return Ok(());
+        }
+        let dir = self.dirs[0].path.join(SNAPSHOT_DIR);
+        make_dir(&RealFiles, &dir)?;
+        let options = SnapshotOptions { files: real(), dir, compression: Compression::default(), rate_limit: 0 };
+        let tree = RwLock::new(std::mem::replace(&mut self.tree, Tree::new(0)));
+        let taken = take(&options, &tree, now_ms(), &AtomicBool::new(false));
+        self.tree = tree.into_inner();
+        Ok(taken.map(drop)?)
+    }
+
     /// Writes the rest: a snapshot, the promised and the current epoch if they are known, and the server's id.
     ///
     /// # Errors
     /// When a file cannot be written, or the log reads back differently.
-    pub fn finish(self, epochs: Option<(u32, u32)>, id: Option<&str>) -> Result<Tree, ConversionError> {
+    pub fn finish(mut self, epochs: Option<(u32, u32)>, id: Option<&str>) -> Result<Tree, ConversionError> {
+        self.ensure_snapshot()?;
         // After an error the log is dropped first: its thread may be creating a segment.
-        let NewServer { dirs, tree, log } = self;
+        let NewServer { dirs, tree, log, .. } = self;
         let data = &dirs[0].path;
         if let Some((accepted, current)) = epochs {
             let mut epochs = Epochs::open(real(), data, Zxid::new(current, 0))?;
@@ -158,12 +178,6 @@ impl NewServer {
         if let Some(id) = id {
             replace_file(&RealFiles, data, "myid", id.as_bytes())?;
         }
-        let snapshots = data.join(SNAPSHOT_DIR);
-        make_dir(&RealFiles, &snapshots)?;
-        let options =
-            SnapshotOptions { files: real(), dir: snapshots, compression: Compression::default(), rate_limit: 0 };
-        let tree = RwLock::new(tree);
-        take(&options, &tree, now_ms(), &AtomicBool::new(false))?;
         log.finish()?;
         let log_dir = &dirs[dirs.len() - 1].path;
         let final_path = log_dir.join(LOG_DIR);
@@ -171,6 +185,6 @@ impl NewServer {
         named.map_err(StorageError::io("rename the log to", &final_path))?;
         sync_dir(&RealFiles, log_dir)?;
         dirs.into_iter().for_each(NewDir::keep);
-        Ok(tree.into_inner())
+        Ok(tree)
     }
 }

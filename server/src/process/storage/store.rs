@@ -52,8 +52,7 @@ impl Store {
             }
             locks.push(lock(dir, &layout.log_home)?);
         }
-        let segment_bytes = config.log.segment_bytes.of(volume_bytes(&layout.log_home));
-        if let Err(error) = in_place::take_over(volumes, segment_bytes) {
+        if let Err(error) = in_place::take_over(volumes, config) {
             // ZooKeeper finds its directories as it left them.
             if matches!(volumes.has_corral_data(), Ok(false)) {
                 volumes.each().for_each(|dir| _ = fs::remove_file(dir.join(log_location::FILE)));
@@ -62,13 +61,14 @@ impl Store {
             return Err(refusal(error, &config.data_dir));
         }
         let new = Identity(rand::rngs::SmallRng::from_os_rng().random());
-        let opened = History::open(files::real(), layout, new);
+        let opened = History::open(files::real(), layout.clone(), new);
         // If the log has to move out of the data directory, its new place is needed.
         if matches!(opened, Err(StorageError::Refused { .. })) && !config.data_dir.join(LOG_DIR).exists() {
             // Otherwise `mv` would put a directory that comes back into the empty one.
             made.iter().for_each(|dir| unmake(dir));
         }
         let mut history = opened?;
+        in_place::keep_fences(volumes, config);
         delete(history.take_unfinished());
         let (log_home, log_dir) = (&history.layout().log_home, history.layout().log_dir());
         let chosen = ChosenMode::new(config, log_home, &log_dir);

@@ -66,7 +66,7 @@ impl Directory {
         let log_dir = log.map_or(Ok(dir.clone()), level)?;
         let mut snapshots = list(&dir, snapshot_zxid)?;
         snapshots.reverse();
-        let logs = list(&log_dir, log_zxid)?;
+        let logs = logs_in(&log_dir)?;
         if snapshots.is_empty() && logs.is_empty() {
             let what = match [SNAPSHOT_DIR, LOG_DIR].iter().any(|name| dir.join(name).is_dir()) {
                 true => "this is the data of a Corral server, which needs no import",
@@ -104,6 +104,14 @@ fn level(path: &Path) -> Result<PathBuf, ConversionError> {
         ErrorKind::NotFound => ConversionError::Usage(format!("{}: no such directory", path.display())),
         _ => StorageError::io("open", &dir)(error).into(),
     })
+}
+
+/// The logs in a directory, oldest first, each with its first transaction.
+///
+/// # Errors
+/// When the directory cannot be read.
+pub fn logs_in(dir: &Path) -> Result<Vec<(Zxid, PathBuf)>, ConversionError> {
+    list(dir, log_zxid)
 }
 
 /// The files whose name has a zxid, in ascending order.

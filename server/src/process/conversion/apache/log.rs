@@ -1,4 +1,4 @@
-//! Reads the transaction logs of an Apache server.
+//! Reads and writes the transaction logs of an Apache server.
 //!
 //! A file has a header, then records, then zero padding. Each record has a checksum, a length, the transaction, and the byte
 //! `B`. Apache's own reader treats some kinds of corruption as the end of the file and drops what follows. Here an invalid
@@ -10,10 +10,12 @@ use super::{PROGRESS_INTERVAL, failure};
 use crate::process::conversion::error::ConversionError;
 use crate::process::host::progress::ProgressTimer;
 use corral_engine::StorageError;
-use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
+use corral_engine::disk::files::RealFiles;
+use corral_engine::disk::replace_file::sync_dir;
+use corral_proto::{Jute, TreeDigest, Txn, TxnEntry, Zxid};
 use simd_adler32::adler32;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -71,7 +73,7 @@ pub fn replay(
                 progress.digest = entry.digest;
             }
             each(&entry)?;
-            done += (HEAD + bytes.len() + 1) as u64;
+            done += LogWriter::record_bytes(&bytes);
             if timer.is_due() {
                 tracing::info!("replaying {}: {}", path.display(), timer.describe(done, total));
             }
@@ -209,4 +211,51 @@ fn split(head: &[u8; HEAD]) -> (u64, u32) {
 /// True if `bytes` are a transaction with this checksum, and the end of its record.
 fn is_whole(sum: u64, bytes: &[u8]) -> bool {
     bytes.split_last().is_some_and(|(end, entry)| *end == END && u64::from(adler32(&entry)) == sum)
+}
+
+/// Writes one log file.
+pub struct LogWriter {
+    path: PathBuf,
+    file: BufWriter<File>,
+}
+
+impl LogWriter {
+    /// Creates a log in `dir` that begins with this transaction.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn create(dir: &Path, first: &TxnEntry<'_>) -> Result<LogWriter, StorageError> {
+        let path = dir.join(format!("log.{:x}", first.header.zxid.0));
+        let io = StorageError::io("write the log", &path);
+        let mut file = BufWriter::with_capacity(1 << 20, File::create(&path).map_err(io)?);
+        // The format version, and a database id that ZooKeeper does not use.
+        file.write_all(&[&MAGIC[..], &2u32.to_be_bytes(), &[0; 8]].concat()).map_err(io)?;
+        let mut writer = LogWriter { path, file };
+        writer.append(&first.to_vec()).map(|()| writer)
+    }
+
+    /// The bytes that an encoded transaction takes in a log.
+    pub fn record_bytes(txn: &[u8]) -> u64 {
+        (HEAD + txn.len() + 1) as u64
+    }
+
+    /// Appends an encoded transaction.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn append(&mut self, txn: &[u8]) -> Result<(), StorageError> {
+        let (sum, len) = (u64::from(adler32(&txn)).to_be_bytes(), (txn.len() as u32).to_be_bytes());
+        let written = [&sum[..], &len, txn, &[END]].iter().try_for_each(|bytes| self.file.write_all(bytes));
+        written.map_err(StorageError::io("write the log", &self.path))
+    }
+
+    /// Makes the log durable.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn finish(mut self) -> Result<(), StorageError> {
+        let synced = self.file.flush().and_then(|()| self.file.get_ref().sync_all());
+        synced.map_err(StorageError::io("write the log", &self.path))?;
+        sync_dir(&RealFiles, self.path.parent().unwrap_or(&self.path))
+    }
 }

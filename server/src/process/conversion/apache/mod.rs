@@ -1,7 +1,7 @@
 //! The files of Apache ZooKeeper, versions 3.4 to 3.9.
 //!
 //! - [`directory`] finds the files of a server.
-//! - [`log`] reads its transaction logs.
+//! - [`log`] reads and writes its transaction logs.
 //! - [`snapshot`] reads and writes its snapshots.
 //!
 //! **Invariant**: the files of an existing server are only opened for reading.

@@ -22,7 +22,7 @@ use super::summary;
 use corral_engine::history::restore::is_before;
 use corral_engine::tree::{Applied, NodeId};
 use corral_engine::{StorageError, Tree};
-use corral_proto::{Txn, Zxid};
+use corral_proto::{TreeDigest, Txn, Zxid};
 use std::path::Path;
 
 /// The directories of the new server. They must be empty or not exist yet.
@@ -89,8 +89,17 @@ pub(super) fn import_with_log(
     let mut progress = Progress { last: start, digest, gap: None };
     let mut server = to.create(image.tree)?;
     let mut beginning = source.snapshots.is_empty().then(Beginning::default);
+    // A member's last transactions may be uncommitted, so its snapshot is of the first state that a digest proves exact.
+    let (is_member, walked) = (source.epochs.of(start).is_some(), image.digest.map(|(zxid, _)| zxid));
+    let snapshot_if_exact = |server: &mut NewServer, digest: Option<TreeDigest>| {
+        let tree = &server.tree;
+        let is_exact = digest == Some(tree.digest()) && Some(tree.last_applied()) >= walked && tree.is_whole().is_ok();
+        if is_member && is_exact { server.ensure_snapshot() } else { Ok(()) }
+    };
+    snapshot_if_exact(&mut server, digest)?;
     log::replay(&source.logs, &mut progress, notes, |entry| {
         let applied = server.apply(entry)?;
+        snapshot_if_exact(&mut server, entry.digest)?;
         beginning.iter_mut().for_each(|beginning| beginning.add(&entry.txn, &applied));
         Ok(())
     })?;
@@ -108,7 +117,7 @@ pub(super) fn import_with_log(
             progress.last
         )));
     }
-    check(&server.tree, &progress, image.digest.map(|(zxid, _)| zxid)).map_err(|why| {
+    check(&server.tree, &progress, walked).map_err(|why| {
         let other = match source.snapshots.is_empty() {
             true => String::new(),
             false => format!(", or with --without-log only the newest snapshot, up to {start}"),

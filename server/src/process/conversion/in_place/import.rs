@@ -6,18 +6,23 @@
 //!
 //! **Invariant**: staged data is deleted only while `version-2` still has the original.
 
-use super::revert::REVERTED;
+use super::late_writes;
 use super::volumes::{
     self, IMPORTED, Volumes, fence, is_dir, metadata, move_entries, names, numbered, path_of, remove,
 };
+use crate::config::Config;
 use crate::process::conversion::apache::directory::{Directory, LEVEL, log_zxid};
 use crate::process::conversion::apache::{log, snapshot};
 use crate::process::conversion::error::ConversionError;
 use crate::process::conversion::import::{Target, import_with_log};
 use crate::process::conversion::summary;
 use corral_engine::StorageError;
+use corral_engine::disk::filesystem::volume_bytes;
 use corral_engine::history::layout::LOG_DIR;
 use corral_proto::Zxid;
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+use std::io::ErrorKind;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -25,9 +30,9 @@ use std::time::SystemTime;
 const STAGED: &str = "corral-import-";
 
 /// Imports the data in `version-2`. Corral has none here.
-pub(super) fn run(volumes: Volumes<'_>, segment_bytes: u64) -> Result<(), ConversionError> {
+pub(super) fn run(volumes: Volumes<'_>, config: &Config) -> Result<(), ConversionError> {
     let number = volumes.free_number(IMPORTED)?;
-    let staged = stage(volumes, number, segment_bytes).map_err(explain);
+    let staged = stage(volumes, number, config).map_err(explain);
     let committed = staged.and_then(|report| Ok(fence(volumes.data, number).map(|()| report)?));
     let recovered = recover(volumes);
     let report = committed?;
@@ -74,9 +79,9 @@ pub(super) fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
 }
 
 /// Converts the data into the staging directories. Returns a description of it.
-fn stage(volumes: Volumes<'_>, number: u32, segment_bytes: u64) -> Result<String, ConversionError> {
+fn stage(volumes: Volumes<'_>, number: u32, config: &Config) -> Result<String, ConversionError> {
     let before = listing(volumes)?;
-    let mut source = open(volumes)?;
+    let mut source = open(volumes, config)?;
     // The file `myid` stays where it is.
     source.id = None;
     tracing::info!("importing the data of Apache ZooKeeper in {}", source.path.display());
@@ -85,15 +90,19 @@ fn stage(volumes: Volumes<'_>, number: u32, segment_bytes: u64) -> Result<String
         None => (Zxid::ZERO, 0),
     };
     let log_bytes = log::written_bytes(log::needed_after(&source.logs, start));
+    let segment_bytes = config.log.segment_bytes.of(volume_bytes(volumes.log.unwrap_or(volumes.data)));
+    let (data, log) = (path_of(volumes.data, STAGED, number), volumes.log.map(|log| path_of(log, STAGED, number)));
+    // A crash during a clean-up may have left this one alone.
+    log.iter().try_for_each(|log| remove(log))?;
     // The running server needs a segment and prepares the next one.
     volumes.check_space(snapshot_bytes, log_bytes + 2 * segment_bytes)?;
-    let (data, log) = (path_of(volumes.data, STAGED, number), volumes.log.map(|log| path_of(log, STAGED, number)));
     let target = Target { data: &data, log: log.as_deref(), segment_bytes };
     let (tree, evidence) = import_with_log(&source, target, &mut |note| tracing::warn!("{note}"))?;
     if source.snapshots.is_empty() && tree.last_applied() == Zxid::ZERO {
         let why = "there is no snapshot, and the log has no transaction; `corral-tool import` can import a copy";
         return Err(refuse(&source.path, why));
     }
+    late_writes::record(&data, number, tree.last_applied())?;
     // A process in another container cannot be seen, but its writes can.
     if listing(volumes)? != before {
         return Err(refuse(&source.path, "the files changed during the import; stop the ZooKeeper server first"));
@@ -102,7 +111,7 @@ fn stage(volumes: Volumes<'_>, number: u32, segment_bytes: u64) -> Result<String
 }
 
 /// Finds ZooKeeper's files, and checks that it has used the directories that are configured here.
-fn open(volumes: Volumes<'_>) -> Result<Directory, ConversionError> {
+fn open(volumes: Volumes<'_>, config: &Config) -> Result<Directory, ConversionError> {
     // ZooKeeper creates both directories at every start.
     for dir in volumes.each() {
         if !is_dir(&dir.join(LEVEL))? {
@@ -112,6 +121,11 @@ fn open(volumes: Volumes<'_>) -> Result<Directory, ConversionError> {
             );
             return Err(refuse(dir, &why));
         }
+        if !is_plain_directory(&dir.join(LEVEL)) {
+            let why = "this is a symbolic link or a mount point, which cannot be fenced; mount or name the directory \
+                       above it, or import a copy with `corral-tool import`";
+            return Err(refuse(&dir.join(LEVEL), why));
+        }
     }
     if volumes.log.is_some() && names(&volumes.data.join(LEVEL))?.iter().any(|name| log_zxid(name).is_some()) {
         let why =
@@ -119,18 +133,32 @@ fn open(volumes: Volumes<'_>) -> Result<Directory, ConversionError> {
         return Err(refuse(&volumes.data.join(LEVEL), why));
     }
     let source = Directory::open(volumes.data, volumes.log)?;
+    let bind = |port| TcpListener::bind((config.client_address.as_deref().unwrap_or("0.0.0.0"), port));
+    if let Some(port) = config.client_port
+        && bind(port).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+    {
+        return Err(refuse(
+            &source.path,
+            &format!("the client port {port} is in use; stop the ZooKeeper server first"),
+        ));
+    }
     if let Some((newest, _)) = source.snapshots.first().filter(|_| source.logs.is_empty())
         && !snapshot::is_exported(&source)?
     {
-        // A server has no log before its first transaction, after a snapshot from its leader, and after a revert.
-        let is_plausible =
-            *newest == Zxid::ZERO || source.epochs.accepted.is_some() || numbered(volumes.data, REVERTED)?.is_some();
+        // A server has no log before its first transaction, and after a snapshot from its leader. Or its log is elsewhere.
+        let is_plausible = *newest == Zxid::ZERO || source.epochs.accepted.is_some();
         if !is_plausible {
             let why = format!(
-                "there are snapshots but no log; set dataLogDir as it was for ZooKeeper. If the log is lost, \
-                 --without-log imports the newest snapshot, without the writes after {newest}"
+                "there are snapshots but no log; set dataLogDir as it was for ZooKeeper. If the log is lost, `corral-tool \
+                 import --without-log {} NEW_DIR` imports the newest snapshot, without the writes after {newest}",
+                volumes.data.display()
             );
             return Err(refuse(&source.path, &why));
+        }
+        if !config.is_log_dir_set {
+            let why = "there is no log here; set dataLogDir as it was for ZooKeeper. If ZooKeeper had none and has logged \
+                       nothing yet, set dataLogDir to the same directory as dataDir";
+            return Err(refuse(&source.path, why));
         }
         tracing::warn!(
             "{}: ZooKeeper has no log, so its data ends with the snapshot of {newest}. If it had another dataLogDir, \
@@ -139,6 +167,12 @@ fn open(volumes: Volumes<'_>) -> Result<Directory, ConversionError> {
         );
     }
     Ok(source)
+}
+
+/// Returns false for a symbolic link, whose target would stay in use, and for a mount point, which cannot be renamed.
+fn is_plain_directory(dir: &Path) -> bool {
+    let found = statx(CWD, dir, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::TYPE);
+    !dir.is_symlink() && !found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// The size and the modification time of each of ZooKeeper's files.
@@ -159,6 +193,7 @@ fn refuse(path: &Path, why: &str) -> ConversionError {
 /// Adds to the importer's message what failed, and whose options it names.
 fn explain(error: ConversionError) -> ConversionError {
     let why = error.to_string();
-    let options = if why.contains(" --") { " (options of `corral-tool import`)" } else { "" };
+    let options =
+        if why.contains(" --") && !why.contains("corral-tool") { " (options of `corral-tool import`)" } else { "" };
     ConversionError::Failed(format!("cannot import the data of Apache ZooKeeper: {why}{options}"))
 }

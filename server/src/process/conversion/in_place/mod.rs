@@ -16,27 +16,42 @@
 //! **Not here**: the locks on the directories, which the caller holds.
 
 mod import;
+mod late_writes;
 mod revert;
 mod volumes;
 
 pub(in crate::process) use volumes::Volumes;
 
 use super::error::ConversionError;
+use crate::config::Config;
 use corral_engine::history::restore::Progress;
 
 /// Makes the directories ready for a Corral server: imports ZooKeeper's data if they have any.
 ///
 /// # Errors
 /// The data cannot be imported, or both servers have data here. ZooKeeper's files are unchanged then.
-pub(in crate::process) fn take_over(volumes: Volumes<'_>, segment_bytes: u64) -> Result<(), ConversionError> {
+pub(in crate::process) fn take_over(volumes: Volumes<'_>, config: &Config) -> Result<(), ConversionError> {
     recover(volumes)?;
     if volumes.has_apache_data()? {
-        import::run(volumes, segment_bytes)
-    } else if volumes.was_imported()? {
-        // An operator may have removed a fence.
-        volumes.fence()
-    } else {
-        Ok(())
+        return import::run(volumes, config);
+    }
+    match volumes.imported()? {
+        Some(imported) if !volumes.has_corral_data()? => Err(ConversionError::Failed(format!(
+            "{}: the data that Corral imported here is missing. To import ZooKeeper's files again, without any later \
+             write, replace version-2 by {} in dataDir and dataLogDir. To start empty, move that directory away",
+            volumes.data.display(),
+            imported.file_name().unwrap_or_default().display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Puts up the fences that an operator has removed, or that the configuration asks for. Corral has opened its data.
+pub(in crate::process) fn keep_fences(volumes: Volumes<'_>, config: &Config) {
+    let is_wanted = config.fences_data_dir || matches!(volumes.imported(), Ok(Some(_)));
+    // A server must start on a full disk.
+    if is_wanted && let Err(error) = volumes.fence() {
+        tracing::warn!("{error}; nothing keeps ZooKeeper from starting here without Corral's data");
     }
 }
 
@@ -63,5 +78,9 @@ pub(in crate::process) fn give_back(
 fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
     revert::recover(volumes)?;
     import::recover(volumes)?;
-    if volumes.has_corral_data()? { volumes.refuse_apache_data() } else { Ok(()) }
+    if volumes.has_corral_data()? {
+        volumes.refuse_apache_data()?;
+        late_writes::check(volumes)?;
+    }
+    Ok(())
 }

@@ -56,9 +56,9 @@ impl<'a> Volumes<'a> {
         self.each().try_fold(false, |found, dir| Ok(found || has_apache_data(dir)?))
     }
 
-    /// Returns true if ZooKeeper's data from before an import is still here.
-    pub(super) fn was_imported(self) -> Result<bool, StorageError> {
-        Ok(numbered(self.data, IMPORTED)?.is_some())
+    /// ZooKeeper's directory from before the latest import, if it is still here.
+    pub(super) fn imported(self) -> Result<Option<PathBuf>, StorageError> {
+        Ok(numbered(self.data, IMPORTED)?.map(|number| path_of(self.data, IMPORTED, number)))
     }
 
     /// Fails if ZooKeeper has data here. The caller knows that Corral has some, too.
@@ -101,7 +101,7 @@ impl<'a> Volumes<'a> {
             if free < needed {
                 return Err(ConversionError::Failed(format!(
                     "{}: the conversion needs about {} MiB, but only {} MiB are free. Nothing was changed. Enlarge the \
-                     volume, or delete old snapshots and logs",
+                     volume, or delete the copies from earlier conversions (version-2.imported-*, corral.reverted-*)",
                     dir.display(),
                     needed.div_ceil(1 << 20),
                     free >> 20
@@ -122,23 +122,42 @@ pub(super) fn fence(dir: &Path, number: u32) -> Result<(), StorageError> {
     let (theirs, aside) = (dir.join(LEVEL), format!("{IMPORTED}{number}"));
     match metadata(&theirs)? {
         // The process that put it up may have died before it was durable.
-        Some(found) if !found.is_dir() => return sync_dir(&RealFiles, dir),
+        Some(found) if !found.is_dir() => sync_dir(&RealFiles, dir),
         Some(_) => {
             replace_file(&RealFiles, dir, &aside, FENCE.as_bytes())?;
             let aside = dir.join(aside);
             if exchange(&theirs, &aside).inspect_err(|_| _ = RealFiles.remove(&aside))? {
                 return sync_dir(&RealFiles, dir);
             }
-            remove(&aside)?;
+            // Nothing slow may happen between the last two renames, because ZooKeeper could start empty there.
+            let waiting = theirs.with_extension("new");
+            rename(&aside, &waiting)?;
             rename(&theirs, &aside)?;
+            rename(&waiting, &theirs)?;
+            sync_dir(&RealFiles, dir)
         }
-        None => {}
+        None => replace_file(&RealFiles, dir, LEVEL, FENCE.as_bytes()),
     }
-    replace_file(&RealFiles, dir, LEVEL, FENCE.as_bytes())
+}
+
+/// Takes the fence in `dir` down: the directory `exported` becomes `version-2`.
+pub(super) fn unfence(dir: &Path, exported: &Path) -> Result<(), StorageError> {
+    let theirs = dir.join(LEVEL);
+    let is_fenced = metadata(&theirs)?.is_some_and(|found| !found.is_dir());
+    if is_fenced && exchange(exported, &theirs)? {
+        sync_dir(&RealFiles, dir)?;
+        // This is the fence now.
+        return remove(exported);
+    }
+    if is_fenced {
+        RealFiles.remove(&theirs).map_err(StorageError::io("delete", &theirs))?;
+    }
+    rename(exported, &theirs)?;
+    sync_dir(&RealFiles, dir)
 }
 
 /// Exchanges two names atomically. Returns false if the file system cannot do that, such as NFS.
-pub(super) fn exchange(one: &Path, other: &Path) -> Result<bool, StorageError> {
+fn exchange(one: &Path, other: &Path) -> Result<bool, StorageError> {
     match RealFiles.exchange(one, other) {
         Ok(()) => Ok(true),
         Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP)) => {
