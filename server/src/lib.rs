@@ -9,7 +9,8 @@
 //! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
 //! - `clients`: client connections, the order of their requests, and their watches;
 //! - `replica`: one member of the ensemble: it votes, orders, logs, applies and replies;
-//! - [`config`], `admin`: the configuration; metrics, four-letter words and the admin server's pages;
+//! - [`config`], `image`: the configuration, and its translation from the variables of ZooKeeper's container images;
+//! - `admin`: metrics, four-letter words and the admin server's pages;
 //! - `machine`: the order in which a core does all of this in one event-loop iteration;
 //! - [`process`]: threads, sockets, directories, startup.
 //!
@@ -47,6 +48,8 @@ pub mod replica;
 pub mod stages;
 
 pub mod config;
+
+mod image;
 
 #[doc(hidden)]
 pub mod admin;

@@ -1,5 +1,5 @@
 //! `corral-server`: reads its configuration, starts the server, prints a banner, and runs until SIGTERM or
-//! SIGINT.
+//! SIGINT. In the container image it is also the entry point ([`container`]).
 //!
 //! The exit codes are Apache ZooKeeper's: 0 after SIGTERM or SIGINT, 1 after a failure, 2 for an invalid
 //! command line or configuration, 3 if the data directory cannot be used, 14 if the ports for other members
@@ -9,15 +9,17 @@
 
 use clap::{CommandFactory, Parser};
 use corral_server::config::{self, Defaults};
+use corral_server::process::container::{self, Launch};
 use corral_server::process::logging::{Logger, LoggingOptions, warn_of_settings};
 use corral_server::process::start::{StartError, start};
-use corral_server::process::{host_defaults, manuals, security, usage, variables};
+use corral_server::process::{host_defaults, manuals, security, usage};
 use crossbeam::channel::{Sender, bounded, select};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -60,45 +62,60 @@ fn main() -> ExitCode {
     if let Some(code) = manuals::write_if_asked(Options::command) {
         return code;
     }
-    let Options { config, file, settings, check_config, revert, logging } = match Options::try_parse() {
+    let mut launch = match container::enter() {
+        ControlFlow::Continue(launch) => launch,
+        ControlFlow::Break(code) => return code,
+    };
+    let arguments = std::iter::once("corral-server".into()).chain(launch.arguments.clone());
+    let Options { config, file, settings, check_config, revert, logging } = match Options::try_parse_from(arguments) {
         Ok(options) => options,
         Err(error) => return usage::explain("corral-server", &error),
     };
     let (file, defaults) = (config.or(file), host_defaults());
     if check_config {
-        return check(file.as_deref(), &settings, &defaults);
+        return check(&launch, file.as_deref(), &settings, &defaults);
     }
     let logger = Logger::install(logging);
     let fail = |code: u8, error: &str| {
         logger.fail(error);
         ExitCode::from(code)
     };
-    let config = match config::load_in(&variables(), file.as_deref(), &settings, &defaults) {
+    warn_of_settings(&launch.warnings);
+    let mut config = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
         Ok((config, warnings)) => {
-            warn_of_settings(&warnings);
+            warn_of_settings(&warnings.iter().map(|warning| launch.attribute(warning)).collect::<Vec<_>>());
             config
         }
-        Err(error) => return fail(2, &error.to_string()),
+        Err(error) => return fail(2, &launch.attribute(&error.to_string())),
     };
-    if revert {
-        return match corral_server::process::revert(&config) {
-            Ok(report) => {
-                logger.end();
-                println!("{report}");
-                ExitCode::SUCCESS
-            }
-            Err(error) => fail(3, &error.to_string()),
-        };
-    }
     if let Err(error) = raise_descriptor_limit() {
         tracing::warn!("cannot raise the open-file limit (RLIMIT_NOFILE): {error}");
     }
     // Install the handlers before the server becomes visible: a client that sees it running may stop it at
-    // once. A start can take long and is simply broken off.
-    let ((signal_sender, signals), is_starting) = (bounded(1), Arc::new(AtomicBool::new(true)));
-    if let Err(error) = watch_signals(signal_sender, &is_starting) {
+    // once. A start can take long and is simply broken off. A conversion that is broken off must not look successful.
+    let is_starting = Arc::new(AtomicBool::new(true));
+    let ((signal_sender, signals), reverts) = (bounded(1), revert || launch.reverts);
+    if let Err(error) = watch_signals(signal_sender, &is_starting, i32::from(reverts)) {
         return fail(1, &format!("cannot install the signal handlers: {error}"));
     }
+    if reverts {
+        let report = match corral_server::process::revert(&config) {
+            Ok(report) => report,
+            Err(error) => return fail(3, &error.to_string()),
+        };
+        is_starting.store(false, Ordering::SeqCst);
+        logger.end();
+        logger.banner(&report);
+        if !revert {
+            launch.reverted();
+            tracing::warn!("CORRAL_REVERT is set, so no server runs; replace this container by ZooKeeper's");
+            _ = signals.recv();
+        }
+        logger.end();
+        return ExitCode::SUCCESS;
+    }
+    launch.prepare(&mut config);
+    let data_dir = config.data_dir.clone();
     let (mut server, banner) = match start(config) {
         Ok(started) => started,
         Err(error @ StartError::Store(_)) => return fail(3, &error.to_string()),
@@ -107,6 +124,10 @@ fn main() -> ExitCode {
     };
     is_starting.store(false, Ordering::SeqCst);
     logger.banner(&banner);
+    if let Err(error) = launch.started(&data_dir) {
+        _ = server.stop();
+        return fail(1, &error);
+    }
     // Without systemd this does nothing.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
     let check_every = sd_notify::watchdog_enabled().map_or(Duration::MAX, |limit| limit / 4);
@@ -133,25 +154,26 @@ fn main() -> ExitCode {
 }
 
 /// Prints each problem of the configuration, and whether a server would start with it.
-fn check(file: Option<&Path>, settings: &[String], defaults: &Defaults) -> ExitCode {
-    let (errors, warnings) = config::check_in(&variables(), file, settings, defaults);
-    warnings.iter().for_each(|warning| println!("warning: {warning}"));
-    errors.iter().for_each(|error| println!("error: {error}"));
-    let is_good =
-        match config::load_in(&variables(), file, settings, defaults).map(|(config, _)| security::check(&config)) {
-            Ok(Ok(summary)) => {
-                summary.warnings.iter().for_each(|warning| println!("warning: {warning}"));
-                summary.lines.iter().for_each(|line| println!("{line}"));
-                println!("ok");
-                true
-            }
-            Ok(Err(error)) => {
-                println!("error: {error}");
-                false
-            }
-            // It was printed before.
-            Err(_) => false,
-        };
+fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &Defaults) -> ExitCode {
+    let (errors, warnings) = config::check_in(&launch.environment, file, settings, defaults);
+    launch.warnings.iter().chain(&warnings).for_each(|warning| println!("warning: {}", launch.attribute(warning)));
+    errors.iter().for_each(|error| println!("error: {}", launch.attribute(&error.to_string())));
+    let is_good = match config::load_in(&launch.environment, file, settings, defaults)
+        .map(|(config, _)| security::check(&config))
+    {
+        Ok(Ok(summary)) => {
+            summary.warnings.iter().for_each(|warning| println!("warning: {warning}"));
+            summary.lines.iter().for_each(|line| println!("{}", launch.attribute(line)));
+            println!("ok");
+            true
+        }
+        Ok(Err(error)) => {
+            println!("error: {error}");
+            false
+        }
+        // It was printed before.
+        Err(_) => false,
+    };
     ExitCode::from(if is_good { 0 } else { 2 })
 }
 
@@ -161,14 +183,18 @@ fn raise_descriptor_limit() -> rustix::io::Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
 }
 
-/// Passes on SIGTERM and SIGINT. While `is_starting` is true, they end the process at once. SIGHUP only leads to a
-/// message.
+/// Passes on SIGTERM and SIGINT. While `is_starting` is true, they end the process at once with `exit_code`. SIGHUP only
+/// leads to a message.
 ///
 /// The server starts no other processes. But as process 1 of a container it becomes the parent of those that have lost
 /// theirs, such as a part of a probe that was broken off. They must be waited for, or they fill the table of processes.
-fn watch_signals(signal_sender: Sender<&'static str>, is_starting: &Arc<AtomicBool>) -> std::io::Result<()> {
+fn watch_signals(
+    signal_sender: Sender<&'static str>,
+    is_starting: &Arc<AtomicBool>,
+    exit_code: i32,
+) -> std::io::Result<()> {
     for signal in [SIGTERM, SIGINT] {
-        register_conditional_shutdown(signal, 0, is_starting.clone())?;
+        register_conditional_shutdown(signal, exit_code, is_starting.clone())?;
     }
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGCHLD])?;
     std::thread::Builder::new().name("signals".to_owned()).spawn(move || {

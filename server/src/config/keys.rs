@@ -4,8 +4,8 @@
 //! `CORRAL_WRITE_PAGE=1 cargo test -p corral-server --test suite configuration_page`.
 //!
 //! ZooKeeper turns an unknown key into a Java system property, so a misspelt key is silently ignored. Here
-//! every key of Apache's is in the table, and a key that is not in the table is an error. The [`KeySupport`] of
-//! a key decides what happens if it is set:
+//! every key of Apache's is in the table, and a key that is not in the table is reported (`unknown_keys`). The
+//! [`KeySupport`] of a key decides what happens if it is set:
 //!
 //! - *supported*: it has its effect. The default is defined here and nowhere else;
 //! - *not yet*: it has no effect yet. One warning lists all these keys;
@@ -580,6 +580,8 @@ pub const KEYS: &[Key] = &[
     ignored("ssl.allowReverseDnsLookup", Kind::Bool, "certificate checks never use reverse DNS"),
     java("ssl.handshakeDetectionTimeoutMillis"), java("ssl.sslProvider"),
     ignored("ssl.client.enable", Kind::Text, CLIENTS), ignored("clientCnxnSocket", Kind::Text, CLIENTS),
+    ignored("client.secure", Kind::Text, CLIENTS), java("serverCnxnSocket"),
+    ignored("traceFile", Kind::Text, "ZooKeeper does not read it either; audit.enable logs each change"),
     ignored("client.certReload", Kind::Bool, "changed certificates are always reloaded"),
     supported("sslQuorum", Kind::Bool, "false", "members connect to each other with TLS"),
     supported("portUnification", Kind::Bool, "false",

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: their precedence ([`super::java_settings`]), what the settings mean (`resolve`).
 
-use super::{Config, ConfigError, Defaults, Environment, Setting, file, java_settings, resolve, text};
+use super::{Config, ConfigError, Defaults, Environment, Setting, file, java_settings, resolve, text, unknown_keys};
 use std::io;
 use std::path::Path;
 
@@ -29,12 +29,14 @@ pub fn load_in(
     overrides: &[String],
     defaults: &Defaults,
 ) -> Result<(Config, Vec<String>), ConfigError> {
-    let merged = java_settings::merge(settings(path, overrides)?, path, environment, &text::read)?;
+    let mut settings = settings(path, overrides)?;
+    let dropped = unknown_keys::drop_harmless(&mut settings, environment);
+    let merged = java_settings::merge(settings, path, environment, &text::read)?;
     let (mut config, warnings) = resolve::resolve(merged.settings, path, defaults, text::read)?;
     if let Some(jaas) = &mut config.jaas {
         jaas.properties = merged.properties;
     }
-    Ok((config, [merged.warnings, warnings].concat()))
+    Ok((config, [dropped, merged.warnings, warnings].concat()))
 }
 
 /// All settings, those of the command line last.
@@ -64,7 +66,11 @@ pub fn check_in(
     defaults: &Defaults,
 ) -> (Vec<ConfigError>, Vec<String>) {
     match settings(path, overrides) {
-        Ok(settings) => check_settings_in(environment, settings, path, defaults, text::read),
+        Ok(mut settings) => {
+            let dropped = unknown_keys::drop_harmless(&mut settings, environment);
+            let (errors, warnings) = check_settings_in(environment, settings, path, defaults, text::read);
+            (errors, [dropped, warnings].concat())
+        }
         Err(error) => (vec![error], Vec::new()),
     }
 }

@@ -43,6 +43,7 @@ mod shell;
 mod stored_members;
 pub mod text;
 mod tls;
+mod unknown_keys;
 
 pub use file::{Origin, Setting, parse};
 pub use host::HostConfig;
@@ -53,6 +54,7 @@ pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};
 pub use sasl::{JaasFile, SaslConfig};
 pub use tls::TlsConfig;
+pub(crate) use unknown_keys::IMAGE_VARIABLE;
 
 use crate::replica::LocalSessions;
 use crate::requests::acl::AccessOptions;

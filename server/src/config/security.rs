@@ -58,6 +58,7 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
         ("requireClientAuthScheme", !needs_login && access.enforced != [Scheme::Sasl],
             "has no effect, as in ZooKeeper; set sessionRequireClientSASLAuth=true to require logins"),
         ("allowSaslFailedClients", enforces(Scheme::Sasl), "has no effect while logins are required; remove it"),
+        ("client.secure", tls.is_none(), "is a client's setting, and does not enable TLS on a server; set secureClientPort"),
         ("fips-mode", true, "has no effect: this server is not FIPS validated, and accepts DIGEST-MD5 logins; remove it"),
         ("audit.impl.class", has_own_logger,
             "has no effect: Java classes are not loaded; with audit.enable=true, the audit trail is in the server's log"),

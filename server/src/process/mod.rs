@@ -18,6 +18,7 @@
 //! | `admin` | the HTTP admin server |
 //! | `core` | the event loop of a core |
 //! | `security`, `server`, `banner`, `start`, `embedded` | startup and shutdown |
+//! | `container` | the container image's entry point and health checks |
 //!
 //! | thread | writes | reads |
 //! |---|---|---|
@@ -41,6 +42,7 @@
 //! | `history` | a learner's log and snapshots (its *history*), to carry out a `SNAP` or `TRUNC` while `core-0` waits | |
 //! | `replay` | nothing | the snapshot and the log, ahead of the thread that rebuilds the tree at startup |
 //! | `clean-up` | at startup, deletes large temporary files that a crash left incomplete | |
+//! | `first-acl` | in a container, the root's ACL of a new ensemble, as a client | |
 //! | `log-lines` | stderr | log messages of all threads |
 //! | `signals` | nothing | SIGTERM and SIGINT |
 //!
@@ -79,6 +81,9 @@ pub mod banner;
 pub mod start;
 
 pub mod embedded;
+
+#[doc(hidden)]
+pub mod container;
 
 pub use server::Server;
 // These are shared with the workspace's binaries. `manuals` generates man pages and shell completions, `usage` prints help text

@@ -11,6 +11,7 @@ mod common;
 mod addresses;
 mod certificates;
 mod clients;
+mod containers;
 mod disks;
 mod kerberos_members;
 mod learners;
@@ -54,6 +55,7 @@ fn main() -> ExitCode {
         ("partition", partition::tests(network.as_ref())),
         ("mounts", mounts::tests(mounts.as_ref())),
         ("addresses", addresses::tests(network.as_ref(), mounts.as_ref())),
+        ("containers", containers::tests(network.as_ref().or(mounts.as_ref()))),
         ("tls", tls::tests()),
         ("certificates", certificates::tests()),
         ("kerberos_members", kerberos_members::tests()),

@@ -17,7 +17,9 @@ Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./c
 
 - Keys that ZooKeeper accepts only as Java system properties (`-Dzookeeper.NAME`) are ordinary keys here, without the
   prefix. The [Java flags](security.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
-- An unknown key is an error that names the most similar known one. An invalid value is an error that names the allowed ones.
+- An unknown key is an error if it resembles a known key or a security setting, or is given with `-o`. Any other unknown key
+  gets a warning, as does a misspelt key [in a container](containers.md#variables-and-keys-without-effect) unless it concerns security.
+- An invalid value is an error that names the allowed ones.
 - `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
   source. It starts nothing.
 

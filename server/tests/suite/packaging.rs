@@ -1,6 +1,7 @@
 //! The files for installations: what they say must fit the server, and each other.
 //!
-//! **Not here**: installing them. That needs systemd, a container runtime or a cluster.
+//! **Not here**: installing them. That needs systemd, a container runtime or a cluster. The image's entry point and the Helm
+//! chart are tested in `outside`.
 
 use crate::common::{Server, http, temp_dir};
 use std::net::TcpListener;

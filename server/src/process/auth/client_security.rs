@@ -4,6 +4,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "certificates depend on the date")]
 
+use crate::config::Environment;
 use crate::config::client::{self, LoginSettings};
 use corral_net::sasl::{Initiators, Names};
 use corral_net::{ClientLogin, ClientSecurity};
@@ -17,8 +18,12 @@ use std::time::SystemTime;
 /// # Errors
 /// One line: a setting is wrong, or a file cannot be used.
 pub fn client_security(file: Option<&Path>) -> Result<ClientSecurity, String> {
-    let (settings, warnings) =
-        client::load_in(&crate::process::host::variables(), file).map_err(|error| error.to_string())?;
+    client_security_in(&crate::process::host::variables(), file)
+}
+
+/// The same with these variables instead of the process's.
+pub(crate) fn client_security_in(environment: &Environment, file: Option<&Path>) -> Result<ClientSecurity, String> {
+    let (settings, warnings) = client::load_in(environment, file).map_err(|error| error.to_string())?;
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64);
     let tls = settings.tls.map(|options| options.load(now)).transpose().map_err(|error| error.to_string())?;

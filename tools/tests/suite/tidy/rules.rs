@@ -50,6 +50,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 3] = [
             "banner",
             "start",
             "embedded",
+            "container",
         ],
     ),
     (
@@ -57,7 +58,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 3] = [
         "",
         &[
             "mutation", "coverage", "sync", "budget", "stages", "transfer", "requests", "clients", "replica", "config",
-            "admin", "machine", "process",
+            "image", "admin", "machine", "process",
         ],
     ),
     (

@@ -1,0 +1,183 @@
+{{/* Names and selector labels are those of Bitnami's chart, because a StatefulSet cannot change them. */}}
+{{- define "corral.name" -}}
+{{ default "zookeeper" .Values.nameOverride | trunc 63 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "corral.fullname" -}}
+{{- $name := include "corral.name" . -}}
+{{ default (ternary .Release.Name (printf "%s-%s" .Release.Name $name) (contains $name .Release.Name)) .Values.fullnameOverride | trunc 63 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "corral.namespace" -}}
+{{ default .Release.Namespace .Values.namespaceOverride }}
+{{- end }}
+
+{{- define "corral.headless" -}}
+{{ default (printf "%s-headless" (include "corral.fullname" .)) .Values.service.headless.servicenameOverride | trunc 63 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "corral.domain" -}}
+{{ include "corral.headless" . }}.{{ include "corral.namespace" . }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* Takes (list $ ordinal). */}}
+{{- define "corral.host" -}}
+{{ include "corral.fullname" (first .) }}-{{ last . }}.{{ include "corral.domain" (first .) }}
+{{- end }}
+
+{{/* Takes (list $ component). */}}
+{{- define "corral.selector" -}}
+app.kubernetes.io/name: {{ include "corral.name" (first .) | quote }}
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{/* A value that may contain templates, as YAML. Takes (list $ value). */}}
+{{- define "corral.render" -}}
+{{ tpl (ternary (last .) (toYaml (last .)) (kindIs "string" (last .))) (first .) }}
+{{- end }}
+
+{{/* A number or a text, quoted. Helm would print a large number with an exponent. */}}
+{{- define "corral.text" -}}
+{{ if kindIs "float64" . }}{{ int64 . | quote }}{{ else }}{{ toString . | quote }}{{ end }}
+{{- end }}
+
+{{/* Takes a dict with root, and optionally name, suffix, namespace, component, labels and annotations. */}}
+{{- define "corral.metadata" -}}
+{{- $ := .root -}}
+{{- $labels := include "corral.selector" (list $ (default "zookeeper" .component)) | fromYaml -}}
+{{- $managed := dict "app.kubernetes.io/managed-by" $.Release.Service "helm.sh/chart" (printf "%s-%s" $.Chart.Name $.Chart.Version) -}}
+name: {{ default (printf "%s%s" (include "corral.fullname" $) (default "" .suffix)) .name | quote }}
+namespace: {{ default (include "corral.namespace" $) .namespace | quote }}
+labels: {{- include "corral.render" (list $ (merge $labels $managed (default dict .labels) $.Values.commonLabels)) | nindent 2 }}
+{{- with merge dict (default dict .annotations) $.Values.commonAnnotations }}
+annotations: {{- include "corral.render" (list $ .) | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if the members change through reconfiguration. */}}
+{{- define "corral.scales" -}}
+{{ if and .Values.scaling.enabled (not .Values.configuration) (not .Values.existingConfigmap) }}true{{ end }}
+{{- end }}
+
+{{/* The value of ZOO_SERVERS. */}}
+{{- define "corral.servers" -}}
+{{- range until (int .Values.replicaCount) -}}
+{{ include "corral.host" (list $ .) }}:{{ $.Values.containerPorts.follower }}:{{ $.Values.containerPorts.election }}::{{ add . $.Values.minServerId }}{{ " " }}
+{{- end }}
+{{- end }}
+
+{{/* The image and the privileges of a container. */}}
+{{- define "corral.container" -}}
+{{- $image := .Values.image -}}
+{{- $name := list (default $image.registry .Values.global.imageRegistry) $image.repository | compact | join "/" -}}
+image: {{ ternary (printf "%s:%v" $name (default .Chart.AppVersion $image.tag)) (printf "%s@%s" $name $image.digest) (empty $image.digest) | quote }}
+imagePullPolicy: {{ $image.pullPolicy }}
+{{- if .Values.containerSecurityContext.enabled }}
+securityContext: {{- omit .Values.containerSecurityContext "enabled" | toYaml | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* What the pods of the servers and of the hooks have in common. */}}
+{{- define "corral.pod" -}}
+automountServiceAccountToken: {{ .Values.automountServiceAccountToken }}
+enableServiceLinks: false
+{{- with concat .Values.global.imagePullSecrets .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ if kindIs "map" . }}{{ .name | quote }}{{ else }}{{ quote . }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- if .Values.podSecurityContext.enabled }}
+securityContext: {{- omit .Values.podSecurityContext "enabled" | toYaml | nindent 2 }}
+{{- end }}
+{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" "schedulerName" "hostAliases" }}
+{{- with index $.Values $key }}
+{{ $key }}: {{- include "corral.render" (list $ .) | nindent 2 }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* A variable from a secret. Takes (list name secret key isOptional). */}}
+{{- define "corral.secretVariable" -}}
+- name: {{ index . 0 }}
+  valueFrom:
+    secretKeyRef: {name: {{ index . 1 | quote }}, key: {{ index . 2 | quote }}, optional: {{ index . 3 }}}
+{{- end }}
+
+{{/* The name of the user's secret, or of the chart's. Takes (list $ existingSecret suffix). */}}
+{{- define "corral.secret" -}}
+{{ default (printf "%s-%s" (include "corral.fullname" (first .)) (last .)) (tpl (index . 1) (first .)) }}
+{{- end }}
+
+{{/* The passwords of the stores of one side, which PEM files do not need. Takes (list $ isOptional side). */}}
+{{- define "corral.storePasswords" -}}
+{{- $tls := index (first .).Values.tls (last .) -}}
+{{- $secret := include "corral.secret" (list (first .) $tls.passwordsSecretName (printf "%s-tls-pass" (last .))) -}}
+{{ include "corral.secretVariable" (list (printf "ZOO_TLS_%s_KEYSTORE_PASSWORD" (upper (last .))) $secret (default "keystore-password" $tls.passwordsSecretKeystoreKey) (index . 1)) }}
+{{ include "corral.secretVariable" (list (printf "ZOO_TLS_%s_TRUSTSTORE_PASSWORD" (upper (last .))) $secret (default "truststore-password" $tls.passwordsSecretTruststoreKey) (index . 1)) }}
+{{- end }}
+
+{{/* The init container that prepares the stores of these sides. Takes (list $ sides). */}}
+{{- define "corral.storesContainer" -}}
+{{- $ := first . -}}
+- name: stores
+  {{- include "corral.container" $ | nindent 2 }}
+  command:
+    - bash
+    - -c
+    - {{ $.Files.Get "files/stores.sh" | quote }}
+    - stores.sh
+    {{- range last . }}
+    {{- $tls := index $.Values.tls . }}
+    - {{ . }}
+    - {{ default "zookeeper.keystore.jks" $tls.existingSecretKeystoreKey | quote }}
+    - {{ default "zookeeper.truststore.jks" $tls.existingSecretTruststoreKey | quote }}
+    {{- end }}
+  resources: {{- toYaml $.Values.tls.resources | nindent 4 }}
+  volumeMounts:
+    - {name: stores, mountPath: /stores}
+    {{- range last . }}
+    - {name: {{ . }}-certificates, mountPath: /certs/{{ . }}, readOnly: true}
+    {{- end }}
+{{- end }}
+
+{{/* Its volumes. Takes (list $ isOptional sides). */}}
+{{- define "corral.storesVolumes" -}}
+{{- $isOptional := index . 1 -}}
+{{- $ := first . -}}
+- name: stores
+  emptyDir: {medium: Memory}
+{{- range last . }}
+- name: {{ . }}-certificates
+  secret:
+    secretName: {{ include "corral.secret" (list $ (index $.Values.tls .).existingSecret (printf "%s-crt" .)) | quote }}
+    optional: {{ $isOptional }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list $ preset). */}}
+{{- define "corral.podAffinity" -}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "corral.selector" (list (first .) "zookeeper") | fromYaml)) -}}
+{{- if eq (last .) "hard" -}}
+requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $term }}]
+{{- else -}}
+preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, podAffinityTerm: {{ toJson $term }}}]
+{{- end }}
+{{- end }}
+
+{{/* The spec of a claim. Takes (list $ volume), where volume has size, selector and storageClass. */}}
+{{- define "corral.claim" -}}
+{{- $ := first . -}}
+{{- $volume := last . -}}
+accessModes: {{ toJson $.Values.persistence.accessModes }}
+resources:
+  requests:
+    storage: {{ $volume.size | quote }}
+{{- with coalesce $.Values.global.storageClass $volume.storageClass $.Values.persistence.storageClass $.Values.global.defaultStorageClass }}
+storageClassName: {{ ternary "" . (eq . "-") | quote }}
+{{- end }}
+{{- with $volume.selector }}
+selector: {{- include "corral.render" (list $ .) | nindent 2 }}
+{{- end }}
+{{- end }}

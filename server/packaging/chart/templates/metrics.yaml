@@ -1,0 +1,52 @@
+{{- if .Values.metrics.enabled }}
+apiVersion: v1
+kind: Service
+metadata: {{- include "corral.metadata" (dict "root" $ "suffix" "-metrics" "component" "metrics" "annotations" .Values.metrics.service.annotations) | nindent 2 }}
+spec:
+  # A member without a quorum is not ready, but must be scraped.
+  publishNotReadyAddresses: true
+  selector: {{- include "corral.selector" (list $ "zookeeper") | nindent 4 }}
+  ports:
+    - {name: http-metrics, port: {{ .Values.metrics.service.port }}, targetPort: metrics}
+{{- with .Values.metrics.serviceMonitor }}{{ if .enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata: {{- include "corral.metadata" (dict "root" $ "namespace" .namespace "component" "metrics" "labels" .additionalLabels) | nindent 2 }}
+spec:
+  namespaceSelector:
+    matchNames: [{{ include "corral.namespace" $ | quote }}]
+  selector:
+    matchLabels: {{- include "corral.selector" (list $ "metrics") | nindent 6 }}
+  endpoints:
+    - port: http-metrics
+      path: /metrics
+      {{- range $key, $value := pick . "interval" "scrapeTimeout" "relabelings" "metricRelabelings" }}
+      {{- if $value }}
+      {{ $key }}: {{ toJson $value }}
+      {{- end }}
+      {{- end }}
+{{- end }}{{ end }}
+{{- with .Values.metrics.prometheusRule }}{{ if .enabled }}
+{{- $job := printf "job=\"%s-metrics\"" (include "corral.fullname" $) }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {{- include "corral.metadata" (dict "root" $ "namespace" .namespace "component" "metrics" "labels" .additionalLabels) | nindent 2 }}
+spec:
+  groups:
+    {{- ($.Files.Get "files/alerts.yml" | replace "job=\"corral\"" $job | fromYaml).groups | toYaml | nindent 4 }}
+    {{- with .rules }}
+    - name: {{ include "corral.fullname" $ }}-additional
+      rules: {{- include "corral.render" (list $ .) | nindent 8 }}
+    {{- end }}
+{{- end }}{{ end }}
+{{- with .Values.metrics.dashboard }}{{ if .enabled }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "corral.metadata" (dict "root" $ "suffix" "-dashboard" "namespace" .namespace "component" "metrics" "labels" .labels) | nindent 2 }}
+data:
+  corral.json: {{ $.Files.Get "files/grafana.json" | quote }}
+{{- end }}{{ end }}
+{{- end }}

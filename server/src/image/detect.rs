@@ -1,0 +1,74 @@
+//! Chooses the layout of a container whose command does not imply one.
+//!
+//! Stored data decides first, then a mounted volume or configuration file, and variables last: deployments often set variables of
+//! another image, which their own ignores.
+//!
+//! **Invariant**: the server never starts in an empty directory while that of another layout has data.
+
+use super::plan::{Container, Layout};
+use super::variables::names;
+use super::{bitnami, confluent, official};
+use crate::config::{self, Environment, IMAGE_VARIABLE};
+use std::path::Path;
+
+const OFFICIAL_FILE: &str = "/conf/zoo.cfg";
+/// The variables that both the official image and Bitnami's have.
+const SHARED: &str = "ZOO_SERVERS ZOO_TICK_TIME ZOO_INIT_LIMIT ZOO_SYNC_LIMIT ZOO_MAX_CLIENT_CNXNS ZOO_DATA_LOG_DIR \
+    ZOO_4LW_COMMANDS_WHITELIST";
+/// The variables that only the official image has.
+const OFFICIAL: &str = "ZOO_MY_ID ZOO_DATA_DIR ZOO_CONF_DIR ZOO_LOG_DIR ZOO_CFG_EXTRA ZOO_STANDALONE_ENABLED \
+    ZOO_ADMINSERVER_ENABLED ZOO_AUTOPURGE_PURGEINTERVAL ZOO_AUTOPURGE_SNAPRETAINCOUNT ZOO_LOG4J_PROP";
+
+/// The layout with the strongest evidence, and the official one if there is none.
+///
+/// # Errors
+/// The directories of several layouts have data.
+pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Result<Layout, String> {
+    let file = container.read(Path::new(OFFICIAL_FILE)).ok();
+    let in_file = file.and_then(|text| config::parse(Path::new(OFFICIAL_FILE), &text).ok()).unwrap_or_default();
+    let in_file = in_file.into_iter().rfind(|setting| setting.key == "dataDir").map(|setting| setting.value);
+    let official_dir = in_file.or_else(|| environment.get("ZOO_DATA_DIR").filter(|dir| !dir.is_empty()).cloned());
+    let data_dir = |layout| match layout {
+        Layout::Official => official_dir.as_deref().unwrap_or(official::DATA),
+        Layout::Bitnami => bitnami::DATA,
+        Layout::Confluent => confluent::DATA,
+    };
+    let with_data: Vec<Layout> = Layout::ALL.into_iter().filter(|it| container.has_data(data_dir(*it))).collect();
+    // The official image's configuration may name the directory of another one.
+    if let [first, .., last] = with_data[..]
+        && Path::new(data_dir(first)) != Path::new(data_dir(last))
+    {
+        return Err(format!(
+            "both {} and {} contain data; set {IMAGE_VARIABLE} to {} or {}",
+            data_dir(first),
+            data_dir(last),
+            first.name(),
+            last.name()
+        ));
+    }
+    let is_mounted = |layout| {
+        let (volumes, file): (&[&str], _) = match layout {
+            Layout::Official => (&[data_dir(layout), official::LOG, official::OWN_LOG], Some(OFFICIAL_FILE)),
+            Layout::Bitnami => (&["/bitnami", "/bitnami/zookeeper", bitnami::DATA], Some(bitnami::FILE)),
+            Layout::Confluent => (&["/var/lib/zookeeper", confluent::DATA, confluent::LOG], None),
+        };
+        volumes.iter().any(|dir| container.has_volume(dir)) || file.is_some_and(|it| container.exists(Path::new(it)))
+    };
+    let variables = |layout| names(environment).filter(|name| owner(name, &environment[*name]) == Some(layout)).count();
+    // Of equal elements, the last one is the maximum.
+    let best = Layout::ALL.into_iter().rev().max_by_key(|it| (with_data.contains(it), is_mounted(*it), variables(*it)));
+    Ok(best.unwrap_or(Layout::Official))
+}
+
+/// The image that a variable belongs to, if it belongs to only one.
+fn owner(name: &str, value: &str) -> Option<Layout> {
+    let is_in = |list: &str| list.split(' ').any(|known| known == name);
+    match name {
+        "ZOO_SERVERS" if value.contains('=') => Some(Layout::Official),
+        "ZOO_SERVERS" | "ALLOW_ANONYMOUS_LOGIN" => Some(Layout::Bitnami),
+        _ if is_in(SHARED) => None,
+        _ if is_in(OFFICIAL) => Some(Layout::Official),
+        _ if name.starts_with("ZOO_") => bitnami::is_variable(name).then_some(Layout::Bitnami),
+        _ => confluent::is_variable(name).then_some(Layout::Confluent),
+    }
+}

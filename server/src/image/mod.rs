@@ -1,0 +1,79 @@
+//! The conventions of ZooKeeper's container images: translates their variables and directories into a [`Plan`] for the server.
+//!
+//! `command` interprets the command line, `detect` chooses the [`Layout`], and `official`, `bitnami` and `confluent` translate
+//! the variables of one image each. `pravega` has the decisions of that operator's scripts.
+//!
+//! **Invariants**: no I/O except through [`Container`]. Each variable of these images that is set has an effect, or is named in
+//! a warning. No message has the value of a password.
+//!
+//! **Not here**: writing the files and running the commands ([`crate::process`]), checking the values ([`crate::config`]).
+
+pub(crate) mod bitnami;
+pub(crate) mod command;
+mod confluent;
+mod detect;
+mod official;
+pub(crate) mod plan;
+pub(crate) mod pravega;
+#[cfg(test)]
+mod tests;
+mod variables;
+
+use crate::config::{Environment, IMAGE_VARIABLE};
+use base64::Engine as _;
+use plan::{Container, Layout, Plan, Source};
+use sha1::{Digest, Sha1};
+use variables::Variables;
+
+/// The variable with the password of the super user, and the key that it sets.
+pub(crate) const SUPER_PASSWORD: &str = "CORRAL_SUPER_PASSWORD";
+pub(crate) const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
+
+/// Translates the variables. `implied` is the layout that the command belongs to, if it belongs to only one.
+///
+/// # Errors
+/// One line that names the variable.
+pub(crate) fn translate(
+    environment: &Environment,
+    container: &dyn Container,
+    implied: Option<Layout>,
+) -> Result<Plan, String> {
+    let layout = match environment.get(IMAGE_VARIABLE).filter(|name| !name.is_empty()) {
+        Some(name) => Layout::ALL
+            .into_iter()
+            .find(|layout| layout.name() == name)
+            .ok_or_else(|| format!("{IMAGE_VARIABLE}: {name:?} is invalid; allowed: official, bitnami, confluent"))?,
+        None => implied.map_or_else(|| detect::layout(environment, container), Ok)?,
+    };
+    let mut variables = Variables::new(environment, container, layout);
+    let mut plan = match layout {
+        Layout::Official => official::plan(&mut variables, container)?,
+        Layout::Bitnami => bitnami::plan(&mut variables, container)?,
+        Layout::Confluent => confluent::plan(&mut variables)?,
+    };
+    if let Some(password) = variables.get(SUPER_PASSWORD)? {
+        let hash = base64::engine::general_purpose::STANDARD.encode(Sha1::digest(format!("super:{password}")));
+        plan.overrides.push(format!("{SUPER_DIGEST}=super:{hash}"));
+    }
+    let reason = match &plan.source {
+        Source::File(path) => format!("with {} and the {} layout", path.display(), layout.name()),
+        Source::Generated(_) | Source::Overrides => format!("with the {} layout", layout.name()),
+    };
+    plan.warnings = variables.into_warnings(&reason);
+    Ok(plan)
+}
+
+/// Names the variables of ZooKeeper's images that are set although the command line has the whole configuration.
+pub(crate) fn ignored_variables(environment: &Environment, container: &dyn Container) -> Vec<String> {
+    Variables::new(environment, container, Layout::Official).into_warnings("with the configuration on the command line")
+}
+
+/// Returns true if `CORRAL_REVERT` asks for the conversion back to ZooKeeper's format.
+///
+/// # Errors
+/// The value is no boolean.
+pub(crate) fn asks_to_revert(environment: &Environment) -> Result<bool, String> {
+    let value = environment.get("CORRAL_REVERT").filter(|value| !value.is_empty());
+    let invalid = |value| format!("CORRAL_REVERT: {value:?} is invalid; allowed: true or false");
+    value.map_or(Ok(false), |value| variables::parse_bool(value).ok_or_else(|| invalid(value)))
+}

@@ -1,0 +1,171 @@
+//! What the translation of an image's variables sees of the container, and what it returns.
+//!
+//! **Invariant**: a generated file reads back as the keys and values that were put in, whatever characters they have.
+
+use crate::config::Environment;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The container's file system.
+pub(crate) trait Container {
+    /// Reads a text file.
+    fn read(&self, path: &Path) -> io::Result<String>;
+    /// Returns true if there is such a file or directory.
+    fn exists(&self, path: &Path) -> bool;
+
+    /// Returns true if ZooKeeper or Corral has stored data in this directory.
+    fn has_data(&self, dir: &str) -> bool {
+        ["version-2", "corral-log", "corral-identity"].iter().any(|name| self.exists(&Path::new(dir).join(name)))
+    }
+
+    /// Returns true if the user has mounted a volume at `dir`. The anonymous volumes that the runtime creates for the image do not
+    /// count; their names have 64 hexadecimal digits.
+    fn has_volume(&self, dir: &str) -> bool {
+        let is_anonymous = |root: &str| {
+            let names = root.split("/volumes/").skip(1).filter_map(|rest| rest.split('/').next());
+            names.into_iter().any(|name| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        };
+        self.read(Path::new("/proc/self/mountinfo")).unwrap_or_default().lines().any(|line| {
+            let mut fields = line.split(' ').skip(3);
+            matches!((fields.next(), fields.next()), (Some(root), Some(at)) if at == dir && !is_anonymous(root))
+        })
+    }
+}
+
+/// The image whose variables and directories apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Layout {
+    /// Docker's official image. Corral's own volumes, `/data` and `/log`, are a variant of it.
+    Official,
+    Bitnami,
+    Confluent,
+}
+
+impl Layout {
+    pub(super) const ALL: [Layout; 3] = [Layout::Official, Layout::Bitnami, Layout::Confluent];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Layout::Official => "official",
+            Layout::Bitnami => "bitnami",
+            Layout::Confluent => "confluent",
+        }
+    }
+}
+
+/// Where the configuration comes from.
+#[derive(Debug)]
+pub(crate) enum Source {
+    /// A file that the user has provided.
+    File(PathBuf),
+    /// A file that must be written.
+    Generated(Properties),
+    /// [`Plan::overrides`] has all settings.
+    Overrides,
+}
+
+/// The contents of `myid`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum MyId {
+    Untouched,
+    IfMissing(u64),
+    Always(u64),
+}
+
+/// The ACL that a new ensemble gets on its first nodes.
+#[derive(Debug)]
+pub(crate) struct FirstAcl {
+    /// The SASL users, who get all permissions.
+    pub(crate) users: Vec<String>,
+    /// A JAAS file with which one of them logs in.
+    pub(crate) jaas: String,
+}
+
+/// How to start the server.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) layout: Layout,
+    pub(crate) source: Source,
+    /// Arguments for `-o`.
+    pub(crate) overrides: Vec<String>,
+    /// The directory of `myid`.
+    pub(crate) data_dir: PathBuf,
+    pub(crate) my_id: MyId,
+    /// The contents of a JAAS file that must be written.
+    pub(crate) jaas: Option<String>,
+    pub(crate) first_acl: Option<FirstAcl>,
+    /// Variables that the configuration is read with, in addition to the process's.
+    pub(crate) environment: Environment,
+    /// The argument for `--log`.
+    pub(crate) log_level: Option<&'static str>,
+    /// The admin server listens on all addresses, unless the configuration names one.
+    pub(crate) exposes_admin: bool,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Plan {
+    pub(super) fn new(layout: Layout, source: Source, data_dir: &str) -> Plan {
+        Plan {
+            layout,
+            source,
+            overrides: Vec::new(),
+            data_dir: data_dir.into(),
+            my_id: MyId::Untouched,
+            jaas: None,
+            first_acl: None,
+            environment: Environment::new(),
+            log_level: None,
+            exposes_admin: false,
+            warnings: Vec::new(),
+        }
+    }
+}
+
+/// The lines of a properties file, each with the variable that it comes from.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Properties(Vec<Line>);
+
+#[derive(Clone, Debug)]
+struct Line {
+    key: String,
+    value: String,
+    variable: String,
+}
+
+impl Properties {
+    /// Sets a key, and replaces its earlier value.
+    pub(crate) fn set(&mut self, key: &str, value: &str, variable: &str) {
+        self.0.retain(|line| line.key != key);
+        self.0.push(Line { key: key.into(), value: value.into(), variable: variable.into() });
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.0.iter().find(|line| line.key == key).map(|line| line.value.as_str())
+    }
+
+    pub(super) fn has_servers(&self) -> bool {
+        self.0.iter().any(|line| line.key.starts_with("server.") || line.key == "dynamicConfigFile")
+    }
+
+    /// The text of the file.
+    pub(crate) fn text(&self) -> String {
+        let escape = |text: &str, special: &str| -> String {
+            let escaped = |c: char| match c {
+                c if c.is_control() => format!("\\u{:04x}", u32::from(c)),
+                c if c == '\\' || special.contains(c) => format!("\\{c}"),
+                c => c.into(),
+            };
+            text.chars().map(escaped).collect()
+        };
+        self.0.iter().map(|line| format!("{}={}\n", escape(&line.key, " =:#!"), escape(&line.value, ""))).collect()
+    }
+
+    /// Replaces each reference in `message` to a line of the file at `path` by the variable that the line comes from.
+    pub(crate) fn attribute(&self, path: &Path, message: &str) -> String {
+        // Backwards, because the number of line 1 is a prefix of that of line 10.
+        let lines = self.0.iter().enumerate().rev();
+        lines.fold(message.to_owned(), |message, (index, line)| {
+            message.replace(&format!("{}:{}", path.display(), index + 1), &line.variable)
+        })
+    }
+}

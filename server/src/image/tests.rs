@@ -1,0 +1,158 @@
+//! Tests of the translation: each image's variables, and the choice of the layout.
+
+use super::plan::MyId;
+use super::*;
+use crate::config::{self, Defaults};
+use corral_net::sasl::Jaas;
+use std::io;
+use std::path::Path;
+
+/// Paths and their contents.
+struct Files<'a>(&'a [(&'a str, &'a str)]);
+
+impl Container for Files<'_> {
+    fn read(&self, path: &Path) -> io::Result<String> {
+        let found = self.0.iter().find(|(name, _)| Path::new(name) == path);
+        found.map(|(_, text)| (*text).to_owned()).ok_or(io::ErrorKind::NotFound.into())
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        self.read(path).is_ok()
+    }
+}
+
+/// `variables` are separated by `|`.
+fn plan(variables: &str, files: &[(&str, &str)]) -> Result<Plan, String> {
+    let pairs = variables.split('|').filter_map(|pair| pair.split_once('='));
+    translate(&pairs.map(|(name, value)| (name.trim().into(), value.into())).collect(), &Files(files), None)
+}
+
+/// The settings of a plan as the server reads them. They must be valid.
+fn settings(plan: &Plan) -> Vec<String> {
+    let Source::Generated(properties) = &plan.source else { return plan.overrides.clone() };
+    let path = Path::new("zoo.cfg");
+    let settings = config::parse(path, &properties.text()).unwrap();
+    let mut complete = settings.clone();
+    complete.extend(config::parse(path, "sasl.jaasFile=/jaas").unwrap());
+    let my_id = |path: &Path| Files(&[]).read(path).or_else(|e| path.ends_with("myid").then(|| "1".into()).ok_or(e));
+    let (errors, _) = config::check_settings(complete, Some(path), &Defaults { cores: 1 }, my_id);
+    assert!(errors.is_empty(), "{errors:?}");
+    settings.into_iter().map(|setting| format!("{}={}", setting.key, setting.value)).collect()
+}
+
+#[track_caller]
+fn assert_has(plan: &Plan, expected: &str) {
+    let settings = settings(plan);
+    expected.split(' ').for_each(|line| assert!(settings.iter().any(|it| it == line), "{line}: {settings:#?}"));
+}
+
+#[test]
+fn the_official_variables() {
+    let variables =
+        "ZOO_MY_ID=2|ZOO_SERVERS=server.1=a:1:2;2181 server.2=b:1:2;2181|ZOO_CFG_EXTRA=tickTime=7\nmaxCnxns=9";
+    let plan = plan(variables, &[]).unwrap();
+    assert_has(&plan, "dataDir=/data dataLogDir=/datalog server.2=b:1:2;2181 tickTime=7 maxCnxns=9 syncLimit=2");
+    assert_eq!((plan.my_id, plan.warnings), (MyId::IfMissing(2), vec![]));
+}
+
+#[test]
+fn a_provided_file_replaces_the_variables_and_they_are_named() {
+    let plan = plan("ZOO_TICK_TIME=1|ZOO_MY_ID=3", &[("/conf/zoo.cfg", "")]).unwrap();
+    assert!(matches!(&plan.source, Source::File(path) if path == Path::new("/conf/zoo.cfg")));
+    assert_eq!(
+        plan.warnings,
+        ["these variables have no effect with /conf/zoo.cfg and the official layout: ZOO_TICK_TIME"]
+    );
+}
+
+#[test]
+fn bitnamis_variables() {
+    let variables = "ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=ann,b@b|ZOO_SERVER_PASSWORDS_FILE=/secret|ZOO_PORT_NUMBER=7|\
+        ZOO_SERVERS=a:1:2::1, b:1:2::5;[::1]:1:2:observer::6|ZOO_CFG_snapshot_trust_empty=true|ZOO_LOG_LEVEL=ERROR|\
+        ZOO_TLS_CLIENT_ENABLE=true|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k|ZOO_TLS_CLIENT_KEYSTORE_PASSWORD=a\\b\nskipACL=yes|\
+        ZOO_TLS_CLIENT_AUTH=none|ZOO_HEAP_SIZE=1024|ZOO_TLS_QUORUM_KEYSTORE_FILE=/q|ZOO_RECONFIG_ENABLED=on|\
+        ZOOKEEPER_PORT=tcp://10.0.0.1:2181|ZOOKEEPER_SERVICE_HOST=10.0.0.1|CORRAL_SUPER_PASSWORD=test";
+    let plan = plan(variables, &[("/secret", "one,t\"w\\o\n")]).unwrap();
+    assert_has(&plan, "dataDir=/bitnami/zookeeper/data server.5=b:1:2;7 server.6=[::1]:1:2:observer;7");
+    assert_has(&plan, "snapshot.trust.empty=true secureClientPort=3181 ssl.keyStore.password=a\\b\nskipACL=yes");
+    // The example of ZooKeeper's documentation.
+    assert_eq!(plan.overrides, ["DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="]);
+    let jaas = plan.jaas.unwrap();
+    assert!(jaas.contains(r#""user_b@b"="t\"w\\o";"#), "{jaas}");
+    Jaas::parse(Path::new("jaas"), &jaas, &|_| None).unwrap().needs("Server").unwrap();
+    assert_eq!((plan.first_acl.unwrap().users, plan.log_level), (vec!["ann".into(), "b@b".into()], Some("warn")));
+    let unused = "these variables have no effect with the bitnami layout: ZOO_HEAP_SIZE, ZOO_TLS_QUORUM_KEYSTORE_FILE";
+    assert_eq!(plan.warnings, ["ZOO_RECONFIG_ENABLED: \"on\" is treated as no; allowed: yes or no", unused]);
+}
+
+#[test]
+fn one_of_bitnamis_servers_is_standalone_unless_that_is_disabled() {
+    let has_line = |more: &str| {
+        let plan = plan(&format!("ALLOW_ANONYMOUS_LOGIN=yes|ZOO_SERVERS=a:1:2::1|{more}"), &[]).unwrap();
+        settings(&plan).contains(&"server.1=a:1:2;2181".to_owned())
+    };
+    assert!(!has_line("") && has_line("ZOO_CFG_standaloneEnabled=false"));
+}
+
+#[test]
+fn confluents_variables() {
+    let variables = "ZOOKEEPER_CLIENT_PORT=7|ZOOKEEPER_SERVER_ID=1|ZOOKEEPER_SERVERS=a:1:2;b:1:2;c:1:2|\
+        ZOOKEEPER_JUTE_MAX_BUFFER=4096|ZOOKEEPER_SSL_QUORUM_OCPS=false|ZOOKEEPER_4LW_COMMANDS_WHITELIST=*|\
+        ZOOKEEPER_TRACE_FILE=/t|ZOOKEEPER_DATA_DIR=/elsewhere|KAFKA_OPTS=-Dzookeeper.skipACL=no|KAFKA_JMX_PORT=1";
+    let plan = plan(variables, &[]).unwrap();
+    assert_has(&plan, "dataDir=/var/lib/zookeeper/data dataLogDir=/var/lib/zookeeper/log clientPort=7 server.3=c:1:2");
+    assert_has(&plan, "jute.maxbuffer=4096 ssl.quorum.ocsp=false 4lw.commands.whitelist=* traceFile=/t");
+    assert_eq!((&plan.my_id, plan.environment["SERVER_JVMFLAGS"].trim()), (&MyId::Always(1), "-Dzookeeper.skipACL=no"));
+    assert!(plan.warnings[0].ends_with("confluent layout: KAFKA_JMX_PORT, ZOOKEEPER_DATA_DIR"), "{:?}", plan.warnings);
+}
+
+#[test]
+fn errors_name_the_variable() {
+    for (variables, name) in [
+        ("ZOO_SERVER_ID=1", "ZOO_ENABLE_AUTH is not set"),
+        ("ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=a,b|ZOO_SERVER_PASSWORDS=c", "ZOO_SERVER_USERS has 2 entries"),
+        ("ZOO_ENABLE_AUTH=yes|ZOO_SERVER_PASSWORDS_FILE=/none", "ZOO_SERVER_PASSWORDS_FILE: "),
+        ("ALLOW_ANONYMOUS_LOGIN=yes|ZOO_ENABLE_QUORUM_AUTH=yes", "ZOO_QUORUM_LEARNER_USER is not set"),
+        ("ZOOKEEPER_TICK_TIME=1", "ZOOKEEPER_CLIENT_PORT is not set"),
+        ("ZOOKEEPER_CLIENT_PORT=1|ZOOKEEPER_SERVERS=a:1:2", "ZOOKEEPER_SERVER_ID is not set"),
+        ("ZOO_MY_ID=one", "ZOO_MY_ID: "),
+        ("CORRAL_IMAGE=other", "CORRAL_IMAGE: "),
+    ] {
+        let error = plan(variables, &[]).unwrap_err();
+        assert!(error.starts_with(name), "{error}");
+    }
+    let Source::Generated(properties) = plan("ZOO_TICK_TIME=x", &[]).unwrap().source else { panic!() };
+    assert_eq!(properties.attribute(Path::new("/z"), "/z:3: tickTime: wrong"), "ZOO_TICK_TIME: tickTime: wrong");
+}
+
+#[test]
+fn data_decides_before_volumes_and_volumes_before_variables() {
+    let mixed = "ALLOW_ANONYMOUS_LOGIN=yes|ZOOKEEPER_CLIENT_PORT=1|ZOOKEEPER_TICK_TIME=1";
+    let volume = ("/proc/self/mountinfo", "1 2 0:3 /docker/volumes/zk/_data /bitnami rw - ext4 /dev/a rw\n");
+    let layout = |files: &[(&str, &str)]| plan(mixed, files).map(|plan| plan.layout);
+    assert_eq!(layout(&[]), Ok(Layout::Confluent));
+    assert_eq!(layout(&[volume]), Ok(Layout::Bitnami));
+    assert_eq!(layout(&[volume, ("/data/version-2", "")]), Ok(Layout::Official));
+    let own_file = [("/conf/zoo.cfg", "dataDir=/var/lib/zookeeper/data/"), ("/var/lib/zookeeper/data/version-2", "")];
+    assert_eq!(layout(&own_file), Ok(Layout::Official));
+    let both = layout(&[("/data/version-2", ""), ("/bitnami/zookeeper/data/corral-identity", "")]).unwrap_err();
+    assert!(both.ends_with("set CORRAL_IMAGE to official or bitnami"), "{both}");
+}
+
+#[test]
+fn the_log_stays_on_the_volume_that_has_it() {
+    let anonymous = format!("1 2 0:3 /docker/volumes/{}/_data", "0f".repeat(32));
+    let mounts = |own: &str, other: &str| format!("1 2 0:3 /srv/zk {own} rw\n{anonymous} {other} rw\n");
+    let (own_log, datalog) = (mounts("/log", "/datalog"), mounts("/datalog", "/log"));
+    for (variables, file, expected) in [
+        ("", ("", ""), "/log"),
+        ("", ("/proc/self/mountinfo", own_log.as_str()), "/log"),
+        ("", ("/proc/self/mountinfo", datalog.as_str()), "/datalog"),
+        ("", ("/data/version-2", ""), "/datalog"),
+        ("", ("/datalog/corral-log", ""), "/datalog"),
+        ("ZOO_MY_ID=1", ("", ""), "/datalog"),
+        ("ZOO_MY_ID=1", ("/log/corral-log", ""), "/log"),
+    ] {
+        assert_has(&plan(variables, &[file]).unwrap(), &format!("dataDir=/data dataLogDir={expected} clientPort=2181"));
+    }
+}

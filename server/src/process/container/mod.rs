@@ -1,0 +1,247 @@
+//! The container image's entry point: `corral-server` under the names of the scripts in ZooKeeper's images.
+//!
+//! [`enter`] either runs a command to its end, or prepares the files for a server and returns its [`Launch`].
+//!
+//! **Invariant**: it writes only into the data directory and the `runtime_dir`, so it works with any uid and a read-only root file
+//! system.
+//!
+//! **Not here**: what the commands and variables mean ([`crate::image`]).
+
+mod first_acl;
+mod pravega;
+mod probes;
+mod runtime_dir;
+
+use super::host::logging::warn_of_settings;
+use super::host::variables;
+use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
+use crate::image::command::{self, Command};
+use crate::image::plan::{Container, FirstAcl, Layout, MyId, Plan, Properties, Source};
+use crate::image::pravega::Script;
+use crate::image::{self, bitnami};
+use runtime_dir::{RuntimeDir, write_durably};
+use std::ffi::OsString;
+use std::ops::ControlFlow;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::{fs, io};
+
+/// How the server is to be started.
+#[derive(Default)]
+pub struct Launch {
+    /// The command line of `corral-server`, without the program.
+    pub arguments: Vec<OsString>,
+    /// The variables that the configuration is read with.
+    pub environment: Environment,
+    /// Warnings about variables.
+    pub warnings: Vec<String>,
+    /// Convert the data back to ZooKeeper's format, and then wait to be stopped.
+    pub reverts: bool,
+    /// `None` outside a container, or if no such directory is writable.
+    runtime_dir: Option<RuntimeDir>,
+    generated: Option<(PathBuf, Properties)>,
+    exposes_admin: bool,
+    first_acl: Option<FirstAcl>,
+}
+
+/// Why a command has failed: its exit code, and one line.
+struct Failure(u8, String);
+
+/// An invalid command line or configuration.
+fn invalid(why: String) -> Failure {
+    Failure(2, why)
+}
+
+struct RealContainer;
+
+impl Container for RealContainer {
+    fn read(&self, path: &Path) -> io::Result<String> {
+        config::text::read(path)
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        path.exists()
+    }
+}
+
+/// Interprets the command line of this process. Breaks with the exit code if there is no server to start.
+pub fn enter() -> ControlFlow<ExitCode, Launch> {
+    let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let environment = variables();
+    let Some(command) = words.split_first().and_then(|(program, arguments)| command::parse(program, arguments)) else {
+        let arguments = std::env::args_os().skip(1).collect();
+        return ControlFlow::Continue(Launch { arguments, environment, ..Launch::default() });
+    };
+    match command.map_err(invalid).and_then(|command| run(command, environment)) {
+        Ok(Some(launch)) => ControlFlow::Continue(launch),
+        Ok(None) => ControlFlow::Break(ExitCode::SUCCESS),
+        Err(Failure(code, why)) => {
+            eprintln!("corral-server: {why}");
+            ControlFlow::Break(ExitCode::from(code))
+        }
+    }
+}
+
+fn run(command: Command, environment: Environment) -> Result<Option<Launch>, Failure> {
+    let finished = |result: Result<(), String>| result.map(|()| None).map_err(|why| Failure(1, why));
+    match command {
+        Command::Serve(layout, arguments) => {
+            let plan = image::translate(&environment, &RealContainer, layout).map_err(invalid)?;
+            Launch::planned(plan, arguments, environment).map(Some)
+        }
+        Command::ServeConfigured(arguments) => Launch::configured(arguments, environment).map(Some),
+        // A configuration file as the first argument of the entry point.
+        Command::Execute(file, rest) if fs::metadata(&file).is_ok_and(|it| it.is_file() && !is_program(&file, &it)) => {
+            Launch::configured([vec![file], rest].concat(), environment).map(Some)
+        }
+        Command::Execute(program, arguments) => Err(execute(&program, &arguments, &environment)),
+        Command::Live => finished(probes::live(&environment)),
+        Command::Ready => finished(probes::ready(&environment)),
+        Command::Status => finished(probes::status(&environment)),
+        Command::AwaitReady(hosts, timeout) => finished(probes::await_ready(&hosts, timeout)),
+        Command::Pravega(Script::Start) => {
+            let file = pravega::prepare().map_err(|why| Failure(1, why))?;
+            let launch = Launch::configured(vec!["--config".into(), file.into()], environment)?;
+            Ok(Some(Launch { exposes_admin: true, ..launch }))
+        }
+        Command::Pravega(Script::Ready) => finished(pravega::ready()),
+        Command::Pravega(Script::Teardown) => finished(pravega::tear_down()),
+    }
+}
+
+/// Mounted configuration files often have all permissions, so their names count too.
+fn is_program(path: &str, metadata: &fs::Metadata) -> bool {
+    metadata.mode() & 0o111 != 0 && ![".cfg", ".properties"].iter().any(|suffix| path.ends_with(suffix))
+}
+
+/// Replaces this process. Clients get the login that Bitnami's variables define. Returns only after a failure.
+fn execute(program: &str, arguments: &[String], environment: &Environment) -> Failure {
+    let mut command = std::process::Command::new(program);
+    let jaas = bitnami::client_jaas(environment, &RealContainer)
+        .and_then(|jaas| jaas.map(|jaas| RuntimeDir::create()?.write("client-jaas.conf", &jaas)).transpose());
+    match jaas {
+        Err(why) => return invalid(why),
+        Ok(None) => {}
+        Ok(Some(path)) => {
+            let flags = environment.get("CLIENT_JVMFLAGS").map_or("", String::as_str);
+            command.env("CLIENT_JVMFLAGS", format!("{} {flags}", runtime_dir::jaas_flag(&path)));
+        }
+    }
+    Failure(127, format!("{program}: cannot be run, and is no configuration file: {}", command.args(arguments).exec()))
+}
+
+impl Launch {
+    /// A server whose configuration is in its arguments.
+    fn configured(arguments: Vec<String>, mut environment: Environment) -> Result<Launch, Failure> {
+        environment.entry(IMAGE_VARIABLE.into()).or_default();
+        Ok(Launch {
+            arguments: arguments.into_iter().map(OsString::from).collect(),
+            warnings: image::ignored_variables(&environment, &RealContainer),
+            reverts: image::asks_to_revert(&environment).map_err(invalid)?,
+            runtime_dir: RuntimeDir::create().ok().inspect(RuntimeDir::forget_last_run),
+            environment,
+            ..Launch::default()
+        })
+    }
+
+    /// Writes the files of a plan. The user's `arguments` override it.
+    fn planned(mut plan: Plan, arguments: Vec<String>, mut environment: Environment) -> Result<Launch, Failure> {
+        write_my_id(&plan).map_err(|why| Failure(3, why))?;
+        let (mut own, mut generated) = (Vec::new(), None);
+        let write = |name, text: &str| RuntimeDir::create().and_then(|dir| dir.write(name, text)).map_err(invalid);
+        match plan.source {
+            Source::File(path) => own.extend(["--config".into(), path.display().to_string()]),
+            Source::Generated(mut properties) => {
+                if let Some(jaas) = &plan.jaas {
+                    let path = write("jaas.conf", jaas)?;
+                    properties.set("sasl.jaasFile", &path.display().to_string(), "the generated JAAS file");
+                }
+                let path = write("zoo.cfg", &properties.text())?;
+                own.extend(["--config".into(), path.display().to_string()]);
+                generated = Some((path, properties));
+            }
+            Source::Overrides => {}
+        }
+        own.extend(plan.overrides.into_iter().flat_map(|setting| ["-o".into(), setting]));
+        let has_level = environment.contains_key("CORRAL_LOG")
+            || arguments.iter().any(|word| word == "--log" || word.starts_with("--log="));
+        own.extend(plan.log_level.filter(|_| !has_level).map(|level| format!("--log={level}")));
+        environment.append(&mut plan.environment);
+        environment.insert(IMAGE_VARIABLE.into(), Layout::name(plan.layout).into());
+        Ok(Launch {
+            warnings: plan.warnings,
+            generated,
+            exposes_admin: plan.exposes_admin,
+            first_acl: plan.first_acl,
+            ..Launch::configured([own, arguments].concat(), environment)?
+        })
+    }
+
+    /// Makes a message about the configuration name variables, instead of the lines that were generated from them.
+    pub fn attribute(&self, message: &str) -> String {
+        self.generated.as_ref().map_or_else(|| message.to_owned(), |(path, lines)| lines.attribute(path, message))
+    }
+
+    /// Applies the image's defaults to the configuration, and tells the health checks where the server will listen.
+    pub fn prepare(&self, config: &mut Config) {
+        let mut digests = config.settings.iter().rev().filter(|setting| setting.key == image::SUPER_DIGEST);
+        if let Some(last) = digests.next().filter(|_| self.environment.contains_key(image::SUPER_PASSWORD))
+            && digests.any(|other| other.value != last.value)
+        {
+            let (key, variable) = (image::SUPER_DIGEST, image::SUPER_PASSWORD);
+            warn_of_settings(&[format!("{key} has no effect, because {variable} replaces it; remove one of the two")]);
+        }
+        let has_address = config.settings.iter().any(|setting| setting.key == "admin.serverAddress");
+        if let Some((host, _)) = config.http.admin.as_mut().filter(|_| self.exposes_admin && !has_address) {
+            "0.0.0.0".clone_into(host);
+        }
+        if let Some(Err(why)) = self.runtime_dir.as_ref().map(|dir| probes::publish(dir, config)) {
+            tracing::warn!("{why}; health checks assume port 2181");
+        }
+    }
+
+    /// Starts what has to be done while the server runs.
+    ///
+    /// # Errors
+    /// One line for the operator.
+    pub fn started(&mut self, data_dir: &Path) -> Result<(), String> {
+        self.first_acl.take().map_or(Ok(()), |acl| first_acl::start(acl, data_dir))
+    }
+
+    /// Lets the health checks pass although no server runs, so that a rollout continues with the next pod.
+    pub fn reverted(&self) {
+        if let Some(Err(why)) = self.runtime_dir.as_ref().map(|dir| dir.write(runtime_dir::REVERTED, "")) {
+            tracing::warn!("{why}; health checks will fail");
+        }
+    }
+}
+
+/// Writes `myid`, and notes that a new data directory needs its first ACL.
+fn write_my_id(plan: &Plan) -> Result<(), String> {
+    let (dir, path) = (&plan.data_dir, plan.data_dir.join("myid"));
+    let explain = |error: io::Error| {
+        let owner = dir.ancestors().find_map(|dir| fs::metadata(dir).ok()).map_or(0, |found| found.uid());
+        let uid = rustix::process::geteuid().as_raw();
+        let advice = match error.kind() {
+            io::ErrorKind::PermissionDenied => format!("run the container as its owner, uid {owner}, or chown it"),
+            _ => "mount a writable volume there".to_owned(),
+        };
+        format!("{}: uid {uid} cannot write there: {error}; {advice}", dir.display())
+    };
+    let has_data = RealContainer.has_data(&dir.to_string_lossy());
+    if has_data {
+        rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).map_err(|error| explain(error.into()))?;
+    }
+    let id = match plan.my_id {
+        MyId::IfMissing(id) if !path.exists() => id,
+        MyId::Always(id) if !config::text::read(&path).is_ok_and(|text| text.trim() == id.to_string()) => id,
+        _ => return Ok(()),
+    };
+    fs::create_dir_all(dir).map_err(explain)?;
+    if plan.first_acl.is_some() && !has_data {
+        write_durably(&dir.join(first_acl::PENDING), "").map_err(explain)?;
+    }
+    write_durably(&path, &format!("{id}\n")).map_err(explain)
+}

@@ -1,0 +1,149 @@
+//! The files and requests of the scripts that Pravega's operator runs in its pods. The paths are those of the operator's own image,
+//! so that either image starts on the other's volume.
+//!
+//! **Not here**: the decisions ([`crate::image::pravega`]).
+
+use super::probes::{TIMEOUT, any, is_reverted, local_server, resolve, retry};
+use super::runtime_dir::{hostname, write_durably};
+use crate::config::text;
+use crate::image::pravega::{Pod, Promotion, merged_config};
+use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
+use corral_net::{ClientSecurity, Endpoint};
+use corral_proto::ErrorCode;
+use corral_proto::request::{PathWatch, ReconfigRequest, Request};
+use corral_proto::response::Response;
+use corral_zab::Configuration;
+use std::net::ToSocketAddrs;
+use std::path::Path;
+use std::time::Duration;
+
+const MY_ID: &str = "/data/myid";
+const FIRST_MEMBERS: &str = "/data/zoo.cfg.dynamic";
+const CONFIG: &str = "/data/conf/zoo.cfg";
+/// How long a new pod tries to add itself, before it exits and is restarted.
+const JOIN: Duration = Duration::from_secs(40);
+/// How long a stopping pod waits for its clients to leave. With two timeouts, it fits into the default grace period of 30 s.
+const DRAIN: Duration = Duration::from_secs(15);
+
+fn pod() -> Result<Pod, String> {
+    Pod::new(&read(Pod::VARIABLES)?, &hostname())
+}
+
+fn read(path: &str) -> Result<String, String> {
+    text::read(Path::new(path)).map_err(|error| format!("{path}: cannot be read: {error}"))
+}
+
+fn write(path: &str, text: &str) -> Result<(), String> {
+    let parent = Path::new(path).parent().map_or(Ok(()), std::fs::create_dir_all);
+    let written = parent.and_then(|()| write_durably(Path::new(path), text));
+    written.map_err(|error| format!("{path}: cannot be written: {error}; check the pod's runAsUser and fsGroup"))
+}
+
+/// `zookeeperStart.sh`: registers a new pod, and returns the path of its configuration file.
+pub(super) fn prepare() -> Result<&'static str, String> {
+    let pod = pod()?;
+    let has_id = read(MY_ID).is_ok_and(|id| id.trim() == pod.id.to_string());
+    if !(has_id && Path::new(FIRST_MEMBERS).exists() && Path::new(CONFIG).exists()) {
+        let members = if pod.id.0 == 1 && !retry(JOIN, || resolves(&pod.domain))? {
+            pod.line("participant")
+        } else {
+            let add = |endpoint| session(endpoint, |client| reconfig(client, Some(&pod.line("observer")), None));
+            let members = retry(JOIN, || any(resolve(&pod.service, &ClientSecurity::default())?, add));
+            let members = members.map_err(|why| format!("cannot join the ensemble: {why}"))?;
+            members.lines().filter(|line| !line.starts_with("version=")).collect::<Vec<_>>().join("\n")
+        };
+        write(MY_ID, &format!("{}\n", pod.id))?;
+        write(FIRST_MEMBERS, &format!("{members}\n"))?;
+    }
+    write(CONFIG, &merged_config(&read("/conf/zoo.cfg")?, &read(CONFIG).unwrap_or_default()))?;
+    Ok(CONFIG)
+}
+
+/// A DNS outage is an error: a first pod that has lost its volume must not take it for the absence of an ensemble, and elect itself.
+fn resolves(name: &str) -> Result<bool, String> {
+    match (name, 0).to_socket_addrs() {
+        Ok(_) => Ok(true),
+        // The standard library has only the C library's text for EAI_NONAME and EAI_NODATA.
+        Err(error) if ["not known", "No address"].iter().any(|text| error.to_string().contains(text)) => Ok(false),
+        Err(error) => Err(format!("{name}: cannot tell whether the ensemble exists: {error}")),
+    }
+}
+
+/// `zookeeperReady.sh`: succeeds once the pod is a voter, and makes it one.
+///
+/// Pods start one at a time, so a voter must be ready without a quorum. Its own files say whether it is one.
+pub(super) fn ready() -> Result<(), String> {
+    if is_reverted() {
+        return Ok(());
+    }
+    let (pod, server) = (pod()?, local_server("")?);
+    four_letter_word(&server, "srvr", TIMEOUT).map_err(|error| error.to_string())?;
+    retry(TIMEOUT, || {
+        let config = read(CONFIG)?;
+        let file = config.lines().rev().find_map(|line| line.strip_prefix("dynamicConfigFile="));
+        let members = Configuration::parse(&read(file.unwrap_or(FIRST_MEMBERS))?).map_err(|error| error.to_string())?;
+        if pod.promotion(&members, "") == Promotion::Done {
+            return Ok(());
+        }
+        let step = |client: &mut BlockingClient| {
+            let size = size_data(client, &pod)?;
+            match pod.promotion(&members, &size) {
+                Promotion::Remove => reconfig(client, None, Some(&pod.id.to_string())).map(drop),
+                Promotion::Add => reconfig(client, Some(&pod.line("participant")), None).map(drop),
+                Promotion::Done | Promotion::Retired => Ok(()),
+            }
+        };
+        session(server.clone(), step)?;
+        Err(format!("server {} is not a voter", pod.id))
+    })
+}
+
+/// `zookeeperTeardown.sh`: waits for the clients to leave, and removes the pod if the ensemble was scaled down.
+pub(super) fn tear_down() -> Result<(), String> {
+    if is_reverted() {
+        return Ok(());
+    }
+    let (pod, server) = (pod()?, local_server("")?);
+    _ = retry(DRAIN, || {
+        let connections = four_letter_word(&server, "cons", TIMEOUT).unwrap_or_default();
+        let is_remote = |line: &str| line.trim_start().starts_with('/') && !line.contains("/127.0.0.1:");
+        if connections.lines().any(is_remote) { Err(String::new()) } else { Ok(()) }
+    });
+    let leave = |client: &mut BlockingClient| match pod.is_surplus(&size_data(client, &pod)?) {
+        true => reconfig(client, None, Some(&pod.id.to_string())).map(drop),
+        false => Ok(()),
+    };
+    retry(2 * TIMEOUT, || session(server.clone(), leave))
+}
+
+/// Runs requests in a new session.
+fn session<T>(
+    endpoint: Endpoint,
+    requests: impl FnOnce(&mut BlockingClient) -> Result<T, ClientError>,
+) -> Result<T, String> {
+    let mut client = BlockingClient::connect(endpoint, Session::new(TIMEOUT), TIMEOUT).map_err(|it| it.to_string())?;
+    let result = requests(&mut client).map_err(|error| error.to_string());
+    _ = client.close();
+    result
+}
+
+fn text_of(response: Response<'_>) -> String {
+    match response {
+        Response::Data(Some(data), _) => String::from_utf8_lossy(data).into_owned(),
+        _ => String::new(),
+    }
+}
+
+/// Makes an incremental change, and returns the new configuration.
+fn reconfig(client: &mut BlockingClient, joining: Option<&str>, leaving: Option<&str>) -> Result<String, ClientError> {
+    client.request(&Request::Reconfig(ReconfigRequest { joining, leaving, members: None, version: -1 })).map(text_of)
+}
+
+/// The current data of the operator's node. It is empty until the operator has created the node.
+fn size_data(client: &mut BlockingClient, pod: &Pod) -> Result<String, ClientError> {
+    client.request(&Request::Sync(Some("/")))?;
+    match client.request(&Request::GetData(PathWatch { path: &pod.size_node, watch: false })) {
+        Err(error) if error.code() == Some(ErrorCode::NoNode) => Ok(String::new()),
+        other => other.map(text_of),
+    }
+}

@@ -1,0 +1,69 @@
+//! The private directory for the files that the entry point generates. They may contain passwords, so they are kept off the volumes.
+//!
+//! It is below `/tmp`, or below `/dev/shm`, which container runtimes keep writable when the root file system is read-only.
+//!
+//! **Invariant**: only its owner can enter it, and a server uses it only if it is that owner.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+const PARENTS: [&str; 2] = ["/tmp", "/dev/shm"];
+/// The file that says that the data was converted back, and that no server runs.
+pub(super) const REVERTED: &str = "reverted";
+
+pub(super) struct RuntimeDir(PathBuf);
+
+pub(super) fn hostname() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// The host name is part of the path, because containers may share `/dev/shm`.
+fn candidates() -> impl Iterator<Item = PathBuf> {
+    PARENTS.iter().map(|parent| Path::new(parent).join(format!("corral-{}", hostname())))
+}
+
+impl RuntimeDir {
+    /// Creates the directory, unless it exists.
+    pub(super) fn create() -> Result<RuntimeDir, String> {
+        let is_usable = |path: &PathBuf| {
+            _ = DirBuilder::new().mode(0o700).create(path);
+            let uid = rustix::process::geteuid().as_raw();
+            fs::symlink_metadata(path).is_ok_and(|it| it.is_dir() && it.uid() == uid && it.mode() & 0o077 == 0)
+        };
+        let why = || format!("neither {} is writable; mount a tmpfs or an emptyDir at /tmp", PARENTS.join(" nor "));
+        candidates().find(is_usable).map(RuntimeDir).ok_or_else(why)
+    }
+
+    /// The path of a file that the server has written, if it exists.
+    pub(super) fn find(name: &str) -> Option<PathBuf> {
+        candidates().map(|dir| dir.join(name)).find(|path| path.exists())
+    }
+
+    /// Writes a file, and returns its path.
+    pub(super) fn write(&self, name: &str, text: &str) -> Result<PathBuf, String> {
+        let path = self.0.join(name);
+        write_durably(&path, text).map_err(|error| format!("{}: cannot be written: {error}", path.display()))?;
+        Ok(path)
+    }
+
+    /// Deletes the state of an earlier run in this container. The data directory has its own copy of a pending reconfiguration.
+    pub(super) fn forget_last_run(&self) {
+        [REVERTED, "zoo.cfg.dynamic.next"].iter().for_each(|name| _ = fs::remove_file(self.0.join(name)));
+    }
+}
+
+/// Replaces a file atomically, and syncs it and its directory.
+pub(super) fn write_durably(path: &Path, text: &str) -> io::Result<()> {
+    let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
+    let mut file = File::create(&temporary)?;
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all())?;
+    fs::rename(&temporary, path)?;
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+/// The Java flag that names a JAAS file.
+pub(super) fn jaas_flag(path: &Path) -> String {
+    format!("-Djava.security.auth.login.config={}", path.display())
+}
