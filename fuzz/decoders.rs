@@ -11,6 +11,7 @@ use corral_engine::snapshot::format::{NodeRecord, get_record, put_acl, put_node}
 use corral_net::Frames;
 use corral_net::sasl::{Acceptors, Jaas, NameRules, Names, Nonce, directives, is_principal};
 use corral_net::tls::{Certificate, distinguished_name};
+use corral_proto::keeper::{Batch, OpResult, Operation, Read, Write};
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, LearnerInfo, Revalidated};
 use corral_proto::peer::snapshot::{Parser, SnapshotRecord};
 use corral_proto::peer::{AuthPacket, Hello, Notification, Packet, Parsed};
@@ -41,6 +42,9 @@ macro_rules! same {
 /// Chooses the decoders for SASL.
 const LOGIN: u8 = u8::MAX - 1;
 
+/// Chooses the decoders for the extensions of ClickHouse Keeper.
+const KEEPER: u8 = u8::MAX - 2;
+
 /// For a record that has no parts to read.
 fn nothing<T>(_: &T) {}
 
@@ -51,6 +55,7 @@ pub(crate) fn decode(bytes: &[u8]) {
     match *which {
         u8::MAX => return certificate(&bytes[1..]),
         LOGIN => return login(&bytes[1..]),
+        KEEPER => return keeper(&bytes[1..]),
         _ => {}
     }
     let op = OpCode::ALL[usize::from(*second) % OpCode::ALL.len()];
@@ -111,6 +116,26 @@ fn login(bytes: &[u8]) {
         let name = rules.name(principal, "LAB.EXAMPLE");
         assert!(!is_principal(principal) || is_principal(&name), "{name}");
     }
+}
+
+/// The body of an extended multi or multiRead, or of its reply. An extension that is a request of its own has the same decoder.
+fn keeper(bytes: &[u8]) {
+    if let Some(written) = reencode::<Write<'_>>(bytes) {
+        assert_eq!(reencode::<Write<'_>>(&written).as_ref(), Some(&written));
+    }
+    if let Some(written) = reencode::<Read<'_>>(bytes) {
+        assert_eq!(reencode::<Read<'_>>(&written).as_ref(), Some(&written));
+    }
+    if let Ok(results) = OpResult::decode_all(&mut Decoder::new(bytes)) {
+        let mut written: Vec<u8> = results.iter().flat_map(Jute::to_vec).collect();
+        assert_eq!(written.len(), results.iter().map(Jute::encoded_len).sum::<usize>());
+        OpResult::encode_end(&mut written);
+        assert_eq!(OpResult::decode_all(&mut Decoder::new(&written)), Ok(results));
+    }
+}
+
+fn reencode<'a, T: Operation<'a>>(bytes: &'a [u8]) -> Option<Vec<u8>> {
+    Batch::<T>::decode(bytes).ok().map(|batch| Batch::encode(&batch.iter().collect::<Vec<_>>()))
 }
 
 fn touch_request(request: &Request<'_>) {

@@ -38,6 +38,11 @@ impl Frames {
         Frames { limit, kept: Vec::new() }
     }
 
+    /// Accepts frames of at most `limit` bytes from now on.
+    pub fn set_limit(&mut self, limit: usize) {
+        self.limit = limit;
+    }
+
     /// Accepts frames of any valid length from now on.
     pub(crate) fn remove_limit(&mut self) {
         self.limit = i32::MAX as usize;

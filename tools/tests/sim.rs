@@ -19,7 +19,7 @@ use corral_sim::coverage::Coverage;
 use corral_sim::enumeration::{self, Setup, SyncKind};
 use corral_sim::journal;
 use corral_sim::plan::{Fault, Kind, Loss, Plan, Size};
-use corral_sim::settings::{Reconfig, Settings};
+use corral_sim::settings::{KEEPER_SEEDS, Reconfig, Settings};
 use corral_sim::{Counts, DEFAULT_STEPS, in_parallel, simulate};
 use std::iter::from_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -78,6 +78,14 @@ fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
         unreached.iter().filter(|probe| !still.contains(probe)).for_each(|probe| println!("{probe}: seed {seed}"));
     }
     assert_eq!(coverage.unreached(), [""; 0], "no seed up to {SEARCH_MAX} reaches these probes");
+}
+
+#[test]
+fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
+    let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", 24));
+    let run = |seed| simulate(default_plan(seed), scratch.path(), false);
+    let (counts, _) = in_parallel(KEEPER_SEEDS..KEEPER_SEEDS + seeds, threads(), run);
+    assert!(counts.extended_answers > 50 * seeds, "only {} replies in {seeds} seeds", counts.extended_answers);
 }
 
 /// Runs `count` of the enumerated cases, evenly spread.

@@ -22,6 +22,7 @@ pub mod stat;
 pub mod connect;
 pub mod error;
 pub mod event;
+pub mod keeper;
 pub mod multi;
 pub mod opcode;
 pub mod request;

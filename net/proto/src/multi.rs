@@ -12,21 +12,21 @@ use crate::opcode::OpCode;
 use crate::stat::Stat;
 use bytes::BufMut;
 
-struct MultiHeader {
-    op: i32,
-    done: bool,
-    error: i32,
+pub(crate) struct MultiHeader {
+    pub(crate) op: i32,
+    pub(crate) done: bool,
+    pub(crate) error: i32,
 }
 
 impl MultiHeader {
-    const LEN: usize = 9;
-    const DONE: MultiHeader = MultiHeader { op: -1, done: true, error: -1 };
+    pub(crate) const LEN: usize = 9;
+    pub(crate) const DONE: MultiHeader = MultiHeader { op: -1, done: true, error: -1 };
 
-    fn decode(d: &mut Decoder<'_>) -> Result<MultiHeader, JuteError> {
+    pub(crate) fn decode(d: &mut Decoder<'_>) -> Result<MultiHeader, JuteError> {
         Ok(MultiHeader { op: d.int()?, done: d.bool()?, error: d.int()? })
     }
 
-    fn encode<B: BufMut>(&self, out: &mut B) {
+    pub(crate) fn encode<B: BufMut>(&self, out: &mut B) {
         out.put_i32(self.op);
         out.put_u8(self.done.into());
         out.put_i32(self.error);
@@ -47,7 +47,7 @@ pub enum MultiOp<'a> {
 }
 
 impl<'a> MultiOp<'a> {
-    fn decode(op: i32, d: &mut Decoder<'a>) -> Result<MultiOp<'a>, JuteError> {
+    pub(crate) fn decode(op: i32, d: &mut Decoder<'a>) -> Result<MultiOp<'a>, JuteError> {
         let create = |d: &mut Decoder<'a>| {
             let request = CreateRequest::decode(d)?;
             match CreateMode::from_flags(request.flags) {
@@ -93,6 +93,10 @@ impl<'a> MultiOp<'a> {
     /// Appends the operation, with its header, to the encoded operations of a multi.
     pub fn encode_into(&self, out: &mut Vec<u8>) {
         MultiHeader { op: self.op().code(), done: false, error: -1 }.encode(out);
+        self.encode_body(out);
+    }
+
+    pub(crate) fn encode_body(&self, out: &mut Vec<u8>) {
         match self {
             MultiOp::Create(r) | MultiOp::Create2(r) | MultiOp::CreateContainer(r) => r.encode(out),
             MultiOp::CreateTtl(r, ttl_ms) => {

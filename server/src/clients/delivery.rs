@@ -10,6 +10,7 @@
 use crate::requests::session::ConnId;
 use crate::stages::TimedWrite;
 use corral_engine::tree::Change;
+use corral_proto::keeper::Features;
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
 use std::ops::Range;
 use std::sync::Arc;
@@ -66,6 +67,8 @@ pub enum Item {
         /// True if it serves read-only clients from now on.
         read_only: bool,
     },
+    /// This member begins to serve, and offers these extensions of ClickHouse Keeper.
+    Features(Features),
 }
 
 /// Upper bounds for the room that a delivery gets in advance: items, and bytes.

@@ -426,6 +426,8 @@ pub const KEYS: &[Key] = &[
         "rejects writes above a hard quota and reports those above a soft one; see setquota in zkCli.sh"),
     supported("extendedTypesEnabled", Kind::Bool, "false",
         "allows TTL nodes, which are deleted when they have not been changed for some time"),
+    supported("keeper.extensions", Kind::Bool, "true",
+        "offers the protocol extensions of ClickHouse Keeper to clients that read /keeper/feature_flags"),
     supported("znode.container.checkIntervalMs", Kind::Int(1, I32), "60000",
         "milliseconds between checks for unused containers and expired TTL nodes"),
     supported("znode.container.maxPerMinute", Kind::Int(1, I32), "10000",

@@ -225,6 +225,8 @@ pub(super) fn resolve(
             ttl_nodes: given.flag("extendedTypesEnabled"),
             digests: given.flag("digest.enabled"),
             enforces_quotas: given.flag("enforceQuota"),
+            keeper_extensions: given.flag("keeper.extensions"),
+            removal_bytes_max: FRAME_BYTES_MAX.min(given.int("jute.maxbuffer")) as usize,
         },
         reaping: reaping(&given),
         tick_ms,

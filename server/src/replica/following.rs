@@ -15,6 +15,7 @@
 use super::PendingClient;
 use crate::requests::ReadsWithWrite;
 use crate::requests::session::ConnId;
+use corral_proto::keeper::Features;
 use corral_proto::peer::learner::ActiveSession;
 use corral_proto::{Jute, ServerId, SessionId, TxnHeader, Xid, Zxid};
 use corral_zab::LinkId;
@@ -59,6 +60,8 @@ pub(super) struct FollowerState {
     pub(super) session_links: BTreeMap<SessionId, LinkId>,
     /// When the leader has begun to synchronize this learner.
     pub(super) synchronizes_since: Option<Duration>,
+    /// The write extensions of ClickHouse Keeper that the leader has announced.
+    pub(super) leaders_features: Features,
 }
 
 /// A request that was forwarded to the leader and has not come back.
@@ -84,6 +87,7 @@ impl FollowerState {
             touched_sessions: BTreeMap::new(),
             session_links: BTreeMap::new(),
             synchronizes_since: None,
+            leaders_features: Features::NONE,
         }
     }
 

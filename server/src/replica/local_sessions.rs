@@ -15,6 +15,7 @@ use crate::requests::session::{ConnId, Owner};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
+use corral_proto::keeper::{Batch, Write};
 use corral_proto::peer::learner::ForwardedRequest;
 use corral_proto::request::{CreateRequest, Lifetime};
 use corral_proto::response::Response;
@@ -77,12 +78,15 @@ fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
     let is_ephemeral = |create: CreateRequest<'_>| {
         CreateMode::from_flags(create.flags).is_some_and(|mode| mode.lifetime == Lifetime::Ephemeral)
     };
-    match Request::decode(op, body) {
-        Ok(Request::Create(create) | Request::Create2(create)) => is_ephemeral(create),
-        Ok(Request::Multi(multi)) => multi
-            .iter()
-            .any(|op| matches!(op, MultiOp::Create(create) | MultiOp::Create2(create) if is_ephemeral(create))),
+    let is_ephemeral_write = |write: Write<'_>| match write {
+        Write::Standard(MultiOp::Create(create) | MultiOp::Create2(create)) | Write::CreateIfNotExists(create) => {
+            is_ephemeral(create)
+        }
         _ => false,
+    };
+    match op {
+        OpCode::Multi => Batch::decode(body).is_ok_and(|writes| writes.iter().any(is_ephemeral_write)),
+        _ => matches!(Request::decode(op, body), Ok(Request::Create(it) | Request::Create2(it)) if is_ephemeral(it)),
     }
 }
 

@@ -5,6 +5,7 @@
 //! The protocol is a [`Peer`], which `protocol` drives. The replica adds the tree and the sessions, as a leader (`leading`) or as a
 //! learner (`following`). A standalone server always leads, and its writes take the same path. Without a quorum, a member can serve
 //! reads (`read_only`). `verification` checks that the tree is what the member claims. `figures` has what operators ask for.
+//! `keeper` negotiates the extensions of ClickHouse Keeper.
 //!
 //! A write takes these steps on the leader:
 //!
@@ -28,6 +29,7 @@
 mod clients;
 mod figures;
 mod following;
+mod keeper;
 mod leading;
 mod local_sessions;
 mod observer_master;
@@ -348,6 +350,7 @@ impl Replica {
             _ => panic!("only a leader or a learner serves"),
         }
         self.serving = true;
+        self.publish_features();
         self.note_service(now);
         self.compare(tree, now);
     }

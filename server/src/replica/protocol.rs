@@ -7,6 +7,7 @@
 //! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::clients`]).
 
 use super::following::FollowerState;
+use super::keeper::leaders_features;
 use super::leading::LeaderState;
 use super::{Now, Replica, Role, TxnOrigin};
 use crate::requests::session::Sessions;
@@ -64,7 +65,7 @@ impl Replica {
                 self.actions.extend(following.with_active_sessions(&ping).map(|ping| Action::Send(link, ping)));
             }
             (Action::Send(link, message), _) if message.kind == PacketKind::NewLeader => {
-                self.actions.push(Action::Send(link, self.with_digest(message)));
+                self.actions.push(Action::Send(link, self.with_features(self.with_digest(message))));
             }
             (action, _) => {
                 self.has_unstored_membership |= matches!(action, Action::StoreMembership(_));
@@ -123,6 +124,9 @@ impl Replica {
             (PacketKind::Ack, _) => self.note_acknowledged(link, message.zxid, now),
             (PacketKind::LeaderInfo, Role::Following(following)) if following.link == link => {
                 following.synchronizes_since = Some(now.uptime);
+            }
+            (PacketKind::NewLeader, Role::Following(following)) if following.link == link && !self.serving => {
+                following.leaders_features = leaders_features(&message);
             }
             _ => {}
         }

@@ -63,6 +63,7 @@ impl Replica {
             tracing::warn!("there is no quorum: only clients that accept a read-only server are served");
             self.read_only = ReadOnly::On;
             self.disconnect_clients(true);
+            self.publish_features();
         }
     }
 

@@ -8,8 +8,10 @@
 use super::acl::{AccessOptions, mask_hashes};
 use super::identity::Identities;
 use super::is_write;
+use super::keeper::{Outcome, outcomes};
 use corral_proto::acl::perms;
 use corral_proto::body::Lifetime;
+use corral_proto::keeper::{Batch, Write};
 use corral_proto::request::CreateRequest;
 use corral_proto::response::Response;
 use corral_proto::{
@@ -59,7 +61,17 @@ impl AuditedRequest<'_> {
         };
         let request = Request::decode(self.op, self.body).ok();
         let succeeded = |change| tracing::info!(target: TARGET, "{}", line(change, "success"));
+        let extended = (self.op == OpCode::Multi && request.is_none()).then(|| Batch::decode(self.body).ok()).flatten();
         match (reply.and_then(|reply| success(self.op, reply)), &request) {
+            (Some(Response::Multi(results)), None) if let Some(writes) = &extended => {
+                for Outcome { write, result, nodes } in outcomes(writes, &results).unwrap_or_default() {
+                    let created = match result.body {
+                        Response::Path(path) | Response::PathStat(path, _) => Some(path),
+                        _ => None,
+                    };
+                    extended_change(write, created, nodes).filter(|_| nodes > 0).into_iter().for_each(succeeded);
+                }
+            }
             (Some(Response::Multi(results)), Some(Request::Multi(parts))) => {
                 for (part, result) in parts.iter().zip(&results) {
                     let created = match result {
@@ -74,7 +86,10 @@ impl AuditedRequest<'_> {
             }
             (Some(_), _) => succeeded(change(self.op, request.as_ref(), None)),
             (None, _) => {
-                tracing::error!(target: TARGET, "{}", line(change(self.op, request.as_ref(), None), "failure"));
+                let only = extended.filter(|writes| writes.iter().len() == 1).and_then(|writes| writes.iter().next());
+                let failed = only.and_then(|write| extended_change(write, None, 0));
+                let failed = failed.unwrap_or_else(|| change(self.op, request.as_ref(), None));
+                tracing::error!(target: TARGET, "{}", line(failed, "failure"));
             }
         }
     }
@@ -144,6 +159,18 @@ fn part_change<'a>(part: MultiOp<'a>, created: Option<&'a str>) -> Option<Change
         MultiOp::Delete(request) => plain("delete", request.path),
         MultiOp::SetData(request) => plain("setData", request.path),
         MultiOp::Check(_) => None,
+    }
+}
+
+/// The same for an operation of a multi with extensions, which has affected this number of `nodes`.
+fn extended_change<'a>(write: Write<'a>, created: Option<&'a str>, nodes: usize) -> Option<Change<'a>> {
+    match write {
+        Write::Standard(part) => part_change(part, created),
+        Write::CheckNotExists(_) => None,
+        Write::CreateIfNotExists(request) => Some(create(&request, created)),
+        Write::RemoveRecursive { path, .. } => {
+            Some(Change { operation: "delete", path: Some(path), details: format!("\trecursive=true\tnodes={nodes}") })
+        }
     }
 }
 

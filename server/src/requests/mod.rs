@@ -5,7 +5,8 @@
 //! [`identity`] holds the identities of a client, a [`scheme`] verifies them, and [`acl`] checks permissions.
 //! A member of an ensemble may check a write before the leader does ([`early_check`]).
 //! The [`reaper`] finds containers and TTL nodes that the server must delete. The [`throttle`] limits how many
-//! sessions are opened. The [`audit`] log says who changed what.
+//! sessions are opened. The [`audit`] log says who changed what. [`keeper`] maps the extensions of ClickHouse Keeper to
+//! ordinary txns, and `subtree` finds the nodes of a recursive removal.
 //!
 //! **Not here**: zxids and quorums ([`corral_zab`]), the log, connections.
 
@@ -14,12 +15,14 @@ pub mod answer;
 pub mod audit;
 pub mod early_check;
 pub mod identity;
+pub mod keeper;
 pub mod outstanding;
 pub mod prefetch;
 pub mod reaper;
 pub mod scheme;
 pub mod sequencer;
 pub mod session;
+mod subtree;
 pub mod throttle;
 
 use crate::requests::identity::Identities;

@@ -9,6 +9,7 @@
 //! digest of the tree and updates it with each change.
 //!
 //! The changes and their paths are two queues, and a hash table refers to changes by number, so a change allocates nothing.
+//! The creations below a node are linked by their numbers, so that its children can be listed without a search.
 //!
 //! **Invariants**: the table has the newest outstanding change of each node, and no other. When no txn is
 //! outstanding, it is empty. The cost of closing a session depends on the session's own nodes, not on
@@ -17,6 +18,7 @@
 //! **Not here**: the checks of requests ([`super::sequencer`]).
 
 use corral_engine::Tree;
+use corral_engine::tree::child_walk::ChildWalk;
 use corral_engine::tree::digest;
 use corral_proto::{AclList, SessionId, StatPersisted, TreeDigest, Zxid};
 use foldhash::fast::FixedState;
@@ -24,6 +26,7 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
+use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -41,12 +44,14 @@ pub struct NodeState {
     /// What the node adds to the digest, as of the last change that was recorded here or applied to the tree. 0 for a
     /// new node.
     digest: u32,
+    /// The number of the newest change that created a child. That change may be applied by now.
+    newest_creation: Option<NonZeroUsize>,
 }
 
 impl NodeState {
     /// The state of a new node, which has neither children nor data yet.
     pub fn new(acl: Arc<[u8]>, stat: StatPersisted) -> NodeState {
-        NodeState { acl, stat, num_children: 0, data_len: 0, digest: 0 }
+        NodeState { acl, stat, num_children: 0, data_len: 0, digest: 0, newest_creation: None }
     }
 
     /// The decoded ACL.
@@ -66,6 +71,8 @@ struct Change {
     hash: u64,
     /// None if the txn deletes the node.
     state: Option<NodeState>,
+    /// If it creates the node: the number of the previous creation below the same parent.
+    previous_creation: Option<NonZeroUsize>,
 }
 
 /// The changes of all outstanding txns, oldest first. They are numbered consecutively.
@@ -102,7 +109,7 @@ impl Changes {
     fn push(&mut self, zxid: Zxid, path: &str, hash: u64, state: Option<NodeState>) {
         let start = self.dropped_bytes + self.paths.len();
         self.paths.push_str(path);
-        self.queue.push_back(Change { zxid, path: start..start + path.len(), hash, state });
+        self.queue.push_back(Change { zxid, path: start..start + path.len(), hash, state, previous_creation: None });
     }
 
     fn pop_newest(&mut self) {
@@ -180,7 +187,20 @@ impl Outstanding {
             num_children: tree.num_children(id),
             data_len: tree.data(id).map_or(0, <[u8]>::len),
             digest: tree.node_digest(id),
+            newest_creation: None,
         })
+    }
+
+    /// The paths of all children that the node at `path`, whose state is `node`, has after the outstanding txns, newest first. They come with
+    /// those of children that these txns delete, and a path that is created again comes more than once.
+    pub fn child_candidates(&self, tree: &Tree, path: &str, node: &NodeState) -> impl Iterator<Item = String> {
+        let mut walk = tree.find(path).map(|id| ChildWalk::new(tree, id));
+        let prefix = path.strip_suffix('/').unwrap_or(path);
+        let applied = std::iter::from_fn(move || walk.as_mut()?.next(tree).map(|(_, name)| format!("{prefix}/{name}")));
+        let unapplied = |link: Option<NonZeroUsize>| link.map(usize::from).filter(|it| *it >= self.changes.first);
+        let previous = move |number: &usize| unapplied(self.changes.get(*number).previous_creation);
+        let created = std::iter::successors(unapplied(node.newest_creation), previous);
+        created.map(|number| self.changes.path(number).to_owned()).chain(applied)
     }
 
     /// Returns true if an outstanding txn changes the node.
@@ -207,6 +227,22 @@ impl Outstanding {
         let number =
             if self.digests_enabled { digest::number_after(path, state.digest, before, &state.stat) } else { 0 };
         self.set(tree, zxid, path, state, number);
+    }
+
+    /// Records that txn `zxid` creates a node. The parent is given as for [`Outstanding::set_stat`], and the node as for
+    /// [`Outstanding::set_data`].
+    pub fn create(
+        &mut self,
+        tree: &Tree,
+        zxid: Zxid,
+        (parent_path, mut parent, before): (&str, NodeState, &StatPersisted),
+        (path, node, data): (&str, NodeState, Option<&[u8]>),
+    ) {
+        // The node's change follows that of its parent.
+        let previous = std::mem::replace(&mut parent.newest_creation, NonZeroUsize::new(self.changes.end() + 1));
+        self.set_stat(tree, zxid, parent_path, parent, before);
+        self.set_data(tree, zxid, path, node, data);
+        self.changes.queue.back_mut().expect("a change was just recorded").previous_creation = previous;
     }
 
     fn set(&mut self, tree: &Tree, zxid: Zxid, path: &str, mut state: NodeState, number: u32) {

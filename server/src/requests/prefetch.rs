@@ -6,7 +6,7 @@
 
 use corral_engine::Tree;
 use corral_engine::tree::prefetch::{BATCH, Prefetch};
-use corral_proto::{Decoder, MultiOp, MultiRequest, OpCode, RequestHeader};
+use corral_proto::{Decoder, MultiOp, OpCode, RequestHeader};
 
 /// A longer path is not prefetched, because hashing it a second time takes longer than its cache misses.
 const PATH_MAX: usize = 1024;
@@ -27,9 +27,9 @@ pub fn frames(tree: &Tree, frame: &[u8], follow: &[u8], sequences: bool) {
 }
 
 /// Prefetches for the operations of a multi.
-pub(super) fn multi(tree: &Tree, request: &MultiRequest<'_>) {
+pub(super) fn multi<'a>(tree: &Tree, ops: impl Iterator<Item = MultiOp<'a>>) {
     tree.prefetch(|batch| {
-        for op in request.iter().take(8 * BATCH) {
+        for op in ops.take(8 * BATCH) {
             match op {
                 MultiOp::Create(create)
                 | MultiOp::Create2(create)

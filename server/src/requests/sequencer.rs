@@ -11,8 +11,10 @@
 //! **Not here**: whether the session is alive (the replica checks this first), zxids (the replica passes them
 //! in), the log.
 
+use super::keeper::NO_CHANGE;
 use super::outstanding::{NodeState, Outstanding};
 use super::prefetch;
+use super::subtree::{self, DELETE_LEN, SearchBudget};
 use crate::mutation::{self, Mutation};
 use crate::requests::acl::AccessOptions;
 use crate::requests::identity::Identities;
@@ -21,11 +23,11 @@ use corral_engine::tree::quota::Quota;
 use corral_engine::tree::{BUILT_IN, CONFIG, path};
 use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
+use corral_proto::keeper::{Batch, Write};
 use corral_proto::request::{CreateRequest, Lifetime, PathVersion, SetAclRequest, SetDataRequest};
 use corral_proto::txn::CreateTxn;
 use corral_proto::{
-    AclList, CreateMode, ErrorCode, MultiOp, MultiRequest, OpCode, Request, SessionId, StatPersisted, SubTxns,
-    TreeDigest, Txn, Zxid,
+    AclList, CreateMode, ErrorCode, MultiOp, OpCode, Request, SessionId, StatPersisted, SubTxns, TreeDigest, Txn, Zxid,
 };
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -33,8 +35,8 @@ use std::sync::Arc;
 /// Upper bound on the bytes of deletions in one `closeSession` txn, and in each multi that precedes it.
 /// Apache's learners accept at most 1 MiB (`jute.maxbuffer`).
 const CLOSE_BYTES_MAX: usize = 512 << 10;
-/// Bytes of an encoded deletion in addition to its path.
-const DELETE_LEN: usize = 12;
+/// Upper bound on the bytes of a multi's log entry in addition to its parts.
+const MULTI_OVERHEAD: usize = 64;
 
 /// Upper bound on the bytes that the ACLs of one request may grow when `auth` entries are replaced by the
 /// client's identities. It keeps the txn small enough for learners.
@@ -65,11 +67,21 @@ pub struct SequencerOptions {
     pub digests: bool,
     /// Writes that exceed a hard quota fail (`enforceQuota`).
     pub enforces_quotas: bool,
+    /// Clients may use the extensions of ClickHouse Keeper (`keeper.extensions`).
+    pub keeper_extensions: bool,
+    /// Upper bound on the bytes of a txn with a recursive removal (`jute.maxbuffer`), so that Apache's learners accept it.
+    pub removal_bytes_max: usize,
 }
 
 impl Default for SequencerOptions {
     fn default() -> SequencerOptions {
-        SequencerOptions { ttl_nodes: false, digests: true, enforces_quotas: false }
+        SequencerOptions {
+            ttl_nodes: false,
+            digests: true,
+            enforces_quotas: false,
+            keeper_extensions: false,
+            removal_bytes_max: 0xf_ffff,
+        }
     }
 }
 
@@ -151,6 +163,14 @@ impl Sequencer {
         self.acl_growth_left = ACL_GROWTH_MAX;
         let then = |sequencer: &Sequencer, txn: Txn<'_>| then(txn, sequencer.digest(tree, &txn));
         let decided = match Request::decode(op, body) {
+            Err(_)
+                if op == OpCode::Multi
+                    && self.options.keeper_extensions
+                    && let Ok(writes) = Batch::<Write<'_>>::decode(body) =>
+            {
+                let (count, parts) = self.multi(tree, context, || writes.iter(), (writes.iter().len(), body.len()));
+                return then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)));
+            }
             Err(_) => Err(ErrorCode::MarshallingError),
             Ok(Request::Create(request) | Request::Create2(request) | Request::CreateContainer(request)) => {
                 match self.create(tree, context, op, &request, NO_TTL) {
@@ -172,8 +192,9 @@ impl Sequencer {
                 Err(error) => Err(error),
             },
             Ok(Request::Multi(request)) => {
-                let parts = self.multi(tree, context, request, body.len());
-                return then(self, Txn::Multi(SubTxns::from_encoded(request.len() as u32, &parts)));
+                let writes = || request.iter().map(Write::Standard);
+                let (count, parts) = self.multi(tree, context, writes, (request.len(), body.len()));
+                return then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)));
             }
             Ok(Request::CloseSession) => {
                 let (count, paths) = self.close_session(tree, context);
@@ -248,7 +269,7 @@ impl Sequencer {
         (paths.len() as u32, raw)
     }
 
-    /// Deletes a node without children on behalf of the server, so without permission checks.
+    /// Deletes a node without children, and without permission checks.
     fn delete_unchecked(&mut self, tree: &Tree, zxid: Zxid, path: &str) {
         let (parent_path, _) = path::split(path).expect("the root is never deleted");
         let [parent, node] = [parent_path, path].map(|path| self.outstanding.get(tree, path));
@@ -312,8 +333,8 @@ impl Sequencer {
         };
         let stat = StatPersisted::new(context.zxid, context.time_ms, owner);
         let shared_acl = if *parent.acl == *acl { parent.acl.clone() } else { (&*acl).into() };
-        self.outstanding.set_stat(tree, context.zxid, parent_path, parent, &before);
-        self.outstanding.set_data(tree, context.zxid, &path, NodeState::new(shared_acl, stat), request.data);
+        let node = (&*path, NodeState::new(shared_acl, stat), request.data);
+        self.outstanding.create(tree, context.zxid, (parent_path, parent, &before), node);
         Ok(CheckedCreate { path, data: request.data, acl, op, lifetime, ttl_ms, parent_cversion })
     }
 
@@ -399,30 +420,42 @@ impl Sequencer {
         Ok((acl, version))
     }
 
-    /// Returns the encoded parts of a multi. If one part fails, every part becomes an error: code 0 before the
-    /// failed part, its own code for the failed part, and RuntimeInconsistency after it.
-    fn multi(
+    /// Returns the number of a multi's parts, and their encoding. If one operation fails, each becomes one error: code 0 before the
+    /// failed one, its own code for the failed one, and RuntimeInconsistency after it.
+    fn multi<'a, I: Iterator<Item = Write<'a>>>(
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        request: MultiRequest<'_>,
-        request_bytes: usize,
-    ) -> Vec<u8> {
-        // A part of the txn is at most a few bytes longer than that of the request, unless its ACL is expanded.
-        let mut parts = Vec::with_capacity(request_bytes + 16 * request.len());
-        let mut failed = None;
-        prefetch::multi(tree, &request);
+        writes: impl Fn() -> I,
+        (write_count, request_bytes): (usize, usize),
+    ) -> (u32, Vec<u8>) {
+        // A part of the txn is at most a few bytes longer than that of the request, unless it is expanded.
+        let mut parts = Vec::with_capacity(request_bytes + 16 * write_count);
+        let bytes_max = self.options.removal_bytes_max.saturating_sub(MULTI_OVERHEAD);
+        let (mut budget, mut last_removal, mut removed) = (SearchBudget::new(bytes_max), None, 0);
+        prefetch::multi(
+            tree,
+            writes().filter_map(|write| if let Write::Standard(op) = write { Some(op) } else { None }),
+        );
         self.outstanding.begin(tree);
-        for (index, op) in request.iter().enumerate() {
-            if let Err(error) = self.part(tree, context, op, &mut parts) {
-                failed = Some((index, error));
-                break;
-            }
-        }
+        let failed = writes().enumerate().find_map(|(index, write)| {
+            let result = match write {
+                Write::Standard(op) => self.part(tree, context, op, &mut parts),
+                Write::CheckNotExists(check) => self.check_not_exists(tree, context, check, &mut parts),
+                Write::CreateIfNotExists(create) => self.create_if_not_exists(tree, context, &create, &mut parts),
+                Write::RemoveRecursive { path, limit } => {
+                    last_removal = Some(index);
+                    let count = self.remove_recursive(tree, context, (path, limit), &mut budget, &mut parts);
+                    count.map(|count| removed += count)
+                }
+            };
+            result.err().map(|error| (index, error))
+        });
+        let failed = failed.or(last_removal.filter(|_| parts.len() > bytes_max).map(|at| (at, subtree::TOO_LARGE)));
         self.outstanding.end(context.zxid, failed.is_none());
         if let Some((at, error)) = failed {
-            parts.clear();
-            for index in 0..request.len() {
+            (parts, removed) = (Vec::new(), 0);
+            for index in 0..write_count {
                 let code = match index.cmp(&at) {
                     std::cmp::Ordering::Less => 0,
                     std::cmp::Ordering::Equal => error.code(),
@@ -431,7 +464,63 @@ impl Sequencer {
                 SubTxns::push(&mut parts, &Txn::Error(code));
             }
         }
-        parts
+        ((write_count + removed) as u32, parts)
+    }
+
+    fn check_not_exists(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        request: PathVersion<'_>,
+        parts: &mut Vec<u8>,
+    ) -> Result<(), ErrorCode> {
+        match self.existing(tree, context.identities, request.path, perms::READ) {
+            Ok(node) if check_version(node.stat.version, request.version).is_ok() => return Err(ErrorCode::NodeExists),
+            Ok(_) | Err(ErrorCode::NoNode) => SubTxns::push(parts, &NO_CHANGE),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn create_if_not_exists(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        request: &CreateRequest<'_>,
+        parts: &mut Vec<u8>,
+    ) -> Result<(), ErrorCode> {
+        if CreateMode::from_flags(request.flags).is_some_and(|mode| mode.sequential) {
+            return Err(ErrorCode::BadArguments);
+        }
+        match self.create(tree, context, OpCode::Create, request, NO_TTL) {
+            Ok(creation) => SubTxns::push(parts, &creation.txn()),
+            Err(ErrorCode::NodeExists) => SubTxns::push(parts, &NO_CHANGE),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Returns the number of deleted nodes. As with Keeper, the client needs DELETE on the parent and on each of them.
+    fn remove_recursive(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        (root, limit): (&str, u32),
+        budget: &mut SearchBudget,
+        parts: &mut Vec<u8>,
+    ) -> Result<usize, ErrorCode> {
+        if !path::is_valid(root) || BUILT_IN.contains(&root) {
+            return Err(ErrorCode::BadArguments);
+        }
+        let authorize = |node: &NodeState| self.access.check(context.identities, node.acl(), perms::DELETE);
+        self.outstanding.get(tree, split(root)?.0).as_ref().map_or(Ok(()), authorize)?;
+        let paths = subtree::collect((tree, &self.outstanding), root, limit, budget, authorize)?;
+        for path in paths.iter().rev() {
+            self.delete_unchecked(tree, context.zxid, path);
+            SubTxns::push(parts, &Txn::Delete { path });
+        }
+        SubTxns::push(parts, &NO_CHANGE);
+        Ok(paths.len())
     }
 
     fn part(

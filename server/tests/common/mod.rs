@@ -11,6 +11,7 @@ pub(crate) mod http;
 pub(crate) mod identities;
 pub(crate) mod image;
 pub(crate) mod kdc;
+pub(crate) mod keeper;
 pub(crate) mod load;
 pub(crate) mod local_sessions;
 pub(crate) mod membership;

@@ -10,6 +10,7 @@ mod common;
 
 mod addresses;
 mod certificates;
+mod clickhouse;
 mod clients;
 mod containers;
 mod disks;
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
         ("programs", programs::tests()),
         ("mixed", mixed::tests()),
         ("swap", swap::tests()),
+        ("clickhouse", clickhouse::tests()),
         ("reconfig", reconfig::tests(mounts.as_ref())),
         ("reconfig_clients", reconfig_clients::tests()),
         ("reconfig_oracle", reconfig_oracle::tests()),

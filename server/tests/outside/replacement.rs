@@ -27,13 +27,13 @@ const WARM_UP_SECONDS: u64 = 10;
 /// A JVM that starts beside three busy ones takes long on a small machine.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// The values of `zoo_sample.cfg` and the defaults, instead of those that make tests fast.
-const SETTINGS: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nsnapCount=100000\npreAllocSize=65536";
+pub(crate) const SETTINGS: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nsnapCount=100000\npreAllocSize=65536";
 /// The compiler, the collector and the heap that `zkServer.sh` gives a server, instead of those that make it start fast.
-const JVM_OPTIONS: &str = "-XX:TieredStopAtLevel=4 -XX:-UseSerialGC -XX:+UseG1GC -Xmx1000m";
+pub(crate) const JVM_OPTIONS: &str = "-XX:TieredStopAtLevel=4 -XX:-UseSerialGC -XX:+UseG1GC -Xmx1000m";
 const PHASES: [&str; 3] = ["no change", "a follower is replaced", "the leader is replaced"];
 
 #[expect(clippy::disallowed_methods, reason = "the environment configures the benchmark")]
-fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
@@ -62,7 +62,8 @@ fn compare(apache: &Implementation) {
     }
 }
 
-fn summary(mut pauses: Vec<Duration>) -> String {
+/// The median and the range, in ms.
+pub(crate) fn summary(mut pauses: Vec<Duration>) -> String {
     pauses.sort();
     let (last, ms) = (pauses.len() - 1, |pause: Duration| pause.as_secs_f64() * 1000.0);
     let median = (pauses[last / 2] + pauses[last.div_ceil(2)]) / 2;

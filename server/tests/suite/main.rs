@@ -16,6 +16,7 @@ mod download;
 mod durability;
 mod ensemble;
 mod in_place;
+mod keeper;
 mod limits;
 mod local_sessions;
 mod long_lists;

@@ -39,6 +39,8 @@ pub enum Extension {
     StaticMembers,
     /// In an observer master's `PING`, which is then no heartbeat: the id of a session that has left this observer.
     SessionMoved,
+    /// In `NEWLEADER`: the feature flags of ClickHouse Keeper whose writes the learner may forward.
+    KeeperFeatures,
 }
 
 impl Extension {
@@ -49,6 +51,7 @@ impl Extension {
             Extension::Stamp => "corral-stamp",
             Extension::StaticMembers => "corral-static-members",
             Extension::SessionMoved => "corral-session-moved",
+            Extension::KeeperFeatures => "corral-keeper-features",
         }
     }
 }

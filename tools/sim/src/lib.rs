@@ -103,6 +103,7 @@ impl Counts {
             (&mut self.changes, other.changes),
             // Replies that the simulated clients received.
             (&mut self.answers, other.answers),
+            (&mut self.extended_answers, other.extended_answers),
             (&mut self.process_crashes, other.process_crashes),
             (&mut self.aimed_crashes, other.aimed_crashes),
             (&mut self.truncations, other.truncations),

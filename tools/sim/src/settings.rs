@@ -12,6 +12,9 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use std::time::Duration;
 
+/// The first seed with the extensions of ClickHouse Keeper. They have a range of their own, so that lower seeds keep their runs.
+pub const KEEPER_SEEDS: u64 = 1_000_000_000;
+
 /// The limits, sizes and workload of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
@@ -51,6 +54,8 @@ pub struct Settings {
     pub has_observer_masters: bool,
     /// A session is local until it creates an ephemeral node (`localSessionsEnabled` with upgrading).
     pub has_local_sessions: bool,
+    /// Members offer the extensions of ClickHouse Keeper (`keeper.extensions`), and clients use them.
+    pub has_keeper_extensions: bool,
 }
 
 /// The settings of a run in which an operator changes the members.
@@ -99,6 +104,7 @@ impl Settings {
         reconfig: None,
         has_observer_masters: false,
         has_local_sessions: false,
+        has_keeper_extensions: false,
     };
 
     /// Draws the settings of a run. Large values cost processor time, so few runs have them.
@@ -126,6 +132,7 @@ impl Settings {
             client_moves: pick(random, &[40, 200, 1000]),
             client_retries: random.random(),
             is_contended: matches!(seed % 8, 0 | 7),
+            has_keeper_extensions: seed >= KEEPER_SEEDS,
             ..Settings::PLAIN
         }
     }

@@ -21,7 +21,7 @@ use std::sync::{Mutex, OnceLock};
 /// Options of `corral-tool sim`.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// First seed to run
+    /// First seed to run; from 1000000000 on, clients also use the extensions of ClickHouse Keeper
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// Number of seeds to run, counting up from the first

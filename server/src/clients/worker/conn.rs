@@ -1,5 +1,6 @@
 //! The state of one client connection.
 
+use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
 use super::queue::ByteQueue;
 use super::reads::has_small_reply;
@@ -57,6 +58,8 @@ pub(super) enum PendingRequest {
         bytes: usize,
         /// The request is a read that goes along with a write.
         goes_along: bool,
+        /// The request has an entry in [`Conn::extended_writes`].
+        is_extended: bool,
     },
     /// The request waits for earlier requests or for room in the replica's queue. Its frame is in
     /// [`Conn::frames`].
@@ -141,6 +144,8 @@ impl Unanswered {
 pub(super) enum RequestKind {
     /// A write. It goes to the replica and takes the reads before it along.
     Write,
+    /// A write with an extension of ClickHouse Keeper. It is scheduled like any other.
+    ExtendedWrite,
     /// A `sync`. It goes to the replica.
     Sync,
     /// A read. It can go along with a write if its reply is small.
@@ -159,7 +164,7 @@ pub(super) enum RequestKind {
 impl RequestKind {
     /// Returns true if the replica may get the request before earlier ones are answered.
     pub(super) fn is_for_replica(self) -> bool {
-        matches!(self, RequestKind::Write | RequestKind::Sync)
+        matches!(self, RequestKind::Write | RequestKind::ExtendedWrite | RequestKind::Sync)
     }
 
     /// Returns true if the replica may get the request when its turn comes.
@@ -286,6 +291,10 @@ pub(super) struct Conn {
     pub(super) reads_sent: usize,
     /// For the audit log, the client's identities and the body of each sent write.
     pub(super) audited: VecDeque<(Identities, Box<[u8]>)>,
+    /// The sent writes whose replies must be translated.
+    pub(super) extended_writes: VecDeque<ExtendedWrite>,
+    /// The client has read the feature flags, so its multiRead requests get Keeper's replies and limits.
+    pub(super) expects_keeper: bool,
     /// The frames of the held requests.
     pub(super) frames: ByteQueue,
     pub(super) held: Budget,
@@ -332,7 +341,7 @@ impl Conn {
             _ => false,
         };
         kind.is_for_replica() && reads == 0
-            || kind == RequestKind::Write
+            || matches!(kind, RequestKind::Write | RequestKind::ExtendedWrite)
                 && self.reads_sent + reads <= READS_MAX
                 && !self.has_unread_replies()
                 && self.waiting.range(self.sent..at).zip(split_frames(self.frames.rest())).all(goes_along)
@@ -346,7 +355,7 @@ impl Conn {
             let PendingRequest::Held { xid, since, bytes, .. } = *slot else {
                 unreachable!("sent requests are in front")
             };
-            *slot = PendingRequest::Sent { xid, since, bytes, goes_along: true };
+            *slot = PendingRequest::Sent { xid, since, bytes, goes_along: true, is_extended: false };
             (framed, own) = (framed + 4 + bytes, own + bytes);
         }
         self.reads_sent += at - self.sent;
@@ -392,6 +401,8 @@ impl Conn {
             sent: 0,
             reads_sent: 0,
             audited: VecDeque::new(),
+            extended_writes: VecDeque::new(),
+            expects_keeper: false,
             frames: ByteQueue::default(),
             held: Budget::new(bounds.requests),
             receiving: 0,

@@ -40,7 +40,7 @@ impl Worker {
                 Item::Reply { conn, xid, op, zxid, frame, last } => {
                     if let Some(slot) = self.slot(*conn) {
                         let conn = &mut self.conns[slot as usize];
-                        let Some(PendingRequest::Sent { xid: asked, since, bytes, goes_along }) =
+                        let Some(PendingRequest::Sent { xid: asked, since, bytes, goes_along, is_extended }) =
                             conn.waiting.pop_front()
                         else {
                             panic!("a reply without a request");
@@ -50,6 +50,7 @@ impl Worker {
                         self.unanswered.remove(bytes);
                         self.sent -= 1;
                         self.sent_bytes.release(bytes);
+                        let extended = conn.extended_writes.pop_front_if(|_| is_extended);
                         if is_audited(*op)
                             && let Some((who, body)) = conn.audited.pop_front()
                             && let Some((session, _)) = conn.session
@@ -62,7 +63,9 @@ impl Worker {
                             continue;
                         }
                         // On a follower, the order of replies is up to the leader, which is another process.
-                        if asked != *xid {
+                        let translated =
+                            extended.map(|write| write.translate(&delivery.bytes[frame.start + 4..frame.end]));
+                        if asked != *xid || translated == Some(None) {
                             tracing::error!(
                                 "closing a client connection: its request {} was matched with the reply to request {}",
                                 asked.0,
@@ -74,7 +77,10 @@ impl Worker {
                             continue;
                         }
                         self.spare_buffers.lend(&mut conn.out, frame.len());
-                        conn.out.extend(&delivery.bytes[frame.clone()]);
+                        match translated.flatten() {
+                            Some(reply) => conn.out.put_frame(|out| out.extend_from_slice(&reply)),
+                            None => conn.out.extend(&delivery.bytes[frame.clone()]),
+                        }
                         if goes_to_replica(*op) {
                             let applied = delivery.applied;
                             let unsent = conn.unsent.get_or_insert(UnsentReplies { applied, count: 0, slowest: None });
@@ -116,6 +122,7 @@ impl Worker {
                     self.read_only = *read_only;
                     self.hang_up_all();
                 }
+                Item::Features(features) => self.features = *features,
             }
         }
         changes.for_each(|change| self.notify(change));

@@ -1,7 +1,8 @@
 //! A request of a client with its header read.
 //!
-//! **Not here**: the body. Whoever answers the request decodes it.
+//! **Not here**: the body of a standard request. Whoever answers the request decodes it.
 
+use corral_proto::keeper::{CHECK_NOT_EXISTS, FILTERED_LIST, Operation, REMOVE_RECURSIVE};
 use corral_proto::{Decoder, OpCode, RequestHeader, Xid};
 
 /// The size of an encoded header in bytes.
@@ -19,10 +20,27 @@ pub(super) struct Incoming<'a> {
 }
 
 impl<'a> Incoming<'a> {
-    /// Reads the header. `None` if the frame is too short for one.
+    /// Reads the header. `None` if the frame is too short for one. An operation of ClickHouse Keeper is read as the standard
+    /// operation that resembles it.
     pub(super) fn read(frame: &'a [u8]) -> Option<Incoming<'a>> {
         let RequestHeader { xid, op } = RequestHeader::decode(&mut Decoder::new(frame)).ok()?;
-        Some(Incoming { xid, op: OpCode::from_code(op), frame })
+        let op = match op {
+            FILTERED_LIST => Some(OpCode::GetChildren2),
+            CHECK_NOT_EXISTS..=REMOVE_RECURSIVE => Some(OpCode::Multi),
+            _ => OpCode::from_code(op),
+        };
+        Some(Incoming { xid, op, frame })
+    }
+
+    /// The operation number in the header, if it is one of ClickHouse Keeper.
+    pub(super) fn keeper_op(&self) -> Option<i32> {
+        let header = RequestHeader::decode(&mut Decoder::new(self.frame)).ok()?;
+        (FILTERED_LIST..=REMOVE_RECURSIVE).contains(&header.op).then_some(header.op)
+    }
+
+    /// Decodes a request that has such a number. `None` if it is not a valid `T`.
+    pub(super) fn decode_keeper_op<T: Operation<'a>>(&self) -> Option<T> {
+        T::decode(self.keeper_op()?, &mut Decoder::new(self.body())).ok()
     }
 
     /// The encoded body.

@@ -26,6 +26,15 @@ pub(super) enum Query {
     Ephemerals(EphemeralScan),
 }
 
+impl Query {
+    fn op(&self) -> OpCode {
+        match self {
+            Query::Multi(multi) => multi.op(),
+            Query::Ephemerals(_) => OpCode::GetEphemerals,
+        }
+    }
+}
+
 struct LongRead {
     slot: u32,
     query: Query,
@@ -73,7 +82,11 @@ impl Worker {
             Phase::Open(session) => {
                 let view = View { tree, access: &self.options.access, who: &conn.identities, session };
                 match &mut read.query {
-                    Query::Multi(multi) => multi.step(&view, self.slice),
+                    Query::Multi(multi) => multi.step(&view, self.slice).inspect(|progress| {
+                        if *progress == Progress::Complete {
+                            multi.set_watches(&mut self.watches, read.slot);
+                        }
+                    }),
                     Query::Ephemerals(scan) => scan.step(&view, self.slice),
                 }
             }
@@ -88,28 +101,45 @@ impl Worker {
         let finished = self.long_reads.queue.pop_front_if(|read| read.outcome.is_some());
         let Some(LongRead { slot, query, outcome: Some((progress, zxid)) }) = finished else { return };
         let Some((xid, since)) = self.end_aside(slot) else { return };
-        let (op, bytes) = match &query {
-            Query::Multi(multi) => (OpCode::MultiRead, multi.encoded_len()),
-            Query::Ephemerals(scan) => (OpCode::GetEphemerals, scan.encoded_len()),
-        };
+        let header = ReplyHeader { xid, zxid, error: 0 };
         match progress {
-            Ok(Progress::Complete) => {
-                let out = &mut self.conns[slot as usize].out;
-                self.spare_buffers.lend(out, bytes);
-                out.put_frame(|out| {
-                    ReplyHeader { xid, zxid, error: 0 }.encode(out);
-                    out.reserve(bytes);
-                    match &query {
-                        Query::Multi(multi) => multi.encode(out),
-                        Query::Ephemerals(scan) => scan.encode(out),
-                    }
-                });
-                self.count_answer(now, since, slot, op, xid, zxid);
-            }
+            Ok(Progress::Complete) => self.answer_query((now, since), slot, header, &query),
             Ok(_) => self.hang_up(slot),
             Err(error) => {
-                self.answer(now, since, slot, op, ReplyHeader { xid, zxid, error: error.code() }, &Response::Empty);
+                self.answer(
+                    now,
+                    since,
+                    slot,
+                    query.op(),
+                    ReplyHeader { error: error.code(), ..header },
+                    &Response::Empty,
+                );
             }
         }
+    }
+
+    /// Encodes the reply to a complete query.
+    pub(super) fn answer_query(
+        &mut self,
+        (now, since): (Duration, Duration),
+        slot: u32,
+        header: ReplyHeader,
+        query: &Query,
+    ) {
+        let (bytes, error) = match query {
+            Query::Multi(multi) => (multi.encoded_len(), multi.error()),
+            Query::Ephemerals(scan) => (scan.encoded_len(), None),
+        };
+        let out = &mut self.conns[slot as usize].out;
+        self.spare_buffers.lend(out, bytes);
+        out.put_frame(|out| {
+            ReplyHeader { error: error.map_or(0, ErrorCode::code), ..header }.encode(out);
+            out.reserve(bytes);
+            match query {
+                Query::Multi(multi) => multi.encode(out),
+                Query::Ephemerals(scan) => scan.encode(out),
+            }
+        });
+        self.count_answer(now, since, slot, query.op(), header.xid, header.zxid);
     }
 }

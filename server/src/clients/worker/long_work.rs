@@ -35,7 +35,9 @@ impl Worker {
             Request::GetChildren(list) | Request::GetChildren2(list) => {
                 self.long_lists.push(slot, xid, read.op(), list)
             }
-            Request::MultiRead(multi) => self.long_reads.push(slot, Query::Multi(Box::new(MultiRead::new(&multi)))),
+            Request::MultiRead(multi) => {
+                self.long_reads.push(slot, Query::Multi(Box::new(MultiRead::standard(&multi))))
+            }
             Request::GetEphemerals(prefix) => self.long_reads.push(slot, Query::Ephemerals(EphemeralScan::new(prefix))),
             _ => unreachable!("{:?} always fits into a slice", read.op()),
         }

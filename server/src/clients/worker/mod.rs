@@ -25,9 +25,11 @@ mod closing;
 mod conn;
 mod deliver;
 mod ephemerals;
+mod extended_writes;
 mod figures;
 mod handshake;
 mod incoming;
+mod keeper;
 mod login;
 mod long_lists;
 mod long_reads;
@@ -42,6 +44,7 @@ mod timeouts;
 
 pub use conn::{ConnCounters, Latencies, UnsentReplies};
 pub use figures::{WorkerCounters, WorkerFigures};
+pub use keeper::is_multi_read;
 pub use login::{LoginOptions, LoginStep, LoginStepDone};
 pub use queue::ByteQueue;
 pub use reads::{View, answer_plain_read};
@@ -58,8 +61,10 @@ use crate::requests::session::ConnId;
 use crate::requests::{WriteRequest, goes_to_replica};
 use conn::{Conn, PendingRequest, Phase, RequestKind, Unanswered};
 use corral_engine::Tree;
+use corral_proto::keeper::Features;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, JuteError, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
+use extended_writes::{ExtendedWrite, is_extended_write};
 use incoming::Incoming;
 use long_lists::LongLists;
 use long_reads::LongReads;
@@ -156,6 +161,8 @@ pub struct Worker {
     logins: u64,
     /// This member has no quorum and serves only clients that accept a read-only server.
     read_only: bool,
+    /// The extensions of ClickHouse Keeper that this member offers.
+    features: Features,
     /// The server is shutting down, and no connection is read any more.
     is_shutting_down: bool,
 }
@@ -192,6 +199,7 @@ impl Worker {
             login_steps: Vec::new(),
             logins: 0,
             read_only: false,
+            features: Features::NONE,
             is_shutting_down: false,
         }
     }
@@ -262,6 +270,9 @@ impl Worker {
         conn.counters.received += 1;
         self.counters.received += 1;
         let request = match Incoming::read(frame) {
+            Some(request) if request.keeper_op().is_some() && !keeper::is_offered(self.features, request) => {
+                Incoming { op: None, ..request }
+            }
             Some(request) => request,
             None if conn.waiting.is_empty() => return self.hang_up(slot),
             None => {
@@ -273,18 +284,19 @@ impl Worker {
         if request.op != Some(OpCode::Sasl) && conn.record_activity(now) {
             self.returned.extend(conn.session.map(|(session, _)| session));
         }
-        let overtakes = || mutation::is_on(Mutation::ReadsOvertakeWrites) && !kind(request).is_for_replica();
+        let features = self.features;
+        let overtakes = || mutation::is_on(Mutation::ReadsOvertakeWrites) && !kind(features, request).is_for_replica();
         if conn.waiting.is_empty() || overtakes() {
             return self.step(tree, port, now, now, slot, request);
         }
         let at = conn.waiting.len();
-        let kind = match kind(request) {
+        let kind = match kind(features, request) {
             RequestKind::Write if self.refusal(tree, slot, request).is_some() => RequestKind::Doubtful,
             kind => kind,
         };
         let conn = &self.conns[slot as usize];
         if conn.sent > 0 && conn.may_pass(tree, at, kind) && port.has_room() {
-            self.send(tree, port, now, slot, at, Some(request));
+            self.send(tree, port, now, slot, (at, kind), Some(request));
         } else {
             self.hold(slot, kind, request, now);
         }
@@ -331,11 +343,11 @@ impl Worker {
             return self.answer(now, since, slot, op, header, &Response::Empty);
         }
         match op {
-            Some(op) if is_for_replica(op, body) => {
+            Some(_) if let Some(kind) = kind_for_replica(self.features, request) => {
                 if port.has_room() {
-                    self.send(tree, port, since, slot, 0, Some(request));
+                    self.send(tree, port, since, slot, (0, kind), Some(request));
                 } else {
-                    self.hold(slot, kind(request), request, since);
+                    self.hold(slot, kind, request, since);
                     self.stalled.push(slot);
                 }
             }
@@ -372,6 +384,9 @@ impl Worker {
                 let zxid = tree.last_applied();
                 let xid = if op == OpCode::Ping { Xid::PING } else { xid };
                 let outcome = Request::decode(op, body).map_err(|_| ErrorCode::MarshallingError);
+                if let Some(read) = self.extended_read(tree, slot, request, &outcome) {
+                    return self.answer_extended_read(tree, (now, since), slot, request, read);
+                }
                 let conn = &mut self.conns[slot as usize];
                 let Phase::Open(session) = conn.phase else { return };
                 let view = View { tree, access: &self.options.access, who: &conn.identities, session };
@@ -401,7 +416,7 @@ impl Worker {
         port: &mut impl Port,
         since: Duration,
         slot: u32,
-        at: usize,
+        (at, kind): (usize, RequestKind),
         request: Option<Incoming<'_>>,
     ) {
         let conn = &mut self.conns[slot as usize];
@@ -411,7 +426,9 @@ impl Worker {
         let (reads, held) = conn.frames.rest().split_at(framed);
         let is_new = request.is_some();
         let request = request.unwrap_or_else(|| conn.waiting[at].incoming(held));
-        let (xid, body, len) = (request.xid, request.body(), request.frame.len());
+        let extended = (kind == RequestKind::ExtendedWrite).then(|| ExtendedWrite::new(request));
+        let body = extended.as_ref().map_or(request.body(), |write| &write.multi);
+        let (xid, len) = (request.xid, request.frame.len());
         let op = request.op.expect("the replica gets only operations that exist");
         let id = ConnId { core: self.options.core, slot, generation: conn.generation };
         if self.options.access.audited_by.is_some() && is_audited(op) {
@@ -421,7 +438,8 @@ impl Worker {
             tree,
             &WriteRequest { conn: id, session, identities: &conn.identities, xid, op, body, received_at: since, reads },
         );
-        let sent = PendingRequest::Sent { xid, since, bytes: len, goes_along: false };
+        let sent = PendingRequest::Sent { xid, since, bytes: len, goes_along: false, is_extended: extended.is_some() };
+        conn.extended_writes.extend(extended);
         if is_new {
             conn.waiting.insert(at, sent);
             self.unanswered.add(len);
@@ -464,7 +482,7 @@ impl Worker {
                 return ControlFlow::Continue(());
             }
             if conn.sent > 0 {
-                self.send(tree, port, since, slot, at, None);
+                self.send(tree, port, since, slot, (at, kind), None);
                 continue;
             }
             if kind == RequestKind::Unreadable {
@@ -622,13 +640,22 @@ fn is_for_replica(op: OpCode, body: &[u8]) -> bool {
         }
 }
 
-fn kind(request: Incoming<'_>) -> RequestKind {
-    let body = request.body();
-    match request.op {
-        Some(OpCode::Sync) if is_for_replica(OpCode::Sync, body) => RequestKind::Sync,
-        Some(op) if is_for_replica(op, body) => RequestKind::Write,
-        Some(op) if reads::is_plain_read(op, body) => RequestKind::Read,
-        _ => RequestKind::Other,
+/// The kind of a request that the replica must answer. `None` for all others.
+fn kind_for_replica(offered: Features, request: Incoming<'_>) -> Option<RequestKind> {
+    match request.op? {
+        op if is_for_replica(op, request.body()) && request.keeper_op().is_none() => {
+            Some(if op == OpCode::Sync { RequestKind::Sync } else { RequestKind::Write })
+        }
+        _ => is_extended_write(offered, request).then_some(RequestKind::ExtendedWrite),
+    }
+}
+
+fn kind(offered: Features, request: Incoming<'_>) -> RequestKind {
+    let is_plain_read = |op| reads::is_plain_read(op, request.body()) && !keeper::may_be_extended_read(request);
+    match kind_for_replica(offered, request) {
+        Some(kind) => kind,
+        None if request.op.is_some_and(is_plain_read) => RequestKind::Read,
+        None => RequestKind::Other,
     }
 }
 

@@ -6,20 +6,26 @@
 //! Invalidated results are read again in rounds. If a round does not halve their number, the slices double in size. Under any write
 //! load the remaining results therefore fit into one slice after a logarithmic number of rounds.
 //!
+//! The extended reads of ClickHouse Keeper are executed here whatever their size. Their watches are set after the last slice.
+//!
 //! **Invariant**: the caller passes in every change before the next slice.
 //!
-//! **Not here**: a multiRead that fits into one slice ([`super::reads`]), scheduling and the reply ([`super::long_reads`]).
+//! **Not here**: a standard multiRead that fits into one slice ([`super::reads`]), scheduling and the reply ([`super::long_reads`]).
 
 use super::reads::{View, short_list};
 use super::slices::{LOOKUP_COST, SliceLimits};
+use crate::clients::watch::{WatchKind, Watches};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::tree::Change;
-use corral_engine::tree::child_list::{ChildList, Progress};
+use corral_engine::tree::child_list::{ChildList, Progress, STEP_BYTES};
+use corral_engine::tree::child_walk::ChildWalk;
 use corral_proto::acl::perms;
-use corral_proto::jute::StrList;
+use corral_proto::jute::{StrList, put_string};
+use corral_proto::keeper::{self, ListFilter, OpResult, ReadKind};
 use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
-use corral_proto::{ErrorCode, EventType, Zxid};
+use corral_proto::response::Response;
+use corral_proto::{ErrorCode, EventType, Jute, OpCode, Stat, Zxid};
 use foldhash::fast::FixedState;
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
@@ -27,12 +33,17 @@ use std::ops::{Range, RangeInclusive};
 
 /// Upper bound in bytes for the data and names in the reply. A small request can name the same large node thousands of times.
 const BYTES_MAX: usize = 16 << 20;
+/// The same for a client of Keeper. It cannot know of a bound, and batches reads that it would otherwise send one by one.
+const KEEPER_BYTES_MAX: usize = 64 << 20;
+/// The work of checking the owner and the ACL of a child in a filtered list, in bytes.
+const FILTER_COST: usize = 32;
 /// The children that are listed between two checks of the slice's limit.
 const CHILDREN_STEP: u32 = 256;
 /// The key of all nodes that hold quota statistics. Any transaction may update them without a [`Change`].
 const QUOTA_KEY: u64 = 0;
 
-/// Identifies the results that a change invalidates. A hash collision only causes an unnecessary read.
+/// Identifies the results that a change invalidates. `is_list` is true for a result that has only names and no stat. A hash
+/// collision only causes an unnecessary read.
 fn key(path: &str, is_list: bool) -> u64 {
     match path {
         "" => key("/", is_list),
@@ -41,27 +52,73 @@ fn key(path: &str, is_list: bool) -> u64 {
     }
 }
 
+/// The encoding of the reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReplyForm {
+    /// ZooKeeper's multiRead.
+    Standard,
+    /// Keeper's multiRead, in which a failed read keeps its operation number.
+    Keeper,
+    /// The reply to the only read, which was a request of its own.
+    Single,
+}
+
+/// A list of children in progress.
+struct Listing {
+    /// The index of its read.
+    index: usize,
+    stat: Stat,
+    /// The number of names: all of them, or with a filter those found so far.
+    count: u32,
+    cursor: Cursor,
+}
+
+enum Cursor {
+    All(ChildList),
+    Filtered(ChildWalk, ListFilter),
+}
+
 /// One operation of the request.
 struct Read {
     /// The range of its path in [`MultiRead::paths`].
     path: Range<usize>,
-    is_list: bool,
+    kind: ReadKind,
+    watch: bool,
+    /// The error of its latest result.
+    error: Option<ErrorCode>,
     /// The encoded result, or the names so far while it is being listed.
     result: Vec<u8>,
     /// The bytes of data or names in `result`.
     payload: usize,
 }
 
+impl Read {
+    /// Encodes the result.
+    fn encode(&self, form: ReplyForm, result: Result<Response<'_>, ErrorCode>) -> Vec<u8> {
+        let op = self.kind.result_op().code();
+        match (form, result) {
+            (ReplyForm::Single, result) => result.map_or(Vec::new(), |body| body.to_vec()),
+            (_, Ok(body)) => OpResult::success(op, body).to_vec(),
+            (ReplyForm::Keeper, Err(error)) => OpResult::failure(op, error).to_vec(),
+            (ReplyForm::Standard, Err(error)) => OpResult::failure(OpCode::Error.code(), error).to_vec(),
+        }
+    }
+
+    fn list_response<'a>(&self, names: StrList<'a>, stat: Stat) -> Response<'a> {
+        if self.kind == ReadKind::GetChildren { Response::Children(names) } else { Response::ChildrenStat(names, stat) }
+    }
+}
+
 /// A multiRead in progress.
 pub(super) struct MultiRead {
+    form: ReplyForm,
     paths: String,
     reads: Vec<Read>,
     /// The indices of the reads without a valid result.
     pending: VecDeque<usize>,
     /// The key and index of all other reads.
     valid: BTreeSet<(u64, usize)>,
-    /// The read whose children are being listed: its index, their number, and the cursor.
-    listing: Option<(usize, u32, ChildList)>,
+    listing: Option<Listing>,
     /// The sum of all payloads.
     payload: usize,
     /// The number of reads in the current round, and how many of them have not begun.
@@ -75,16 +132,25 @@ pub(super) struct MultiRead {
 }
 
 impl MultiRead {
-    pub(super) fn new(request: &MultiReadRequest<'_>) -> MultiRead {
-        let mut paths = String::new();
-        let read = |op: ReadOp<'_>| {
-            let (ReadOp::GetData(path) | ReadOp::GetChildren(path)) = op;
-            let (start, is_list) = (paths.len(), matches!(op, ReadOp::GetChildren(_)));
-            paths.push_str(path);
-            Read { path: start..paths.len(), is_list, result: Vec::new(), payload: 0 }
+    /// ZooKeeper's multiRead, which sets no watches.
+    pub(super) fn standard(request: &MultiReadRequest<'_>) -> MultiRead {
+        let read = |op| match op {
+            ReadOp::GetData(path) => keeper::Read { kind: ReadKind::GetData, path, watch: false },
+            ReadOp::GetChildren(path) => keeper::Read { kind: ReadKind::GetChildren, path, watch: false },
         };
-        let reads: Vec<Read> = request.iter().map(read).collect();
+        MultiRead::new(ReplyForm::Standard, request.iter().map(read))
+    }
+
+    pub(super) fn new<'a>(form: ReplyForm, reads: impl Iterator<Item = keeper::Read<'a>>) -> MultiRead {
+        let mut paths = String::new();
+        let read = |keeper::Read { kind, path, watch }| {
+            let start = paths.len();
+            paths.push_str(path);
+            Read { path: start..paths.len(), kind, watch, error: None, result: Vec::new(), payload: 0 }
+        };
+        let reads: Vec<Read> = reads.map(read).collect();
         MultiRead {
+            form,
             paths,
             pending: (0..reads.len()).collect(),
             valid: BTreeSet::new(),
@@ -99,12 +165,18 @@ impl MultiRead {
         }
     }
 
+    /// Discards all results.
+    pub(super) fn restart(&mut self) {
+        self.invalidate(0..=u64::MAX);
+        self.left_in_round = self.round;
+    }
+
     /// Invalidates the results that a change of the tree affects.
     pub(super) fn note(&mut self, change: &Change) {
         if mutation::is_on(Mutation::SlicedReadsIgnoreChanges) {
             return;
         }
-        // The result of getData includes the stat, which every kind of change modifies.
+        // Every kind of change modifies the stat.
         let data = key(&change.path, false);
         self.invalidate(data..=data);
         if change.kind != EventType::NodeDataChanged {
@@ -119,7 +191,7 @@ impl MultiRead {
             let read = &mut self.reads[index];
             read.result = Vec::new();
             self.payload -= std::mem::take(&mut read.payload);
-            self.listing.take_if(|(listed, ..)| *listed == index);
+            self.listing.take_if(|listing| listing.index == index);
             self.pending.push_back(index);
         }
     }
@@ -127,7 +199,7 @@ impl MultiRead {
     /// Executes one slice.
     ///
     /// # Errors
-    /// The reply would exceed [`BYTES_MAX`].
+    /// The reply would exceed [`BYTES_MAX`] or [`KEEPER_BYTES_MAX`].
     pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
         let (zxid, acl_changes) = (view.tree.last_applied(), view.tree.acl_changes());
         if std::mem::replace(&mut self.acl_changes, acl_changes) != acl_changes {
@@ -136,11 +208,12 @@ impl MultiRead {
         if std::mem::replace(&mut self.zxid, zxid) != zxid {
             self.invalidate(QUOTA_KEY..=QUOTA_KEY);
         }
+        let bytes_max = if self.form == ReplyForm::Standard { BYTES_MAX } else { KEEPER_BYTES_MAX };
         let mut work = 0;
         while work < limits.bytes.saturating_mul(self.scale) {
             let before = self.payload;
             if self.listing.is_some() {
-                if self.list(view, limits) == Progress::Lost {
+                if self.list(view, limits, &mut work) == Progress::Lost {
                     return Ok(Progress::Lost);
                 }
             } else if let Some(index) = self.next_pending() {
@@ -148,10 +221,10 @@ impl MultiRead {
             } else {
                 break;
             }
-            if self.payload > BYTES_MAX {
+            if self.payload > bytes_max {
                 return Err(ErrorCode::MarshallingError);
             }
-            work += LOOKUP_COST + self.payload - before;
+            work += LOOKUP_COST + self.payload.saturating_sub(before);
         }
         Ok(if self.pending.is_empty() && self.listing.is_none() { Progress::Complete } else { Progress::Partial })
     }
@@ -166,45 +239,98 @@ impl MultiRead {
         self.pending.pop_front().inspect(|_| self.left_in_round -= 1)
     }
 
-    /// Executes a read, or begins its listing if the node has many children.
+    /// Executes a read, or begins its listing if it has a filter or the node has many children.
     fn read(&mut self, view: &View<'_>, limits: SliceLimits, index: usize) {
         let (tree, read) = (view.tree, &mut self.reads[index]);
         let path = &self.paths[read.path.clone()];
-        self.valid.insert((key(path, read.is_list), index));
+        self.valid.insert((key(path, read.kind == ReadKind::GetChildren), index));
         let mut names = Vec::new();
-        let (result, payload) = match view.readable(path, perms::READ) {
-            Err(error) => (MultiResult::Error(Some(error)), 0),
-            Ok(id) if !read.is_list => {
+        let node = view.readable(path, perms::READ);
+        read.error = node.err();
+        let (result, payload) = match (node, read.kind) {
+            (Err(error), _) => (Err(error), 0),
+            (Ok(id), ReadKind::Exists) => (Ok(Response::Stat(tree.stat(id))), 0),
+            (Ok(id), ReadKind::GetData) => {
                 let data = tree.data(id);
-                (MultiResult::Data { data, stat: tree.stat(id) }, data.map_or(0, <[u8]>::len))
+                (Ok(Response::Data(data, tree.stat(id))), data.map_or(0, <[u8]>::len))
             }
-            Ok(id) => match short_list(tree, id, limits, &mut names) {
-                Some(count) => (MultiResult::Children(StrList::from_encoded(count, &names)), names.len()),
+            (Ok(id), ReadKind::FilteredList(filter)) if filter != ListFilter::All => {
+                let cursor = Cursor::Filtered(ChildWalk::new(tree, id), filter);
+                self.listing = Some(Listing { index, stat: tree.stat(id), count: 0, cursor });
+                return;
+            }
+            (Ok(id), _) => match short_list(tree, id, limits, &mut names) {
+                Some(count) => {
+                    (Ok(read.list_response(StrList::from_encoded(count, &names), tree.stat(id))), names.len())
+                }
                 None => {
-                    self.listing = Some((index, tree.num_children(id) as u32, ChildList::new(tree, id)));
+                    let (count, cursor) = (tree.num_children(id) as u32, Cursor::All(ChildList::new(tree, id)));
+                    self.listing = Some(Listing { index, stat: tree.stat(id), count, cursor });
                     return;
                 }
             },
         };
-        (read.result, read.payload) = (encoded(result), payload);
+        (read.result, read.payload) = (read.encode(self.form, result), payload);
         self.payload += payload;
     }
 
-    /// Continues the listing. It needs no changes, because one that affects it also discards it.
-    fn list(&mut self, view: &View<'_>, limits: SliceLimits) -> Progress {
-        let Some((index, count, children)) = &mut self.listing else { return Progress::Complete };
-        let read = &mut self.reads[*index];
-        let progress = children.step(view.tree, limits.children.min(CHILDREN_STEP), &mut read.result);
-        self.payload += read.result.len() - read.payload;
-        read.payload = read.result.len();
-        if progress == Progress::Complete {
-            read.result = encoded(MultiResult::Children(StrList::from_encoded(*count, &read.result)));
-            self.listing = None;
+    /// Continues the listing, and adds the work of a filter to `work`. It needs no changes, because one that affects it also
+    /// discards it.
+    fn list(&mut self, view: &View<'_>, limits: SliceLimits, work: &mut usize) -> Progress {
+        let Some(Listing { index, stat, count, cursor }) = &mut self.listing else { return Progress::Complete };
+        let (read, step) = (&mut self.reads[*index], limits.children.min(CHILDREN_STEP));
+        let progress = match cursor {
+            Cursor::All(children) => Ok(children.step(view.tree, step, &mut read.result)),
+            Cursor::Filtered(walk, filter) => filter_step(view, (walk, *filter), step, (count, &mut read.result), work),
+        };
+        match progress {
+            Ok(Progress::Complete) => {
+                let names = std::mem::take(&mut read.result);
+                let response = read.list_response(StrList::from_encoded(*count, &names), *stat);
+                self.payload += names.len() - std::mem::replace(&mut read.payload, names.len());
+                read.result = read.encode(self.form, Ok(response));
+            }
+            Ok(progress) => {
+                self.payload += read.result.len() - std::mem::replace(&mut read.payload, read.result.len());
+                return progress;
+            }
+            Err(error) => {
+                self.payload -= std::mem::take(&mut read.payload);
+                (read.result, read.error) = (read.encode(self.form, Err(error)), Some(error));
+            }
         }
-        progress
+        self.listing = None;
+        Progress::Complete
     }
 
-    /// The number of bytes that [`MultiRead::encode`] appends.
+    /// Sets the watches of a complete request. The caller must hold the tree's lock since the last slice.
+    pub(super) fn set_watches(&self, watches: &mut Watches, slot: u32) {
+        for read in self.reads.iter().filter(|read| read.watch) {
+            let kind = match (read.kind, read.error) {
+                (ReadKind::Exists, None | Some(ErrorCode::NoNode)) | (ReadKind::GetData, None) => WatchKind::Data,
+                (_, None) => WatchKind::Child,
+                (_, Some(_)) => continue,
+            };
+            watches.add(kind, &self.paths[read.path.clone()], slot);
+        }
+    }
+
+    /// The number of reads.
+    pub(super) fn read_count(&self) -> usize {
+        self.reads.len()
+    }
+
+    /// The operation as which the request is counted.
+    pub(super) fn op(&self) -> OpCode {
+        if self.form == ReplyForm::Single { self.reads[0].kind.result_op() } else { OpCode::MultiRead }
+    }
+
+    /// The error in the header of the reply to a complete request.
+    pub(super) fn error(&self) -> Option<ErrorCode> {
+        if self.form == ReplyForm::Single { self.reads[0].error } else { None }
+    }
+
+    /// Upper bound for the number of bytes that [`MultiRead::encode`] appends.
     pub(super) fn encoded_len(&self) -> usize {
         self.reads.iter().map(|read| read.result.len()).sum::<usize>() + MultiResult::encoded_len_all(&[])
     }
@@ -212,15 +338,35 @@ impl MultiRead {
     /// Appends the body of the reply to a complete request.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         self.reads.iter().for_each(|read| out.extend_from_slice(&read.result));
-        MultiResult::encode_all(&[], out);
+        if self.form != ReplyForm::Single {
+            OpResult::encode_end(out);
+        }
     }
 }
 
-/// Encodes one result, without the header that ends a reply.
-fn encoded(result: MultiResult<'_>) -> Vec<u8> {
-    let results = [result];
-    let mut bytes = Vec::with_capacity(MultiResult::encoded_len_all(&results));
-    MultiResult::encode_all(&results, &mut bytes);
-    bytes.truncate(bytes.len() - MultiResult::encoded_len_all(&[]));
-    bytes
+/// Examines at most `step` more children, and appends the names of those that pass the filter.
+///
+/// # Errors
+/// The client may not read one of them. The filter would tell it whether that child is ephemeral.
+fn filter_step(
+    view: &View<'_>,
+    (walk, filter): (&mut ChildWalk, ListFilter),
+    step: u32,
+    (count, names): (&mut u32, &mut Vec<u8>),
+    work: &mut usize,
+) -> Result<Progress, ErrorCode> {
+    let enough = names.len() + STEP_BYTES;
+    for _ in 0..step {
+        let Some((id, name)) = walk.next(view.tree) else { return Ok(Progress::Complete) };
+        *work += FILTER_COST;
+        view.access.check(view.who, view.tree.acl(id), perms::READ)?;
+        if view.tree.persisted(id).owner.is_session() == (filter == ListFilter::Ephemeral) {
+            put_string(names, name);
+            *count += 1;
+        }
+        if names.len() >= enough {
+            break;
+        }
+    }
+    Ok(Progress::Partial)
 }

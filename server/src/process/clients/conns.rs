@@ -10,7 +10,7 @@
 use super::sockets::{Got, SCRATCH, Socket, State};
 use crate::admin::report::ConnReport;
 use crate::admin::words;
-use crate::clients::worker::Worker;
+use crate::clients::worker::{Worker, is_multi_read};
 use crate::machine::Machine;
 use crate::machine::Member;
 use crate::process::host::DRAIN;
@@ -27,9 +27,10 @@ use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::disk::device::Device;
 use corral_engine::disk::ring::{Ring, RingId, SocketEvent, WatchId};
 use corral_engine::tree::prefetch::BATCH;
+use corral_net::FrameError;
 use mio::{Interest, Registry, Token};
 use std::io;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -263,9 +264,12 @@ impl Conns {
         let mut chunk = 0..0;
         let mut ended = false;
         let kept = socket.frames.kept().len();
+        let frame_max = self.shared.config.frame_bytes_max as usize;
+        let multi_read_max = machine.clients.worker.multi_read_bytes_max(slot, frame_max);
+        socket.frames.set_limit(multi_read_max);
         // A worker that yields leaves complete frames behind. Reading further ahead would only make their buffer grow.
         let has_backlog = kept >= SCRATCH && socket.frames.incoming().is_some_and(|len| kept >= 4 + len);
-        if kept < 4 + self.shared.config.frame_bytes_max as usize && !has_backlog && socket.readable {
+        if kept < 4 + multi_read_max && !has_backlog && socket.readable {
             match socket.read(&mut self.scratch) {
                 Got::Bytes(start, len) => chunk = start..start + len,
                 Got::Nothing => {}
@@ -277,9 +281,14 @@ impl Conns {
             }
         }
         let sequences = machine.member.as_ref().is_some_and(|member| member.replica.peer().leadership().is_some());
+        let mut too_long = None;
         let fed = machine.with_tree(now, |worker, tree, port| {
             let (read, mut nth) = (port.mark(), 0);
             socket.frames.feed_with_lookahead(&self.scratch[chunk], |frame, following| {
+                if frame.len() > frame_max && !is_multi_read(frame) {
+                    too_long = Some(FrameError { len: frame.len() as i32, limit: frame_max });
+                    return ControlFlow::Break(());
+                }
                 if nth % BATCH == 0 && !following.is_empty() && worker.has_session(slot) {
                     prefetch::frames(tree, frame, following, sequences);
                 }
@@ -289,7 +298,7 @@ impl Conns {
             })
         });
         let worker = &mut machine.clients.worker;
-        if let Err(error) = &fed {
+        if let Some(error) = fed.err().or(too_long) {
             // The client only sees that its connection is closed. Without a session it may be anything, such as a scanner.
             if worker.has_session(slot) {
                 tracing::warn!("the client {} is disconnected: {error}", socket.remote);

@@ -13,19 +13,26 @@ use super::*;
 use crate::requests::answer::build_reply;
 use corral_engine::tree::NodeId;
 use corral_proto::acl::encode_acls;
-use corral_proto::{Acl, Jute, Stat, TxnEntry, TxnHeader, Xid};
+use corral_proto::{Acl, Jute, MultiRequest, Stat, TxnEntry, TxnHeader, Xid};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use std::collections::VecDeque;
 
 mod checks;
+mod keeper;
 mod outstanding;
 mod properties;
 
 const US: SessionId = SessionId(0x51);
 const THEM: SessionId = SessionId(0x52);
 /// Settings that allow TTL nodes.
-const TTL: SequencerOptions = SequencerOptions { ttl_nodes: true, digests: true, enforces_quotas: false };
+const TTL: SequencerOptions = SequencerOptions {
+    ttl_nodes: true,
+    digests: true,
+    enforces_quotas: false,
+    keeper_extensions: true,
+    removal_bytes_max: 1 << 20,
+};
 
 /// An ACL that is always invalid, because its scheme is unknown.
 const BAD: &[u8] = b"\0\0\0\x01\0\0\0\x1f\0\0\0\x06nobody\0\0\0\x03u:p";

@@ -1,15 +1,37 @@
 //! Property test: results do not depend on the number of outstanding txns.
 
 use super::*;
+use corral_proto::keeper::{CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, REMOVE_RECURSIVE};
 
 /// A random request. Its path is chosen among all paths that were ever created, so most requests find a node.
 #[derive(Clone, Debug)]
 enum Ask {
-    Create { parent: usize, name: usize, flags: i32, second: bool, locked: bool },
-    Delete { at: usize, version: i32 },
-    Set { at: usize, version: i32 },
-    SetAcl { at: usize, version: i32, locked: bool },
-    Check { at: usize, version: i32 },
+    Create {
+        parent: usize,
+        name: usize,
+        flags: i32,
+        second: bool,
+        locked: bool,
+    },
+    Delete {
+        at: usize,
+        version: i32,
+    },
+    Set {
+        at: usize,
+        version: i32,
+    },
+    SetAcl {
+        at: usize,
+        version: i32,
+        locked: bool,
+    },
+    Check {
+        at: usize,
+        version: i32,
+    },
+    /// An extension of ClickHouse Keeper inside a multi: its operation number, and a request with the same body.
+    Extended(i32, Box<Ask>),
     Multi(Vec<Ask>),
     Close,
 }
@@ -30,7 +52,12 @@ fn ask() -> impl Strategy<Value = Ask> {
     let version = || prop_oneof![4 => Just(-1), 3 => 0..3i32];
     let locked = prop::bool::weighted(0.2);
     let checked = (any::<usize>(), version()).prop_map(|(at, version)| Ask::Check { at, version });
-    let parts = prop::collection::vec(prop_oneof![8 => simple(), 1 => checked], 0..5);
+    let extended = (simple(), 0..20i32).prop_map(|(ask, limit)| match ask {
+        Ask::Delete { at, .. } => Ask::Extended(REMOVE_RECURSIVE, Box::new(Ask::Delete { at, version: limit })),
+        Ask::Set { at, version } => Ask::Extended(CHECK_NOT_EXISTS, Box::new(Ask::Check { at, version })),
+        create => Ask::Extended(CREATE_IF_NOT_EXISTS, Box::new(create)),
+    });
+    let parts = prop::collection::vec(prop_oneof![8 => simple(), 1 => checked, 6 => extended], 0..5);
     prop_oneof![
         12 => simple(),
         1 => (any::<usize>(), version(), locked).prop_map(|(at, version, locked)| Ask::SetAcl { at, version, locked }),
@@ -48,7 +75,7 @@ impl Ask {
             Ask::Set { .. } => OpCode::SetData,
             Ask::SetAcl { .. } => OpCode::SetAcl,
             Ask::Check { .. } => OpCode::Check,
-            Ask::Multi(_) => OpCode::Multi,
+            Ask::Multi(_) | Ask::Extended(..) => OpCode::Multi,
             Ask::Close => OpCode::CloseSession,
         }
     }
@@ -67,10 +94,12 @@ impl Ask {
             Ask::Set { at, version } => set(path(at), *version).to_vec(),
             Ask::SetAcl { at, version, locked } => set_acl(path(at), list(locked), *version).to_vec(),
             Ask::Check { at, version } => PathVersion { path: path(at), version: *version }.to_vec(),
+            Ask::Extended(_, ask) => ask.body(known),
             Ask::Multi(parts) => {
                 let mut body = Vec::new();
                 for part in parts {
-                    body.extend(part.op().code().to_be_bytes());
+                    let op = if let Ask::Extended(op, _) = part { *op } else { part.op().code() };
+                    body.extend(op.to_be_bytes());
                     body.extend([0, 0xff, 0xff, 0xff, 0xff]);
                     body.extend(part.body(known));
                 }

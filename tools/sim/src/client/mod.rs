@@ -15,7 +15,8 @@
 //! Its ephemeral nodes are there as long as its session ([`super::world`] checks that they are not there longer).
 //!
 //! Some clients accept a read-only server. Its tree must not change, and it must refuse writes. Some create one ephemeral
-//! node and then only send pings. In some runs, clients repeat the writes that a lost connection has left unanswered.
+//! node and then only send pings. In some runs, clients repeat the writes that a lost connection has left unanswered, or use
+//! the extensions of ClickHouse Keeper (`keeper`).
 //!
 //! The operator's client also changes the members. It must get the configuration that it has asked for, read no older one
 //! afterwards, and be refused an invalid request.
@@ -25,9 +26,11 @@
 //! **Not here**: which requests it sends (`requests`), the checks themselves (`replies`), and how its frames travel
 //! ([`super::world`]).
 
+mod keeper;
 mod replies;
 mod requests;
 
+pub(super) use keeper::SUBTREE;
 pub(super) use replies::own_number;
 
 use super::change::ChangeRequest;
@@ -37,6 +40,7 @@ use corral_proto::request::SetDataRequest;
 use corral_proto::response::Response;
 use corral_proto::{ConnectRequest, Jute, OpCode, Request, SessionId, Xid, Zxid};
 use corral_zab::Configuration;
+use keeper::Extended;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -102,6 +106,7 @@ enum Purpose {
     Reconfigure(Box<ChangeRequest>),
     /// Reads `/zookeeper/config`.
     GetConfig,
+    Extended(Extended),
 }
 
 /// A request without a reply.
@@ -202,6 +207,7 @@ pub(super) struct Client {
     wants_all: bool,
     pub(super) promises: Vec<Promise>,
     pub(super) answers: u64,
+    pub(super) extended_answers: u64,
     /// The ephemeral nodes of its session that were acknowledged, and the number of all that it has requested.
     pub(super) ephemerals: Vec<String>,
     ephemerals_tried: u64,
@@ -251,6 +257,7 @@ impl Client {
             wants_all: false,
             promises: Vec::new(),
             answers: 0,
+            extended_answers: 0,
             ephemerals: Vec::new(),
             ephemerals_tried: 0,
             sent_at: Duration::ZERO,

@@ -37,6 +37,11 @@ impl Client {
         }
         self.answers += 1;
         let error = ErrorCode::from_code(header.error);
+        if let Purpose::Extended(extended) = wish {
+            extended.check(error, &mut d);
+            self.extended_answers += 1;
+            return None;
+        }
         let response = match header.error {
             0 => Some(Response::decode(op, &mut d).expect("R1: the body of a reply to this request")),
             _ => None,

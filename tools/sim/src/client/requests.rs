@@ -31,6 +31,11 @@ impl Client {
                 Xid(self.last_xid)
             }
         };
+        if let Purpose::Extended(extended) = wish {
+            let (op, body) = extended.encode();
+            self.asked.push_back(Asked { xid, op: OpCode::Multi, wish, effect: Effect::Any });
+            return Some([RequestHeader { xid, op }.to_vec(), body].concat());
+        }
         let own = self.promises.last().expect("it has a session").path.clone();
         self.requests += 1;
         // Data of different lengths, so that their replies differ, too.
@@ -137,6 +142,7 @@ impl Client {
             Purpose::Close => Request::CloseSession,
             Purpose::Reconfigure(request) => Request::Reconfig(request.body()),
             Purpose::GetConfig => Request::GetData(PathWatch { path: CONFIG, watch: false }),
+            Purpose::Extended(_) => unreachable!("it was encoded above"),
         };
         let (op, effect) = (request.op(), Effect::of(&request));
         let mut frame = Vec::new();
@@ -175,6 +181,9 @@ impl Client {
         }
         if let Some(planned) = self.planned.pop_front() {
             return planned;
+        }
+        if self.settings.has_keeper_extensions && self.random.random() {
+            return Purpose::Extended(Extended::draw(&mut self.random, self.is_read_only));
         }
         match self.random.random_range(0..114) {
             0..28 if let Some(path) = self.ephemerals.get(self.random.random_range(0..40)) => {

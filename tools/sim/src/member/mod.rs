@@ -467,7 +467,11 @@ impl SimulatedMember {
             seed: 1,
             // Otherwise only a super user may reconfigure.
             access: AccessOptions { skip: reconfig.is_some(), ..AccessOptions::default() },
-            rules: SequencerOptions { ttl_nodes: true, ..SequencerOptions::default() },
+            rules: SequencerOptions {
+                ttl_nodes: true,
+                keeper_extensions: self.settings.has_keeper_extensions,
+                ..SequencerOptions::default()
+            },
             reaping: REAPING,
             throttle: None,
             cores,

@@ -4,7 +4,7 @@
 //! **Not here**: when a turn runs (`steps`); the checks on the models (`history`, `member`).
 
 use super::super::aim::{Operation, Step};
-use super::super::client::{NEVER_CREATED, TWINS};
+use super::super::client::{NEVER_CREATED, SUBTREE, TWINS};
 use super::super::history::{Entry, fingerprint};
 use super::super::member::{KEEP, ProcessState, Replacement, Transfer, TransferSource, tree_fingerprint};
 use super::super::network::{LifeId, Pipe, Purpose};
@@ -88,6 +88,8 @@ impl World {
         let data = |path: &str| tree.find(path).map(|id| tree.data(id).map(<[u8]>::to_vec));
         assert!(data(TWINS[0]) == data(TWINS[1]), "R4: the tree after {after} has only half of a multi");
         assert!(tree.find(NEVER_CREATED).is_none(), "R4: the tree after {after} has a part of a failed multi");
+        let [root, .., leaf] = SUBTREE.map(|path| tree.find(path).is_some());
+        assert!(root == leaf, "R4: the tree after {after} has only a part of a recursive removal");
         if is_all {
             self.history.has_tree(after, tree_fingerprint(tree));
         }

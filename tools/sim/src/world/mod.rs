@@ -174,6 +174,8 @@ pub struct Counts {
     pub changes: u64,
     /// Number of replies to clients.
     pub answers: u64,
+    /// Number of those that answer an extension of ClickHouse Keeper.
+    pub extended_answers: u64,
     /// Number of processes that died.
     pub process_crashes: u64,
     /// Number of aimed crashes, each of one or more processes.
@@ -357,6 +359,7 @@ impl World {
         self.counts.epochs = self.history.epochs() as u64;
         self.counts.changes = self.configurations.changes() as u64;
         self.counts.answers = self.clients.iter().map(|(client, ..)| client.answers).sum();
+        self.counts.extended_answers = self.clients.iter().map(|(client, ..)| client.extended_answers).sum();
         self.counts
     }
 

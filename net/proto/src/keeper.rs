@@ -1,0 +1,396 @@
+//! The extensions that ClickHouse Keeper adds to the client protocol: its feature flags, its operations, and the multi and
+//! multiRead requests that may contain them.
+//!
+//! These types wrap those of ZooKeeper's protocol instead of extending them, so a program that speaks only that protocol never meets
+//! an extension. Like a [`MultiRequest`](crate::MultiRequest), a [`Batch`] is validated once and stays encoded.
+//!
+//! **Not here**: the meaning of the operations, and which of them a server offers (`corral-server`).
+
+use crate::body::{CreateRequest, PathVersion, PathWatch};
+use crate::error::ErrorCode;
+use crate::jute::{Decoder, Jute, JuteError, put_string};
+use crate::multi::{MultiHeader, MultiOp, MultiResult};
+use crate::opcode::OpCode;
+use crate::response::Response;
+use bytes::BufMut;
+use std::marker::PhantomData;
+
+/// The node from which a client reads the [`Features`] after it has connected.
+pub const FEATURE_FLAGS_PATH: &str = "/keeper/feature_flags";
+/// The node that clients read if they predate the feature flags.
+pub const API_VERSION_PATH: &str = "/keeper/api_version";
+
+/// The operation number of a [`ReadKind::FilteredList`].
+pub const FILTERED_LIST: i32 = 500;
+/// The operation number of [`Write::CheckNotExists`].
+pub const CHECK_NOT_EXISTS: i32 = 501;
+/// The operation number of [`Write::CreateIfNotExists`].
+pub const CREATE_IF_NOT_EXISTS: i32 = 502;
+/// The operation number of [`Write::RemoveRecursive`].
+pub const REMOVE_RECURSIVE: i32 = 503;
+
+/// A set of feature flags. Flag 0 is the most significant bit, so the big-endian bytes are the data of [`FEATURE_FLAGS_PATH`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Features(pub u64);
+
+#[allow(missing_docs, reason = "the names are the protocol's own")]
+impl Features {
+    pub const NONE: Features = Features(0);
+    pub const FILTERED_LIST: Features = Features::flag(0);
+    pub const MULTI_READ: Features = Features::flag(1);
+    pub const CHECK_NOT_EXISTS: Features = Features::flag(2);
+    pub const CREATE_IF_NOT_EXISTS: Features = Features::flag(3);
+    pub const REMOVE_RECURSIVE: Features = Features::flag(4);
+    pub const MULTI_WATCHES: Features = Features::flag(5);
+    pub const CREATE_WITH_STATS: Features = Features::flag(8);
+}
+
+impl Features {
+    const fn flag(number: u32) -> Features {
+        Features(1 << (63 - number))
+    }
+
+    /// The flags that are in either set.
+    pub const fn union(self, other: Features) -> Features {
+        Features(self.0 | other.0)
+    }
+
+    /// The flags that are in both sets.
+    pub const fn intersection(self, other: Features) -> Features {
+        Features(self.0 & other.0)
+    }
+
+    /// Returns true if all flags of `other` are in this set.
+    pub const fn contains(self, other: Features) -> bool {
+        self.0 & other.0 == other.0
+    }
+}
+
+/// An operation that can be a request of its own, or a part of a [`Batch`].
+pub trait Operation<'a>: Sized {
+    /// Decodes the body of the operation with the number `op`.
+    ///
+    /// # Errors
+    /// The operation is not of this type, or its body is invalid.
+    fn decode(op: i32, d: &mut Decoder<'a>) -> Result<Self, JuteError>;
+    /// The operation number.
+    fn op(&self) -> i32;
+    /// Appends the body.
+    fn encode_body(&self, out: &mut Vec<u8>);
+}
+
+/// Which children a filtered list returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum ListFilter {
+    /// All of them, like getChildren2.
+    All = 0,
+    /// Those that do not belong to a session.
+    Persistent = 1,
+    /// Those that belong to a session.
+    Ephemeral = 2,
+}
+
+/// What a [`Read`] returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the names are the protocol's own")]
+pub enum ReadKind {
+    Exists,
+    GetData,
+    GetChildren,
+    GetChildren2,
+    FilteredList(ListFilter),
+}
+
+impl ReadKind {
+    /// The operation number in its result. A filtered list is answered like getChildren2.
+    pub const fn result_op(self) -> OpCode {
+        match self {
+            ReadKind::Exists => OpCode::Exists,
+            ReadKind::GetData => OpCode::GetData,
+            ReadKind::GetChildren => OpCode::GetChildren,
+            ReadKind::GetChildren2 | ReadKind::FilteredList(_) => OpCode::GetChildren2,
+        }
+    }
+}
+
+/// A read that Keeper allows in a multiRead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Read<'a> {
+    /// What it returns.
+    pub kind: ReadKind,
+    /// The path of the node.
+    pub path: &'a str,
+    /// Whether it sets a watch.
+    pub watch: bool,
+}
+
+impl<'a> Operation<'a> for Read<'a> {
+    fn decode(op: i32, d: &mut Decoder<'a>) -> Result<Read<'a>, JuteError> {
+        let PathWatch { path, watch } = PathWatch::decode(d)?;
+        let kind = match OpCode::from_code(op) {
+            Some(OpCode::Exists) => ReadKind::Exists,
+            Some(OpCode::GetData) => ReadKind::GetData,
+            Some(OpCode::GetChildren) => ReadKind::GetChildren,
+            Some(OpCode::GetChildren2) => ReadKind::GetChildren2,
+            None if op == FILTERED_LIST => ReadKind::FilteredList(match d.bytes(1)?[0] {
+                0 => ListFilter::All,
+                1 => ListFilter::Persistent,
+                2 => ListFilter::Ephemeral,
+                value => return Err(JuteError::Unknown { what: "list filter", value: value.into() }),
+            }),
+            _ => return Err(JuteError::Unknown { what: "multiRead operation", value: op }),
+        };
+        Ok(Read { kind, path, watch })
+    }
+
+    fn op(&self) -> i32 {
+        match self.kind {
+            ReadKind::FilteredList(_) => FILTERED_LIST,
+            kind => kind.result_op().code(),
+        }
+    }
+
+    fn encode_body(&self, out: &mut Vec<u8>) {
+        put_string(out, self.path);
+        out.put_u8(self.watch.into());
+        if let ReadKind::FilteredList(filter) = self.kind {
+            out.put_u8(filter as u8);
+        }
+    }
+}
+
+/// An operation that Keeper allows in a multi.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Write<'a> {
+    /// One that ZooKeeper allows, too.
+    Standard(MultiOp<'a>),
+    /// Fails if the node exists with this version. The version -1 matches any.
+    CheckNotExists(PathVersion<'a>),
+    /// Creates the node, and succeeds without a change if it exists.
+    CreateIfNotExists(CreateRequest<'a>),
+    /// Deletes a node and all its descendants.
+    RemoveRecursive {
+        /// The root of the subtree.
+        path: &'a str,
+        /// The operation fails if the subtree has more nodes than this, including its root.
+        limit: u32,
+    },
+}
+
+impl Write<'_> {
+    /// The flag that a server must offer for this operation.
+    pub const fn feature(&self) -> Features {
+        match self {
+            Write::Standard(_) => Features::NONE,
+            Write::CheckNotExists(_) => Features::CHECK_NOT_EXISTS,
+            Write::CreateIfNotExists(_) => Features::CREATE_IF_NOT_EXISTS,
+            Write::RemoveRecursive { .. } => Features::REMOVE_RECURSIVE,
+        }
+    }
+}
+
+impl<'a> Operation<'a> for Write<'a> {
+    fn decode(op: i32, d: &mut Decoder<'a>) -> Result<Write<'a>, JuteError> {
+        Ok(match op {
+            CHECK_NOT_EXISTS => Write::CheckNotExists(PathVersion::decode(d)?),
+            CREATE_IF_NOT_EXISTS => Write::CreateIfNotExists(CreateRequest::decode(d)?),
+            REMOVE_RECURSIVE => Write::RemoveRecursive { path: d.string("the path")?, limit: d.int()?.cast_unsigned() },
+            _ => Write::Standard(MultiOp::decode(op, d)?),
+        })
+    }
+
+    fn op(&self) -> i32 {
+        match self {
+            Write::Standard(op) => op.op().code(),
+            Write::CheckNotExists(_) => CHECK_NOT_EXISTS,
+            Write::CreateIfNotExists(_) => CREATE_IF_NOT_EXISTS,
+            Write::RemoveRecursive { .. } => REMOVE_RECURSIVE,
+        }
+    }
+
+    fn encode_body(&self, out: &mut Vec<u8>) {
+        match self {
+            Write::Standard(op) => op.encode_body(out),
+            Write::CheckNotExists(check) => check.encode(out),
+            Write::CreateIfNotExists(create) => create.encode(out),
+            Write::RemoveRecursive { path, limit } => {
+                put_string(out, path);
+                out.put_u32(*limit);
+            }
+        }
+    }
+}
+
+/// The body of a multi, if `T` is [`Write`], or of a multiRead, if it is [`Read`].
+#[derive(Clone, Copy, Debug)]
+pub struct Batch<'a, T> {
+    count: usize,
+    raw: &'a [u8],
+    operations: PhantomData<T>,
+}
+
+impl<'a, T: Operation<'a>> Batch<'a, T> {
+    /// Validates a body.
+    ///
+    /// # Errors
+    /// An operation is invalid or not of the type `T`, or the end marker is missing.
+    pub fn decode(body: &'a [u8]) -> Result<Batch<'a, T>, JuteError> {
+        let (mut d, mut count) = (Decoder::new(body), 0);
+        loop {
+            let header = MultiHeader::decode(&mut d)?;
+            if header.done {
+                return Ok(Batch { count, raw: body, operations: PhantomData });
+            }
+            T::decode(header.op, &mut d)?;
+            count += 1;
+        }
+    }
+
+    /// Encodes a body with these operations.
+    pub fn encode(operations: &[T]) -> Vec<u8> {
+        let mut body = Vec::new();
+        for operation in operations {
+            MultiHeader { op: operation.op(), done: false, error: -1 }.encode(&mut body);
+            operation.encode_body(&mut body);
+        }
+        MultiHeader::DONE.encode(&mut body);
+        body
+    }
+
+    /// The operations, in order.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = T> + use<'a, T> {
+        let mut d = Decoder::new(self.raw);
+        (0..self.count).map(move |_| {
+            let header = MultiHeader::decode(&mut d).expect("the operations were checked when they were decoded");
+            T::decode(header.op, &mut d).expect("the operations were checked when they were decoded")
+        })
+    }
+}
+
+/// The result of one operation of a [`Batch`].
+///
+/// Keeper reports a failed read with the number of its operation and no body. ZooKeeper uses [`OpCode::Error`] and repeats the code
+/// as the body, and both do so for the operations of a failed multi.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpResult<'a> {
+    /// The operation number.
+    pub op: i32,
+    /// 0 or an error code.
+    pub error: i32,
+    /// [`Response::Empty`] after an error.
+    pub body: Response<'a>,
+}
+
+impl<'a> OpResult<'a> {
+    /// The result of an operation that has succeeded.
+    pub const fn success(op: i32, body: Response<'a>) -> OpResult<'a> {
+        OpResult { op, error: 0, body }
+    }
+
+    /// The result of an operation that has failed.
+    pub const fn failure(op: i32, error: ErrorCode) -> OpResult<'a> {
+        OpResult { op, error: error.code(), body: Response::Empty }
+    }
+
+    /// Decodes all results in the body of a reply.
+    ///
+    /// # Errors
+    /// A result is invalid, or the end marker is missing.
+    pub fn decode_all(d: &mut Decoder<'a>) -> Result<Vec<OpResult<'a>>, JuteError> {
+        use OpCode::*;
+        let mut results = Vec::new();
+        loop {
+            let MultiHeader { op, done, error } = MultiHeader::decode(d)?;
+            let body = match (op, OpCode::from_code(op)) {
+                _ if done => return Ok(results),
+                (_, Some(Error)) => d.int().map(|_| Response::Empty)?,
+                _ if error != 0 => Response::Empty,
+                (CHECK_NOT_EXISTS | REMOVE_RECURSIVE, _) | (_, Some(Check | Delete)) => Response::Empty,
+                (CREATE_IF_NOT_EXISTS, _) => Response::decode(Create, d)?,
+                (_, Some(op @ (Create | Create2 | SetData | Exists | GetData | GetChildren | GetChildren2))) => {
+                    Response::decode(op, d)?
+                }
+                _ => return Err(JuteError::Unknown { what: "result type of a multi", value: op }),
+            };
+            results.push(OpResult { op, error, body });
+        }
+    }
+
+    /// Appends the marker that follows the last result.
+    pub fn encode_end<B: BufMut>(out: &mut B) {
+        MultiHeader::DONE.encode(out);
+    }
+}
+
+impl<'a> From<&MultiResult<'a>> for OpResult<'a> {
+    fn from(result: &MultiResult<'a>) -> OpResult<'a> {
+        let (op, body) = match *result {
+            MultiResult::Create { path } => (OpCode::Create, Response::Path(path)),
+            MultiResult::Create2 { path, stat } => (OpCode::Create2, Response::PathStat(path, stat)),
+            MultiResult::Delete => (OpCode::Delete, Response::Empty),
+            MultiResult::SetData { stat } => (OpCode::SetData, Response::Stat(stat)),
+            MultiResult::Check => (OpCode::Check, Response::Empty),
+            MultiResult::Data { data, stat } => (OpCode::GetData, Response::Data(data, stat)),
+            MultiResult::Children(names) => (OpCode::GetChildren, Response::Children(names)),
+            MultiResult::Error(Some(error)) => return OpResult::failure(OpCode::Error.code(), error),
+            MultiResult::Error(None) => (OpCode::Error, Response::Empty),
+        };
+        OpResult::success(op.code(), body)
+    }
+}
+
+impl Jute for OpResult<'_> {
+    fn encoded_len(&self) -> usize {
+        MultiHeader::LEN + if self.op == OpCode::Error.code() { 4 } else { self.body.encoded_len() }
+    }
+
+    fn encode<B: BufMut>(&self, out: &mut B) {
+        MultiHeader { op: self.op, done: false, error: self.error }.encode(out);
+        match self.op == OpCode::Error.code() {
+            true => out.put_i32(self.error),
+            false => self.body.encode(out),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const END: &[u8] = b"\xff\xff\xff\xff\x01\xff\xff\xff\xff";
+
+    #[test]
+    fn flag_zero_is_the_highest_bit_of_the_first_byte() {
+        let flags = Features::FILTERED_LIST.union(Features::REMOVE_RECURSIVE).union(Features::CREATE_WITH_STATS);
+        assert_eq!(flags.0.to_be_bytes(), [0x88, 0x80, 0, 0, 0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn operations_have_keepers_encoding() {
+        let removal = Write::RemoveRecursive { path: "/a", limit: u32::MAX };
+        let body = [b"\0\0\x01\xf7\0\xff\xff\xff\xff\0\0\0\x02/a\xff\xff\xff\xff", END].concat();
+        assert_eq!(Batch::encode(&[removal]), body);
+        assert!(Batch::<Write<'_>>::decode(&body).unwrap().iter().eq([removal]));
+        assert!(Batch::<Read<'_>>::decode(&body).is_err());
+
+        let list = Read { kind: ReadKind::FilteredList(ListFilter::Ephemeral), path: "/a", watch: true };
+        let body = [b"\0\0\x01\xf4\0\xff\xff\xff\xff\0\0\0\x02/a\x01\x02", END].concat();
+        assert_eq!(Batch::encode(&[list]), body);
+        assert!(Batch::<Read<'_>>::decode(&body).unwrap().iter().eq([list]));
+        assert!((0..body.len()).all(|len| Batch::<Read<'_>>::decode(&body[..len]).is_err()));
+        assert!(Read::decode(FILTERED_LIST, &mut Decoder::new(b"\0\0\0\x02/a\0\x03")).is_err());
+    }
+
+    #[test]
+    fn a_failed_read_has_no_body_unless_it_is_in_zookeepers_form() {
+        let keepers = OpResult::failure(OpCode::Exists.code(), ErrorCode::NoNode);
+        assert_eq!(keepers.to_vec(), b"\0\0\0\x03\0\xff\xff\xff\x9b");
+        let standard = [MultiResult::Error(Some(ErrorCode::NoNode))];
+        let (mut expected, zookeepers) = (Vec::new(), OpResult::from(&standard[0]));
+        MultiResult::encode_all(&standard, &mut expected);
+        assert_eq!([&zookeepers.to_vec(), END].concat(), expected);
+        let both = [keepers.to_vec(), expected].concat();
+        assert_eq!(OpResult::decode_all(&mut Decoder::new(&both)), Ok(vec![keepers, zookeepers]));
+    }
+}

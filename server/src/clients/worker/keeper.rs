@@ -1,0 +1,155 @@
+//! The extensions of ClickHouse Keeper at a client's connection: which of them are accepted, the computed nodes below `/keeper`,
+//! and the extended reads.
+//!
+//! A request with one of Keeper's operation numbers is scheduled and counted as the standard operation that resembles it
+//! ([`Incoming::read`]). A filtered list without a filter also executes as one.
+//!
+//! **Invariants**: an extension that is not offered, or cannot be decoded, is answered as ZooKeeper answers it; the offered flags do
+//! not change while a connection has a session; nothing is computed below a `/keeper` node that is in the tree.
+//!
+//! **Not here**: executing the reads ([`super::multi_read`]), the extended writes ([`super::extended_writes`]).
+
+use super::Worker;
+use super::conn::Phase;
+use super::incoming::Incoming;
+use super::long_reads::Query;
+use super::multi_read::{MultiRead, ReplyForm};
+use super::reads::View;
+use super::slices::LOOKUP_COST;
+use crate::clients::watch::WatchKind;
+use corral_engine::Tree;
+use corral_engine::tree::child_list::Progress;
+use corral_proto::keeper::{API_VERSION_PATH, Batch, FEATURE_FLAGS_PATH, Features, ListFilter, Read, ReadKind, Write};
+use corral_proto::response::Response;
+use corral_proto::{Decoder, ErrorCode, OpCode, ReplyHeader, Request, Stat};
+use std::time::Duration;
+
+/// The parent of the computed nodes. It is not computed itself, so clients that walk the tree never meet them.
+const ROOT: &str = "/keeper";
+/// The API version that stands for filtered lists and multiRead.
+const API_VERSION: &[u8] = b"2";
+
+/// ClickHouse batches reads as soon as it may, without regard to `jute.maxbuffer`. A query that works with ZooKeeper would otherwise
+/// fail because of the extensions.
+const MULTI_READ_BYTES_MAX: usize = 16 << 20;
+/// Upper bound for the reads in an extended multiRead, because each takes far more memory than its shortest encoding.
+const READS_MAX: usize = 1 << 17;
+
+/// A read that only Keeper answers, or answers differently.
+pub(super) enum ExtendedRead<'a> {
+    /// getData or exists of a computed node.
+    Computed(Read<'a>),
+    FilteredList(Read<'a>),
+    Multi(Batch<'a, Read<'a>>),
+}
+
+/// Returns true if the frame is a multiRead.
+pub fn is_multi_read(frame: &[u8]) -> bool {
+    Incoming::read(frame).is_some_and(|request| request.op == Some(OpCode::MultiRead))
+}
+
+/// Returns true if a request with one of Keeper's operation numbers is valid, and among the `offered` flags.
+pub(super) fn is_offered(offered: Features, request: Incoming<'_>) -> bool {
+    let write = request.decode_keeper_op::<Write<'_>>().map(|write| write.feature());
+    let feature = write.or_else(|| request.decode_keeper_op::<Read<'_>>().map(|_| Features::FILTERED_LIST));
+    feature.is_some_and(|feature| offered.contains(feature))
+}
+
+/// Returns true if the reply to a read of one node may depend on an extension, so that only the worker can answer it.
+pub(super) fn may_be_extended_read(request: Incoming<'_>) -> bool {
+    let path = Decoder::new(request.body()).buffer().ok().flatten();
+    path.is_some_and(|path| path.starts_with(ROOT.as_bytes())) || filtered_list(request).is_some()
+}
+
+/// The request, if it is a list with a filter that excludes some children.
+fn filtered_list(request: Incoming<'_>) -> Option<Read<'_>> {
+    request.decode_keeper_op::<Read<'_>>().filter(|read| read.kind != ReadKind::FilteredList(ListFilter::All))
+}
+
+impl Worker {
+    /// The size of the largest multiRead that a connection may send, if other requests may have `request_bytes_max`.
+    pub fn multi_read_bytes_max(&self, slot: u32, request_bytes_max: usize) -> usize {
+        let expects_keeper = self.conns[slot as usize].expects_keeper;
+        if expects_keeper { request_bytes_max.max(MULTI_READ_BYTES_MAX) } else { request_bytes_max }
+    }
+
+    /// Recognizes an extended read. `standard` is the result of decoding the request as a standard one.
+    pub(super) fn extended_read<'a>(
+        &self,
+        tree: &Tree,
+        slot: u32,
+        request: Incoming<'a>,
+        standard: &Result<Request<'a>, ErrorCode>,
+    ) -> Option<ExtendedRead<'a>> {
+        if self.features == Features::NONE {
+            return None;
+        }
+        match (request.op?, standard) {
+            (op, Ok(Request::GetData(read) | Request::Exists(read)))
+                if [FEATURE_FLAGS_PATH, API_VERSION_PATH].contains(&read.path) && tree.find(ROOT).is_none() =>
+            {
+                let kind = if op == OpCode::GetData { ReadKind::GetData } else { ReadKind::Exists };
+                Some(ExtendedRead::Computed(Read { kind, path: read.path, watch: read.watch }))
+            }
+            (OpCode::GetChildren2, _) => filtered_list(request).map(ExtendedRead::FilteredList),
+            (OpCode::MultiRead, _) if standard.is_err() || self.conns[slot as usize].expects_keeper => {
+                Batch::decode(request.body()).ok().map(ExtendedRead::Multi)
+            }
+            _ => None,
+        }
+    }
+
+    /// Answers an extended read, or queues it as long work if it exceeds one slice.
+    pub(super) fn answer_extended_read(
+        &mut self,
+        tree: &Tree,
+        (now, since): (Duration, Duration),
+        slot: u32,
+        request: Incoming<'_>,
+        read: ExtendedRead<'_>,
+    ) {
+        let header = ReplyHeader { xid: request.xid, zxid: tree.last_applied(), error: 0 };
+        let mut multi = match read {
+            ExtendedRead::Computed(read) => return self.answer_computed((now, since), slot, header, read),
+            ExtendedRead::FilteredList(read) => MultiRead::new(ReplyForm::Single, std::iter::once(read)),
+            ExtendedRead::Multi(reads) if reads.iter().len() > READS_MAX => {
+                self.read_work += request.frame.len();
+                let header = ReplyHeader { error: ErrorCode::MarshallingError.code(), ..header };
+                return self.answer(now, since, slot, OpCode::MultiRead, header, &Response::Empty);
+            }
+            ExtendedRead::Multi(reads) => MultiRead::new(ReplyForm::Keeper, reads.iter()),
+        };
+        let conn = &self.conns[slot as usize];
+        let Phase::Open(session) = conn.phase else { return };
+        let view = View { tree, access: &self.options.access, who: &conn.identities, session };
+        if multi.step(&view, self.slice) == Ok(Progress::Complete) {
+            self.read_work += LOOKUP_COST * multi.read_count() + request.frame.len() + multi.encoded_len();
+            multi.set_watches(&mut self.watches, slot);
+            self.answer_query((now, since), slot, header, &Query::Multi(Box::new(multi)));
+        } else {
+            // It gets no changes until it is the first in the queue, so its results so far cannot be kept.
+            multi.restart();
+            self.read_work += self.slice.bytes;
+            self.long_reads.push(slot, Query::Multi(Box::new(multi)));
+            self.set_aside(slot, request, since);
+        }
+    }
+
+    fn answer_computed(&mut self, (now, since): (Duration, Duration), slot: u32, header: ReplyHeader, read: Read<'_>) {
+        let flags = self.features.0.to_be_bytes();
+        let data = if read.path == FEATURE_FLAGS_PATH { &flags } else { API_VERSION };
+        let stat = Stat { data_length: data.len() as i32, ..Stat::default() };
+        let body = match read.kind {
+            ReadKind::GetData => {
+                self.conns[slot as usize].expects_keeper = true;
+                Response::Data(Some(data), stat)
+            }
+            _ => Response::Stat(stat),
+        };
+        if read.watch {
+            self.watches.add(WatchKind::Data, read.path, slot);
+        }
+        self.read_work += LOOKUP_COST;
+        self.answer(now, since, slot, read.kind.result_op(), header, &body);
+    }
+}

@@ -1,0 +1,64 @@
+//! How the write extensions of ClickHouse Keeper map to ZooKeeper's transactions, and which feature flags a member offers.
+//!
+//! Every extended write is sequenced as a multi, and its transaction has only parts that ZooKeeper knows:
+//!
+//! | Operation | Parts |
+//! |---|---|
+//! | [`Write::CheckNotExists`] | [`NO_CHANGE`] |
+//! | [`Write::CreateIfNotExists`] | a create, or [`NO_CHANGE`] if the node exists |
+//! | [`Write::RemoveRecursive`] | a delete for each node, children first, and then [`NO_CHANGE`] |
+//!
+//! The replica answers it like any multi. The client's worker then matches those results with the operations ([`outcomes`]).
+//!
+//! **Not here**: validating the operations ([`super::sequencer`]), and the read extensions ([`crate::clients::worker`]).
+
+use corral_proto::keeper::{Batch, Features, OpResult, Operation, Write};
+use corral_proto::request::PathVersion;
+use corral_proto::response::Response;
+use corral_proto::{MultiResult, Txn};
+
+/// The flags that a member implements by itself, with any leader or without one.
+pub const READ_FEATURES: Features = Features::FILTERED_LIST.union(Features::MULTI_READ).union(Features::MULTI_WATCHES);
+
+/// The flags that need the leader's support. ZooKeeper 3.8 omits the stat of a create2 in a multi.
+pub const WRITE_FEATURES: Features = Features::CHECK_NOT_EXISTS
+    .union(Features::CREATE_IF_NOT_EXISTS)
+    .union(Features::REMOVE_RECURSIVE)
+    .union(Features::CREATE_WITH_STATS);
+
+/// A part that changes nothing. Its condition always holds, in case a program that replays the log evaluates it.
+pub const NO_CHANGE: Txn<'static> = Txn::Check(PathVersion { path: "/", version: -1 });
+
+/// What one operation of a successful multi has done.
+#[derive(Clone, Debug)]
+pub struct Outcome<'a> {
+    /// The operation.
+    pub write: Write<'a>,
+    /// Its result for the client.
+    pub result: OpResult<'a>,
+    /// The number of nodes that it has created, changed or deleted.
+    pub nodes: usize,
+}
+
+/// Matches the operations of a multi with the `results` of its transaction's parts. `None` if the multi has failed, or if they do
+/// not match, which a correct leader never causes.
+pub fn outcomes<'a>(writes: &Batch<'a, Write<'a>>, results: &[MultiResult<'a>]) -> Option<Vec<Outcome<'a>>> {
+    let mut results = results.iter().peekable();
+    let outcome = |write: Write<'a>| {
+        let is_removal = matches!(write, Write::RemoveRecursive { .. });
+        let deleted = std::iter::from_fn(|| results.next_if(|it| is_removal && **it == MultiResult::Delete)).count();
+        let last = results.next()?;
+        let result = match (write, last) {
+            (_, MultiResult::Error(_)) => return None,
+            (Write::Standard(_), _) => OpResult::from(last),
+            (Write::CreateIfNotExists(create), MultiResult::Create { .. } | MultiResult::Check) => {
+                OpResult::success(write.op(), Response::Path(create.path))
+            }
+            (_, MultiResult::Check) => OpResult::success(write.op(), Response::Empty),
+            _ => return None,
+        };
+        Some(Outcome { write, result, nodes: deleted + usize::from(*last != MultiResult::Check) })
+    };
+    let outcomes = writes.iter().map(outcome).collect();
+    if results.next().is_none() { outcomes } else { None }
+}

@@ -1,0 +1,154 @@
+//! The write extensions of ClickHouse Keeper: their txns, their errors and their limits.
+
+use super::*;
+use corral_proto::keeper::{Batch, Write};
+
+impl Rig {
+    fn extended(&mut self, writes: &[Write<'_>]) -> String {
+        self.raw(US, OpCode::Multi, &Batch::encode(writes))
+    }
+}
+
+fn absent(path: &str, version: i32) -> Write<'_> {
+    Write::CheckNotExists(PathVersion { path, version })
+}
+
+fn ensure(path: &str, flags: i32) -> Write<'_> {
+    Write::CreateIfNotExists(creation(path, AclList::OPEN, flags))
+}
+
+fn remove(path: &str, limit: u32) -> Write<'_> {
+    Write::RemoveRecursive { path, limit }
+}
+
+fn standard(request: Request<'_>) -> Write<'_> {
+    Write::Standard(part(request))
+}
+
+#[test]
+fn operations_that_fail_or_change_nothing() {
+    both_ways(|rig| {
+        for (write, expected) in [
+            (absent("/missing/x", -1), "[check /]"),
+            (absent("/old", 2), "[check /]"),
+            (absent("/old", 3), "[NodeExists]"),
+            (absent("/old", -1), "[NodeExists]"),
+            (absent("/blind", 7), "[NoAuth]"),
+            (absent("/old/", -1), "[BadArguments]"),
+            (ensure("/old", 0), "[check /]"),
+            (ensure("/mine", 1), "[check /]"),
+            (ensure("/locked/kid", 0), "[NoAuth]"),
+            (ensure("/missing/x", 0), "[NoNode]"),
+            (ensure("/mine/x", 0), "[NoChildrenForEphemerals]"),
+            (ensure("/new", 2), "[BadArguments]"),
+            (ensure("/new", 99), "[BadArguments]"),
+            (remove("/missing", 0), "[check /]"),
+            (remove("/missing/x", 9), "[check /]"),
+            (remove("/open", 1), "[NotEmpty]"),
+            (remove("/old", 0), "[NotEmpty]"),
+            (remove("/locked/kid", 9), "[NoAuth]"),
+            (remove("/locked/missing", 9), "[NoAuth]"),
+            (remove("/shut", 9), "[NoAuth]"),
+            (remove("/", 99), "[BadArguments]"),
+            (remove("/zookeeper", 99), "[BadArguments]"),
+            (remove("/zookeeper/quota", 99), "[BadArguments]"),
+            (remove("/open/", 99), "[BadArguments]"),
+            (remove("", 99), "[BadArguments]"),
+        ] {
+            assert_eq!(rig.extended(&[write]), expected, "{write:?}");
+        }
+        let locked = standard(create_with("/open/kid/locked", AclList::READ_ONLY, 0));
+        assert_eq!(rig.extended(&[locked, remove("/open", 9)]), "[Ok, NoAuth]");
+        let undone = [remove("/open", 2), absent("/old", -1), ensure("/new", 0)];
+        assert_eq!(rig.extended(&undone), "[Ok, NodeExists, RuntimeInconsistency]");
+    });
+}
+
+#[test]
+fn a_removal_sees_outstanding_txns_and_the_earlier_operations_of_its_multi() {
+    let mut rig = Rig::new();
+    for path in ["/a", "/a/applied", "/a/deleted", "/a/again", "/ab"] {
+        rig.ask(create(path, 0));
+    }
+    rig.apply();
+    for request in [delete("/a/deleted", -1), delete("/a/again", -1), create("/a/again", 0), create("/a/again/e", 1)] {
+        rig.ask(request);
+    }
+    assert_eq!(rig.extended(&[ensure("/a/undone", 0), remove("/a", 4)]), "[Ok, NotEmpty]");
+    assert_eq!(
+        rig.extended(&[ensure("/a/new", 0), remove("/a", 5), absent("/a/new", -1), ensure("/a", 0), ensure("/a", 0)]),
+        "[create /a/new #5, delete /a/new, delete /a/applied, delete /a/again/e, delete /a/again, delete /a, check /, \
+         check /, create /a #3, check /]"
+    );
+    assert_eq!(rig.extended(&[remove("/a", 1)]), "[delete /a, check /]");
+    assert_eq!(rig.ask(Request::CloseSession), "close", "the ephemeral node is not deleted twice");
+    rig.apply();
+    assert!(rig.tree.find("/a").is_none() && rig.tree.find("/ab").is_some());
+}
+
+/// A sequencer with this bound for a txn, and a tree with the node `/a` and this number of children.
+fn with_children(removal_bytes_max: usize, children: usize) -> Rig {
+    let options = SequencerOptions { removal_bytes_max, ..TTL };
+    let mut rig = Rig { sequencer: Sequencer::new(1, AccessOptions::default(), options), ..Rig::new() };
+    rig.ask(create("/a", 0));
+    (0..children).for_each(|_| drop(rig.ask(create("/a/", 2))));
+    rig.apply();
+    rig
+}
+
+#[test]
+fn no_txn_with_a_removal_exceeds_the_bound() {
+    let succeeds = |children: &usize| {
+        let mut rig = with_children(1024, *children);
+        let entry = rig.entry(US, OpCode::Multi, &Batch::encode(&[remove("/a", u32::MAX)]));
+        rig.apply();
+        assert!(entry.len() <= 1024);
+        let left = rig.tree.find("/a").map(|id| rig.tree.num_children(id));
+        assert!(left.is_none_or(|left| left == *children as i32), "a removal is atomic");
+        left.is_none()
+    };
+    assert!((30..45).filter(succeeds).eq(30..=37));
+    let large = SetDataRequest { path: "/", data: Some(&[0; 800]), version: -1 };
+    let writes = [remove("/a", 99), standard(Request::SetData(large))];
+    assert_eq!(with_children(1024, 10).extended(&writes), "[NotEmpty, RuntimeInconsistency]");
+}
+
+#[test]
+fn the_removals_of_a_request_share_a_bound_on_their_work() {
+    let mut rig = with_children(usize::MAX, 0);
+    let long = format!("/{}", "x".repeat(1 << 20));
+    assert!(!rig.extended(&[remove(&long, 1); 15]).contains("NotEmpty"));
+    assert!(rig.extended(&[remove(&long, 1); 16]).ends_with("Ok, NotEmpty]"));
+}
+
+#[test]
+fn quotas_limit_only_real_creations_and_count_removals() {
+    let options = SequencerOptions { enforces_quotas: true, ..TTL };
+    let mut rig = Rig { sequencer: Sequencer::new(1, AccessOptions::default(), options), ..Rig::new() };
+    for (path, data) in [
+        ("/q", ""),
+        ("/q/a", ""),
+        ("/q/a/b", ""),
+        ("/zookeeper/quota/q", ""),
+        ("/zookeeper/quota/q/zookeeper_limits", "count=-1,bytes=-1=;countHardLimit=3"),
+        ("/zookeeper/quota/q/zookeeper_stats", ""),
+    ] {
+        rig.ask(Request::Create(CreateRequest { data: Some(data.as_bytes()), ..creation(path, AclList::OPEN, 0) }));
+        rig.apply();
+    }
+    assert_eq!(rig.extended(&[ensure("/q/a", 0)]), "[check /]");
+    assert_eq!(rig.extended(&[ensure("/q/c", 0)]), "[QuotaExceeded]");
+    rig.extended(&[remove("/q/a", 2)]);
+    rig.apply();
+    assert_eq!(rig.tree.quota("/q/c").unwrap().stats.count, 1);
+    assert_eq!(rig.extended(&[ensure("/q/c", 0)]), "[create /q/c #2]");
+    rig.extended(&[remove("/zookeeper/quota/q", 3)]);
+    rig.apply();
+    assert!(rig.tree.quota("/q/c").is_none());
+}
+
+#[test]
+fn a_leader_without_the_extensions_cannot_decode_them() {
+    let sequencer = Sequencer::new(1, AccessOptions::default(), SequencerOptions { keeper_extensions: false, ..TTL });
+    assert_eq!(Rig { sequencer, ..Rig::new() }.extended(&[ensure("/a", 0)]), "MarshallingError");
+}
