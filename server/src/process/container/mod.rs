@@ -193,7 +193,12 @@ impl Launch {
             let (key, variable) = (image::SUPER_DIGEST, image::SUPER_PASSWORD);
             warn_of_settings(&[format!("{key} has no effect, because {variable} replaces it; remove one of the two")]);
         }
-        let has_address = config.settings.iter().any(|setting| setting.key == "admin.serverAddress");
+        let is_set = |key| config.settings.iter().any(|setting| setting.key == key);
+        let (has_address, has_fence) = (is_set("admin.serverAddress"), is_set("datadir.fence"));
+        // Rolling an image back is one command, and it also reaches the members that were added since.
+        config.fences_data_dir |= self.environment.contains_key(IMAGE_VARIABLE) && !has_fence;
+        // The layout has put the log where ZooKeeper's image has it.
+        config.is_log_dir_set |= self.generated.is_some();
         if let Some((host, _)) = config.http.admin.as_mut().filter(|_| self.exposes_admin && !has_address) {
             "0.0.0.0".clone_into(host);
         }
