@@ -54,7 +54,7 @@ pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};
 pub use sasl::{JaasFile, SaslConfig};
 pub use tls::TlsConfig;
-pub(crate) use unknown_keys::IMAGE_VARIABLE;
+pub(crate) use unknown_keys::{IMAGE_VARIABLE, looks_like_security};
 
 use crate::replica::LocalSessions;
 use crate::requests::acl::AccessOptions;

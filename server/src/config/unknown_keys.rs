@@ -37,7 +37,8 @@ pub(super) fn drop_harmless(settings: &mut Vec<Setting>, environment: &Environme
     warnings
 }
 
-fn looks_like_security(key: &str) -> bool {
+/// Returns true if the name of a key or a variable suggests a security setting.
+pub(crate) fn looks_like_security(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     SECURITY_WORDS.split(' ').any(|word| key.contains(word))
 }

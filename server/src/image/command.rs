@@ -14,6 +14,8 @@ pub(crate) enum Command {
     Serve(Option<Layout>, Vec<String>),
     /// Run the server with these arguments, which contain its configuration.
     ServeConfigured(Vec<String>),
+    /// The same, with the Java flags that Kafka's start script passes.
+    ServeAsKafka(Vec<String>),
     /// Succeed if the server answers.
     Live,
     /// Succeed if the server serves clients.
@@ -39,10 +41,12 @@ pub(crate) fn parse(program: &str, arguments: &[String]) -> Option<Result<Comman
         ("run", _) => Ok(serve(Some(Layout::Confluent), arguments)),
         ("zkServer.sh", ["--config", dir, "start-foreground"]) => Ok(with_file(Path::new(dir).join("zoo.cfg"))),
         ("zkServer.sh", ["start-foreground", file] | ["--config", _, "start-foreground", file])
-        | ("zookeeper-server-start", [file])
             if !file.starts_with('-') =>
         {
             Ok(with_file(file.into()))
+        }
+        ("zookeeper-server-start", [file]) if !file.starts_with('-') => {
+            Ok(Command::ServeAsKafka(vec!["--config".into(), (*file).into()]))
         }
         ("zkServer.sh", ["start-foreground", ..]) => Ok(serve(None, &arguments[1..])),
         ("zkServer.sh", ["status", ..] | ["--config", _, "status", ..]) => Ok(Command::Status),
@@ -120,6 +124,7 @@ mod tests {
             ("/entrypoint.sh zkServer.sh start-foreground", Command::Serve(bitnami, vec![])),
             ("/etc/confluent/docker/run", Command::Serve(Some(Layout::Confluent), vec![])),
             ("zkServer.sh --config /c start-foreground", Command::ServeConfigured(words("--config /c/zoo.cfg"))),
+            ("zookeeper-server-start /z", Command::ServeAsKafka(words("--config /z"))),
             ("./bin/zkServer.sh status", Command::Status),
             ("cub zk-ready a:1/b 7", Command::AwaitReady("a:1/b".into(), Duration::from_secs(7))),
         ] {

@@ -23,6 +23,8 @@ const TLS_KEYS: &str = "clientAuth keyStore.location keyStore.password keyStore.
 const LISTS: [(&str, &str); 3] =
     [("ZOOKEEPER_SERVERS", "server"), ("ZOOKEEPER_GROUPS", "group"), ("ZOOKEEPER_WEIGHTS", "weight")];
 const ID: &str = "ZOOKEEPER_SERVER_ID";
+/// Kafka's start script passes these to Java, in this order.
+pub(super) const JAVA_FLAGS: [&str; 4] = ["SERVER_JVMFLAGS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS", "EXTRA_ARGS"];
 
 /// The key that a variable sets.
 fn key(variable: &str) -> Option<String> {
@@ -62,9 +64,7 @@ pub(super) fn plan(variables: &mut Variables<'_>) -> Result<Plan, String> {
     };
     let mut plan = Plan::new(Layout::Confluent, Source::Generated(properties), DATA);
     plan.my_id = my_id;
-    // Kafka's start script passes these to Java, in this order.
-    let flags = ["SERVER_JVMFLAGS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS", "EXTRA_ARGS"];
-    let flags: Result<Vec<String>, String> = flags.iter().map(|name| variables.get_or(name, "")).collect();
+    let flags: Result<Vec<String>, String> = JAVA_FLAGS.iter().map(|name| variables.get_or(name, "")).collect();
     plan.environment.insert("SERVER_JVMFLAGS".into(), flags?.join(" "));
     plan.log_level = variables.log_level("ZOOKEEPER_LOG4J_ROOT_LOGLEVEL")?;
     plan.exposes_admin = true;

@@ -6,7 +6,7 @@
 //! **Invariant**: the server never starts in an empty directory while that of another layout has data.
 
 use super::plan::{Container, Layout};
-use super::variables::names;
+use super::variables::{names, parse_bool};
 use super::{bitnami, confluent, official};
 use crate::config::{self, Environment, IMAGE_VARIABLE};
 use std::path::Path;
@@ -22,7 +22,7 @@ const OFFICIAL: &str = "ZOO_MY_ID ZOO_DATA_DIR ZOO_CONF_DIR ZOO_LOG_DIR ZOO_CFG_
 /// The layout with the strongest evidence, and the official one if there is none.
 ///
 /// # Errors
-/// The directories of several layouts have data.
+/// The directories of several layouts have data, or a new server would ignore another layout's security settings.
 pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Result<Layout, String> {
     let file = container.read(Path::new(OFFICIAL_FILE)).ok();
     let in_file = file.and_then(|text| config::parse(Path::new(OFFICIAL_FILE), &text).ok()).unwrap_or_default();
@@ -57,7 +57,19 @@ pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Re
     let variables = |layout| names(environment).filter(|name| owner(name, &environment[*name]) == Some(layout)).count();
     // Of equal elements, the last one is the maximum.
     let best = Layout::ALL.into_iter().rev().max_by_key(|it| (with_data.contains(it), is_mounted(*it), variables(*it)));
-    Ok(best.unwrap_or(Layout::Official))
+    let best = best.unwrap_or(Layout::Official);
+    // With data, the image that has written it ignored these variables, too.
+    let is_on = |name: &&str| with_data.is_empty() && parse_bool(&environment[*name]) != Some(false);
+    for name in names(environment).filter(is_on).filter(|name| config::looks_like_security(name)) {
+        if let Some(other) = owner(name, &environment[name]).filter(|other| *other != best) {
+            let (name, best, other) = (name.escape_debug(), best.name(), other.name());
+            return Err(format!(
+                "{name} is a security setting of the {other} image, but the volumes or variables suggest the {best} \
+                 one; remove it, or set {IMAGE_VARIABLE} to {other} or {best}"
+            ));
+        }
+    }
+    Ok(best)
 }
 
 /// The image that a variable belongs to, if it belongs to only one.

@@ -55,6 +55,12 @@ pub(crate) fn translate(
         let hash = base64::engine::general_purpose::STANDARD.encode(Sha1::digest(format!("super:{password}")));
         plan.overrides.push(format!("{SUPER_DIGEST}=super:{hash}"));
     }
+    let others = [official::DATA, bitnami::DATA, confluent::DATA];
+    if !container.has_data(&plan.data_dir.to_string_lossy())
+        && let Some(other) = others.into_iter().find(|dir| container.has_data(dir))
+    {
+        variables.warn(format!("{other} contains data, but the {} layout does not use it", layout.name()));
+    }
     let reason = match &plan.source {
         Source::File(path) => format!("with {} and the {} layout", path.display(), layout.name()),
         Source::Generated(_) | Source::Overrides => format!("with the {} layout", layout.name()),
@@ -66,6 +72,13 @@ pub(crate) fn translate(
 /// Names the variables of ZooKeeper's images that are set although the command line has the whole configuration.
 pub(crate) fn ignored_variables(environment: &Environment, container: &dyn Container) -> Vec<String> {
     Variables::new(environment, container, Layout::Official).into_warnings("with the configuration on the command line")
+}
+
+/// Moves the Java flags that Kafka's start script passes into the variable that the configuration reads.
+pub(crate) fn with_kafka_flags(mut environment: Environment) -> Environment {
+    let flags: Vec<String> = confluent::JAVA_FLAGS.iter().filter_map(|name| environment.remove(*name)).collect();
+    environment.insert("SERVER_JVMFLAGS".into(), flags.join(" "));
+    environment
 }
 
 /// Returns true if `CORRAL_REVERT` asks for the conversion back to ZooKeeper's format.

@@ -139,6 +139,21 @@ fn data_decides_before_volumes_and_volumes_before_variables() {
     assert!(both.ends_with("set CORRAL_IMAGE to official or bitnami"), "{both}");
 }
 
+/// Regression: an empty volume at `/data` turned Bitnami's authentication off, and `zookeeper-server-start` dropped `KAFKA_OPTS`.
+#[test]
+fn security_settings_do_not_depend_on_a_guess() {
+    let volume = ("/proc/self/mountinfo", "1 2 0:3 /srv/zk /data rw\n");
+    assert!(plan("ZOO_ENABLE_AUTH=yes", &[volume]).unwrap_err().starts_with("ZOO_ENABLE_AUTH is a security setting"));
+    assert_eq!(plan("ZOO_ENABLE_AUTH=no", &[volume]).unwrap().layout, Layout::Official);
+    let with_data = plan("ZOO_ENABLE_AUTH=yes", &[volume, ("/data/version-2", "")]).unwrap();
+    assert!(with_data.warnings[0].ends_with("ZOO_ENABLE_AUTH"), "{:?}", with_data.warnings);
+    let forced = plan("CORRAL_IMAGE=bitnami|ALLOW_ANONYMOUS_LOGIN=yes", &[("/data/version-2", "")]).unwrap();
+    assert!(forced.warnings.iter().any(|it| it.starts_with("/data contains data")), "{:?}", forced.warnings);
+
+    let environment = with_kafka_flags([("KAFKA_OPTS".to_owned(), "-Da=b".to_owned())].into_iter().collect());
+    assert_eq!((environment["SERVER_JVMFLAGS"].as_str(), environment.len()), ("-Da=b", 1));
+}
+
 #[test]
 fn the_log_stays_on_the_volume_that_has_it() {
     let anonymous = format!("1 2 0:3 /docker/volumes/{}/_data", "0f".repeat(32));

@@ -187,7 +187,11 @@ impl Replica {
         let Role::Leading(leading) = &mut self.role else { unreachable!("only a leader assigns zxids") };
         let header = TxnHeader { session, cxid, zxid, time_ms: now.wall_ms };
         decide(leading, zxid, &mut |txn, digest| log.append(&TxnEntry { header, txn, digest }, now.uptime));
+        let work = leading.sequencer.take_search_work();
         self.logged(log, now.wall_ms, from, reads);
+        // Searches fill the write window, so that a series of them cannot keep this core from its other work.
+        self.proposals.back_mut().expect("it was just logged").charge += work;
+        self.proposal_bytes += work;
     }
 
     /// Forwards a request to the leader. Apache's leaders need the client's identities (`who`). Requests of

@@ -56,6 +56,8 @@ pub struct Sequencer {
     last_allowed: Option<(Identities, Arc<[u8]>, i32)>,
     /// Bytes of [`ACL_GROWTH_MAX`] that the current request has left.
     acl_growth_left: usize,
+    /// See [`Sequencer::take_search_work`].
+    search_work: usize,
 }
 
 /// Settings that decide which requests succeed and what txns contain.
@@ -136,6 +138,7 @@ impl Sequencer {
             options,
             last_allowed: None,
             acl_growth_left: ACL_GROWTH_MAX,
+            search_work: 0,
         }
     }
 
@@ -144,6 +147,11 @@ impl Sequencer {
     pub fn digest(&self, tree: &Tree, txn: &Txn<'_>) -> Option<TreeDigest> {
         let has_digest = self.options.digests && !matches!(txn, Txn::Error(_));
         has_digest.then(|| self.outstanding.digest(tree))
+    }
+
+    /// The work of recursive removals since the last call, in bytes. A request of a few bytes can cause much of it, even if it fails.
+    pub fn take_search_work(&mut self) -> usize {
+        std::mem::take(&mut self.search_work)
     }
 
     /// Tells the sequencer that all txns up to `zxid` are applied to the tree.
@@ -452,6 +460,7 @@ impl Sequencer {
             result.err().map(|error| (index, error))
         });
         let failed = failed.or(last_removal.filter(|_| parts.len() > bytes_max).map(|at| (at, subtree::TOO_LARGE)));
+        self.search_work += budget.spent();
         self.outstanding.end(context.zxid, failed.is_none());
         if let Some((at, error)) = failed {
             (parts, removed) = (Vec::new(), 0);
@@ -513,7 +522,10 @@ impl Sequencer {
             return Err(ErrorCode::BadArguments);
         }
         let authorize = |node: &NodeState| self.access.check(context.identities, node.acl(), perms::DELETE);
-        self.outstanding.get(tree, split(root)?.0).as_ref().map_or(Ok(()), authorize)?;
+        if let Some(parent) = self.outstanding.get(tree, split(root)?.0) {
+            budget.spend_on_acl(&parent)?;
+            authorize(&parent)?;
+        }
         let paths = subtree::collect((tree, &self.outstanding), root, limit, budget, authorize)?;
         for path in paths.iter().rev() {
             self.delete_unchecked(tree, context.zxid, path);

@@ -10,8 +10,8 @@ use corral_engine::Tree;
 use corral_proto::ErrorCode;
 use std::collections::BTreeSet;
 
-/// The work of one request, counted as the bytes of the paths that it looks up plus [`LOOKUP_COST`] for each. That allows 47,000
-/// nodes with paths of 100 bytes, and never more than 65,536.
+/// The work of one request, counted as the bytes of the paths and ACLs that it looks up plus [`LOOKUP_COST`] for each. That allows
+/// 43,000 nodes with paths of 100 bytes and the open ACL, and never more than 65,536.
 const WORK_MAX: usize = 16 << 20;
 const LOOKUP_COST: usize = 256;
 /// Bytes of an encoded deletion in addition to its path.
@@ -30,6 +30,16 @@ pub(super) struct SearchBudget {
 impl SearchBudget {
     pub(super) fn new(txn_bytes: usize) -> SearchBudget {
         SearchBudget { work: WORK_MAX, txn_bytes }
+    }
+
+    /// The work so far.
+    pub(super) fn spent(&self) -> usize {
+        WORK_MAX - self.work
+    }
+
+    /// Pays for checking the ACL of a node.
+    pub(super) fn spend_on_acl(&mut self, node: &NodeState) -> Result<(), ErrorCode> {
+        spend(&mut self.work, node.acl.len())
     }
 }
 
@@ -54,6 +64,7 @@ pub(super) fn collect(
     let mut visit = |path: String, parents: &mut Vec<(String, NodeState)>| {
         spend(&mut budget.work, LOOKUP_COST + path.len())?;
         let Some(node) = outstanding.get(tree, &path).filter(|_| !found.contains(&path)) else { return Ok(()) };
+        budget.spend_on_acl(&node)?;
         authorize(&node)?;
         // Children count as soon as their parent is found, so that a wide subtree fails before it is listed.
         spend(&mut nodes_left, usize::from(found.is_empty()) + node.num_children as usize)?;

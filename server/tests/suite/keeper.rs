@@ -178,6 +178,20 @@ fn only_a_multi_read_of_a_client_of_keeper_may_exceed_the_request_limit() {
     assert_eq!(KeeperClient::connect(server.address).single(read(Exists, "/a")), "NoNode");
 }
 
+/// Regression: the leader sequenced all of them in one turn, sent no heartbeat meanwhile, and lost its followers.
+#[test]
+fn a_series_of_expensive_removals_is_interleaved_with_commits() {
+    let (server, mut client, _dir) = start(&[]);
+    let name = "x".repeat(1000);
+    let paths = (0..1100).map(|number| format!("/a/{name}{number}"));
+    create_many(&mut server.client(), &["/a".to_owned()].into_iter().chain(paths).collect::<Vec<_>>(), 0);
+    let batches = || server.metric("zk_log_batches");
+    // Each search does more than 1 MiB of work before it exceeds the size of a transaction, and the window has 16 MiB.
+    let (before, replies) = (batches(), client.pipeline(&vec![encoded(&remove("/a", u32::MAX)); 160]));
+    assert!(replies.iter().all(|reply| reply == "NotEmpty"));
+    eventually("the requests were committed in many batches", || (batches() >= before + 10.0).then_some(()));
+}
+
 #[test]
 fn the_audit_log_has_the_changes_and_the_failures() {
     let (server, mut client, _dir) = start(&["audit.enable=true"]);

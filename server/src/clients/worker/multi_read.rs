@@ -35,7 +35,7 @@ use std::ops::{Range, RangeInclusive};
 const BYTES_MAX: usize = 16 << 20;
 /// The same for a client of Keeper. It cannot know of a bound, and batches reads that it would otherwise send one by one.
 const KEEPER_BYTES_MAX: usize = 64 << 20;
-/// The work of checking the owner and the ACL of a child in a filtered list, in bytes.
+/// The least work of checking the owner and the ACL of a child in a filtered list, in bytes.
 const FILTER_COST: usize = 32;
 /// The children that are listed between two checks of the slice's limit.
 const CHILDREN_STEP: u32 = 256;
@@ -355,16 +355,17 @@ fn filter_step(
     (count, names): (&mut u32, &mut Vec<u8>),
     work: &mut usize,
 ) -> Result<Progress, ErrorCode> {
-    let enough = names.len() + STEP_BYTES;
+    let enough = names.len() + *work + STEP_BYTES;
     for _ in 0..step {
         let Some((id, name)) = walk.next(view.tree) else { return Ok(Progress::Complete) };
-        *work += FILTER_COST;
-        view.access.check(view.who, view.tree.acl(id), perms::READ)?;
+        let acl = view.tree.acl(id);
+        *work += FILTER_COST.max(acl.encoded().len());
+        view.access.check(view.who, acl, perms::READ)?;
         if view.tree.persisted(id).owner.is_session() == (filter == ListFilter::Ephemeral) {
             put_string(names, name);
             *count += 1;
         }
-        if names.len() >= enough {
+        if names.len() + *work >= enough {
             break;
         }
     }

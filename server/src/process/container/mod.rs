@@ -92,6 +92,9 @@ fn run(command: Command, environment: Environment) -> Result<Option<Launch>, Fai
             Launch::planned(plan, arguments, environment).map(Some)
         }
         Command::ServeConfigured(arguments) => Launch::configured(arguments, environment).map(Some),
+        Command::ServeAsKafka(arguments) => {
+            Launch::configured(arguments, image::with_kafka_flags(environment)).map(Some)
+        }
         // A configuration file as the first argument of the entry point.
         Command::Execute(file, rest) if fs::metadata(&file).is_ok_and(|it| it.is_file() && !is_program(&file, &it)) => {
             Launch::configured([vec![file], rest].concat(), environment).map(Some)
@@ -194,13 +197,16 @@ impl Launch {
             warn_of_settings(&[format!("{key} has no effect, because {variable} replaces it; remove one of the two")]);
         }
         let is_set = |key| config.settings.iter().any(|setting| setting.key == key);
-        let (has_address, has_fence) = (is_set("admin.serverAddress"), is_set("datadir.fence"));
+        let [has_address, has_snapshots, has_fence] =
+            ["admin.serverAddress", "admin.snapshot.enabled", "datadir.fence"].map(is_set);
         // Rolling an image back is one command, and it also reaches the members that were added since.
         config.fences_data_dir |= self.environment.contains_key(IMAGE_VARIABLE) && !has_fence;
         // The layout has put the log where ZooKeeper's image has it.
         config.is_log_dir_set |= self.generated.is_some();
         if let Some((host, _)) = config.http.admin.as_mut().filter(|_| self.exposes_admin && !has_address) {
             "0.0.0.0".clone_into(host);
+            // Anyone could download nodes that ACLs protect, which ZooKeeper up to 3.8 does not allow.
+            config.http.snapshot_interval.take_if(|_| !has_snapshots);
         }
         if let Some(Err(why)) = self.runtime_dir.as_ref().map(|dir| probes::publish(dir, config)) {
             tracing::warn!("{why}; health checks assume port 2181");

@@ -121,6 +121,19 @@ fn the_removals_of_a_request_share_a_bound_on_their_work() {
     assert!(rig.extended(&[remove(&long, 1); 16]).ends_with("Ok, NotEmpty]"));
 }
 
+/// Regression: a multi could have a large ACL checked tens of thousands of times.
+#[test]
+fn checking_an_acl_counts_as_work() {
+    let mut rig = with_children(usize::MAX, 0);
+    let ids: Vec<String> = (0..1024).map(|number| format!("{number:01000}:digest")).collect();
+    let entries = ids.iter().map(|id| corral_proto::Acl { perms: 1, scheme: Some("digest"), id: Some(id) });
+    let acl = corral_proto::acl::encode_acls(entries.chain(AclList::OPEN.iter()).collect::<Vec<_>>().into_iter());
+    rig.ask(create_with("/large", AclList::from_encoded(&acl).unwrap(), 0));
+    assert!(!rig.extended(&[remove("/large/missing", 1); 10]).contains("NotEmpty"));
+    assert!(rig.sequencer.take_search_work() > 10 * acl.len());
+    assert!(rig.extended(&[remove("/large/missing", 1); 20]).contains("NotEmpty"));
+}
+
 #[test]
 fn quotas_limit_only_real_creations_and_count_removals() {
     let options = SequencerOptions { enforces_quotas: true, ..TTL };

@@ -50,7 +50,7 @@ pub(super) fn mistakes_are_named() {
     assert!(code == 2 && output.contains("ZOO_CFG_EXTRA: sslquorum: unknown key; did you mean sslQuorum?"), "{output}");
 
     // Without its peers, a member is alive but not ready.
-    let mut member = official("ZOO_CFG_EXTRA=ticktime=1 ZOO_ENABLE_AUTH=yes CORRAL_SUPER_PASSWORD=new");
+    let mut member = official("ZOO_CFG_EXTRA=ticktime=1 ZOO_PORT_NUMBER=1 CORRAL_SUPER_PASSWORD=new");
     let digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
     member.variables.push(format!("JVMFLAGS=-Dzookeeper.DigestAuthenticationProvider.superDigest={digest}"));
     let peer = runtime.address(2, 2888);
@@ -60,9 +60,13 @@ pub(super) fn mistakes_are_named() {
     assert!(container.exec(&words("zkServer.sh status")).unwrap_err().contains("has no leader"));
     assert!(container.exec(&words("cub zk-ready localhost:2182 0")).is_err());
     assert!(http::get(runtime.address(1, 8080), "/commands/ruok").1.contains("ruok"));
+    let request = "GET /commands/snapshot HTTP/1.0\r\nAuthorization: digest any:thing\r\n\r\n";
+    let refusal = http::exchange(runtime.address(1, 8080), request).body;
+    assert!(String::from_utf8_lossy(&refusal).contains("admin.snapshot.enabled is false"));
+    assert!(runtime.volume("data").join("version-2").is_file(), "new volumes are fenced");
     let output = container.stop();
     assert!(output.contains("superDigest has no effect, because CORRAL_SUPER_PASSWORD replaces it"), "{output}");
-    assert!(output.contains("have no effect with the official layout: ZOO_ENABLE_AUTH"), "{output}");
+    assert!(output.contains("have no effect with the official layout: ZOO_PORT_NUMBER"), "{output}");
     assert!(output.contains("ZOO_CFG_EXTRA: ticktime: unknown key") && output.contains("mean tickTime?"), "{output}");
 
     give(&runtime.volume("data"), 1001);
