@@ -17,7 +17,7 @@ use std::sync::atomic::AtomicBool;
 /// The time of one operation on a file or its name.
 const FILE_TIME: Duration = Duration::from_micros(200);
 
-/// The most turns in a row that a core may take without input from outside.
+/// The most turns in a row that a core may take without input from outside, and without answering a request.
 const RESTLESS_MAX: u32 = 300;
 /// If a timer fires this soon after the last turn, the core did not sleep.
 const AT_ONCE: Duration = Duration::from_micros(100);
@@ -77,7 +77,7 @@ impl World {
             self.begin_turn(index);
         }
         let (began, calls) = (self.now, self.members[index].sim_disk.file_calls());
-        let account = process.account;
+        let (account, sent) = (process.account, machine.clients.worker.counters().sent);
         let mut environment = SimulatedEnvironment {
             world: self,
             process,
@@ -103,6 +103,10 @@ impl World {
         let (has_work, changes_history, elsewhere) =
             (machine.has_work(&environment), environment.changes_history, environment.elsewhere);
         assert!(has_work || !is_piece_awaited, "promptness: a piece of a transfer waits for nothing but a timer");
+        // With the smallest slices, a backlog of long reads takes hundreds of turns.
+        if machine.clients.worker.counters().sent != sent {
+            process.turns_without_input[core] = 0;
+        }
         let has_work = has_work || self.has_unread(machine, process, core);
         let calls = self.members[index].sim_disk.file_calls() - calls - elsewhere;
         let has_reason = changes_history || machine.member.as_ref().map(epochs) != epochs_before;
