@@ -30,14 +30,16 @@ fn flip_bit(path: &Path, at: usize) {
 
 fn damage_oldest_segment(dir: &Path) -> PathBuf {
     let oldest = segments(dir).remove(0);
-    flip_bit(&oldest, 4096 + 100);
+    // A compacted segment has version 2. If it has one chunk, that begins at offset 48.
+    let is_compacted = fs::read(&oldest).unwrap()[11] == 2;
+    flip_bit(&oldest, if is_compacted { 48 } else { 4096 + 100 });
     oldest
 }
 
 /// The newest segment with transactions. The server has prepared a newer one that is still empty, and may still delete those
 /// that the last repair has replaced, between the list and a look into them.
 fn segment_in_use(dir: &Path) -> PathBuf {
-    let written = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| bytes[4096..].starts_with(b"CoBt"));
+    let written = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| bytes.get(4096..4100) == Some(b"CoBt"));
     eventually("a segment has transactions", || segments(dir).into_iter().rfind(written))
 }
 

@@ -5,7 +5,7 @@
 //! **Invariant**: it writes only into the data directory and the `runtime_dir`, so it works with any uid and a read-only root file
 //! system.
 //!
-//! **Not here**: what the commands and variables mean ([`crate::image`]).
+//! **Not here**: what the commands and variables mean (`crate::image`).
 
 mod first_acl;
 mod pravega;
