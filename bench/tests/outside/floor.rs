@@ -50,6 +50,20 @@ struct Row {
 #[expect(clippy::disallowed_methods, reason = "the number of rounds is for people, who want more than a test needs")]
 fn compare(pg_test_fsync: &Path) {
     let rounds = std::env::var("CORRAL_FLOOR_ROUNDS").map_or(1, |rounds| rounds.parse().expect("a number of rounds"));
+    // Another test can slow the disk down for a whole round, but a mistake shows in every attempt.
+    let (factor_max, attempts) = if rounds >= CLOSE.0 { (CLOSE.1, 1) } else { (FACTOR_MAX, 3) };
+    let mut apart = Vec::new();
+    for _ in 0..attempts {
+        apart = measure(pg_test_fsync, rounds, factor_max);
+        if apart.is_empty() {
+            return;
+        }
+    }
+    panic!("{apart:?} differ by more than a factor of {factor_max}");
+}
+
+/// Prints the comparison, and returns the programs whose results differ from ours by more than `factor_max`.
+fn measure(pg_test_fsync: &Path, rounds: usize, factor_max: f64) -> Vec<&'static str> {
     let row = |what, other| Row { what, other, rounds: Default::default() };
     let mut rows = [
         row("4 KiB, direct, dsync", "fio --sync=dsync"),
@@ -81,7 +95,6 @@ fn compare(pg_test_fsync: &Path) {
     println!(
         "\n| µs, medians of {rounds} | corral-bench probe | the other program | ratio (95 %) |\n|---|---:|---:|---:|"
     );
-    let factor_max = if rounds >= CLOSE.0 { CLOSE.1 } else { FACTOR_MAX };
     let mut apart = Vec::new();
     for Row { what, other, rounds } in rows.into_iter().filter(|row| !row.rounds[0].is_empty()) {
         // Round by round, because the disk drifts.
@@ -90,7 +103,7 @@ fn compare(pg_test_fsync: &Path) {
         println!("| {what}; {other} | {ours:.1} | {theirs:.1} | {ratio:.2} ({low:.2}–{high:.2}) |");
         apart.extend((low.max(1.0 / high) > factor_max).then_some(other));
     }
-    assert!(apart.is_empty(), "{apart:?} differ by more than a factor of {factor_max}");
+    apart
 }
 
 impl Row {
