@@ -37,7 +37,7 @@ pub enum JobEvent {
     Snapshot(SnapshotOutcome),
     /// A check has come further.
     Scrub(ScrubEvent),
-    /// A compaction has ended early, because the disk has no room for a compacted segment.
+    /// A compaction has ended early, because the disk lacks the free space for a compacted segment.
     CompactionLackedSpace,
 }
 

@@ -103,7 +103,7 @@ impl Export {
             self.write(dir)?;
             return begin_log(log_dir, self.tree.last_applied())?.finish();
         }
-        // Two trees need not fit into memory.
+        // Free the restored tree first, so that only one tree is in memory at a time.
         self.tree = Tree::new(0);
         if let Some(path) = &self.snapshot {
             self.tree = reader::load(path, 0, |_| ())?.0;

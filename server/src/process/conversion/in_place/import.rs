@@ -62,7 +62,7 @@ pub(super) fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
         (true, true) => volumes.refuse_apache_data()?,
         (true, false) => {}
     }
-    let log_home = volumes.log.unwrap_or(volumes.data);
+    let log_home = volumes.log_home();
     if !is_dir(&staged(log_home).join(LOG_DIR))? && !is_dir(&log_home.join(LOG_DIR))? {
         let why = "the log of an interrupted import is missing from this directory; is its disk mounted?";
         return Err(ConversionError::Failed(format!("{}: {why}", log_home.display())));
@@ -90,7 +90,7 @@ fn stage(volumes: Volumes<'_>, number: u32, config: &Config) -> Result<String, C
         None => (Zxid::ZERO, 0),
     };
     let log_bytes = log::written_bytes(log::needed_after(&source.logs, start));
-    let segment_bytes = config.log.segment_bytes.of(volume_bytes(volumes.log.unwrap_or(volumes.data)));
+    let segment_bytes = config.log.segment_bytes.of(volume_bytes(volumes.log_home()));
     let (data, log) = (path_of(volumes.data, STAGED, number), volumes.log.map(|log| path_of(log, STAGED, number)));
     // A crash during a clean-up may have left this one alone.
     log.iter().try_for_each(|log| remove(log))?;

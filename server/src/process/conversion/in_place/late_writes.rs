@@ -33,7 +33,7 @@ fn parse(text: &str) -> Option<(u32, Zxid)> {
 pub(super) fn check(volumes: Volumes<'_>) -> Result<(), ConversionError> {
     let path = volumes.data.join(FILE);
     let Some((number, imported)) = fs::read_to_string(&path).ok().as_deref().and_then(parse) else { return Ok(()) };
-    let dir = path_of(volumes.log.unwrap_or(volumes.data), IMPORTED, number);
+    let dir = path_of(volumes.log_home(), IMPORTED, number);
     let modified = |path: &Path| metadata(path).ok().flatten().and_then(|file| file.modified().ok());
     let logs = if matches!(is_dir(&dir), Ok(true)) { logs_in(&dir).unwrap_or_default() } else { Vec::new() };
     if logs.iter().all(|(_, log)| modified(log) < modified(&path)) {

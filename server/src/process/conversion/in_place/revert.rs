@@ -46,14 +46,13 @@ const HISTORY: [&str; 8] = [
 
 /// Converts Corral's data. ZooKeeper has none here. Returns a line for the operator.
 pub(super) fn run(volumes: Volumes<'_>, progress: impl FnMut(Progress<'_>)) -> Result<String, ConversionError> {
-    let files = History::read(volumes.data, Some(volumes.log.unwrap_or(volumes.data)))
-        .map_err(|error| explain(error.into()))?;
+    let files = History::read(volumes.data, Some(volumes.log_home())).map_err(|error| explain(error.into()))?;
     let export = Export::read(volumes.data, &files, progress, &mut |note| tracing::warn!("{note}")).map_err(explain)?;
     volumes.check_space(export.tree.snapshot_bytes(), export.log_bytes()?)?;
     let (staged, number, converted) =
         (volumes.data.join(STAGED), volumes.free_number(REVERTED)?, summary(&export.tree));
-    let written = export.write_with_log(&staged, &volumes.log.unwrap_or(volumes.data).join(STAGED));
-    written.and_then(|()| volumes.each().try_for_each(hand_over)).inspect_err(|_| _ = discard(volumes))?;
+    let written = export.write_with_log(&staged, &volumes.log_home().join(STAGED));
+    written.and_then(|()| volumes.each().try_for_each(inherit_ownership)).inspect_err(|_| _ = discard(volumes))?;
     // Directories that were never imported have no fence yet.
     volumes.fence()?;
     volumes.each().try_for_each(|dir| make_dir(&RealFiles, &path_of(dir, REVERTED, number)))?;
@@ -95,9 +94,9 @@ fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
     volumes.each().try_for_each(|dir| remove(&dir.join(STAGED)))
 }
 
-/// Gives the exported files in `home` the owner and the permissions of ZooKeeper's earlier directory, or else of Corral's. Root may
-/// run the conversion, but not ZooKeeper.
-fn hand_over(home: &Path) -> Result<(), StorageError> {
+/// Gives the exported files in `home` the owner and the permissions of ZooKeeper's earlier directory, or else of Corral's. The
+/// conversion may run as root, while ZooKeeper runs as another user.
+fn inherit_ownership(home: &Path) -> Result<(), StorageError> {
     let imported = numbered(home, IMPORTED)?.map(|number| path_of(home, IMPORTED, number));
     let mut models = imported.into_iter().chain([SNAPSHOT_DIR, LOG_DIR].map(|name| home.join(name)));
     let Some(model) = models.find_map(|dir| metadata(&dir).ok().flatten()) else { return Ok(()) };

@@ -39,6 +39,11 @@ impl<'a> Volumes<'a> {
         [self.data].into_iter().chain(self.log)
     }
 
+    /// The directory that holds the log.
+    pub(super) fn log_home(self) -> &'a Path {
+        self.log.unwrap_or(self.data)
+    }
+
     /// Returns true if a Corral server has stored anything here.
     pub(in crate::process) fn has_corral_data(self) -> Result<bool, StorageError> {
         for dir in self.each() {
@@ -89,7 +94,7 @@ impl<'a> Volumes<'a> {
         Ok(highest.saturating_add(1))
     }
 
-    /// Fails unless each volume has room for these bytes.
+    /// Fails unless each volume has this much free space.
     pub(super) fn check_space(self, data_bytes: u64, log_bytes: u64) -> Result<(), ConversionError> {
         let device = |dir: &Path| fs::metadata(dir).map(|dir| dir.dev()).ok();
         let needs = match self.log {
