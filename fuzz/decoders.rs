@@ -2,10 +2,10 @@
 //! and records of snapshots. No input may make a decoder panic or run forever, and a decoded value can be encoded and decoded again
 //! without a change.
 //!
-//! The fuzzer (`decode.rs`) searches for new inputs. `tools/tests/suite/corpus.rs` tries those in `corpus`.
+//! The fuzzer (`decode.rs`) searches for new inputs. `tools/tests/integration/corpus.rs` tries those in `corpus`.
 //!
 //! **Not here**: how much memory the decoders allocate (`net/proto/tests/properties` counts that), complete
-//! files (`engine/tests/suite/log_damage.rs`).
+//! files (`engine/tests/integration/log_damage.rs`).
 
 use corral_engine::snapshot::format::{NodeRecord, get_record, put_acl, put_node};
 use corral_net::Frames;

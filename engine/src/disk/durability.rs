@@ -169,13 +169,10 @@ mod tests {
     /// Regression test: the server was silent about both.
     #[test]
     fn what_lies_on_a_volatile_file_system_is_volatile() {
-        // Every Linux has one of these.
-        let Some(memory) = ["/dev/shm", "/run", "/dev"]
+        let memory = ["/dev/shm", "/run", "/dev"]
             .into_iter()
             .find(|dir| FileSystem::of(Path::new(dir)).is_some_and(|system| system.is_in_memory()))
-        else {
-            return;
-        };
+            .expect("every Linux has one of these in memory");
         let memory = Path::new(memory);
         assert!(matches!(Durability::of(memory).volatile, Some(Volatile::InMemory(_))));
         for file in [memory.to_owned(), memory.join("image (deleted)")] {

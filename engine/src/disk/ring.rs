@@ -372,12 +372,9 @@ mod tests {
 
     const BLOCK: usize = BlockSize::MIN.bytes();
 
-    /// Does nothing on a kernel that refuses io_uring. The server uses the fallback there.
     #[test]
+    #[ignore = "needs io_uring; .ci/run runs it"]
     fn writes_complete_with_every_sync_and_reach_their_offsets() {
-        if supported().is_err() {
-            return;
-        }
         let dir = tempfile::tempdir_in(".").unwrap();
         for sync in [LogSync::Dsync, LogSync::Fdatasync, LogSync::Fsync, LogSync::None] {
             let path = dir.path().join(sync.to_string());
@@ -402,10 +399,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs io_uring; .ci/run runs it"]
     fn polling_sees_sockets_and_writes_without_a_wait() {
-        if supported().is_err() {
-            return;
-        }
         let (mut here, there) = UnixStream::pair().unwrap();
         let mut ring = Ring::new(LogSync::None).unwrap();
         ring.begin_polling(there.as_raw_fd());
@@ -428,10 +423,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs io_uring; .ci/run runs it"]
     fn the_ring_reports_what_happens_on_its_sockets() {
-        if supported().is_err() {
-            return;
-        }
         let (mut far, mut near) = UnixStream::pair().unwrap();
         let (_silent, epoll) = UnixStream::pair().unwrap();
         let mut ring = Ring::new(LogSync::None).unwrap();

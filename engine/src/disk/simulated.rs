@@ -17,7 +17,7 @@
 //! faults are returned as errors.
 //!
 //! **Not here**: writes of a dead process that land after its successor has read the log
-//! (`tests/suite/log_pipeline.rs`).
+//! (`tests/integration/log_pipeline.rs`).
 
 use super::files::{Files, RealFiles};
 use super::metered::UnmeteredMutex;

@@ -1,7 +1,8 @@
 //! Tests of [`super`]: Java flags as they are commonly written, and their effect on a server's configuration.
 
-use super::super::{Config, Defaults, editors, load_in};
+use super::super::{Config, Defaults, load_in};
 use super::*;
+use corral_testkit::editors;
 use std::process::Command;
 
 /// Loads a `zoo.cfg` with these further lines. `files` lie beside it.

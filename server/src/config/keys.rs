@@ -1,7 +1,7 @@
 //! The table of all configuration keys: the values that each key allows, and whether this server supports it.
 //!
 //! A new key needs a row here, a field in [`super::Config`], and a line in `resolve`. Then regenerate the reference:
-//! `CORRAL_WRITE_PAGE=1 cargo test -p corral-server --test suite configuration_page`.
+//! `CORRAL_WRITE_PAGE=1 cargo test --workspace --test server_integration configuration_page`.
 //!
 //! ZooKeeper turns an unknown key into a Java system property, so a misspelt key is silently ignored. Here
 //! every key of Apache's is in the table, and a key that is not in the table is reported (`unknown_keys`). The

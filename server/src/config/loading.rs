@@ -118,9 +118,10 @@ pub fn check_settings_in(
 
 #[cfg(test)]
 mod tests {
-    use super::super::{FourLetterWords, editors};
+    use super::super::FourLetterWords;
     use super::*;
     use corral_proto::ServerId;
+    use corral_testkit::editors;
     use std::collections::BTreeSet;
     use std::path::PathBuf;
 

@@ -17,9 +17,6 @@
 
 mod access;
 pub mod client;
-#[cfg(test)]
-#[path = "../../tests/common/editors.rs"]
-mod editors;
 mod effective;
 mod file;
 mod host;

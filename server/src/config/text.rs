@@ -43,8 +43,8 @@ pub fn read(path: &Path) -> io::Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::editors;
     use super::*;
+    use corral_testkit::editors;
 
     #[test]
     fn all_editors_save_the_same_text() {

@@ -2,7 +2,7 @@
 
 usage: VENV/bin/python clickhouse.py DIRECTORY HOST:PORT...
 
-The line of a statement that fails begins with `ERROR`. `tests/outside/clickhouse.rs` sends the statements.
+The line of a statement that fails begins with `ERROR`. `tests/interop/clickhouse.rs` sends the statements.
 """
 
 import os

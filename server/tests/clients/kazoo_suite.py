@@ -1333,7 +1333,7 @@ def test_session_expires(t):
     wait_for("the ephemeral to be deleted", lambda: zk.exists(path) is None, timeout + 4 * t.tick + 5)
     now = time.monotonic()
     assert now - before >= timeout, f"gone after {now - before:.2f} s, the timeout is {timeout:g} s"
-    assert now - after <= timeout + 2 * t.tick + suite.SCHEDULING_SECONDS, f"gone only after {now - after:.2f} s"
+    assert now - after <= timeout + 2 * t.tick + t.options.slack_seconds, f"gone only after {now - after:.2f} s"
     proxy.restore()
     wait_for("a new session", lambda: KazooState.LOST in seen and owner.connected)
     assert owner.client_id[0] != session[0]

@@ -15,7 +15,7 @@ write is lost (Patroni replicates synchronously).
 One thread writes without a pause to the PostgreSQL server that accepts writes, and remembers what was
 acknowledged. Another one asks both servers without a pause whether they accept writes. The cases run one after the
 other. Each case continues with the state that the last one left, and waits for conditions with deadlines. The
-first failure ends the run. The cases that kill the coordination server run only with CORRAL_TEST_FULL=1.
+first failure ends the run.
 
 Prints `ok NAME: measurements` or `FAILED NAME: why` for each case. The exit status is 0 only if nothing failed.
 
@@ -365,7 +365,7 @@ class Cluster:
         self.writer.goes_on()
         assert self.timeline(new) == before + 1
         assert free > TTL * 0.6, f"the lock was free after only {free:.1f} s"
-        assert free < TTL + TICK + SLACK, f"the lock stayed for {free:.1f} s"
+        assert free < TTL + TICK + 4, f"the lock stayed for {free:.1f} s"
         return f"lock free after {free:.1f} s, the other node led after {led:.1f} s; {self.all_there(new)}"
 
     def comes_back(self):
@@ -440,11 +440,9 @@ class Cluster:
             return value, stat.czxid, stat.ephemeralOwner
 
 
-CASES = ("bootstrap", "nodes_of_patroni", "configuration", "switchover", "failover", "comes_back")
-# Each of these waits for a whole session timeout.
-if os.environ.get("CORRAL_TEST_FULL") == "1":
-    CASES += ("restart", "outage")
-CASES += ("never_two",)
+CASES = (
+    "bootstrap", "nodes_of_patroni", "configuration", "switchover", "failover", "comes_back", "restart", "outage", "never_two",
+)
 
 
 def own(path):

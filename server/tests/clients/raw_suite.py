@@ -1137,7 +1137,7 @@ def test_silent_session_expires(t):
     connection.expect_closed()
     now = time.monotonic()
     assert now - before >= timeout, f"expired {now - before:.2f} s after a ping, the timeout is {timeout:g} s"
-    assert now - after <= timeout + 2 * t.tick + suite.SCHEDULING_SECONDS, f"expired only after {now - after:.2f} s"
+    assert now - after <= timeout + 2 * t.tick + t.options.slack_seconds, f"expired only after {now - after:.2f} s"
     other.sock.settimeout(10)
     check_equal(other.read()[:3], (wire.NODE_DELETED, 3, path))
     other.call(wire.EXISTS, wire.watched(path), expect=wire.NO_NODE)
@@ -1178,7 +1178,7 @@ def test_connection_without_a_handshake_is_closed(t):
     for connection in (silent, half):
         connection.expect_closed()
         passed = time.monotonic() - begin
-        assert limit - 0.05 <= passed <= 2 * limit + suite.SCHEDULING_SECONDS, f"closed after {passed:.2f} s"
+        assert limit - 0.05 <= passed <= 2 * limit + t.options.slack_seconds, f"closed after {passed:.2f} s"
 
 
 # --- four-letter words --------------------------------------------------------------------------------------------------

@@ -19,7 +19,7 @@
 //! The name of a closed segment is a proof too: everything up to the end offset in it was durable.
 //!
 //! **Invariants**: memory grows with the number of pieces, not with the size of the log; the survey finds
-//! faults if and only if recovery refuses the log (`tools/tests/suite/log_judgement.rs` compares them).
+//! faults if and only if recovery refuses the log (`tools/tests/integration/log_judgement.rs` compares them).
 //!
 //! **Not here**: repairs.
 

@@ -159,15 +159,10 @@ mod tests {
         assert_eq!(trial.figures(MODES[0]), "a write takes 4000 us with uring-direct/dsync");
     }
 
-    /// Does nothing where direct writes do not work, because then there is nothing to choose.
     #[test]
+    #[ignore = "needs io_uring and direct I/O; .ci/run runs it"]
     fn a_trial_measures_all_modes_and_leaves_nothing() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let works =
-            ring::supported().is_ok() && WriteMode::choose(dir.path(), Some(LogIo::UringDirect), None, None).is_ok();
-        if !works {
-            return;
-        }
         let trial = Trial::run(dir.path()).unwrap();
         assert!(MODES.iter().all(|mode| trial.times.median_us(*mode) > Some(0)), "{trial:?}");
         assert!(MODES.contains(&trial.fastest(None)));

@@ -270,29 +270,12 @@ def pytest_runtest_makereport():
     return report
 
 
-class Failures:
-    """Collects the names of the failed tests."""
-
-    def __init__(self):
-        self.names = set()
-
-    def pytest_runtest_logreport(self, report):
-        if report.failed:
-            file, *rest = report.nodeid.split("::")
-            self.names.add("::".join(["kazoo.tests." + os.path.basename(file).removesuffix(".py"), *rest]))
-
-
 def main(arguments):
     options = ["-p", "corral_cluster", "-p", "no:cacheprovider", "-c", os.devnull, "--rootdir", HERE]
     options += ["-q", "-ra", "--disable-warnings", "--timeout", "120", "--pyargs"]
-    failures = Failures()
     part = os.environ.get("KAZOO_TESTS")
     selection = ["-n", "0", part] if part else ["-n", "4", "--dist", "loadscope", "kazoo.tests"]
-    result = pytest.main([*options, *selection, *arguments], plugins=[failures])
-    # Some of these tests give a server only 100 ms to reply. So those that failed get another chance, one after the other.
-    if result == pytest.ExitCode.TESTS_FAILED and len(failures.names) <= 3:
-        result = pytest.main([*options, "-n", "0", *sorted(failures.names)])
-    return result
+    return pytest.main([*options, *selection, *arguments])
 
 
 if __name__ == "__main__":

@@ -1,0 +1,183 @@
+//! Startup of a member whose disks changed while it was down: it either starts with all its data, or refuses to start
+//! and changes nothing.
+//!
+//! **Not here**: whole servers (`server/tests/integration/missing_disks.rs`); any sequence of such starts (the simulator).
+
+use crate::common::{LogRun, memory_dir, mode, snapshots_in};
+use corral_engine::disk::files::{Files, real};
+use corral_engine::disk::simulated::SimulatedDisk;
+use corral_engine::disk::{LogIo, LogSync};
+use corral_engine::history::identity::{self, Identity};
+use corral_engine::history::layout::LOG_DIR;
+use corral_engine::history::restore::restore;
+use corral_engine::history::{DataLayout, History, adoption};
+use corral_engine::snapshot::format::Compression;
+use corral_engine::snapshot::writer::{SnapshotOptions, take};
+use corral_engine::txnlog::segment;
+use corral_engine::{StorageError, Tree, snapshot};
+use corral_proto::{ServerId, Zxid};
+use parking_lot::RwLock;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use tempfile::TempDir;
+
+/// Where server 1 keeps its data, with the log on a disk of its own.
+fn layout(home: &Path) -> DataLayout {
+    let [data_dir, log_home] = ["data", "log"].map(|name| home.join(name));
+    DataLayout { data_dir, log_home, member: Some(ServerId(1)), has_others: true, accept_loss: None }
+}
+
+/// Starts a member. Returns its last transaction, and whether it has lost its history.
+fn start(files: Arc<dyn Files>, layout: DataLayout) -> Result<(Zxid, bool), StorageError> {
+    let mut history = History::open(files, layout, Identity(7))?;
+    let last = history.restore(1, |_| ())?.recovered.last;
+    Ok((last, history.epochs(last)?.is_lost()))
+}
+
+fn write(layout: &DataLayout, count: u32) {
+    let mut run = LogRun::on_device(&layout.log_dir(), &mode(LogIo::Pwrite, LogSync::None), 32 << 10, 1);
+    (0..count).for_each(|_| run.commit_one(100));
+}
+
+/// A member with four transactions.
+fn member() -> TempDir {
+    let home = memory_dir();
+    let layout = layout(home.path());
+    layout.homes().into_iter().for_each(|dir| fs::create_dir(dir).unwrap());
+    start(real(), layout.clone()).unwrap();
+    write(&layout, 4);
+    assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
+    home
+}
+
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let below = |path: PathBuf| match path.is_dir() {
+        true => contents(&path),
+        false => BTreeMap::from([(path.clone(), fs::read(&path).unwrap())]),
+    };
+    entries.flat_map(below).collect()
+}
+
+/// Damages the first batch, so that the start of the member sets its history aside.
+fn lose_history(layout: &DataLayout) {
+    let (_, path) = segment::list(&layout.log_dir()).unwrap().remove(0);
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[4096 + 100] ^= 1;
+    fs::write(path, bytes).unwrap();
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid::ZERO, true));
+}
+
+/// Regression: a member was killed between the rename of a snapshot and the sync of its directory. It restarted from that snapshot,
+/// a power loss undid the rename, and the log that continued from it was corrupt.
+#[test]
+fn a_start_makes_the_snapshot_that_it_loads_durable() {
+    let survives = |seed: u64, restarts: bool| {
+        let home = member();
+        let layout = layout(home.path());
+        let dir = layout.snapshot_dir();
+        let tree = RwLock::new(restore(&dir, &layout.log_dir(), 1, |_| ()).unwrap().tree);
+        let options =
+            SnapshotOptions { files: real(), dir: dir.clone(), compression: Compression::None, rate_limit: 0 };
+        let path = take(&options, &tree, 0, &AtomicBool::new(false)).unwrap().unwrap().path;
+        let unnamed = path.with_extension("new");
+        fs::rename(&path, &unnamed).unwrap();
+        let sim_disk = SimulatedDisk::new(home.path(), seed);
+        sim_disk.rename(&unnamed, &path).unwrap();
+        if restarts {
+            assert_eq!(start(Arc::new(sim_disk.clone()), layout).unwrap(), (Zxid(4), false));
+        }
+        sim_disk.lose_power();
+        !snapshot::list(&dir).unwrap().is_empty()
+    };
+    assert!((0..20).any(|seed| !survives(seed, false)), "the rename alone is not durable");
+    assert!((0..20).all(|seed| survives(seed, true)));
+}
+
+#[test]
+fn a_start_that_fails_at_any_step_takes_nothing_from_the_history() {
+    for kind in [None, Some(ErrorKind::Other), Some(ErrorKind::StorageFull), Some(ErrorKind::PermissionDenied)] {
+        for step in 0.. {
+            let home = member();
+            let sim_disk = SimulatedDisk::new(home.path(), step.into());
+            match kind {
+                None => sim_disk.cut_power_after(Some(step)),
+                Some(kind) => sim_disk.set_fault(Some((step, kind))),
+            }
+            let outcome = start(Arc::new(sim_disk.clone()), layout(home.path()));
+            assert!(matches!(outcome, Ok((Zxid(4), false)) | Err(_)), "{kind:?} at step {step}: {outcome:?}");
+            let was_met = if kind.is_none() { !sim_disk.has_power() } else { !sim_disk.has_fault() };
+            sim_disk.lose_power();
+            assert_eq!(start(real(), layout(home.path())).unwrap(), (Zxid(4), false), "{kind:?} at step {step}");
+            if !was_met {
+                assert!(step > 3, "a start has more steps");
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn the_data_of_another_member_is_refused_and_not_changed() {
+    let home = member();
+    // The copy beside the log is older, as after a full disk.
+    fs::remove_file(home.path().join("log/epochs")).unwrap();
+    let before = contents(home.path());
+    let other = DataLayout { member: Some(ServerId(2)), ..layout(home.path()) };
+    let refused = start(real(), other).unwrap_err().to_string();
+    assert!(refused.contains("this is the data of server 1, but myid says that this is server 2"), "{refused}");
+    assert!(before == contents(home.path()), "something was changed");
+}
+
+#[test]
+fn the_log_after_a_lost_history_can_be_moved_to_another_disk_too() {
+    let home = member();
+    let old = layout(home.path());
+    lose_history(&old);
+    // It takes over a leader's history.
+    write(&old, 3);
+    let mut epochs = old.epochs(&real(), Zxid(3)).unwrap();
+    epochs.take_over(epochs.accepted()).unwrap();
+    let new = DataLayout { log_home: old.data_dir.clone(), ..old.clone() };
+    let refused = start(real(), new.clone()).unwrap_err().to_string();
+    assert!(refused.contains("or was the directory corral-log moved?"), "{refused}");
+    fs::rename(old.log_dir(), new.log_dir()).unwrap();
+    assert_eq!(start(real(), new.clone()).unwrap().0, Zxid(3));
+    fs::create_dir(home.path().join("third")).unwrap();
+    let third = DataLayout { log_home: home.path().join("third"), ..new.clone() };
+    let refused = start(real(), third.clone()).unwrap_err().to_string();
+    let hint = format!("mv {} {}", new.data_dir.join(LOG_DIR).display(), third.log_home.display());
+    assert!(refused.ends_with(&hint), "{refused}");
+}
+
+/// Regression: until its first segment was filled, the log of such a member counted as missing.
+#[test]
+fn a_member_that_stops_right_after_it_took_over_a_history_keeps_its_vote() {
+    let home = member();
+    let (layout, theirs) = (layout(home.path()), Zxid::new(7, 0));
+    lose_history(&layout);
+    let mut epochs = layout.epochs(&real(), Zxid::ZERO).unwrap();
+    epochs.promise(7).unwrap();
+    let mut tree = Tree::new(1);
+    tree.begin_epoch(theirs);
+    adoption::adopt(&snapshots_in(&layout.snapshot_dir()), &layout.log_dir(), &RwLock::new(tree), 0).unwrap();
+    epochs.take_over(7).unwrap();
+    assert_eq!(start(real(), layout).unwrap(), (theirs, false));
+}
+
+/// A full disk does not even take the number of the history.
+#[test]
+fn a_member_without_a_history_needs_no_number_beside_its_log() {
+    let home = member();
+    let layout = layout(home.path());
+    lose_history(&layout);
+    for dir in [layout.log_home.clone(), layout.log_dir()] {
+        fs::remove_file(dir.join(identity::FILE)).unwrap();
+    }
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid::ZERO, true));
+    assert!(layout.log_dir().join(identity::FILE).exists(), "it is written again");
+}

@@ -1,0 +1,118 @@
+//! The memory of members whose clients write more than the ensemble can commit, and of members that replace their tree.
+
+use corral_net::client::{BlockingClient, Session};
+use corral_proto::AclList;
+use corral_proto::request::{CreateRequest, Request, SetDataRequest};
+use corral_server::budget::Bounds;
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::raw::{RawClient, payload};
+use corral_testkit::{WAIT_MAX, connect, create, eventually, get, metric, set};
+use std::net::SocketAddr;
+
+const CORRAL: Implementation = Implementation::Corral;
+const VALUE: usize = 1_000_000;
+
+/// Three members, of which the last leads, and which wait for a paused one as long as a test takes.
+fn ensemble_with_long_timeouts() -> Ensemble {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set("syncLimit=1000");
+    ensemble.start_each(&[&CORRAL; 3]);
+    create(&mut connect(&[ensemble.address(3)]), "/large", b"").unwrap();
+    ensemble
+}
+
+fn client(address: SocketAddr) -> BlockingClient {
+    BlockingClient::connect(address, Session::new(2 * WAIT_MAX), WAIT_MAX).expect("the member takes a session")
+}
+
+fn await_full_window(address: SocketAddr) {
+    let window = Bounds::PRODUCTION.window() as f64;
+    let bytes = eventually("the window is full", || {
+        Some(metric(address, "zk_write_window_bytes")).filter(|bytes| *bytes >= window)
+    });
+    assert!(bytes < window + 1.1 * VALUE as f64, "{bytes} bytes are in flight");
+}
+
+/// Regression: a follower cut its own link when 128 MiB waited for it, and a leader dropped both followers.
+#[test]
+fn a_burst_of_large_writes_waits_and_closes_no_link() {
+    let ensemble = ensemble_with_long_timeouts();
+    let value = vec![7; VALUE];
+    for (target, paused) in [(1, &[3][..]), (3, &[1, 2])] {
+        let clients: Vec<_> =
+            (0..(Bounds::PRODUCTION.learner >> 20) + 20).map(|_| client(ensemble.address(target))).collect();
+        paused.iter().for_each(|id| ensemble.pause(*id));
+        std::thread::scope(|scope| {
+            let value = &value;
+            for mut client in clients {
+                scope.spawn(move || set(&mut client, "/large", value).expect("the write is answered"));
+            }
+            await_full_window(ensemble.address(target));
+            paused.iter().for_each(|id| ensemble.resume(*id));
+        });
+    }
+    for id in 1..=3 {
+        assert_eq!(ensemble.log_text(id).matches("serving in epoch").count(), 1, "{}", ensemble.log_text(id));
+    }
+}
+
+/// Resumes a session, and sends a large write without waiting for its reply.
+fn retry(address: SocketAddr, session: Session, value: &[u8]) -> RawClient {
+    let mut client = RawClient::connect(address).unwrap();
+    client.handshake(&session.connect_request()).expect("a session is resumed while writes wait");
+    let write = Request::SetData(SetDataRequest { path: "/large", data: Some(value), version: -1 });
+    client.send([payload(1, &write)]).unwrap();
+    client
+}
+
+/// Regression: a write's charge ended with its connection, so every retry added its bytes again.
+#[test]
+fn clients_that_reconnect_and_retry_do_not_use_up_the_memory() {
+    let ensemble = ensemble_with_long_timeouts();
+    let leader = ensemble.address(3);
+    let (session, mut reader, value) = (client(leader).session(), client(leader), vec![7; VALUE]);
+    [1, 2].into_iter().for_each(|id| ensemble.pause(id));
+    for _ in 0..200 {
+        let received = metric(leader, "zk_packets_received");
+        let _connection = retry(leader, session, &value);
+        eventually("the write is read", || (metric(leader, "zk_packets_received") > received).then_some(()));
+    }
+    await_full_window(leader);
+    assert_eq!(get(&mut reader, "/large"), Some(Vec::new()), "reads go on");
+    let high = ensemble.high_water_mib(3);
+    assert!(high < 90, "{high} MiB after 200 retries of 1 MB");
+}
+
+/// Creates `/n0`, `/n1` and so on. The requests are pipelined, so that they share their syncs.
+pub(crate) fn create_numbered(client: &mut BlockingClient, count: u64, data: &[u8]) {
+    let paths: Vec<String> = (0..count).map(|n| format!("/n{n}")).collect();
+    for paths in paths.chunks(100) {
+        let requests: Vec<_> = paths
+            .iter()
+            .map(|path| Request::Create(CreateRequest { path, data: Some(data), acl: AclList::OPEN, flags: 0 }))
+            .collect();
+        client.pipeline(&requests, |_, header, _| assert_eq!(header.error, 0)).unwrap();
+    }
+}
+
+/// Regression: it held its old tree beside the new one, and was killed at every start under a memory limit.
+#[test]
+fn a_member_that_takes_a_snapshot_holds_one_tree() {
+    const TREE_MIB: u64 = 120;
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set("snapshotSizeFactor=-1\ncommitLogCount=10\nforceSync=no");
+    ensemble.start_each(&[&CORRAL; 3]);
+    let mut writer = client(ensemble.address(1));
+    create_numbered(&mut writer, TREE_MIB * 16, &[7; 64 << 10]);
+    let mut restart = |missed: usize| {
+        ensemble.kill(1);
+        let mut writer = client(ensemble.address(3));
+        (0..missed).for_each(|_| set(&mut writer, "/", b"later").unwrap());
+        ensemble.start(1, &CORRAL);
+        ensemble.await_serving(1);
+        (ensemble.high_water_mib(1), ensemble.log_text(1).matches("has arrived").count())
+    };
+    let ((plain, before), (with_snapshot, after)) = (restart(0), restart(1100));
+    assert_eq!(after, before + 1, "it was sent a snapshot");
+    assert!(with_snapshot < plain + TREE_MIB / 4, "{with_snapshot} MiB with a snapshot, {plain} MiB without");
+}

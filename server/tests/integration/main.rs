@@ -1,0 +1,45 @@
+//! The server as its clients, its operators and the other members of its ensemble see it. These tests need only this workspace,
+//! and assert nothing about speed.
+
+mod admin;
+mod audit;
+mod backpressure;
+mod compaction;
+mod configuration_page;
+mod descriptors;
+mod download;
+mod durability;
+mod ensemble;
+mod in_place;
+mod keeper;
+mod limits;
+mod local_sessions;
+mod long_lists;
+mod members;
+mod membership_files;
+mod memory;
+mod missing_disks;
+mod model;
+mod packaging;
+mod peer_addresses;
+mod pipeline;
+mod pravega;
+mod read_only;
+mod realtime;
+mod reaping;
+mod reconfig;
+mod released;
+mod rust_client;
+mod sasl;
+mod scrubbing;
+mod secure_members;
+mod service;
+mod shedding;
+mod shutdown;
+mod slow_followers;
+mod stages;
+mod start;
+mod storm;
+mod synchronization;
+mod tls;
+mod words;

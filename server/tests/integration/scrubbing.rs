@@ -1,0 +1,151 @@
+//! A bit flips on the disk of a running server. The server finds it, replaces the damaged file, and goes on serving.
+//! Afterwards a restart works as if nothing had happened.
+
+use corral_engine::snapshot;
+use corral_net::client::four_letter_word;
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::writers::Writers;
+use corral_testkit::{Server, WAIT_MAX, dump, eventually, overwrite, segments, temp_dir};
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+/// Checks every second. Snapshots are only taken for repairs.
+const SETTINGS: [&str; 2] = ["scrub.intervalSeconds=1", "snapCount=1000000"];
+
+/// Damages one file in the directory of a server, and returns its path.
+type Damage = fn(&Path) -> PathBuf;
+
+const DAMAGES: [Damage; 4] = [damage_oldest_segment, damage_snapshot, damage_segment_in_use, damage_segment_header];
+
+fn metric(address: SocketAddr, name: &str) -> u64 {
+    let mntr = four_letter_word(address, "mntr", WAIT_MAX).unwrap();
+    let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
+    line.unwrap_or_else(|| panic!("{name} is missing: {mntr}")).parse().unwrap()
+}
+
+fn flip_bit(path: &Path, at: usize) {
+    let byte = fs::read(path).unwrap()[at];
+    overwrite(path, at as u64, &[byte ^ 4]);
+}
+
+fn damage_oldest_segment(dir: &Path) -> PathBuf {
+    let oldest = segments(dir).remove(0);
+    // A compacted segment has version 2. If it has one chunk, that begins at offset 48.
+    let is_compacted = fs::read(&oldest).unwrap()[11] == 2;
+    flip_bit(&oldest, if is_compacted { 48 } else { 4096 + 100 });
+    oldest
+}
+
+/// The newest segment with transactions. The server has prepared a newer one that is still empty, and may still delete those
+/// that the last repair has replaced, between the list and a look into them.
+fn segment_in_use(dir: &Path) -> PathBuf {
+    let written = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| bytes.get(4096..4100) == Some(b"CoBt"));
+    eventually("a segment has transactions", || segments(dir).into_iter().rfind(written))
+}
+
+fn damage_segment_in_use(dir: &Path) -> PathBuf {
+    let newest = segment_in_use(dir);
+    flip_bit(&newest, 4096 + 30);
+    newest
+}
+
+fn damage_segment_header(dir: &Path) -> PathBuf {
+    let newest = segment_in_use(dir);
+    flip_bit(&newest, 17);
+    newest
+}
+
+/// Damages the newest snapshot, which the repair before this one has made.
+fn damage_snapshot(dir: &Path) -> PathBuf {
+    let (_, newest) = snapshot::list(&dir.join("corral-snapshots")).unwrap().remove(0);
+    flip_bit(&newest, fs::metadata(&newest).unwrap().len() as usize / 2);
+    newest
+}
+
+/// Waits until the server has repaired this many files, the last of which is `damaged`.
+fn check_repaired(address: SocketAddr, count: u64, damaged: &Path) {
+    eventually("the server has repaired its disk", || {
+        (metric(address, "zk_scrub_repaired_files") >= count).then_some(())
+    });
+    assert_eq!(metric(address, "zk_scrub_damaged_files"), count);
+    let kept = damaged.with_file_name(format!("damaged-{}", damaged.file_name().unwrap().display()));
+    assert!(kept.exists(), "the damaged file is kept as {}", kept.display());
+    // The segment is deleted a moment after it was given up.
+    eventually("the damaged file is replaced", || (!damaged.exists()).then_some(()));
+}
+
+#[test]
+fn a_standalone_server_replaces_damaged_files() {
+    let dir = temp_dir();
+    let mut server = Server::start(dir.path(), &SETTINGS);
+    let writers = Writers::start(&[server.address], 2);
+    writers.await_more(500);
+    for (count, damage) in (1..).zip(DAMAGES) {
+        check_repaired(server.address, count, &damage(dir.path()));
+        writers.await_more(100);
+    }
+    let promised = writers.finish();
+    let log_text = server.log_text();
+    assert!(log_text.contains("log-0000000001 is corrupt at offset 4"), "{log_text}");
+    assert!(metric(server.address, "zk_scrub_passes") > 0 && metric(server.address, "zk_scrub_read_bytes") > 0);
+    server.kill();
+    server = Server::start(dir.path(), &SETTINGS);
+    promised.check(&dump(server.address));
+    assert!(!server.log_text().contains("corrupt"), "{}", server.log_text());
+}
+
+/// The leader, a follower and the observer are damaged at the same time.
+#[test]
+fn members_in_all_roles_replace_damaged_files() {
+    let mut ensemble = Ensemble::new(4, 1);
+    ensemble.set(&SETTINGS.join("\n"));
+    ensemble.start_all(&Implementation::Corral);
+    let writers = Writers::start(&ensemble.addresses(), 4);
+    writers.await_more(500);
+    let leader = ensemble.leader();
+    let roles = [leader, leader % 3 + 1, 4];
+    for (count, damage) in (1..).zip(DAMAGES) {
+        let damaged = roles.map(|id| damage(ensemble.dir(id)));
+        roles.iter().zip(&damaged).for_each(|(id, path)| check_repaired(ensemble.address(*id), count, path));
+        writers.await_more(100);
+    }
+    assert_eq!(ensemble.leader(), leader, "nobody had to leave the ensemble");
+    roles.iter().for_each(|id| ensemble.kill(*id));
+    roles.iter().for_each(|id| ensemble.start(*id, &Implementation::Corral));
+    ensemble.await_all();
+    ensemble.check(&writers.finish());
+    roles.iter().for_each(|id| assert!(!ensemble.log_text(*id).contains("set aside"), "{}", ensemble.log_text(*id)));
+}
+
+/// Regression test: each start reported such files as errors, and wrote a snapshot because of them.
+#[test]
+fn damaged_files_that_nothing_needs_stay_without_a_repair() {
+    let dir = temp_dir();
+    let settings = ["autopurge.purgeInterval=0", "scrub.intervalSeconds=1", "preAllocSize=64"];
+    let server = Server::start(dir.path(), &[&settings[..], &["snapCount=100"]].concat());
+    let writers = Writers::start(&[server.address], 2);
+    eventually("snapshots are taken", || (metric(server.address, "zk_cnt_snapshottime") > 2).then_some(()));
+    let promised = writers.finish();
+    server.kill();
+    let snapshots = snapshot::list(&dir.path().join("corral-snapshots")).unwrap();
+    let oldest = &snapshots.last().unwrap().1;
+    flip_bit(oldest, 100);
+    let damaged = [damage_oldest_segment(dir.path()), oldest.clone()];
+    for _ in 0..2 {
+        let server = Server::start(dir.path(), &[&settings[..], &["snapCount=1000000"]].concat());
+        eventually("all files are checked twice", || (metric(server.address, "zk_scrub_passes") > 1).then_some(()));
+        let log_text = server.log_text();
+        for path in &damaged {
+            let lines = log_text.lines().filter(|line| line.contains(&format!("{} is corrupt", path.display())));
+            let lines: Vec<&str> = lines.collect();
+            assert!(
+                lines.len() == 1 && lines[0].contains("WARN") && lines[0].contains("Recovery does not need"),
+                "{log_text}"
+            );
+        }
+        assert!(!log_text.contains("ERROR") && metric(server.address, "zk_cnt_snapshottime") == 0, "{log_text}");
+        promised.check(&dump(server.address));
+        server.kill();
+    }
+}

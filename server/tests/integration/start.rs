@@ -1,0 +1,239 @@
+//! Start and stop, as an operator sees them, also when something is wrong. Every refusal to start is one line
+//! and has its own exit code.
+
+use corral_engine::disk::{LogIo, WriteMode, trial};
+use corral_net::client::four_letter_word;
+use corral_proto::request::{PathWatch, Request};
+use corral_testkit::{Server, WAIT_MAX, assert_refused, command, create, eventually, segments, temp_dir, wait};
+use std::fs;
+
+#[test]
+fn the_banner_names_the_address_the_directories_and_the_log_mode() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    for word in ["Corral", "serving", "standalone", "data ", "log ", "log mode", " on ", "tree"] {
+        assert!(server.banner.contains(word), "{word:?} is missing:\n{}", server.banner);
+    }
+    assert!(server.banner.lines().count() <= 24, "the banner must fit on one screen");
+}
+
+#[test]
+fn a_configuration_error_is_one_line_and_exit_code_2() {
+    let dir = temp_dir();
+    assert_refused(dir.path(), &["clientPrt=1"], 2, &["clientPrt", "clientPort"]);
+    assert_refused(dir.path(), &["tickTime=soon"], 2, &["tickTime", "soon"]);
+    assert_refused(dir.path(), &["log.io=paper"], 2, &["log.io", "uring-direct"]);
+    let missing = dir.path().join("no.cfg");
+    let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"))
+        .arg("--config")
+        .arg(&missing)
+        .stderr(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    assert_eq!(wait(&mut child).code(), Some(2));
+}
+
+/// People type it as for Apache's server.
+#[test]
+fn the_configuration_file_may_stand_without_its_option() {
+    let dir = temp_dir();
+    let config = dir.path().join("zoo.cfg");
+    fs::write(&config, format!("dataDir={}\nclientPort=2181\n", dir.path().display())).unwrap();
+    let config = config.to_str().unwrap();
+    let run = |arguments: &[&str]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"));
+        let output = command.arg("--check-config").args(arguments).output().unwrap();
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    for arguments in [&[config][..], &["-c", config], &["-o", "tickTime=1000", config]] {
+        assert_eq!(run(arguments), (Some(0), "ok\n".to_owned()), "{arguments:?}");
+    }
+    for (arguments, words) in [
+        (&[config, "-c", config][..], "cannot be used with"),
+        (&["clientPort=1"], "a setting needs -o: -o clientPort=1"),
+        (&["no.cfg"], "no.cfg: cannot be read"),
+    ] {
+        let (code, text) = run(arguments);
+        assert!(code == Some(2) && text.contains(words) && text.lines().count() == 1, "{text}");
+    }
+}
+
+/// The contents of `zoo_sample.cfg` in Apache's distribution, plus keys whose function does not exist here yet.
+#[test]
+fn apaches_sample_configuration_is_accepted_with_one_warning() {
+    let dir = temp_dir();
+    let config = dir.path().join("zoo.cfg");
+    let text = format!(
+        "# The number of milliseconds of each tick\ntickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort=0\n\
+         clientPortAddress=127.0.0.1\nautopurge.snapRetainCount=3\nautopurge.purgeInterval=1\nensembleAuthName=blue\n\
+         emulate353TTLNodes=true\n",
+        dir.path().join("data").display()
+    );
+    fs::write(&config, text).unwrap();
+    let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"))
+        .arg("--config")
+        .arg(&config)
+        .stdout(std::process::Stdio::piped())
+        .stderr(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut banner = std::io::BufReader::new(child.stdout.take().unwrap());
+    let mut first = String::new();
+    std::io::BufRead::read_line(&mut banner, &mut first).unwrap();
+    assert!(first.starts_with("Corral"), "{first}");
+    corral_testkit::signal(child.id(), libc::SIGTERM);
+    assert_eq!(wait(&mut child).code(), Some(0));
+    let mut stderr = String::new();
+    std::io::Read::read_to_string(&mut child.stderr.take().unwrap(), &mut stderr).unwrap();
+    let warnings: Vec<_> = stderr.lines().filter(|line| line.contains("WARN")).collect();
+    assert_eq!(warnings.len(), 1, "{stderr}");
+    assert!(["ensembleAuthName", "emulate353TTLNodes"].iter().all(|key| warnings[0].contains(key)), "{stderr}");
+}
+
+#[test]
+fn a_port_in_use_is_one_line() {
+    let (one, two) = (temp_dir(), temp_dir());
+    let server = Server::start(one.path(), &[]);
+    let port = format!("clientPort={}", server.address.port());
+    assert_refused(two.path(), &[&port], 1, &[&server.address.to_string(), "in use"]);
+    assert_eq!(
+        four_letter_word(server.address, "ruok", WAIT_MAX).unwrap(),
+        "imok",
+        "the first server must keep serving"
+    );
+}
+
+#[test]
+fn a_directory_in_use_is_one_line() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    assert_refused(dir.path(), &[], 3, &["another server"]);
+    drop(server);
+    Server::start(dir.path(), &[]);
+}
+
+#[test]
+fn a_directory_that_cannot_be_used_is_one_line() {
+    let dir = temp_dir();
+    let file = dir.path().join("file");
+    fs::write(&file, "").unwrap();
+    assert_refused(&file.join("below"), &[], 3, &["below"]);
+    assert_refused(&dir.path().join("absent"), &["datadir.autocreate=false"], 3, &["absent", "datadir.autocreate"]);
+    let apache = dir.path().join("apache");
+    fs::create_dir_all(apache.join("version-2")).unwrap();
+    fs::write(apache.join("version-2/log.1"), "").unwrap();
+    assert_refused(&apache, &[], 3, &["Apache ZooKeeper", "corral-tool import"]);
+    assert_eq!(fs::read_dir(&apache).unwrap().count(), 1, "nothing is added");
+}
+
+#[test]
+fn a_damaged_log_is_named_and_the_server_does_not_start() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.client();
+    for n in 0..20 {
+        create(&mut client, &format!("/n{n}"), b"x").unwrap();
+    }
+    server.kill();
+    let segment = segments(dir.path()).remove(0);
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[4096 + 80] ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    assert_refused(dir.path(), &[], 3, &[segment.file_name().unwrap().to_str().unwrap(), "offset 4160", "corrupt"]);
+}
+
+#[test]
+fn sigterm_keeps_acknowledged_writes_and_exits_with_0() {
+    for signal in [libc::SIGTERM, libc::SIGINT] {
+        let dir = temp_dir();
+        let mut server = Server::start(dir.path(), &[]);
+        let mut client = server.client();
+        create(&mut client, "/kept", b"").unwrap();
+        assert_eq!(server.terminate(signal).code(), Some(0));
+        let server = Server::start(dir.path(), &[]);
+        let found = server.client().request(&Request::Exists(PathWatch { path: "/kept", watch: false })).is_ok();
+        assert!(found, "the acknowledged write must survive");
+    }
+}
+
+/// Each run of the server logs less than the amount after which a snapshot is due. If only the current run
+/// counted, the log would grow forever.
+#[test]
+fn restarts_do_not_postpone_a_snapshot() {
+    let dir = temp_dir();
+    let settings = ["log.blockBytes=4096", "snapSizeLimitInKb=256"];
+    let snapshots = || fs::read_dir(dir.path().join("corral-snapshots")).unwrap().count();
+    for life in 0..8 {
+        let server = Server::start(dir.path(), &settings);
+        let mut client = server.client();
+        (0..4).for_each(|n| create(&mut client, &format!("/{life}-{n}"), &[7; 5000]).unwrap());
+        if life < 7 {
+            server.kill();
+        } else {
+            eventually("a snapshot is taken", || (snapshots() > 0).then_some(()));
+        }
+    }
+}
+
+#[test]
+fn a_four_letter_word_outside_the_whitelist_is_refused_as_by_apache() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["4lw.commands.whitelist=ruok"]);
+    let word = |word| four_letter_word(server.address, word, WAIT_MAX).unwrap();
+    assert_eq!(word("mntr"), "mntr is not executed because it is not in the whitelist.\n");
+    assert!(word("srvr").contains("Mode: standalone"), "`srvr` is always allowed");
+}
+
+#[test]
+fn help_names_the_options_and_an_unknown_option_is_one_line_and_exit_code_2() {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server")).arg("--help").output().unwrap();
+    let help = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success() && help.contains("--config") && help.contains("key=value"), "{help}");
+    let dir = temp_dir();
+    let output = command(dir.path(), &[]).arg("--nonsense").output().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 1), "{stderr}");
+    assert!(stderr.starts_with("corral-server: ") && stderr.contains("--nonsense"), "{stderr}");
+}
+
+/// Regression: recovery held all segments open at once. A log of more than 100 segments then exceeded a low
+/// descriptor limit, such as one set by a shell.
+#[test]
+fn a_log_of_many_segments_is_restored_with_few_open_files() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["preAllocSize=64", "snapCount=1000000"]);
+    let mut client = server.client();
+    let data = vec![7; 30_000];
+    (0..250).for_each(|n| create(&mut client, &format!("/n{n}"), &data).unwrap());
+    server.kill();
+    assert!(segments(dir.path()).len() > 100);
+    let mut child = std::process::Command::new("sh")
+        .args(["-c", "ulimit -n 64 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_corral-server")])
+        .args(["-o", &format!("dataDir={}", dir.path().display()), "-o", "clientPort=0", "-o", "coreThreads=1"])
+        .args(["-o", "clientPortAddress=127.0.0.1", "-o", "preAllocSize=64"])
+        .stdout(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));
+    let serves = lines.any(|line| line.is_ok_and(|line| line.trim_start().starts_with("tree")));
+    let _ = child.kill();
+    let _ = child.wait();
+    assert!(serves);
+}
+
+/// A trial takes up to a second, so a restart must not repeat it.
+#[test]
+fn the_disk_of_a_log_is_measured_once() {
+    let dir = temp_dir();
+    let works = WriteMode::choose(dir.path(), None, None, None).unwrap().io == LogIo::UringDirect;
+    let (with, times) = ("log.measure=true", dir.path().join(trial::FILE));
+    let trials = |settings: &[&str]| {
+        let log_text = Server::start(dir.path(), settings).log_text();
+        log_text.lines().filter(|line| line.contains("measured the log's disk: a write takes")).count()
+    };
+    assert_eq!([trials(&[]), trials(&[with, "log.sync=dsync"])], [0, 0], "the mode is configured");
+    assert_eq!([trials(&[with]), trials(&[with])], [usize::from(works), 0]);
+    assert_eq!(times.exists(), works);
+    fs::write(&times, "damaged").unwrap();
+    assert_eq!([trials(&[with]), trials(&[with])], [usize::from(works), 0]);
+}

@@ -1,0 +1,247 @@
+//! The extensions of ClickHouse Keeper with real peers: ClickHouse itself, embedded in Python (chdb), and Apache's servers as members.
+//!
+//! There is also a benchmark of ClickHouse's requests and time, whose command is in `docs/clickhouse.md`. Corral, Corral without the
+//! extensions and Apache ZooKeeper take turns, each time with a new ensemble of three.
+//!
+//! **Not here**: replication between ClickHouse servers, for which chdb has no port.
+
+use crate::replacement::{JVM_OPTIONS, SETTINGS, summary};
+use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, rounds};
+use corral_testkit::keeper::{KeeperClient, check_only_reads, check_writes, remove};
+use corral_testkit::suites::script;
+use corral_testkit::{
+    Process, Server, connect, create, create_many, dump, eventually_within, get, installed, temp_dir, timed,
+};
+use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
+use std::process::{ChildStdout, Command, Stdio};
+use std::time::Duration;
+
+const CORRAL: Implementation = Implementation::Corral;
+/// ClickHouse waits between its attempts to reconnect.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A ClickHouse process.
+struct Engine {
+    child: Process,
+    answers: BufReader<ChildStdout>,
+    _dir: tempfile::TempDir,
+}
+
+impl Engine {
+    fn start(servers: &[SocketAddr]) -> Engine {
+        let (dir, mut command) = (temp_dir(), Command::new(installed("chdb/bin/python")));
+        command.arg(script("clickhouse.py")).arg(dir.path()).args(servers.iter().map(SocketAddr::to_string));
+        let mut child = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        Engine { answers: BufReader::new(child.stdout.take().expect("piped")), child, _dir: dir }
+    }
+
+    fn try_sql(&mut self, sql: &str) -> Result<String, String> {
+        writeln!(self.child.stdin.as_mut().expect("piped"), "{sql}").expect("ClickHouse runs");
+        let mut answer = String::new();
+        assert!(
+            self.answers.read_line(&mut answer).expect("the answer is UTF-8") > 0,
+            "ClickHouse has exited at {sql}"
+        );
+        if answer.starts_with("ERROR") { Err(answer) } else { Ok(answer.trim().to_owned()) }
+    }
+
+    fn sql(&mut self, sql: &str) -> String {
+        self.try_sql(sql).unwrap_or_else(|error| panic!("{sql}: {error}"))
+    }
+
+    /// Repeats a statement that a failover has interrupted, as an application must.
+    fn retry(&mut self, sql: &str) -> String {
+        eventually_within(RETRY_TIMEOUT, sql, || self.try_sql(sql).ok())
+    }
+
+    /// One of ClickHouse's own counters.
+    fn event(&mut self, name: &str) -> u64 {
+        self.sql(&format!("SELECT sum(value) FROM system.events WHERE event = '{name}'")).parse().expect("a number")
+    }
+}
+
+const CREATE_MAP: &str = "CREATE TABLE m (k UInt64, v UInt8) ENGINE = KeeperMap('/m') PRIMARY KEY k";
+
+fn create_replica(name: &str) -> String {
+    format!("CREATE TABLE t (k UInt64) ENGINE = ReplicatedMergeTree('/t', '{name}') ORDER BY k")
+}
+
+#[test]
+fn two_engines_lose_and_repeat_nothing_when_the_leader_is_killed() {
+    const INSERTS: usize = 40;
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set("audit.enable=true");
+    ensemble.start_each(&[&CORRAL; 3]);
+    let mut engines = [(); 2].map(|()| Engine::start(&ensemble.addresses()));
+    for engine in &mut engines {
+        assert!(engine.sql("SELECT version()").starts_with("26."));
+        engine.sql(CREATE_MAP);
+    }
+
+    // The channel has no buffer, so both engines still have statements to run when the leader is killed.
+    let (sender, ids) = std::sync::mpsc::sync_channel(0);
+    let mut ids = std::thread::scope(|scope| {
+        for (number, engine) in engines.iter_mut().enumerate() {
+            let sender = sender.clone();
+            scope.spawn(move || {
+                for first in (0..INSERTS).map(|insert| (number * INSERTS + insert) * 50) {
+                    engine.retry(&format!("INSERT INTO m SELECT {first} + number, 0 FROM numbers(50)"));
+                    sender.send(engine.retry("SELECT generateSerialID('ids')")).unwrap();
+                }
+            });
+        }
+        drop(sender);
+        let before: Vec<String> = ids.iter().take(INSERTS / 2).collect();
+        ensemble.kill(3);
+        before.into_iter().chain(ids).collect::<Vec<_>>()
+    });
+    ids.sort();
+    ids.dedup();
+    assert_eq!(ids.len(), 2 * INSERTS, "no serial number is given twice");
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
+
+    let [first, second] = &mut engines;
+    let await_answer = |engine: &mut Engine, sql: &str, expected: &str| {
+        eventually_within(RETRY_TIMEOUT, sql, || engine.try_sql(sql).ok().filter(|answer| answer == expected));
+    };
+    await_answer(first, "SELECT count(), uniqExact(k) FROM m", "4000 4000");
+    first.sql("ALTER TABLE m UPDATE v = 1 WHERE k < 250 SETTINGS keeper_map_strict_mode = 1");
+    await_answer(second, "SELECT count(), sum(v) FROM m", "4000 250");
+    // A multiRead with missing keys needs Keeper's form of an error.
+    assert_eq!(second.sql("SELECT count() FROM m WHERE k IN (1, 2, 900001, 900002)"), "2");
+    assert!(second.try_sql("INSERT INTO m SETTINGS keeper_map_strict_mode = 1 VALUES (1, 2)").is_err());
+    first.sql(&create_replica("r1"));
+    second.sql(&create_replica("r2"));
+    assert!(dump(ensemble.address(3)).contains_key("/t/replicas/r2"));
+    for engine in &mut engines {
+        engine.sql("DROP TABLE t, m SYNC");
+        assert!(engine.event("ZooKeeperMultiRead") > 0, "ClickHouse uses the flags");
+    }
+    eventually_within(RETRY_TIMEOUT, "the nodes of the tables are gone", || {
+        let is_left = |path: &String| path.starts_with("/t/replicas") || path.starts_with("/maps/m/");
+        (!dump(ensemble.address(3)).keys().any(is_left)).then_some(())
+    });
+    assert!((1..=3).any(|id| ensemble.log_text(id).contains("recursive=true")), "ClickHouse removes recursively");
+    ensemble.check_digests();
+}
+
+/// Regression: the multiRead of these keys exceeds `jute.maxbuffer`, so the query failed only with the extensions.
+#[test]
+fn a_table_above_the_request_limit_is_read_and_dropped() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    let mut engine = Engine::start(&[server.address]);
+    engine.sql("CREATE TABLE m (k String, v UInt8) ENGINE = KeeperMap('/m') PRIMARY KEY k");
+    for first in [0, 500, 1000, 1500] {
+        engine
+            .sql(&format!("INSERT INTO m SELECT toString({first} + number) || repeat('x', 600), 1 FROM numbers(500)"));
+    }
+    assert_eq!(engine.sql("SELECT sum(v) FROM m"), "2000");
+    engine.sql("DROP TABLE m SYNC");
+    assert_eq!(get(&mut server.client(), "/maps/m/data"), None);
+}
+
+/// Member 1 runs Apache's server, and is first the leader's follower and then the leader. Member 4 observes through a follower.
+#[test]
+fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
+    let mut ensemble = Ensemble::new(4, 1);
+    ensemble.set("observerMasterPort=2191");
+    ensemble.start_each(&[&ZOOKEEPER, &CORRAL, &CORRAL, &CORRAL]);
+    assert_eq!(KeeperClient::connect(ensemble.address(1)).flags(), b"");
+    let elections = |ensemble: &Ensemble| ensemble.log_text(1).matches("LEADER ELECTION TOOK").count();
+    let elections_before = elections(&ensemble);
+    assert!(elections_before > 0);
+    [2, 3].into_iter().for_each(|id| check_writes(ensemble.address(id), &format!("/{id}")));
+
+    // The deletions of this subtree nearly fill the largest transaction.
+    let mut client = connect(&[ensemble.address(3)]);
+    create(&mut client, "/large", b"").unwrap();
+    let paths: Vec<String> = (0..1000).map(|number| format!("/large/{number:01029}")).collect();
+    create_many(&mut client, &paths, 0);
+    assert_eq!(KeeperClient::connect(ensemble.address(2)).single(remove("/large", u32::MAX)), "ok");
+    let tree = dump(ensemble.address(3));
+    assert!(tree.keys().eq(["/", "/2", "/2/c", "/3", "/3/c"]));
+    assert_eq!(dump(ensemble.address(1)), tree);
+    assert_eq!(elections(&ensemble), elections_before, "Apache's follower has accepted every transaction");
+    assert!(!ensemble.log_text(1).contains("Digests are not matching"));
+    ensemble.check_digests();
+
+    // Apache's server replays these transactions from its own log, and wins the election because member 2 lacks the last ones.
+    ensemble.kill(2);
+    create(&mut client, "/last", b"").unwrap();
+    [1, 3, 4].into_iter().for_each(|id| ensemble.kill(id));
+    [(1, &ZOOKEEPER), (2, &CORRAL), (4, &CORRAL)].into_iter().for_each(|(id, kind)| ensemble.start(id, kind));
+    ensemble.await_all();
+    assert_eq!(ensemble.leader(), 1);
+    [2, 4].into_iter().for_each(|id| check_only_reads(ensemble.address(id)));
+    assert!(dump(ensemble.address(1)).keys().eq(["/", "/2", "/2/c", "/3", "/3/c", "/last"]));
+}
+
+/// The steps of the benchmark's workload.
+fn workload() -> [(&'static str, String); 5] {
+    [
+        ("create a KeeperMap table", CREATE_MAP.to_owned()),
+        ("insert 1,000 rows", "INSERT INTO m SELECT number, 1 FROM numbers(1000)".to_owned()),
+        ("read them", "SELECT sum(v) FROM m".to_owned()),
+        ("create a replicated table", create_replica("r1")),
+        ("drop both tables", "DROP TABLE t, m SYNC".to_owned()),
+    ]
+}
+
+/// The repetitions of the workload that warm up ClickHouse and the JVM, and those that are averaged.
+const REPETITIONS: (usize, usize) = (10, 5);
+
+#[test]
+#[ignore = "a benchmark"]
+fn requests_and_time() {
+    let rounds = rounds(5);
+    let kinds = [
+        ("Corral", &CORRAL, ""),
+        ("Corral, extensions off", &CORRAL, "keeper.extensions=false"),
+        ("ZooKeeper", &ZOOKEEPER, ""),
+    ];
+    let mut results = kinds.map(|_| Vec::new());
+    for round in 0..rounds {
+        for index in (round..round + kinds.len()).map(|turn| turn % kinds.len()) {
+            let (name, kind, setting) = kinds[index];
+            let (requests, times) = measure(kind, setting);
+            println!("round {round}, {name}: {requests} requests, {times:.1?}");
+            results[index].push((requests, times));
+        }
+    }
+    println!(
+        "\nThe median of {rounds} rounds, and their range\n\n| | {} |\n|---|---|---|---|",
+        kinds.map(|kind| kind.0).join(" | ")
+    );
+    let requests = results.each_ref().map(|all| {
+        let mut counts: Vec<u64> = all.iter().map(|(requests, _)| *requests).collect();
+        counts.sort_unstable();
+        format!("{} ({} to {})", counts[rounds / 2], counts[0], counts[rounds - 1])
+    });
+    println!("| requests | {} |", requests.join(" | "));
+    let row = |name: &str, time: &dyn Fn(&[Duration; 5]) -> Duration| {
+        let cells = results.each_ref().map(|all| summary(all.iter().map(|(_, times)| time(times)).collect()));
+        println!("| {name}, ms | {} |", cells.join(" | "));
+    };
+    row("all steps", &|times| times.iter().sum());
+    workload().iter().enumerate().for_each(|(step, (name, _))| row(name, &|times| times[step]));
+}
+
+/// Returns the mean number of requests of the [`workload`], and the mean time of each step. ClickHouse is a follower's client.
+fn measure(kind: &Implementation, setting: &str) -> (u64, [Duration; 5]) {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set(&format!("{SETTINGS}\n{setting}"));
+    ensemble.set_variable("_JAVA_OPTIONS", JVM_OPTIONS.into());
+    ensemble.start_each(&[kind; 3]);
+    let (mut engine, steps) = (Engine::start(&[ensemble.address(1)]), workload());
+    let (warm_up, measured) = REPETITIONS;
+    (0..warm_up).flat_map(|_| &steps).for_each(|(_, sql)| drop(engine.sql(sql)));
+    let (before, mut times) = (engine.event("ZooKeeperTransactions"), [Duration::ZERO; 5]);
+    for (step, (_, sql)) in (0..measured).flat_map(|_| steps.iter().enumerate()) {
+        let expected = if sql.starts_with("SELECT") { "1000" } else { "" };
+        times[step] += timed(|| assert_eq!(engine.sql(sql), expected)) / measured as u32;
+    }
+    ((engine.event("ZooKeeperTransactions") - before) / measured as u64, times)
+}

@@ -1,0 +1,18 @@
+//! The server with programs of other projects: ZooKeeper's servers, clients in several languages, ClickHouse, Helm and a browser.
+//! `.ci/install` installs them.
+
+mod certificates;
+mod clickhouse;
+mod clients;
+mod containers;
+mod kerberos_members;
+mod mixed;
+mod oracle;
+mod reconfig;
+mod reconfig_clients;
+mod reconfig_oracle;
+mod replacement;
+mod sasl;
+mod status_page;
+mod swap;
+mod tls;

@@ -1,0 +1,12 @@
+//! The server under faults that need root or Linux tools: full and failing disks, network partitions, and system calls that fail.
+
+mod addresses;
+mod dedicated;
+mod disks;
+mod in_place;
+mod learners;
+mod mounts;
+mod partition;
+mod read_faults;
+mod read_only_config;
+mod service;

@@ -1,0 +1,220 @@
+//! Disks that are unmounted, swapped, mounted too late, read-only or broken, or that hang. The log must never lose an acknowledged
+//! write silently, and trouble with the disk of the snapshots must never stop writes.
+//!
+//! **Not here**: the same with plain directories, which needs no root (`missing_disks.rs`); full disks (`disks.rs`).
+
+use corral_net::client::BlockingClient;
+use corral_testkit::image::Image;
+use corral_testkit::namespaces::isolate_mounts;
+use corral_testkit::{Server, create, eventually, external, get, run_to_end, succeed, temp_dir};
+use std::fs::{self, File};
+use std::path::Path;
+
+const FUSE: &str = "/dev/fuse";
+
+/// A file system over a directory that hangs, as one in a network that is down. The kernel waits for the program that serves it,
+/// and there is none.
+struct Hanging<'a> {
+    at: &'a Path,
+    device: Option<File>,
+}
+
+impl Hanging<'_> {
+    fn over(at: &Path) -> Hanging<'_> {
+        let device = File::options().read(true).write(true).open(FUSE).expect("root may use it");
+        let mut mount = external("mount");
+        mount.args(["-i", "-n", "-t", "fuse", "-o", "fd=0,rootmode=40000,user_id=0,group_id=0", "hanging"]).arg(at);
+        let input = device.try_clone().expect("it is open");
+        assert!(mount.stdin(input).status().expect("mount is installed").success());
+        Hanging { at, device: Some(device) }
+    }
+}
+
+impl Drop for Hanging<'_> {
+    fn drop(&mut self) {
+        // All calls fail from now on, also those that wait.
+        self.device = None;
+        let _ = external("umount").arg("--lazy").arg(self.at).status();
+    }
+}
+
+/// Settings with the log in `log`, and a snapshot after at most 100 writes.
+fn settings(log: &Path) -> [String; 2] {
+    [format!("dataLogDir={}", log.display()), "snapCount=100".to_owned()]
+}
+
+fn start(data: &Path, log: &Path) -> Server {
+    Server::start(data, &settings(log).each_ref().map(String::as_str))
+}
+
+/// Starts a server that must refuse. Returns the last line of its log.
+fn refused(data: &Path, log: &Path) -> String {
+    let (code, stderr) = run_to_end(data, &settings(log).each_ref().map(String::as_str));
+    assert_eq!(code, Some(3), "{stderr}");
+    stderr.lines().last().expect("it says why").to_owned()
+}
+
+/// Creates 200 nodes, so that a snapshot becomes due.
+fn fill(client: &mut BlockingClient, name: &str) {
+    (0..200).for_each(|n| create(client, &format!("/{name}{n}"), b"").expect("writes must go on"));
+}
+
+fn has(client: &mut BlockingClient, name: &str) {
+    (0..200).for_each(|n| assert!(get(client, &format!("/{name}{n}")).is_some(), "/{name}{n} is lost"));
+}
+
+fn await_snapshot(server: &Server) {
+    let before = server.metric("zk_cnt_snapshottime");
+    eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > before).then_some(()));
+}
+
+#[test]
+fn a_log_disk_that_is_not_mounted_is_missed_and_not_replaced() {
+    let (data, log) = (temp_dir(), Image::new("ext4", 64));
+    let mut server = start(data.path(), log.path());
+    create(&mut server.client(), "/a", b"").unwrap();
+    assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0));
+    log.unmount();
+    for _ in 0..2 {
+        let stderr = refused(data.path(), log.path());
+        for words in ["the log is missing from this directory", "up to 0x", "is its disk mounted", "log.acceptLoss="] {
+            assert!(stderr.contains(words), "{words:?} is missing: {stderr}");
+        }
+    }
+    log.mount();
+    assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
+}
+
+#[test]
+fn swapped_log_disks_are_refused() {
+    let servers = [(); 2].map(|()| (temp_dir(), Image::new("ext4", 64)));
+    for (data, log) in &servers {
+        let server = start(data.path(), log.path());
+        create(&mut server.client(), "/a", b"").unwrap();
+        server.kill();
+    }
+    let [(one, its_log), (other, others_log)] = &servers;
+    for (data, log) in [(one, others_log), (other, its_log)] {
+        let stderr = refused(data.path(), log.path());
+        assert!(stderr.contains("were disks swapped?"), "{stderr}");
+    }
+    for (data, log) in &servers {
+        assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
+    }
+}
+
+/// The server has begun before its log's disk was mounted.
+#[test]
+fn a_disk_mounted_over_the_log_stops_the_server_and_loses_nothing() {
+    let (data, log) = (temp_dir(), Image::new("ext4", 64));
+    log.unmount();
+    let mut server = start(data.path(), log.path());
+    create(&mut server.client(), "/a", b"").unwrap();
+    log.mount();
+    assert_eq!(server.wait().code(), Some(1), "{}", server.log_text());
+    assert!(server.log_text().lines().last().unwrap().contains("was a disk mounted over it"), "{}", server.log_text());
+    let stderr = refused(data.path(), log.path());
+    assert!(stderr.contains("the log is missing from this directory") && stderr.contains("up to 0x"), "{stderr}");
+    log.unmount();
+    assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
+}
+
+#[test]
+fn a_disk_mounted_over_the_snapshots_does_not_stop_writes() {
+    let (data, log) = (Image::new("ext4", 64), temp_dir());
+    data.unmount();
+    let server = start(data.path(), log.path());
+    let mut client = server.client();
+    fill(&mut client, "a");
+    data.mount();
+    eventually("the server says what is wrong", || {
+        server.log_text().contains("was a disk mounted over it?").then_some(())
+    });
+    fill(&mut client, "b");
+    eventually("no snapshot is taken", || (server.metric("zk_snapshot_failures") > 0.0).then_some(()));
+    let names: Vec<_> = fs::read_dir(data.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(names, ["lost+found"], "the other disk is not touched");
+    assert_eq!(server.log_text().matches("Writes continue, but no snapshots are taken").count(), 1);
+    data.unmount();
+    await_snapshot(&server);
+    server.kill();
+    let server = start(data.path(), log.path());
+    ["a", "b"].into_iter().for_each(|name| has(&mut server.client(), name));
+}
+
+#[test]
+fn a_read_only_disk_of_the_snapshots_does_not_stop_writes() {
+    let (data, log) = (Image::new("ext4", 64), temp_dir());
+    let path = data.path().to_str().expect("the path is UTF-8");
+    let mut server = start(data.path(), log.path());
+    let mut client = server.client();
+    // The server has a lock file open for writing, which prevents an ordinary remount as read-only. This is what the
+    // kernel does after an error of the device.
+    succeed(external("mount").args(["-o", "remount,abort", path]));
+    fill(&mut client, "a");
+    eventually("no snapshot is taken", || (server.metric("zk_snapshot_failures") > 0.0).then_some(()));
+    fill(&mut client, "b");
+    // A stop must not wait for that disk either.
+    assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0), "{}", server.log_text());
+    drop(server);
+    let stderr = refused(data.path(), log.path());
+    assert!(stderr.contains(path) && stderr.contains("os error 30"), "{stderr}");
+    data.unmount();
+    data.mount();
+    let server = start(data.path(), log.path());
+    let mut client = server.client();
+    ["a", "b"].into_iter().for_each(|name| has(&mut client, name));
+    fill(&mut client, "c");
+    eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
+}
+
+#[test]
+fn a_broken_disk_of_the_snapshots_does_not_stop_writes() {
+    let (data, log) = (Image::new("ext4", 64), temp_dir());
+    let server = start(data.path(), log.path());
+    let mut client = server.client();
+    fill(&mut client, "a");
+    data.fail();
+    fill(&mut client, "b");
+    eventually("no snapshot is taken", || (server.metric("zk_snapshot_failures") > 0.0).then_some(()));
+    fill(&mut client, "c");
+    server.kill();
+    data.unmount();
+    data.mount();
+    let server = start(data.path(), log.path());
+    ["a", "b", "c"].into_iter().for_each(|name| has(&mut server.client(), name));
+}
+
+#[test]
+fn a_hanging_file_system_of_the_snapshots_does_not_stop_writes() {
+    isolate_mounts();
+    let (data, log) = (temp_dir(), temp_dir());
+    let mut server = start(data.path(), log.path());
+    let mut client = server.client();
+    let hanging = Hanging::over(data.path());
+    let mut names = (0..).map(|n| format!("/n{n}"));
+    let mut write =
+        || create(&mut client, &names.next().expect("there is no last one"), b"").expect("writes must go on");
+    let message = format!("{} has not responded for", data.path().display());
+    eventually("the server names the directory", || {
+        write();
+        server.log_text().contains(&message).then_some(())
+    });
+    (0..200).for_each(|_| write());
+    assert!(server.metric("zk_directory_waits_ms") >= 3000.0);
+    drop(hanging);
+    eventually("the server says that it is over", || server.log_text().contains("is responding again").then_some(()));
+    eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
+
+    let hanging = Hanging::over(data.path());
+    let times = |server: &Server| server.log_text().matches(&message).count();
+    eventually("the server names the directory again", || (times(&server) == 2).then_some(()));
+    write();
+    // A stop does not wait for it either.
+    assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0), "{}", server.log_text());
+    drop(hanging);
+    let server = start(data.path(), log.path());
+    let (mut client, last) = (server.client(), names.next().expect("there is no last one"));
+    let count: usize = last[2..].parse().expect("a number");
+    (0..count).for_each(|n| assert!(get(&mut client, &format!("/n{n}")).is_some(), "/n{n} of {count} is lost"));
+}

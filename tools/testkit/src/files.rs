@@ -1,0 +1,68 @@
+//! Where the sources, the built programs and the temporary files are, and access to the files of a server.
+
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+/// The root of the source tree.
+pub fn workspace() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in tools/testkit")
+}
+
+/// The directory of the profile that this test was built with, such as `target/debug`.
+pub fn build_dir() -> PathBuf {
+    let test = std::env::current_exe().expect("/proc is mounted");
+    test.ancestors().nth(2).expect("a test program is in PROFILE/deps").to_owned()
+}
+
+/// The path of a program of this workspace. Cargo builds it together with the integration tests of its own package.
+#[track_caller]
+pub fn built(program: &str) -> PathBuf {
+    let path = build_dir().join(program);
+    assert!(path.exists(), "{} is not built; run `cargo test --workspace --no-run`", path.display());
+    path
+}
+
+/// The path of a file that `.ci/install` creates, given relative to `target/tools` or as an absolute path.
+#[track_caller]
+pub fn installed(path: &str) -> PathBuf {
+    let path = workspace().join("target/tools").join(path);
+    assert!(path.exists(), "this test needs {}; run .ci/install", path.display());
+    path
+}
+
+/// The parent of all temporary files. It is beside the build, because `/tmp` may be in memory.
+pub fn temp_root() -> PathBuf {
+    let root = build_dir().with_file_name("tmp");
+    std::fs::create_dir_all(&root).expect("the build directory is writable");
+    root
+}
+
+/// A directory that is removed at the end of the test.
+pub fn temp_dir() -> tempfile::TempDir {
+    tempfile::tempdir_in(temp_root()).expect("the build directory is writable")
+}
+
+/// The segments of a server's log, oldest first.
+pub fn segments(dir: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> = std::fs::read_dir(dir.join("corral-log"))
+        .expect("the server made it")
+        .map(|entry| entry.expect("the directory is readable").path())
+        .filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-")))
+        .collect();
+    paths.sort();
+    paths
+}
+
+/// Returns true if a log file of this server, ours or Apache's, contains these bytes.
+pub fn is_logged(dir: &Path, bytes: &[u8]) -> bool {
+    let logs = ["corral-log", "version-2"].map(|name| dir.join(name));
+    let files = logs.iter().flat_map(|dir| std::fs::read_dir(dir).into_iter().flatten().flatten());
+    let mut paths = files.map(|file| file.path()).filter(|path| path.to_string_lossy().contains("/log"));
+    paths.any(|path| std::fs::read(path).unwrap_or_default().windows(bytes.len()).any(|window| window == bytes))
+}
+
+/// Overwrites a part of a file, to simulate corruption.
+pub fn overwrite(file: &Path, at: u64, with: &[u8]) {
+    let file = std::fs::File::options().write(true).open(file).expect("the file exists");
+    file.write_all_at(with, at).expect("the disk has free space");
+}

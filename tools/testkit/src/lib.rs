@@ -1,0 +1,56 @@
+//! Support for the tests of this workspace. It runs the programs that cargo has built and real ZooKeeper servers, on real disks
+//! and networks.
+//!
+//! | To | Use |
+//! |---|---|
+//! | run servers | [`Server`], [`ensemble`], [`membership`], [`zookeeper`] |
+//! | send requests | [`create`], [`get`], [`set`], [`raw`], [`keeper`], [`http`], [`browser`] |
+//! | write under faults, and check that nothing was lost | [`writers`], [`load`] |
+//! | inject faults, as root | [`network`], [`image`], [`slow_disk`] |
+//! | configure security | [`tls`], [`own_certificate`], [`sasl`], [`kdc`] |
+//! | run other programs, and wait | [`external`], [`Process`], [`eventually`] |
+//!
+//! **Invariants**: no process, mount or namespace outlives its test, even after a panic. Tests share no address or directory,
+//! whether they are threads or processes. A missing prerequisite fails the test.
+
+#![expect(clippy::disallowed_methods, reason = "tests need clocks, threads and the environment")]
+#![allow(missing_docs, reason = "only this workspace's tests use the crate, and accessors need no comment")]
+
+mod addresses;
+mod client;
+mod files;
+mod polling;
+mod process;
+mod server;
+
+pub mod browser;
+pub mod crowd;
+pub mod editors;
+pub mod ensemble;
+pub mod http;
+pub mod identities;
+pub mod image;
+pub mod kdc;
+pub mod keeper;
+pub mod load;
+pub mod local_sessions;
+pub mod membership;
+pub mod namespaces;
+pub mod network;
+pub mod own_certificate;
+pub mod raw;
+pub mod sasl;
+pub mod slow_disk;
+pub mod sockets;
+pub mod suites;
+pub mod tls;
+pub mod volumes;
+pub mod writers;
+pub mod zookeeper;
+
+pub use addresses::*;
+pub use client::*;
+pub use files::*;
+pub use polling::*;
+pub use process::*;
+pub use server::*;

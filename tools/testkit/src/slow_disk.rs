@@ -1,0 +1,66 @@
+//! A disk of known behaviour: ext4 on a loop device, whose blocks nbdkit keeps in memory and writes one request at a time, each after a
+//! delay. Further filters of nbdkit limit its rate or pause it.
+//!
+//! It needs root. The test gets its own mount namespace.
+
+use crate::namespaces::isolate_mounts;
+use crate::{Process, external, succeed, temp_dir, wait_until};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use tempfile::TempDir;
+
+/// A mounted file system on a slow disk.
+pub struct SlowDisk {
+    at: PathBuf,
+    servers: Vec<Process>,
+    dir: TempDir,
+}
+
+impl SlowDisk {
+    /// A disk of 2 GiB that takes `write_ms` for each write request. `filters` are nbdkit's, each with its `key=value` parameters.
+    pub fn new(write_ms: u64, filters: &[(&str, &[String])]) -> SlowDisk {
+        isolate_mounts();
+        let dir = temp_dir();
+        let mut disk = SlowDisk { at: dir.path().join("mounted"), servers: Vec::new(), dir };
+        let (fuse, file) = (disk.dir.path().join("fuse"), disk.dir.path().join("fuse/disk"));
+        [&fuse, &disk.at].into_iter().for_each(|dir| fs::create_dir(dir).expect("the build directory is writable"));
+
+        let mut nbdkit = external("nbdkit");
+        nbdkit.args(["--exit-with-parent", "--threads=1", "-U", "socket", "-P", "nbdkit.pid"]);
+        nbdkit.args(filters.iter().map(|(name, _)| format!("--filter={name}")));
+        nbdkit.args(["--filter=delay", "memory", "2G", &format!("delay-write={write_ms}ms")]);
+        disk.serve(nbdkit.args(filters.iter().flat_map(|(_, parameters)| *parameters)), "nbdkit.pid");
+        let mut nbdfuse = external("nbdfuse");
+        disk.serve(nbdfuse.args(["-P", "nbdfuse.pid"]).arg(&file).args(["--unix", "socket"]), "nbdfuse.pid");
+
+        let format = ["-q", "-J", "size=4", "-E", "nodiscard,lazy_journal_init=1", "-T", "largefile4"];
+        succeed(external("mkfs.ext4").args(format).arg(&file));
+        let device = succeed(external("losetup").args(["--find", "--show", "--direct-io=on"]).arg(&file));
+        succeed(external("mount").args(["-o", "noinit_itable", device.trim()]).arg(&disk.at));
+        // The kernel detaches the device when it is unmounted.
+        succeed(external("losetup").args(["--detach", device.trim()]));
+        disk
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.at
+    }
+
+    /// Starts a server, and waits until it has written its `pid_file`.
+    fn serve(&mut self, command: &mut Command, pid_file: &str) {
+        self.servers.push(Process::spawn(command.current_dir(self.dir.path()).stdout(Stdio::null())));
+        wait_until(&format!("{command:?} is ready"), || self.dir.path().join(pid_file).exists());
+    }
+}
+
+impl Drop for SlowDisk {
+    fn drop(&mut self) {
+        // The first attempt waits for the last writes. A failed test may have left files open.
+        let (plain, lazy): (&[&str], &[&str]) = (&[], &["--lazy"]);
+        for (options, at) in [(plain, &self.at), (lazy, &self.at), (lazy, &self.dir.path().join("fuse"))] {
+            let _ = external("umount").args(options).arg(at).output();
+        }
+        self.servers.drain(..).rev().for_each(drop);
+    }
+}
