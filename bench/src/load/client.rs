@@ -17,7 +17,7 @@ use super::workload::generator::due_time;
 use super::workload::{Operation, Workload};
 use corral_net::Endpoint;
 use corral_net::client::{ClientError, Connection, Session, is_drained};
-use corral_proto::{Decoder, ErrorCode, EventType, MultiResult, OpCode, Request, WatcherEvent, Xid};
+use corral_proto::{Decoder, ErrorCode, EventType, MultiResult, OpCode, ReplyHeader, Request, WatcherEvent, Xid};
 use mio::event::Event;
 use mio::{Registry, Token};
 use std::collections::VecDeque;
@@ -65,6 +65,85 @@ pub(crate) struct Context {
     pub scratch: Vec<u8>,
 }
 
+/// The accounting of one client's requests. It uses no socket, and takes the time as an argument.
+#[derive(Debug)]
+pub(super) struct Pipeline {
+    source: Source,
+    in_flight: VecDeque<InFlight>,
+    /// Since when it can send; `u64::MAX` while it cannot.
+    free_since: u64,
+}
+
+impl Pipeline {
+    pub(super) fn new(source: Source, context: &Context) -> Pipeline {
+        Pipeline { source, in_flight: VecDeque::with_capacity(context.outstanding), free_since: u64::MAX }
+    }
+
+    /// True if another request may be in flight.
+    fn has_room(&self, context: &Context) -> bool {
+        let is_closing = self.in_flight.back().is_some_and(|request| request.operation == Operation::Close);
+        self.in_flight.len() < context.outstanding && !is_closing
+    }
+
+    /// Notes that the connection is ready at `now`. If there is room, further delay is the generator's lateness.
+    pub(super) fn resume(&mut self, now: u64, context: &Context) {
+        if self.has_room(context) {
+            self.free_since = self.free_since.min(now);
+        }
+    }
+
+    /// Passes the requests that are due at `now` to `send`, up to the limit in flight.
+    pub(super) fn fill(&mut self, now: u64, context: &mut Context, mut send: impl FnMut(&Request<'_>) -> Xid) {
+        if now < context.window.begin {
+            return;
+        }
+        while self.has_room(context) {
+            let next = self.source.take(&context.workload, now, context.window.end);
+            let Some((intended, operation, request)) = next else { return };
+            let xid = send(&request).0;
+            context.tally.late(intended, now.saturating_sub(intended.max(self.free_since)));
+            self.in_flight.push_back(InFlight { intended, sent: now, xid, operation });
+        }
+        self.free_since = u64::MAX;
+    }
+
+    /// Counts a reply and returns its operation. For a reply out of order, the error is the expected xid.
+    pub(super) fn on_reply(
+        &mut self,
+        header: ReplyHeader,
+        body: &[u8],
+        now: u64,
+        workload: &Workload,
+        tally: &mut Tally,
+    ) -> Result<Operation, Option<i32>> {
+        let request = self.in_flight.pop_front().ok_or(None)?;
+        if request.xid != header.xid.0 {
+            return Err(Some(request.xid));
+        }
+        match error_of(&request, header.error, body) {
+            0 if workload.is_background(request.operation) => {}
+            0 => tally.answered(&request, now),
+            code if self.source.expects(code) => tally.expected(&request, code, now),
+            code => tally.refused(&request, code, now),
+        }
+        Ok(request.operation)
+    }
+
+    /// Counts the requests in flight as lost to an error of this `kind`.
+    pub(super) fn lose(&mut self, kind: &str, now: u64, context: &mut Context) {
+        self.in_flight.drain(..).for_each(|request| context.tally.lost(&request, kind, now));
+        self.source.restart();
+        self.free_since = u64::MAX;
+    }
+
+    /// Counts the requests that are unanswered or unsent when the run ends.
+    pub(super) fn give_up(&mut self, now: u64, context: &mut Context) {
+        let Context { workload, window, tally, .. } = context;
+        self.in_flight.drain(..).for_each(|request| tally.unanswered(&request, now));
+        self.source.backlog(workload, window.end, |due, operation, count| tally.unsent(due, operation, count, now));
+    }
+}
+
 /// One client.
 #[derive(Debug)]
 pub(crate) struct Client {
@@ -75,12 +154,9 @@ pub(crate) struct Client {
     host: usize,
     session: Session,
     connection: Option<Connection>,
-    in_flight: VecDeque<InFlight>,
-    source: Source,
+    pipeline: Pipeline,
     /// Number of replies to `auth` and `setWatches` that are missing. Requests wait for them.
     pending_setup_replies: usize,
-    /// Since when it can send; `u64::MAX` while it cannot.
-    free_since: u64,
     sent_at: u64,
     received_at: u64,
     retry_at: u64,
@@ -96,10 +172,8 @@ impl Client {
             host: index % context.hosts.len(),
             session: Session::new(context.session_timeout),
             connection: None,
-            in_flight: VecDeque::with_capacity(context.outstanding),
-            source: Source::Idle,
+            pipeline: Pipeline::new(Source::Idle, context),
             pending_setup_replies: 0,
-            free_since: u64::MAX,
             sent_at: 0,
             received_at: 0,
             retry_at: 0,
@@ -132,13 +206,13 @@ impl Client {
 
     /// Sets the requests of the load.
     pub(crate) fn set_source(&mut self, source: Source) {
-        self.source = source;
+        self.pipeline.source = source;
     }
 
     /// Handles an event of the socket: reads replies, then sends as many requests as are due and allowed.
     pub(crate) fn on_event(&mut self, event: &Event, context: &mut Context) -> Result<(), ClientError> {
         let now = loop {
-            let Client { connection, in_flight, pending_setup_replies, source, .. } = self;
+            let Client { connection, pipeline, pending_setup_replies, .. } = self;
             let Some(connection) = connection else { return Ok(()) };
             let was_open = connection.is_ready();
             let Context { clock, tally, scratch, workload, .. } = context;
@@ -150,7 +224,7 @@ impl Client {
                 }
                 if header.xid.0 < 0 {
                     match header.xid {
-                        Xid::NOTIFICATION if source.times_events() => {
+                        Xid::NOTIFICATION if pipeline.source.times_events() => {
                             created_at(body).into_iter().for_each(|due| tally.event(due, now));
                         }
                         Xid::AUTH | Xid::SET_WATCHES => {
@@ -161,17 +235,9 @@ impl Client {
                     }
                     return;
                 }
-                match in_flight.pop_front() {
-                    Some(request) if request.xid == header.xid.0 => {
-                        is_closed |= request.operation == Operation::Close;
-                        match error_of(&request, header.error, body) {
-                            0 if workload.is_background(request.operation) => {}
-                            0 => tally.answered(&request, now),
-                            code if source.expects(code) => tally.expected(&request, code, now),
-                            code => tally.refused(&request, code, now),
-                        }
-                    }
-                    request => out_of_order = out_of_order.or(Some((header.xid.0, request.map(|request| request.xid)))),
+                match pipeline.on_reply(header, body, now, workload, tally) {
+                    Ok(operation) => is_closed |= operation == Operation::Close,
+                    Err(expected) => out_of_order = out_of_order.or(Some((header.xid.0, expected))),
                 }
             })?;
             let address = connection.address();
@@ -210,53 +276,41 @@ impl Client {
                 break now;
             }
         };
-        if self.has_room(context) {
-            self.free_since = self.free_since.min(now);
+        if self.is_ready() {
+            self.pipeline.resume(now, context);
         }
         self.fill(now, context)
     }
 
     /// Sends the requests that are due at `now`, up to the limit in flight.
     pub(crate) fn fill(&mut self, now: u64, context: &mut Context) -> Result<(), ClientError> {
-        if self.is_ready() && now >= context.window.begin {
-            while self.has_room(context) {
-                let Client { source, connection, .. } = self;
-                let Some(connection) = connection else { break };
-                let next = source.take(&context.workload, now, context.window.end);
-                let Some((intended, operation, request)) = next else { break };
-                let xid = connection.send(&request).0;
-                context.tally.late(intended, now.saturating_sub(intended.max(self.free_since)));
-                self.in_flight.push_back(InFlight { intended, sent: now, xid, operation });
+        if self.is_ready()
+            && let Some(connection) = &mut self.connection
+        {
+            self.pipeline.fill(now, context, |request| {
                 self.sent_at = now;
-            }
-            if !self.has_room(context) {
-                self.free_since = u64::MAX;
-            }
+                connection.send(request)
+            });
         }
         self.connection.as_mut().map_or(Ok(()), Connection::flush)
-    }
-
-    /// True if another request may be sent now.
-    fn has_room(&self, context: &Context) -> bool {
-        let is_closing = self.in_flight.back().is_some_and(|request| request.operation == Operation::Close);
-        self.is_ready() && self.in_flight.len() < context.outstanding && !is_closing
     }
 
     /// After the end of a session: prepares the next one, if there are requests for it.
     fn begin_session(&mut self, now: u64, context: &Context) {
         (self.connection, self.session) = (None, Session::new(context.session_timeout));
-        self.free_since = u64::MAX;
-        self.retry_at = self.source.due(context.window.end).map_or(u64::MAX, |_| now);
+        self.pipeline.free_since = u64::MAX;
+        self.retry_at = self.pipeline.source.due(context.window.end).map_or(u64::MAX, |_| now);
     }
 
     /// When the next request is due, if the client waits only for that moment.
     pub(crate) fn due(&self, context: &Context) -> Option<u64> {
-        self.source.due(context.window.end).filter(|_| self.has_room(context))
+        self.pipeline.source.due(context.window.end).filter(|_| self.is_ready() && self.pipeline.has_room(context))
     }
 
     /// True if nothing is in flight and nothing is left to send, or sending is over.
     pub(crate) fn is_done(&self, context: &Context) -> bool {
-        self.in_flight.is_empty() && (context.outstanding == 0 || self.source.due(context.window.end).is_none())
+        self.pipeline.in_flight.is_empty()
+            && (context.outstanding == 0 || self.pipeline.source.due(context.window.end).is_none())
     }
 
     /// When to call [`Client::check`]: at the next attempt to connect, ping or timeout.
@@ -306,28 +360,17 @@ impl Client {
         if matches!(error, ClientError::SessionExpired { .. }) {
             self.session = Session::new(context.session_timeout);
         }
-        self.in_flight.drain(..).for_each(|request| context.tally.lost(&request, error.kind(), now));
-        self.source.restart();
-        (self.pending_setup_replies, self.free_since) = (0, u64::MAX);
+        self.pipeline.lose(error.kind(), now, context);
+        self.pending_setup_replies = 0;
         context.tally.connection_failed(error.kind(), now);
         self.host += 1;
-        let pause = (context.connections as u64 * RETRY_NS).clamp(*PAUSE_NS.start(), *PAUSE_NS.end());
-        self.retry_at = now
-            + match self.failures {
-                0 => 0,
-                // All clients may have lost their connections at the same moment. They take turns from here on.
-                1 => pause * (self.index as u64 + 1) / context.connections as u64,
-                _ => pause,
-            };
+        self.retry_at = now + reconnect_delay(self.failures, self.index, context.connections);
         self.failures += 1;
     }
 
     /// Counts the requests that will not be answered or sent any more.
     pub(crate) fn give_up(&mut self, context: &mut Context) {
-        let (now, workload) = (context.clock.now(), &context.workload);
-        self.in_flight.drain(..).for_each(|request| context.tally.unanswered(&request, now));
-        let end = context.window.end;
-        self.source.backlog(workload, end, |due, operation, count| context.tally.unsent(due, operation, count, now));
+        self.pipeline.give_up(context.clock.now(), context);
     }
 
     /// Asks the server to close the session.
@@ -355,6 +398,17 @@ impl Client {
                 self.connection = None;
             }
         }
+    }
+}
+
+/// The delay in ns before client `index` of `connections` reconnects, after this number of earlier `failures` in a row.
+pub(super) fn reconnect_delay(failures: usize, index: usize, connections: usize) -> u64 {
+    let pause = (connections as u64 * RETRY_NS).clamp(*PAUSE_NS.start(), *PAUSE_NS.end());
+    match failures {
+        0 => 0,
+        // All clients may have lost their connections at the same moment. They take turns from here on.
+        1 => pause * (index as u64 + 1) / connections as u64,
+        _ => pause,
     }
 }
 

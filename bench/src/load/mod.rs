@@ -44,6 +44,8 @@ mod run;
 mod setup;
 mod source;
 mod sweep;
+#[cfg(test)]
+mod tests;
 mod time_series;
 mod timers;
 mod worker;
