@@ -20,14 +20,6 @@
 //! of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk exceeds its limit, and `compare` if
 //! a condition holds. Errors are one line on stderr.
 
-#[cfg(test)]
-#[path = "../../server/tests/common/editors.rs"]
-mod editors;
-
-#[cfg(test)]
-#[path = "../../server/tests/common/own_certificate.rs"]
-mod own_certificate;
-
 mod statistics;
 
 mod terminal;

@@ -242,10 +242,10 @@ fn would_block(error: &io::Error) -> bool {
 mod tests {
     use super::super::log::Log;
     use super::*;
-    use crate::own_certificate::certify;
     use corral_net::listener::listen;
     use corral_server::process::certificates;
     use corral_server::process::client_security::client_security;
+    use corral_testkit::own_certificate::certify;
     use std::collections::BTreeMap;
     use std::net::{self, SocketAddr};
     use std::path::Path;

@@ -122,7 +122,7 @@ fn action_of(key: &str) -> Option<ArgAction> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::editors;
+    use corral_testkit::editors;
 
     #[test]
     fn a_file_means_the_same_as_arguments() {

@@ -93,8 +93,8 @@ fn put_node(tree: &mut Tree, zxid: i64, random: &mut SmallRng) {
 mod tests {
     use super::*;
     use corral_server::config::{self, Defaults};
+    use corral_testkit::wait_until;
     use std::fs;
-    use std::time::{Duration, Instant};
 
     #[test]
     fn snapshots_are_written_until_the_end_and_removed() {
@@ -102,15 +102,11 @@ mod tests {
         let setting = format!("dataDir={}", dir.path().display());
         let (config, _) = config::load(None, &[setting], &Defaults { cores: 1 }).unwrap();
         let writer = SnapshotWriter::start(&config).unwrap();
-        let until = Instant::now() + Duration::from_secs(60);
         let snapshots = || {
             let folders = fs::read_dir(dir.path()).unwrap().flatten();
             folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten()).count()
         };
-        while snapshots() == 0 {
-            assert!(Instant::now() < until, "no snapshot was begun");
-            thread::yield_now();
-        }
+        wait_until("a snapshot is begun", || snapshots() > 0);
         writer.stop().unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }

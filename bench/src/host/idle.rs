@@ -116,6 +116,6 @@ mod tests {
             Some(vec![samples.to_string()])
         }));
         assert!(!wait_until_quiet(timeout, || None));
-        assert!(wait_until_quiet(timeout, || Some(Vec::new())));
+        assert!(wait_until_quiet(SERVER_TIMEOUT, || Some(Vec::new())));
     }
 }

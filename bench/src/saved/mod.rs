@@ -139,7 +139,7 @@ pub(crate) fn typed<T: DeserializeOwned>(json: &Value) -> Result<T, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::editors;
+    use corral_testkit::editors;
 
     #[test]
     fn a_report_that_an_editor_has_saved_is_the_same() {

@@ -256,7 +256,7 @@ pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Opti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::editors;
+    use corral_testkit::editors;
     use proptest::prelude::*;
     use std::fs;
 

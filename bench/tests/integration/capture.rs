@@ -1,0 +1,213 @@
+//! Captures the requests of real clients in front of a real server, and plays them again.
+
+use corral_net::client::{BlockingClient, Session, endpoints, four_letter_word};
+use corral_net::{ClientSecurity, Endpoint};
+use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetDataRequest};
+use corral_proto::response::Response;
+use corral_proto::{AclList, MultiOp, MultiRequest, Request};
+use corral_server::process::client_security::client_security;
+use corral_testkit::bench::{Capture, bench, replay, server};
+use corral_testkit::own_certificate::certify;
+use corral_testkit::{Server, WAIT_MAX, temp_dir};
+use serde_json::Value;
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+
+fn create<'a>(path: &'a str, data: &'a [u8], flags: i32) -> CreateRequest<'a> {
+    CreateRequest { path, data: Some(data), acl: AclList::OPEN, flags }
+}
+
+/// Uses most kinds of requests.
+fn use_everything(client: &mut BlockingClient) {
+    let read = |path, watch| PathWatch { path, watch };
+    let large = vec![7; 900_000];
+    client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"someone:secret") }).unwrap();
+    client.request(&Request::Create(create("/made here", b"secret", 0))).unwrap();
+    let named = match client.request(&Request::Create2(create("/made here/x-", b"", 3))).unwrap() {
+        Response::PathStat(path, _) => path.to_owned(),
+        other => panic!("{other:?}"),
+    };
+    client.request(&Request::GetData(read(&named, true))).unwrap();
+    client.request(&Request::SetData(SetDataRequest { path: "/old/b", data: Some(&large), version: 0 })).unwrap();
+    let mut parts = Vec::new();
+    MultiOp::Check(PathVersion { path: "/old/b", version: 1 }).encode_into(&mut parts);
+    MultiOp::Create(create("/old/y-", b"12345", 2)).encode_into(&mut parts);
+    client.request(&Request::Multi(MultiRequest::from_encoded(2, &parts))).unwrap();
+    client.request(&Request::Exists(read("/never", false))).unwrap_err();
+    client
+        .pipeline(&[Request::GetChildren(read("/", false)), Request::Ping, Request::Sync(Some("/old"))], |_, _, _| {})
+        .unwrap();
+    client.request(&Request::Delete(PathVersion { path: &named, version: -1 })).unwrap();
+    client.request(&Request::Create(create("/made here", b"", 0))).unwrap_err();
+    match client.request(&Request::GetData(read("/old/b", false))).unwrap() {
+        Response::Data(data, _) => assert!(data == Some(&large), "a large value passes unchanged"),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// A server with two nodes, in front of which `use_everything` was captured. Returns the file and its lines.
+fn captured(dir: &Path, options: &str) -> (Server, PathBuf, Vec<String>) {
+    let server = Server::start(&dir.join("server"), &[]);
+    let mut direct = server.client();
+    ["/old", "/old/b"].iter().for_each(|path| drop(direct.request(&Request::Create(create(path, b"", 0))).unwrap()));
+    direct.close().unwrap();
+    let capture = Capture::start(server.address, dir, options);
+    let mut client = capture.client();
+    use_everything(&mut client);
+    client.close().unwrap();
+    assert_eq!(four_letter_word(capture.address, "ruok", WAIT_MAX).unwrap(), "imok");
+    let file = capture.file.clone();
+    (server, file, capture.end())
+}
+
+#[test]
+fn a_capture_has_each_request_and_can_be_played() {
+    let dir = temp_dir();
+    let (server, file, mut lines) = captured(dir.path(), "");
+    lines.pop_if(|last| last == "1 disconnect");
+    let expected = "\
+connect 30000
+auth
+create /made%20here 6
+create2 /made%20here/x- 0 flags=3
+named /made%20here/x-0000000000
+getData /made%20here/x-0000000000 watch
+setData /old/b 900000 version
+multi ; check /old/b version ; create /old/y- 5 flags=2
+named /old/y-0000000001
+exists /never
+getChildren /
+ping
+sync /old
+delete /made%20here/x-0000000000
+create /made%20here 0
+getData /old/b
+closeSession";
+    assert_eq!(lines, expected.lines().map(|line| format!("1 {line}")).collect::<Vec<_>>());
+
+    let (report, output) = replay(&file, &server, " --speed 0.5");
+    let played = report["latency_by_operation_us"].as_object().unwrap();
+    let played: Vec<String> = played.iter().map(|(name, latency)| format!("{} {name}", latency["count"])).collect();
+    let expected = ["1 close", "3 create", "1 delete", "1 exists", "2 get", "1 list", "1 multi", "1 set", "1 sync"];
+    assert_eq!(played, expected, "{output:?}");
+    assert_eq!((&report["errors"]["total"], &report["requests"]["answered"]), (&0.into(), &12.into()), "{report:#}");
+    let expected = serde_json::json!({"total": 1, "by_kind": {"node_exists": 1}});
+    assert_eq!(report["expected_errors"], expected, "all other requests find their nodes");
+    let parameters = &report["environment"]["parameters"];
+    assert_eq!((&parameters["connections"], &parameters["workload"]), (&1.into(), &"replay".into()));
+    assert_eq!(parameters["replay"]["left_out"], serde_json::json!({"auth": 1}));
+    let mut direct = server.client();
+    let gone = direct.request(&Request::Exists(PathWatch { path: "/corral-bench", watch: false }));
+    assert!(gone.is_err(), "the replay removes its nodes");
+}
+
+#[test]
+fn hashed_paths_hide_all_names() {
+    let dir = temp_dir();
+    let (server, file, lines) = captured(dir.path(), " --hash-paths");
+    for secret in ["made", "here", "old", "x-", "y-", "never", "someone", "secret"] {
+        assert!(!lines.iter().any(|line| line.contains(secret)), "{secret} is in {lines:#?}");
+    }
+    let path = |line: usize| lines[line].split(' ').find(|word| word.starts_with('/')).unwrap();
+    assert_eq!((path(2).len(), path(4).len(), path(10)), (17, 34, "/"), "the shape stays: {lines:#?}");
+    assert_eq!((path(4), &path(4)[..17]), (path(5), path(2)), "equal names have equal hashes");
+    let (report, _) = replay(&file, &server, "");
+    assert_eq!((&report["errors"]["total"], &report["requests"]["answered"]), (&0.into(), &12.into()), "{report:#}");
+}
+
+#[test]
+fn what_cannot_be_used_is_named_in_one_line() {
+    let (server, dir) = server(&[]);
+    let at = |name: &str| dir.path().join(name).display().to_string();
+    for (name, text) in
+        [("other", "latency us 12\n"), ("newer", "corral-capture 99\n"), ("empty", "corral-capture 1\n")]
+    {
+        fs::write(at(name), text).unwrap();
+    }
+    let address = server.address;
+    for (code, arguments, words) in [
+        (2, format!("replay {} --hosts {address}", at("other")), "was not written by corral-bench capture"),
+        (2, format!("replay {} --hosts {address}", at("newer")), "has version 99 of the capture format"),
+        (2, format!("replay {} --hosts {address}", at("empty")), "contains no requests"),
+        (2, format!("replay {} --hosts {address}", at("missing")), "cannot read"),
+        (2, format!("replay {} --speed 0", at("other")), "--speed"),
+        // A name with an empty label fails without a DNS query.
+        (1, format!("capture --to no-such-host..invalid {}", at("new")), "no such host"),
+        (1, format!("capture --to {address} --listen {address} {}", at("new")), "cannot listen on 127.0.0.1"),
+        (1, format!("capture --to {address} --listen 127.0.0.1:0 {}", at("other")), "cannot write"),
+        (2, format!("capture {}", at("new")), "--to"),
+        (2, format!("capture --to {address} --secure-clients {}", at("new")), "--client-configuration"),
+        (2, format!("capture --to {address} --client-configuration {} {}", at("missing"), at("new")), "cannot be read"),
+    ] {
+        let output = bench(&arguments).output().unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        let lines = stderr.lines().filter(|line| !line.contains("debug build")).collect::<Vec<_>>();
+        assert!(
+            output.status.code() == Some(code) && lines.len() == 1 && stderr.contains(words),
+            "{arguments}: {stderr}"
+        );
+        assert!(!Path::new(&at("new")).exists());
+    }
+}
+
+#[test]
+fn a_full_file_does_not_stop_the_clients() {
+    let (server, dir) = server(&[]);
+    let mut capture = Capture::start(server.address, dir.path(), " --max-size 1");
+    let mut client = capture.client();
+    let path = format!("/{}", "n".repeat(50_000));
+    for _ in 0..30 {
+        client.request(&Request::Exists(PathWatch { path: &path, watch: false })).unwrap_err();
+    }
+    client.close().unwrap();
+    let stderr = BufReader::new(capture.process.stderr.take().unwrap()).lines().next().unwrap().unwrap();
+    assert!(stderr.contains("has reached --max-size"), "{stderr}");
+    let lines = capture.end();
+    assert_eq!(lines.len(), 1 + (1 << 20) / 50_000, "the handshake, and the requests that fit");
+}
+
+/// The server has a port for TLS. Clients connect to the proxy without TLS, and then with it.
+#[test]
+fn each_side_may_use_tls() {
+    let dir = temp_dir();
+    let (settings, file) = certify(dir.path());
+    let (server, _dir) = server(&settings.iter().map(String::as_str).collect::<Vec<_>>());
+    let (secure, file) = (server.secure.unwrap(), file.display());
+    let options = format!(" --client-configuration {file}");
+    let security = client_security(Some(&dir.path().join("client.cfg"))).unwrap();
+    for (number, secure_clients) in ["", " --secure-clients"].into_iter().enumerate() {
+        let case_dir = dir.path().join(number.to_string());
+        fs::create_dir(&case_dir).unwrap();
+        let capture = Capture::start(secure, &case_dir, &format!("{options}{secure_clients}"));
+        let security = if secure_clients.is_empty() { ClientSecurity::default() } else { security.clone() };
+        let endpoint: Endpoint = endpoints(&capture.address.to_string(), &security).unwrap().remove(0);
+        let mut client = BlockingClient::connect(&endpoint, Session::new(WAIT_MAX), WAIT_MAX).unwrap();
+        match client.request(&Request::WhoAmI).unwrap() {
+            Response::WhoAmI(ids) => {
+                assert!(ids.iter().any(|(scheme, _)| scheme == "x509"), "the server knows the proxy")
+            }
+            other => panic!("{other:?}"),
+        }
+        let large = vec![7; 900_000];
+        client.request(&Request::Create(create(&format!("/{number}"), &large, 0))).unwrap();
+        client.close().unwrap();
+        assert_eq!(four_letter_word(&endpoint, "ruok", WAIT_MAX).unwrap(), "imok");
+        let captured = capture.file.clone();
+        let mut lines = capture.end();
+        lines.pop_if(|last| last == "1 disconnect");
+        assert_eq!(lines[2..], [format!("1 create /{number} 900000"), "1 closeSession".to_owned()]);
+        let replay = format!("replay {} --hosts {secure} --json -{options}", captured.display());
+        let output = bench(&replay).output().unwrap();
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        assert_eq!((&report["errors"]["total"], &report["requests"]["answered"]), (&0.into(), &2.into()), "{report:#}");
+    }
+    // Without the option, both are told what is missing.
+    for arguments in
+        [format!("capture --to {secure} {}", dir.path().join("new").display()), format!("load --hosts {secure}")]
+    {
+        let output = bench(&arguments).output().unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(1) && stderr.contains("the server requires TLS on this port"), "{stderr}");
+    }
+}

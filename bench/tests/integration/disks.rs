@@ -1,0 +1,264 @@
+//! Runs `corral-bench disks` as users do: with real server processes on real directories, also when it is
+//! interrupted or killed.
+
+use corral_testkit::bench::{finish, servers_below};
+use corral_testkit::{Process, WAIT_MAX, eventually_within, signal, temp_dir, wait_until};
+use serde_json::Value;
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+/// A load with too few writes is extended to ten times this duration, so a pause of the machine leaves no cell empty.
+const TINY: [&str; 7] = ["--duration", "200ms", "--warmup", "10ms", "--load", "4x8", "--no-html"];
+
+fn disks(dir: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
+    command.current_dir(dir).arg("disks").args(arguments).stderr(Stdio::piped()).stdout(Stdio::piped());
+    command
+}
+
+fn left_in(dir: &Path) -> Vec<String> {
+    fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+}
+
+fn text(output: &Output) -> (String, String) {
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
+    (text(&output.stdout), text(&output.stderr))
+}
+
+/// How the command lines of servers differ from those of other programs.
+const CORRAL: &str = "\0serve\0";
+
+/// Runs a comparison that measures something. Returns its full text and its JSON.
+fn compare(dir: &Path, arguments: &[&str]) -> (String, Value) {
+    let json = dir.join("report.json");
+    let output = disks(dir, &[&TINY[..], arguments, &["--verbose", "--json", json.to_str().unwrap()]].concat())
+        .output()
+        .unwrap();
+    let (table, stderr) = text(&output);
+    assert!(output.status.success(), "{table}{stderr}");
+    let report = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
+    fs::remove_file(json).unwrap();
+    (table, report)
+}
+
+fn list<'a>(report: &'a Value, name: &str) -> &'a [Value] {
+    report[name].as_array().unwrap()
+}
+
+#[test]
+fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
+    let (logs, data) = (temp_dir(), temp_dir());
+    // The second port is in use, so the cells with it fail and the others do not.
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let ports = format!("clientPort=0,{}", taken.local_addr().unwrap().port());
+    let (log_dir, data_dir) = (logs.path().to_str().unwrap(), data.path().to_str().unwrap());
+    let axes = ["--log-dir", log_dir, "--data-dir", data_dir, "--log-io", "pwrite", "--log-sync", "fdatasync,none"];
+    let (table, report) =
+        compare(data.path(), &[&axes[..], &["--load", "1x1", "--rounds", "2", "-o", &ports]].concat());
+    assert_eq!((list(&report, "cells").len(), list(&report, "tables").len()), (4, 2));
+    let failures = list(&report, "failures");
+    assert_eq!(failures.len(), 2, "{failures:?}");
+    assert!(failures.iter().all(|failure| failure["why"].as_str().unwrap().contains("in use")), "{failures:?}");
+    let single = list(&report, "tables").iter().find(|table| table["load"] == "1x1").unwrap();
+    let winner = &report["cells"][single["winner"].as_u64().unwrap() as usize];
+    assert!(winner["why_not_durable"].is_null() && winner["settings"][1] == "log.sync=fdatasync", "{winner}");
+    let row = list(single, "rows").iter().find(|row| row["cell"] == single["winner"]).unwrap();
+    assert_eq!(list(&row["rounds"], "p50_us").len(), 2);
+    assert!(row["to_floor"].as_f64().unwrap() > 0.0);
+    for part in ["\n  pwrite/fdatasync", "! pwrite/none", "failed ", "\nresult     4x8: "] {
+        assert!(table.contains(part), "{part} is not in\n{table}");
+    }
+    assert_eq!((left_in(logs.path()).len(), left_in(data.path()).len()), (0, 0));
+}
+
+#[test]
+fn a_matrix_file_defines_scenes_and_cells() {
+    let dir = temp_dir();
+    let matrix = "log.io = 'auto'\nlog.sync = 'auto'\nnodes = [0, 3000]\nnoise = ['writer']\nrounds = 9\n";
+    fs::write(dir.path().join("matrix.toml"), matrix).unwrap();
+    let (table, report) = compare(dir.path(), &["--matrix", "matrix.toml", "--rounds", "1"]);
+    assert_eq!((list(&report, "tables").len(), &report["parameters"]["rounds"]), (2, &1.into()));
+    let picked = report["cells"][0]["picked"].as_str().unwrap();
+    assert!(table.contains(&format!("auto/auto ({picked})")), "{table}");
+    assert!(table.contains("\n4x8, 3,000 nodes, with a background writer"), "{table}");
+    assert_eq!(left_in(dir.path()), ["matrix.toml"]);
+}
+
+#[test]
+fn the_production_mix_runs_on_the_deep_tree() {
+    let dir = temp_dir();
+    let arguments = "--log-io pwrite --log-sync dsync --workload production --nodes 2000 --rounds 1 --load 100/s";
+    let (table, report) = compare(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
+    assert!(table.contains("production mix, with values of 47 bytes on a deep tree; "), "{table}");
+    assert_eq!(
+        (&report["parameters"]["tree"], &report["parameters"]["workload"]),
+        (&"deep".into(), &"production".into())
+    );
+    assert_eq!(list(&report, "tables").len(), 2);
+    for measured in list(&report, "tables") {
+        let row = &measured["rows"][0];
+        assert!(measured["nodes"] == 2000 && row["errors"] == 0 && row["writes"].as_u64() > Some(0), "{table}");
+    }
+    // The open loop sends 500 requests per second, and only the multis among them are counted.
+    assert!(report["tables"][1]["rows"][0]["ops_per_s"].as_f64().unwrap() < 300.0, "{table}");
+    fs::write(dir.path().join("deep.json"), report.to_string()).unwrap();
+    let mut page = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
+    let output = page.current_dir(dir.path()).args(["report", "deep.json", "--html", "deep.html"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(fs::read_to_string(dir.path().join("deep.html")).unwrap().contains("on a deep tree"));
+}
+
+#[test]
+fn snapshots_disturb_on_request() {
+    let dir = temp_dir();
+    let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "5000", "--noise", "snapshots"];
+    let (table, _) = compare(dir.path(), &[&arguments[..], &["--rounds", "1"]].concat());
+    assert!(table.contains("\nresult     4x8, 5,000 nodes, during snapshots: pwrite/dsync"), "{table}");
+}
+
+#[test]
+fn a_bad_directory_fails_its_cells_only() {
+    let dir = temp_dir();
+    fs::write(dir.path().join("file"), "").unwrap();
+    fs::create_dir(dir.path().join("good")).unwrap();
+    // A directory of the kernel accepts no files, even from root.
+    let dirs = ["good", "missing", "file", "/proc"].iter().flat_map(|dir| ["--log-dir", dir]);
+    let arguments: Vec<&str> = dirs.chain(["--log-io", "pwrite", "--log-sync", "dsync", "--rounds", "1"]).collect();
+    let (table, report) = compare(dir.path(), &arguments);
+    assert_eq!((list(&report, "failures").len(), list(&report["tables"][0], "rows").len()), (3, 1), "{table}");
+    for why in ["cannot use missing: No such file", "file is not a directory", "cannot write to /proc: "] {
+        assert!(
+            table.lines().any(|line| line.starts_with("failed ") && line.contains(why)),
+            "{why} is not in\n{table}"
+        );
+    }
+    let output = disks(dir.path(), &["--log-dir", "missing"]).output().unwrap();
+    let (table, stderr) = text(&output);
+    assert_eq!((output.status.code(), &*table), (Some(1), ""), "{stderr}");
+    assert!(stderr.lines().last().unwrap().contains("cannot use missing: No such file"), "{stderr}");
+}
+
+#[test]
+fn a_setting_that_the_host_refuses_fails_its_cell() {
+    let dir = temp_dir();
+    let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "-o", "cpu.pin=off,1023", "--rounds", "1"];
+    let (table, report) = compare(dir.path(), &arguments);
+    assert_eq!((list(&report, "failures").len(), list(&report["tables"][0], "rows").len()), (1, 1), "{table}");
+    assert!(table.contains("this host refuses cpu.pin=1023"), "{table}");
+}
+
+#[test]
+fn a_directory_in_memory_never_wins() {
+    let (dir, memory) = (temp_dir(), Path::new("/dev/shm"));
+    let mounts = fs::read_to_string("/proc/mounts").unwrap();
+    assert!(mounts.contains(" /dev/shm tmpfs "), "this test needs a tmpfs at /dev/shm");
+    let dirs = ["--log-dir", dir.path().to_str().unwrap(), "--log-dir", memory.to_str().unwrap()];
+    let modes = ["--log-io", "uring-direct,pwrite", "--log-sync", "fdatasync", "--rounds", "1"];
+    let (table, report) = compare(dir.path(), &[&dirs[..], &modes].concat());
+    let winner = report["tables"][0]["winner"].as_u64().unwrap() as usize;
+    assert_eq!(report["cells"][winner]["log_dirs"][0], dirs[1], "{table}");
+    assert!(table.contains("! pwrite/fdatasync in B") && table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
+    let failed = table.lines().find(|line| line.starts_with("failed ")).unwrap();
+    assert!(failed.contains("uring-direct/fdatasync in /dev/shm: ") && failed.contains("O_DIRECT"), "{failed}");
+}
+
+#[test]
+fn an_ensemble_and_a_peer_that_does_not_start_are_in_the_report() {
+    let dir = temp_dir();
+    fs::create_dir(dir.path().join("empty")).unwrap();
+    let peers = ["--peer", "ensemble=.", "--peer", "apache=empty", "--log-io", "pwrite", "--log-sync", "dsync"];
+    let (table, report) = compare(dir.path(), &[&peers[..], &["--rounds", "1"]].concat());
+    assert_eq!(list(&report["tables"][0], "rows").len(), 2, "{table}");
+    assert!(
+        table.contains("ensemble of 3 (") && table.contains("failed     ZooKeeper: no zookeeper-*.jar in empty"),
+        "{table}"
+    );
+    assert_eq!(left_in(dir.path()), ["empty"]);
+}
+
+#[test]
+fn invalid_options_are_refused_before_anything_runs() {
+    let dir = temp_dir();
+    fs::write(dir.path().join("matrix.toml"), "log-dri = '.'").unwrap();
+    for (arguments, word) in [
+        (&["--log-io", "paper"][..], "uring-direct"),
+        (&["-o", "clientPrt=1"], "clientPort"),
+        (&["--load", "much"], "16x64"),
+        (&["--matrix", "matrix.toml"], "log-dir"),
+    ] {
+        let output = disks(dir.path(), arguments).output().unwrap();
+        let (_, stderr) = text(&output);
+        assert_eq!(output.status.code(), Some(2), "{stderr}");
+        let last = stderr.lines().last().unwrap();
+        assert!(last.starts_with("corral-bench: ") && last.contains(word), "{stderr}");
+    }
+    assert_eq!(left_in(dir.path()), ["matrix.toml"]);
+}
+
+/// Starts a long run, and waits for its first server.
+fn long_run(dir: &Path) -> Process {
+    let run = Process::spawn(disks(dir, &["--log-io", "pwrite", "--duration", "10m", "--log-dir"]).arg(dir));
+    eventually_within(4 * WAIT_MAX, "a server runs", || (servers_below(dir, CORRAL) == 1).then_some(()));
+    run
+}
+
+#[test]
+fn an_interrupt_leaves_no_server_and_no_directory() {
+    let dir = temp_dir();
+    let run = long_run(dir.path());
+    // Send two interrupts, as people do.
+    for _ in 0..2 {
+        signal(run.id(), libc::SIGINT);
+    }
+    let output = finish(run);
+    let (table, stderr) = text(&output);
+    assert_eq!(output.status.code(), Some(1), "{table}{stderr}");
+    assert!(stderr.lines().last().unwrap().contains("interrupted"), "{stderr}");
+    assert_eq!(servers_below(dir.path(), CORRAL), 0);
+    assert!(left_in(dir.path()).is_empty(), "{:?}", left_in(dir.path()));
+}
+
+#[test]
+fn an_interrupt_after_the_first_verdict_has_a_report() {
+    let dir = temp_dir();
+    let options = ["--log-io", "pwrite", "--duration", "200ms", "--warmup", "10ms", "--rounds", "1000", "--no-html"];
+    let mut run = Process::spawn(&mut disks(dir.path(), &options));
+    let stderr = BufReader::new(run.stderr.take().unwrap());
+    let mut verdicts = stderr.lines().map(Result::unwrap).filter(|line| line.contains(" is ahead with "));
+    let first = verdicts.next().expect("a line when everything was measured once");
+    assert!(first.contains(" s, 1x1: pwrite/"), "{first}");
+    signal(run.id(), libc::SIGINT);
+    // Nobody may wait for a reader.
+    verdicts.for_each(drop);
+    let output = finish(run);
+    let (table, _) = text(&output);
+    assert!(output.status.success() && table.contains("interrupted: some rounds are missing"), "{table}");
+    assert!(table.lines().next().unwrap().contains(" at 1x1") && table.contains("\n* pwrite/"), "{table}");
+    assert!(left_in(dir.path()).is_empty());
+}
+
+#[test]
+fn a_steady_run_has_a_course_and_a_picture_of_it() {
+    let dir = temp_dir();
+    let page = dir.path().join("page.html");
+    let arguments = ["--steady", "2s", "--warmup", "10ms", "--html", "page.html", "--json", "report.json", "-v"];
+    let output = disks(dir.path(), &arguments).output().unwrap();
+    let (table, stderr) = text(&output);
+    assert!(output.status.success() && stderr.contains("this takes 2 s"), "{table}{stderr}");
+    let report: Value = serde_json::from_str(&fs::read_to_string(dir.path().join("report.json")).unwrap()).unwrap();
+    let [series] = list(&report, "courses") else { panic!("{report}") };
+    assert!(list(series, "intervals").len() > 8 && !list(series, "phases").is_empty(), "{series}");
+    assert_eq!((&series["load"], &report["parameters"]["rounds"]), (&"10x1".into(), &1.into()));
+    let summary = series["summary"].as_str().unwrap();
+    assert!(table.contains("\nover time  10x1, auto/auto (") && table.contains(summary), "{table}");
+    assert!(fs::read_to_string(page).unwrap().contains(" over time</h2>"));
+}
+
+#[test]
+fn a_killed_run_leaves_no_server() {
+    let dir = temp_dir();
+    drop(long_run(dir.path()));
+    wait_until("the server exits by itself", || servers_below(dir.path(), CORRAL) == 0);
+}

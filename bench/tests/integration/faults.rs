@@ -1,0 +1,58 @@
+//! What the load generator reports about a server that fails at known requests.
+//!
+//! **Not here**: latencies and rates under these faults (`src/load/tests.rs`, `tests/timing`).
+
+use corral_proto::ErrorCode;
+use corral_testkit::bench::{load, measure, outcome, problems, text};
+use corral_testkit::stub::{Fault, Stub};
+use serde_json::json;
+use std::process::Command;
+
+#[test]
+fn unanswered_and_unsent_requests_are_in_the_histogram() {
+    let stub = Stub::by_request(|nth| (nth >= 120).then_some(Fault::BlackHole));
+    let (_, report, table) = measure(&[&stub], "--duration 100ms --rate 2000 --connections 1 --outstanding 50");
+    let requests = json!({"due": 200, "answered": 120, "refused": 0, "lost": 0, "unanswered": 50, "unsent": 30});
+    assert_eq!((&report["requests"], &report["latency_us"]["count"]), (&requests, &200.into()), "{table}");
+    assert!(table.contains("50 never answered") && problems(&report).contains(&"missed_rate"), "{table}");
+}
+
+#[test]
+fn a_lost_connection_is_replaced_and_its_request_is_counted() {
+    let stub = Stub::by_request(|nth| [5, 10].contains(&nth).then_some(Fault::Down));
+    let (_, report, table) = measure(&[&stub], "--duration 100ms --rate 200 --connections 2 --outstanding 1");
+    let requests = json!({"due": 20, "answered": 18, "refused": 0, "lost": 2, "unanswered": 0, "unsent": 0});
+    assert_eq!((&report["requests"], &report["latency_us"]["count"]), (&requests, &20.into()), "{table}");
+    assert_eq!((&report["errors"]["by_kind"], &report["reconnects"]), (&json!({"connection_loss": 2}), &2.into()));
+}
+
+#[test]
+fn refused_requests_do_not_improve_the_latency() {
+    let stub = Stub::by_request(|nth| (nth >= 90).then_some(Fault::Refuse(ErrorCode::NoAuth)));
+    let (code, report, table) = measure(&[&stub], "--duration 100ms --rate 3000 --connections 2");
+    let requests = &report["requests"];
+    let [due, answered, refused] = ["due", "answered", "refused"].map(|name| requests[name].as_u64().unwrap());
+    assert_eq!((due, answered, refused), (300, 90, 210), "{requests}");
+    assert_eq!(
+        (&report["latency_us"]["count"], &report["latency_of_refused_us"]["count"]),
+        (&answered.into(), &refused.into())
+    );
+    assert_eq!(report["errors"]["by_kind"]["no_auth"], refused);
+    assert!(code == Some(4) && problems(&report).contains(&"errors"), "{table}");
+}
+
+#[test]
+fn connections_are_limited_by_the_hard_limit_of_open_files_only() {
+    let stub = Stub::start(&[]);
+    let limited = |limit: &str| {
+        let load = load(&[&stub], "--connections 150 --duration 100ms --rate 1500 --json -");
+        let program = [load.get_program()].into_iter().chain(load.get_args());
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("ulimit {limit} && exec \"$0\" \"$@\"")]).args(program).output().unwrap()
+    };
+    let (_, report, table) = outcome(&limited("-Sn 120"));
+    assert_eq!(report["requests"]["answered"], 150, "each connection sends one request: {table}");
+    let output = limited("-n 120");
+    let stderr = text(&output.stderr);
+    assert!(output.status.code() == Some(1) && stderr.contains("only 56 connections are possible"), "{stderr}");
+}

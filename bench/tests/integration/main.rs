@@ -1,0 +1,46 @@
+//! Runs the commands of `corral-bench` as users do.
+//!
+//! **Invariants**: no test needs root or another project's program, and none depends on speed. A busy machine can add problems to any
+//! report, so a test never expects a valid run. A test that needs requests uses an open loop, which fixes their number.
+
+mod capture;
+mod compare;
+mod deep_tree;
+mod disks;
+mod doctor;
+mod faults;
+mod output;
+mod powercut;
+mod predict;
+mod probe;
+mod report;
+mod servers;
+mod workers;
+
+use corral_proto::request::{PathVersion, PathWatch};
+use corral_proto::response::Response;
+use corral_proto::{Request, SessionId};
+use corral_testkit::bench::bench;
+use corral_testkit::{Server, succeed, temp_dir};
+use serde_json::Value;
+use std::fs;
+
+/// Exactly 200 requests, due so closely together that they fill the pipelines.
+const BURST: &str = "--rate 100000 --duration 2ms";
+
+/// Deletes the lock of a killed run, as the expiry of its session would. Sessions can then have a long timeout.
+fn expire(server: &Server, run: &str) {
+    let (mut client, path) = (server.client(), &run.replace("/run-", "/lock-"));
+    let lock = client.request(&Request::Exists(PathWatch { path, watch: false })).unwrap();
+    assert!(matches!(lock, Response::Stat(stat) if stat.ephemeral_owner != SessionId::NONE), "{lock:?}");
+    client.request(&Request::Delete(PathVersion { path, version: -1 })).unwrap();
+}
+
+/// Renders the report of a load as HTML. The throughput is fixed, because the page of a run without any has no summary.
+fn page(report: &Value) -> String {
+    let (dir, mut report) = (temp_dir(), report.clone());
+    report["ops_per_s"] = 1000.into();
+    fs::write(dir.path().join("run.json"), report.to_string()).unwrap();
+    succeed(bench("report run.json").current_dir(dir.path()));
+    fs::read_to_string(dir.path().join("run.html")).unwrap()
+}

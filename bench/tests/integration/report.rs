@@ -1,0 +1,57 @@
+//! Runs `corral-bench` without a command, and `corral-bench report` on the report of a real comparison.
+
+use corral_testkit::temp_dir;
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+fn run(dir: &Path, arguments: &str) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
+    command.current_dir(dir).args(arguments.split_whitespace()).output().unwrap()
+}
+
+#[test]
+fn without_a_command_five_lines_say_what_to_type() {
+    let output = run(Path::new("."), "");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 5), "{stderr}");
+    assert!(stderr.lines().all(|line| line.starts_with("corral-bench ") && line.len() <= 130), "{stderr}");
+}
+
+#[test]
+fn a_comparison_of_disks_is_a_row_of_a_table() {
+    let dir = temp_dir();
+    let options = "--log-io pwrite --log-sync dsync --rounds 1 --duration 200ms --warmup 10ms --load 1x1 --no-html";
+    let ran = run(dir.path(), &format!("disks {options} --json disks.json"));
+    assert!(ran.status.success(), "{ran:?}");
+    let row = String::from_utf8(run(dir.path(), "report --row disks.json").stdout).unwrap();
+    assert!(row.starts_with("| ") && row.contains(" | `pwrite/dsync` | ") && row.ends_with(" |\n"), "{row}");
+    let help = String::from_utf8(run(dir.path(), "report --help").stdout).unwrap();
+    let head = help.lines().find(|line| line.starts_with("| device | firmware | file system | mode | ")).unwrap();
+    assert_eq!(row.matches(" | ").count(), head.matches(" | ").count(), "{row}");
+    assert_eq!(run(dir.path(), "report disks.json --svg disk.svg").stdout, b"disk.svg\n");
+    let picture = fs::read_to_string(dir.path().join("disk.svg")).unwrap();
+    assert!(
+        picture.starts_with("<svg ") && picture.contains(">p99.9<") && picture.contains("pwrite/dsync"),
+        "{picture}"
+    );
+    assert_eq!(
+        run(dir.path(), "report disks.json --svg disks.json").status.code(),
+        Some(1),
+        "that is the report itself"
+    );
+    let many = fs::read_to_string(dir.path().join("disks.json")).unwrap().replace("\"1x1\"", "\"10x1\"");
+    fs::write(dir.path().join("many.json"), many).unwrap();
+    let wrong = run(dir.path(), "report --row many.json");
+    assert!(String::from_utf8(wrong.stderr).unwrap().contains("has the load 10x1 and not 1x1"));
+    let warned = fs::read_to_string(dir.path().join("disks.json")).unwrap();
+    let mut warned: serde_json::Value = serde_json::from_str(&warned).unwrap();
+    warned["warnings"] = ["interrupted: some rounds are missing"].into();
+    fs::write(dir.path().join("warned.json"), warned.to_string()).unwrap();
+    let warned = run(dir.path(), "report --row warned.json");
+    assert_eq!(warned.stdout, row.as_bytes());
+    assert_eq!(warned.stderr, b"corral-bench: WARNING: interrupted: some rounds are missing\n");
+    fs::write(dir.path().join("load.json"), "{\"benchmark\": \"probe\"}").unwrap();
+    let wrong = run(dir.path(), "report --row load.json");
+    assert_eq!((wrong.status.code(), wrong.stdout.len()), (Some(2), 0), "{wrong:?}");
+}

@@ -1,0 +1,144 @@
+//! Loads on real servers: all workloads, the nodes of a run, and what the servers tell.
+
+use crate::{BURST, expire, page};
+use corral_engine::disk::filesystem::FileSystem;
+use corral_testkit::bench::{children, finish, interrupt, load_at, measure, server, text};
+use corral_testkit::own_certificate::certify;
+use corral_testkit::stub::Stub;
+use corral_testkit::{Process, eventually, temp_dir, temp_root, wait_until};
+use serde_json::Value;
+
+#[test]
+fn runs_with_the_same_root_leave_each_other_alone() {
+    let (server, _dir) = server(&[]);
+    let hosts = [server.address];
+    let mut killed = Process::spawn(&mut load_at(&hosts, "--root /a/b --duration 10m"));
+    let left = eventually("the run has its node", || {
+        children(&server, "/a/b").into_iter().find(|name| name.starts_with("run-"))
+    });
+    wait_until("the keys exist", || children(&server, &format!("/a/b/{left}/00000")).len() == 10);
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    expire(&server, &format!("/a/b/{left}"));
+
+    let runs = ["set", "create"].map(|workload| {
+        let arguments = format!("--root /a/b --duration 500ms --connections 4 --workload {workload} --json -");
+        Process::spawn(&mut load_at(&hosts, &arguments))
+    });
+    for run in runs {
+        let output = finish(run);
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!((&report["errors"]["total"], output.status.code() == Some(1)), (&0.into(), false), "{report:#}");
+        let named = format!("WARNING: /a/b/{left} is left from ");
+        assert!(text(&output.stderr).contains(&named), "{}", text(&output.stderr));
+    }
+    assert_eq!(children(&server, "/a/b"), [&*left], "each run has removed its own nodes only");
+    let output = load_at(&hosts, "--root /a/b --clean").output().unwrap();
+    let stdout = text(&output.stdout);
+    // Ten keys, their parent, and the run's node.
+    assert!(stdout.starts_with(&format!("removed /a/b/{left} of ")) && stdout.ends_with(": 12 nodes\n"), "{stdout}");
+    assert_eq!(children(&server, "/"), ["zookeeper"], "the root and its parent were created by runs");
+}
+
+#[test]
+fn events_in_the_server_are_reported_on_request() {
+    let (server, _dir) = server(&["snapCount=20"]);
+    let arguments = "--duration 10m --rate 200 --connections 2 --interval 20ms --events --json -";
+    let run = Process::spawn(&mut load_at(&[server.address], arguments));
+    // Creating the keys causes at most two snapshots.
+    wait_until("the load has caused snapshots", || server.metric("zk_cnt_snapshottime") >= 6.0);
+    let output = interrupt(run);
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let events = report["events"].as_array().unwrap();
+    assert!(events.iter().any(|event| event["what"] == "snapshot"), "{report:#}");
+    assert!(text(&output.stderr).contains("snapshot on "), "{}", text(&output.stderr));
+}
+
+#[test]
+fn the_metrics_of_each_server_are_read_twice() {
+    let stubs = [Stub::start(&[]), Stub::start(&[])];
+    let (_, report, _) = measure(&[&stubs[0], &stubs[1]], "--duration 100ms --interval 10ms --connections 4");
+    assert_eq!(report["servers"].as_array().unwrap().len(), 2);
+    for words in stubs.iter().map(Stub::words) {
+        let counts = ["mntr", "hist", "slow"].map(|word| words.iter().filter(|(name, _)| name == word).count());
+        assert_eq!(counts, [2; 3], "{words:?}");
+    }
+}
+
+#[test]
+fn the_requests_of_the_warm_up_are_sent_but_not_counted() {
+    let stub = Stub::start(&[]);
+    let (_, report, table) = measure(&[&stub], "--warmup 200ms --duration 100ms --rate 500 --connections 2");
+    assert_eq!((stub.writes(), &report["requests"]["due"]), (150, &50.into()), "{table}");
+}
+
+#[test]
+fn every_workload_runs_without_errors() {
+    let (server, _dir) = server(&[]);
+    for (workload, operations) in [
+        ("get", "get"),
+        ("mixed --distribution zipf", "get set"),
+        ("multi --multi-size 3 --value-size 10:9,500-900:1", "multi"),
+        ("list", "list"),
+        ("create", "create"),
+        ("sequential", "create"),
+        ("ephemeral --outstanding 3", "create delete"),
+        ("watch --auth user:secret", "create event"),
+    ] {
+        let arguments = format!("{BURST} --connections 4 --json - --workload {workload}");
+        let output = load_at(&[server.address], &arguments).output().unwrap();
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(
+            (&report["errors"]["total"], &report["connection_errors"]["total"]),
+            (&0.into(), &0.into()),
+            "{report:#}"
+        );
+        assert!(report["requests"]["answered"].as_u64() > Some(0), "{report:#}");
+        let latencies = report["latency_by_operation_us"].as_object().unwrap();
+        assert_eq!(latencies.keys().cloned().collect::<Vec<_>>().join(" "), operations);
+        if operations == "create event" {
+            let [created, events] = ["create", "event"].map(|name| latencies[name]["count"].as_u64().unwrap());
+            assert_eq!((events, created > 0), (3 * created, true), "each of three connections gets every event");
+        }
+    }
+    assert_eq!(children(&server, "/"), ["zookeeper"]);
+}
+
+#[test]
+fn a_load_may_use_tls() {
+    let dir = temp_dir();
+    let (settings, file) = certify(dir.path());
+    let (server, _dir) = server(&settings.iter().map(String::as_str).collect::<Vec<_>>());
+    let arguments =
+        format!("--workload mixed {BURST} --connections 4 --json - --client-configuration {}", file.display());
+    let output = load_at(&[server.secure.unwrap()], &arguments).output().unwrap();
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", text(&output.stderr)));
+    assert_eq!(report["requests"]["answered"], 200, "{report:#}");
+    // Without the file, the client is told what is missing.
+    let output = load_at(&[server.secure.unwrap()], "--duration 300ms").output().unwrap();
+    assert!(text(&output.stderr).contains("the server requires TLS on this port"), "{}", text(&output.stderr));
+}
+
+#[test]
+fn the_report_has_the_host_and_disk_of_the_server_or_says_how_to_get_them() {
+    let run = |whitelist: &str| {
+        let (server, dir) = server(&[&format!("4lw.commands.whitelist={whitelist}")]);
+        let file = dir.path().join("page.html");
+        let output = load_at(&[server.address], "--duration 10ms --json -").arg("--html").arg(&file).output().unwrap();
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert!(std::fs::read_to_string(file).unwrap().contains(&server.address.to_string()));
+        (report["servers"][0]["environment"].clone(), [text(&output.stderr), page(&report)])
+    };
+    let (environment, shown) = run("*");
+    let file_system = FileSystem::of(&temp_root()).unwrap();
+    assert_eq!(environment["host_name"], *rustix::system::uname().nodename().to_string_lossy());
+    let log = format!("file system {}, device {}, write mode ", file_system.kind, file_system.device);
+    assert!(environment["log_write_mode"].as_str().unwrap().ends_with("/none"), "{environment}");
+    assert!(shown.iter().all(|text| text.contains(&log) && !text.contains("add envi")), "{}", shown[0]);
+
+    let (environment, shown) = run("srvr");
+    assert!(environment["host_name"].is_null() && environment["log_file_system"].is_null(), "{environment}");
+    for advice in ["host, disk and settings (add envi,conf to 4lw.commands.whitelist)", "add mntr,slow,hist to 4lw"] {
+        assert!(shown.iter().all(|text| text.contains(advice)), "{advice}: {}", shown[0]);
+    }
+}

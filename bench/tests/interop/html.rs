@@ -1,0 +1,90 @@
+//! Opens the pages of real runs in a real browser.
+
+use corral_testkit::bench::{bench, outcome};
+use corral_testkit::browser::Browser;
+use corral_testkit::temp_dir;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::process::{Command, Output};
+
+const TINY: [&str; 4] = ["--duration", "200ms", "--warmup", "10ms"];
+
+/// Runs the program in `dir` and returns what it printed.
+fn run(dir: &Path, arguments: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
+    let Output { status, stdout, stderr } = command.current_dir(dir).args(arguments).output().unwrap();
+    assert!(status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&stderr));
+    String::from_utf8(stdout).unwrap()
+}
+
+#[test]
+fn the_page_of_a_comparison_is_complete_on_every_screen() {
+    let dir = temp_dir();
+    let arguments =
+        ["disks", "--log-io", "pwrite", "--log-sync", "dsync,none", "-o", "snapCount=1000,2000", "--rounds", "2"];
+    let printed = run(dir.path(), &[&arguments[..], &TINY].concat());
+    let last = printed.lines().last().unwrap();
+    let page = dir.path().join(last.split_whitespace().last().unwrap());
+    assert!(page.exists(), "the last line names the page: {last}");
+    let headings = check(&page);
+    for heading in ["One write at a time", "Effect of each setting", "Tail latency", "Write latency breakdown"] {
+        assert!(headings.contains(&json!(heading)), "{heading} is not in {headings:?}");
+    }
+}
+
+#[test]
+fn the_page_of_a_load_is_complete_on_every_screen() {
+    let dir = temp_dir();
+    // An open loop has enough latencies for a curve at any speed.
+    let mut load = bench("load --connections 2 --rate 1000 --duration 900ms --warmup 10ms --json - --html run.html");
+    let output = load.current_dir(dir.path()).output().unwrap();
+    assert_eq!(outcome(&output).1["latency_us"]["count"], 900);
+    std::fs::write(dir.path().join("run.json"), output.stdout).unwrap();
+    let headings = check(&dir.path().join("run.html"));
+    assert!(headings.contains(&json!("Tail latency")), "{headings:?}");
+    let before = std::fs::read(dir.path().join("run.html")).unwrap();
+    std::fs::remove_file(dir.path().join("run.html")).unwrap();
+    assert_eq!(run(dir.path(), &["report", "run.json"]), "run.html\n");
+    assert!(std::fs::read(dir.path().join("run.html")).unwrap() == before, "a saved report gives the same page");
+}
+
+/// Looks at a page on a phone and on a desktop, in light and dark, and returns its headings.
+fn check(page: &Path) -> Vec<Value> {
+    let mut browser = Browser::start();
+    let mut papers = Vec::new();
+    for (width, scheme) in [(390, "light"), (390, "dark"), (1280, "light"), (1280, "dark")] {
+        browser.open(&format!("file://{}", page.display()), width, scheme);
+        let seen = browser.evaluate(
+            "(() => {
+                const charts = [...document.querySelectorAll('svg[role=img]')];
+                const box = chart => chart.getBoundingClientRect();
+                return {
+                    width: document.documentElement.scrollWidth,
+                    charts: charts.length,
+                    unseen: charts.filter(chart => box(chart).width < 100 || box(chart).height < 10).length,
+                    unnamed: charts.filter(chart => !chart.querySelector('title')?.textContent).length,
+                    numbers: [...document.querySelectorAll('section')]
+                        .filter(part => part.querySelector('svg[role=img]') && !part.querySelector('table td')).length,
+                    paper: getComputedStyle(document.body).backgroundColor,
+                };
+            })()",
+        );
+        let text = format!("{width} px, {scheme}: {seen}");
+        assert!(seen["width"].as_u64().unwrap() <= u64::from(width), "the page scrolls sideways at {text}");
+        assert!(seen["charts"].as_u64() > Some(0), "{text}");
+        for fault in ["unseen", "unnamed", "numbers"] {
+            assert_eq!(seen[fault], 0, "{text}");
+        }
+        papers.push(seen["paper"].clone());
+        let log_methods = ["Runtime.consoleAPICalled", "Runtime.exceptionThrown", "Log.entryAdded"];
+        let logged: Vec<_> =
+            browser.events.iter().filter(|(method, _)| log_methods.contains(&method.as_str())).collect();
+        assert!(logged.is_empty(), "{text}: {logged:?}");
+        let requests = browser.events.iter().filter(|(method, _)| method == "Network.requestWillBeSent");
+        assert_eq!(requests.count(), 1, "the page itself, and nothing else, at {text}");
+    }
+    assert!(papers[0] == papers[2] && papers[1] == papers[3] && papers[0] != papers[1], "{papers:?}");
+    assert!(page.metadata().unwrap().len() < 500_000);
+    let headings = browser.evaluate("[...document.querySelectorAll('h2')].map(it => it.textContent)");
+    headings.as_array().unwrap().clone()
+}

@@ -1,0 +1,66 @@
+//! Runs `corral-bench doctor` on file systems with bad settings.
+
+use corral_testkit::image::Image;
+use corral_testkit::namespaces::isolate_mounts;
+use corral_testkit::{external, temp_dir};
+use serde_json::Value;
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+fn doctor(arguments: &[&str]) -> (Output, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
+    let output = command.arg("doctor").args(arguments).output().expect("the program starts");
+    let stderr = String::from_utf8(output.stderr.clone()).expect("messages are UTF-8");
+    (output, stderr)
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("the path is UTF-8")
+}
+
+fn ids(report: &Value) -> Vec<&str> {
+    report["findings"].as_array().expect("a list").iter().map(|one| one["id"].as_str().expect("an id")).collect()
+}
+
+#[test]
+fn bad_mount_options_are_found() {
+    let image = Image::new("ext4", 256);
+    image.unmount();
+    image.mount_with("loop,nobarrier,data=journal");
+    let dir = temp_dir();
+    let (config, json) = (dir.path().join("zoo.cfg"), dir.path().join("report.json"));
+    fs::write(&config, format!("clientPort=2181\nforceSync=no\ndataDir={}\n", text(image.path()))).unwrap();
+    let (output, stderr) = doctor(&["--config", text(&config), "--json", text(&json)]);
+    let table = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{table}{stderr}");
+    let report: Value = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
+    let found = ids(&report);
+    for id in ["no-barriers", "no-sync", "journaled-data", "loop-device"] {
+        assert!(found.contains(&id) && table.contains(id), "{id} is not in {found:?}\n{table}");
+    }
+    assert_eq!(found[..2], ["no-barriers", "no-sync"], "possible losses come first");
+    assert_eq!(report["log"]["journal"], "journal");
+    let left: Vec<_> = fs::read_dir(image.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(left, ["lost+found"]);
+}
+
+/// Regression test: only the overlay itself was looked at.
+#[test]
+fn an_overlay_in_memory_is_found() {
+    isolate_mounts();
+    let memory = temp_dir();
+    let path = |name: &str| text(memory.path()).to_owned() + name;
+    let run = |arguments: &[&str]| assert!(external("mount").args(arguments).status().unwrap().success());
+    run(&["-t", "tmpfs", "tmpfs", &path("")]);
+    ["/lower", "/upper", "/work", "/merged"].iter().for_each(|name| fs::create_dir(path(name)).unwrap());
+    let layers = format!("lowerdir={},upperdir={},workdir={}", path("/lower"), path("/upper"), path("/work"));
+    run(&["-t", "overlay", "overlay", "-o", &layers, &path("/merged")]);
+    let (output, stderr) = doctor(&[&path("/merged"), "--json", "-"]);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(["in-memory", "container-layer"].iter().all(|id| ids(&report).contains(id)), "{stderr}");
+    for name in ["/merged", ""] {
+        assert!(external("umount").args(["--lazy", &path(name)]).status().unwrap().success());
+    }
+}

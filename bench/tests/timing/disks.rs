@@ -1,0 +1,42 @@
+//! Checks the latencies that `corral-bench disks` reports.
+
+use corral_testkit::bench::{bench, outcome};
+use corral_testkit::slow_disk::SlowDisk;
+use corral_testkit::temp_dir;
+use serde_json::Value;
+use std::process::Command;
+
+/// At 2 ms per write, 400 ms yield at most a fifth of the 1,000 writes that a p99 needs.
+#[test]
+fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
+    let (dir, slow) = (temp_dir(), SlowDisk::new(2, &[]));
+    std::os::unix::fs::symlink(slow.path(), dir.path().join("slow")).unwrap();
+    let arguments = "disks slow --load 1x1 --rounds 1 --max-duration 1m --log-io pwrite --log-sync fdatasync \
+                     --json report.json --html report.html";
+    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
+    let output = command.current_dir(dir.path()).args(arguments.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let fits = |line: &str| line.chars().count() <= 100 || line.starts_with("zoo.cfg ");
+    assert!(text.lines().count() <= 30 && text.lines().all(fits), "{text}");
+    assert!(text.starts_with("With pwrite/fdatasync, a write takes ") && !text.contains("best"), "{text}");
+
+    let report: Value = serde_json::from_slice(&std::fs::read(dir.path().join("report.json")).unwrap()).unwrap();
+    let (table, row) = (&report["tables"][0], &report["tables"][0]["rows"][0]);
+    assert!(row["p50_us"].as_f64() > Some(2_000.0) && row["writes"].as_u64() >= Some(1_000), "{text}");
+    assert!(row["rounds"]["p50_us"].as_array().unwrap().len() == 1 && table["best_tail"].is_null(), "{table}");
+    let line = text.lines().find(|line| line.starts_with("  pwrite/fdatasync ")).unwrap();
+    let [_, _, p99, _, max, _] = line.split_whitespace().collect::<Vec<_>>()[..] else { panic!("{text}") };
+    assert!(p99 != "-" && max.replace(',', "") == format!("{:.0}", row["max_us"].as_f64().unwrap()), "{text}");
+}
+
+#[test]
+fn the_latency_of_the_log_is_a_part_of_the_latency_of_the_client() {
+    let dir = temp_dir();
+    let arguments =
+        "disks --load 1x1 --rounds 2 --duration 200ms --log-io pwrite --log-sync fdatasync --no-html --json -";
+    let (_, report, _) = outcome(&bench(arguments).current_dir(dir.path()).output().unwrap());
+    let row = &report["tables"][0]["rows"][0];
+    let [all, log] = ["p50_us", "log_p50_us"].map(|name| row[name].as_f64().unwrap());
+    assert!(0.0 < log && log <= all, "{row}");
+}

@@ -1,0 +1,94 @@
+//! What the load generator says about a server that fails at known moments.
+//!
+//! **Not here**: the same scenarios with scripted timestamps and exact results (`src/load/tests.rs`).
+
+use corral_testkit::bench::{measure, problems};
+use corral_testkit::stub::{Fault, Stub};
+use std::time::Duration;
+
+#[test]
+fn requests_without_an_answer_are_in_the_histogram() {
+    let stub = Stub::start(&[(600, 7_500, Fault::BlackHole)]);
+    let (code, report, table) = measure(&[&stub], "--duration 1s --rate 200 --connections 4");
+    let requests = &report["requests"];
+    assert_eq!((&requests["due"], &report["latency_us"]["count"]), (&200.into(), &200.into()));
+    let unanswered = requests["unanswered"].as_u64().unwrap();
+    assert_eq!(requests["answered"].as_u64().unwrap() + unanswered, 200);
+    assert!((70..=85).contains(&unanswered), "{requests}");
+    let p99_us = report["latency_us"]["p99"].as_f64().unwrap();
+    assert!(p99_us > 5e6, "they waited for seconds, and {p99_us} us are reported");
+    assert!(table.contains(&format!("{unanswered} never answered")), "{table}");
+    assert_eq!((code, problems(&report)), (Some(3), vec!["missed_rate"]));
+}
+
+#[test]
+fn a_lost_connection_shows_its_requests_and_the_exact_outage() {
+    // The server stalls, loses all connections 100 ms later, and is back 1260 ms after the stall began.
+    let stub = Stub::start(&[(500, 1_660, Fault::Down), (400, 1_660, Fault::Stall)]);
+    let (code, report, table) = measure(&[&stub], "--duration 3s --connections 4");
+    assert_eq!((&report["requests"]["lost"], &report["errors"]["total"]), (&4.into(), &4.into()), "{table}");
+    assert_eq!(report["latency_us"]["count"], report["requests"]["due"]);
+    let max_us = report["latency_us"]["max"].as_f64().unwrap();
+    assert!((90e3..1_000e3).contains(&max_us), "a lost request waited for 100 ms, not {max_us} us");
+    let (silence, attempts) = (report["longest_silence_ms"].as_u64().unwrap(), &report["connection_errors"]["total"]);
+    assert!((1_255..1_400).contains(&silence), "the outage took 1260 ms, and {silence} ms are reported");
+    assert!(attempts.as_u64().unwrap() >= 100, "4 clients try every 10 ms for a second: {attempts}");
+    assert_eq!((code, problems(&report), &report["reconnects"]), (Some(4), vec!["outage"], &4.into()));
+}
+
+#[test]
+fn a_missed_rate_is_not_valid() {
+    let stub = Stub::start(&[]);
+    let (code, report, table) = measure(&[&stub], "--duration 200ms --rate 50000000 --connections 1");
+    assert!(problems(&report).contains(&"missed_rate"), "{table}");
+    assert_eq!(code, Some(3));
+    assert!(table.starts_with("corral-bench: ") && table.contains("\nNOT VALID "), "{table}");
+    assert!(report["achieved_share"].as_f64().unwrap() < 0.5);
+    assert!(report["generator"]["cpu_share"].is_number() && report["generator"]["lateness_us"]["p99"].is_number());
+}
+
+#[test]
+fn a_backlog_of_the_warm_up_is_no_throughput() {
+    // The server stalls during the second half of the warm-up, and for a little longer.
+    let stub = Stub::start(&[(500, 1_200, Fault::Stall)]);
+    let (code, report, table) = measure(&[&stub], "--warmup 1s --duration 1s --rate 500 --connections 2");
+    let share = report["achieved_share"].as_f64().unwrap();
+    assert!((0.98..=1.01).contains(&share) && code == Some(0), "{table}");
+}
+
+#[test]
+fn the_report_counts_the_stalls_behind_a_percentile() {
+    let stub = Stub::start(&[(400, 489, Fault::Stall), (1_200, 1_289, Fault::Stall)]);
+    let (_, report, table) = measure(&[&stub], "--duration 2s --rate 1000 --connections 4");
+    assert!(report["latency_us"]["p99"].as_f64() > Some(60e3), "{table}");
+    assert_eq!(report["stalls"]["p99"], 2, "{table}");
+    let warning =
+        "the p99 is determined by 2 separate stalls: run for at least 10 s to estimate how often stalls occur";
+    assert!(table.contains(warning), "{table}");
+}
+
+#[test]
+fn the_intervals_show_when_the_server_stalled() {
+    let stub = Stub::start(&[(400, 700, Fault::Stall)]);
+    let (_, report, _) = measure(&[&stub], "--duration 1s --connections 2 --interval 100ms");
+    let intervals = report["intervals"].as_array().unwrap();
+    let figure = |at: usize, name: &str| intervals[at][name].as_f64();
+    assert_eq!((figure(5, "at_s"), figure(5, "ops_per_s"), figure(5, "p50_us")), (Some(0.5), Some(0.0), None));
+    assert!(figure(2, "ops_per_s") > Some(100.0) && figure(2, "p99_us") < Some(1e5));
+    let longest = (6..8).filter_map(|at| figure(at, "max_us")).fold(0.0, f64::max);
+    assert!(longest > 2.8e5, "the requests of the stall end with it: {longest} us");
+    let sum: f64 = (0..10).filter_map(|at| figure(at, "ops_per_s")).sum();
+    assert!((sum / 10.0 - report["ops"].as_f64().unwrap()).abs() < 1.0, "{report:#}");
+}
+
+#[test]
+fn a_sweep_finds_the_rate_that_the_server_sustains() {
+    // One request at a time, each in 5 ms or a little more: at most 200 a second.
+    let stub = Stub::start(&[(0, 1_000_000, Fault::Slow(Duration::from_millis(5)))]);
+    let (code, report, table) = measure(&[&stub], "--sweep --p99 500ms --rate 60 --duration 600ms --connections 4");
+    let [low, high] = ["sustained_per_s", "broken_per_s"].map(|name| report[name].as_f64().unwrap());
+    assert!((110.0..=205.0).contains(&low) && high <= low * 1.06, "{table}");
+    assert!(table.contains("set requests/s at p99 <= 500,000 us") && code.is_some(), "{table}");
+    let points = report["points"].as_array().unwrap();
+    assert!(points.iter().any(|point| point["held"] == false) && points[0]["latency_us"]["p50"].is_number());
+}

@@ -1,0 +1,48 @@
+//! Checks the verdicts of `probe --for` against disks of known behaviour: a slow one, and one that is frozen half the time.
+//!
+//! **Not here**: the rules themselves (`src/probe/programs/limit.rs`).
+
+#![expect(clippy::disallowed_methods, reason = "a thread freezes the disk on a schedule")]
+
+use corral_testkit::image::Image;
+use corral_testkit::slow_disk::SlowDisk;
+use serde_json::Value;
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+/// The exit code and the report of a quick probe.
+fn probe(dir: &Path, arguments: &[&str]) -> (Option<i32>, Value) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
+    let output = command.arg("probe").arg(dir).args(arguments).args(["--quick", "--json", "-"]).output().unwrap();
+    (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}")))
+}
+
+#[test]
+fn a_slow_disk_is_fast_enough_for_no_program() {
+    let disk = SlowDisk::new(40, &[]);
+    let (code, report) = probe(disk.path(), &["--for", "zookeeper"]);
+    assert!(code == Some(0) && report["fits"].is_null() && report["p99_us"].is_null(), "{report}");
+    assert!(report["commits_per_s"].as_f64().unwrap() <= 25.5, "{report}");
+    assert!(report["verdict"].as_str().unwrap().ends_with("slower than a typical hard disk"), "{report}");
+    let (code, report) = probe(disk.path(), &["--for", "etcd"]);
+    assert!(code == Some(1) && report["fits"] == false, "{report}");
+}
+
+#[test]
+fn a_disk_that_is_frozen_half_the_time_fails() {
+    const HALF_PERIOD: Duration = Duration::from_millis(400);
+    let image = Image::new("ext4", 256);
+    let (code, report) = thread::scope(|scope| {
+        let probing = scope.spawn(|| probe(image.path(), &["--for", "etcd", "--p99", "100ms"]));
+        while !probing.is_finished() {
+            image.freeze();
+            thread::sleep(HALF_PERIOD);
+            image.thaw();
+            thread::sleep(HALF_PERIOD);
+        }
+        probing.join().unwrap()
+    });
+    assert!(code == Some(1) && report["p50_us"].as_f64().unwrap() < 100_000.0, "{report}");
+}
