@@ -1,0 +1,661 @@
+//! Backups of a server that is running, and restores to many moments. Each must equal what the server's log says.
+
+use crate::common;
+use corral_engine::disk::files::real;
+use corral_engine::disk::pwrite::Pwrite;
+use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
+use corral_engine::history::epochs::Epochs;
+use corral_engine::history::{DataLayout, from_backup, restore, set_aside};
+use corral_engine::snapshot::writer::{SnapshotOptions, take};
+use corral_engine::tree::image::Builder;
+use corral_engine::txnlog::chain::BatchRef;
+use corral_engine::txnlog::{LiveLogReader, Log, LogOptions, recover_after, segment};
+use corral_engine::{Damage, Tree, snapshot};
+use corral_net::client::{BlockingClient, Session};
+use corral_proto::request::{CreateRequest, Request, SetDataRequest};
+use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_testkit::output::{Run, run};
+use corral_testkit::{StopGuard, temp_dir, wait_until};
+use corral_tools::log::writer::Writer;
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+fn tool(arguments: &[&str], paths: &[&Path]) -> Run {
+    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(arguments).args(paths))
+}
+
+fn start(dir: &Path, retained: usize) -> Embedded {
+    let retained = format!("autopurge.snapRetainCount={retained}");
+    let settings = ["snapCount=300", "preAllocSize=64", "log.sync=none", &retained].map(str::to_owned).to_vec();
+    Embedded::start(&EmbeddedOptions { dir: dir.to_owned(), settings }).unwrap()
+}
+
+/// Writes to the server while `during` runs. That gets a function which waits for this many more writes.
+fn under_load(server: &Embedded, during: impl FnOnce(&dyn Fn(u64))) {
+    let (written, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        for number in 0..2 {
+            let (written, stop, address) = (&written, &stop, server.address());
+            scope.spawn(move || {
+                let mut client = BlockingClient::connect(address, Session::new(TIMEOUT), TIMEOUT).unwrap();
+                for n in 0.. {
+                    let path = format!("/{number}-{}-{n}", client.session().id);
+                    let create = CreateRequest { path: &path, data: None, acl: AclList::OPEN, flags: n % 2 };
+                    client.request(&Request::Create(create)).unwrap();
+                    let set = SetDataRequest { path: &path, data: Some(&[7; 100]), version: 0 };
+                    client.request(&Request::SetData(set)).unwrap();
+                    written.fetch_add(2, Ordering::Relaxed);
+                    if stop.load(Ordering::Relaxed) {
+                        return;
+                    }
+                }
+            });
+        }
+        let more = |count: u64| {
+            let before = written.load(Ordering::Relaxed);
+            for total in before..=before + count {
+                wait_until("the next write completes", || written.load(Ordering::Relaxed) >= total);
+            }
+        };
+        let _stop = StopGuard(&stop);
+        during(&more);
+    });
+}
+
+fn dump(tree: &Tree) -> (Vec<String>, String) {
+    let mut nodes = Vec::new();
+    tree.walk(0, usize::MAX, |path, image| {
+        nodes.push(format!("{path} {image:?}"));
+        true
+    });
+    nodes.sort();
+    (nodes, format!("{:?} {}", tree.sessions(), tree.last_applied()))
+}
+
+fn restored(dir: &Path) -> Tree {
+    restore::restore(&dir.join("corral-snapshots"), &dir.join("corral-log"), 1, |_| ()).unwrap().tree
+}
+
+fn bases(backup: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(backup).unwrap().map(|entry| entry.unwrap().path());
+    let mut bases: Vec<_> = entries.filter(|path| path.is_dir()).collect();
+    bases.sort();
+    bases
+}
+
+#[test]
+fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time() {
+    let dir = temp_dir();
+    let [data, backup] = ["data", "backup"].map(|name| dir.path().join(name));
+    let server = start(&data, 1_000_000);
+    under_load(&server, |more| {
+        more(1000);
+        for run in 0..5 {
+            let out = tool(&["backup"], &[&data, &backup]).expect_success();
+            assert!(out.contains(if run == 0 { "a complete copy" } else { " added, up to " }), "{out}");
+            more(300);
+        }
+    });
+    server.stop().unwrap();
+    assert!(tool(&["backup"], &[&data, &backup]).expect_success().contains(" added"));
+    assert!(tool(&["backup"], &[&data, &backup]).expect_success().contains(" 0 transactions added"));
+
+    let mut log = Vec::new();
+    recover_after(&data.join("corral-log"), Zxid::ZERO, |record| log.push(record.bytes.to_vec())).unwrap();
+    let [base] = &bases(&backup)[..] else { panic!("the server has deleted nothing") };
+    let first = tool(&["restore", "--zxid", "1"], &[&backup, &dir.path().join("early")]);
+    assert!(first.expect_exit(1).contains("the backup begins with transaction"));
+    let count = log.len();
+    let mut tree = Tree::new(1);
+    let copied = restored(base).last_applied();
+    for (index, bytes) in log.iter().enumerate() {
+        let entry = corral_proto::TxnEntry::decode(bytes).unwrap();
+        tree.apply(&entry, None);
+        let zxid = entry.header.zxid;
+        if index + 1 == count {
+            assert_eq!(zxid, copied);
+        } else if index < count * 2 / 3 || index % (count / 12) != 0 {
+            continue;
+        }
+        let new = dir.path().join(format!("{zxid}"));
+        let out = tool(&["restore", "--zxid", &zxid.to_string()], &[&backup, &new]).expect_success();
+        assert!(out.contains(&format!("up to transaction {zxid}")), "{out}");
+        assert_eq!(dump(&restored(&new)), dump(&tree));
+        // Several transactions may have the same time. All of them are restored.
+        let (time, timed) = (entry.header.time_ms.to_string(), dir.path().join(format!("{zxid}-time")));
+        tool(&["restore", "--time", &time], &[&backup, &timed]).expect_success();
+        let last = restored(&timed).last_applied();
+        assert!(last >= zxid && last.0 < zxid.0 + 100, "{last} {zxid}");
+        fs::remove_dir_all(&new).unwrap();
+        fs::remove_dir_all(&timed).unwrap();
+    }
+    let late = tool(&["restore", "--zxid", "0xfffffff"], &[&backup, &dir.path().join("late")]);
+    assert!(late.expect_exit(1).contains("the backup ends with transaction"));
+
+    let new = dir.path().join("new");
+    tool(&["restore"], &[&backup, &new]).expect_success();
+    assert_eq!(dump(&restored(&new)), dump(&tree));
+    let server = start(&new, 3);
+    under_load(&server, |more| more(10));
+    server.stop().unwrap();
+}
+
+/// Makes a backup of these transactions, each with its zxid and its time.
+fn write_backup(backup: &Path, txns: &[(i64, i64)]) {
+    let base = backup.join("base-000001-0000000000000000");
+    let log = base.join("corral-log");
+    [&base.join("corral-snapshots"), &log].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+    let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid::ZERO).unwrap();
+    for (zxid, time_ms) in txns {
+        let header = TxnHeader { session: SessionId(*zxid), cxid: Xid(0), zxid: Zxid(*zxid), time_ms: *time_ms };
+        writer.append(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 1000 }, digest: None }).unwrap();
+    }
+    writer.finish().unwrap();
+}
+
+#[test]
+fn a_moment_is_found_although_the_clock_went_back() {
+    let dir = temp_dir();
+    let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
+    let at = |times: &[i64], time_ms: i64| {
+        let _ = (fs::remove_dir_all(&backup), fs::remove_dir_all(&new));
+        write_backup(&backup, &(1..).zip(times.iter().copied()).collect::<Vec<_>>());
+        tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &new])
+    };
+    // The clock was ahead at first.
+    let out = at(&[9000, 9001, 100, 200, 300], 250).expect_success();
+    assert!(out.contains("up to transaction 0x4 of 1970-01-01T00:00:00.200Z"), "{out}");
+    // It was ahead for a while.
+    let run = at(&[100, 9000, 9001, 200, 300], 250);
+    assert!(run.code == Some(0) && run.out.contains("up to transaction 0x4"), "{run:?}");
+    assert!(run.err.lines().count() == 1 && run.err.contains("0x1 (1970-01-01T00:00:00.100Z)"), "{run:?}");
+    assert!(run.err.contains("--zxid"), "{run:?}");
+    let early = at(&[100, 200], 50);
+    assert!(early.expect_exit(1).contains("the backup begins at 1970-01-01T00:00:00.100Z"), "{early:?}");
+    assert!(!new.exists());
+}
+
+/// The other members would bring the restored one back to the present.
+#[test]
+fn a_restore_says_what_the_other_members_of_an_ensemble_need() {
+    let dir = temp_dir();
+    let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
+    write_backup(&backup, &[(0x2_0000_0001, 100), (0x2_0000_0002, 200)]);
+    let run = tool(&["restore"], &[&backup, &new]);
+    assert!(run.code == Some(0) && run.err.lines().count() == 1, "{run:?}");
+    let command = format!("`corral-tool restore {} NEW_DIR --zxid 0x200000002`", backup.display());
+    assert!(run.err.contains("stop all members") && run.err.contains(&command), "{run:?}");
+    assert_eq!(from_backup::read(&new), Some(Zxid::new(2, 2)), "the server says it, too");
+}
+
+#[test]
+fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
+    let dir = temp_dir();
+    let [data, backup] = ["data", "backup"].map(|name| dir.path().join(name));
+    let server = start(&data, 3);
+    under_load(&server, |more| {
+        for _ in 0..3 {
+            more(4000);
+            let run = tool(&["backup"], &[&data, &backup]);
+            assert!(run.code == Some(0) && run.out.contains("a complete copy"), "{run:?}");
+        }
+    });
+    server.stop().unwrap();
+    let bases = bases(&backup);
+    assert_eq!(bases.len(), 3);
+    let last = restored(&bases[0]).last_applied();
+    for (zxid, code) in [(last, 0), (Zxid(last.0 + 1), 1)] {
+        let run = tool(&["restore", "--zxid", &zxid.to_string()], &[&backup, &dir.path().join(zxid.to_string())]);
+        assert_eq!(run.code, Some(code), "{run:?}");
+        assert!(code == 0 || run.expect_exit(1).contains("has a gap between"), "{run:?}");
+    }
+    let (mut log, mut time_ms) = (LiveLogReader::open(&bases[0].join("corral-log"), last).unwrap(), 0);
+    while log.next_batch(|record| time_ms = record.entry.header.time_ms).unwrap().is_continue() {}
+    for (time_ms, words) in [(time_ms, "has a gap between"), (1, "the backup begins at ")] {
+        let run = tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &dir.path().join("time")]);
+        assert!(run.expect_exit(1).contains(words), "{run:?}");
+    }
+}
+
+/// Copies a directory with all its files.
+fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if from.is_dir() { copy_dir(&from, &to) } else { fs::copy(&from, &to).map(drop).unwrap() }
+    }
+}
+
+fn backup(data: &Path, backup: &Path) -> Run {
+    tool(&["backup"], &[data, backup])
+}
+
+/// Makes a log of several segments, with a note of its end.
+fn write_some(data: &Path) {
+    let settings = ["preAllocSize=64", "autopurge.snapRetainCount=3"].map(str::to_owned).to_vec();
+    let server = Embedded::start(&EmbeddedOptions { dir: data.to_owned(), settings }).unwrap();
+    under_load(&server, |more| more(200));
+    server.stop().unwrap();
+}
+
+fn segments(data: &Path) -> Vec<PathBuf> {
+    segment::list(&data.join("corral-log")).unwrap().into_iter().map(|(_, path)| path).collect()
+}
+
+#[test]
+fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
+    let dir = temp_dir();
+    let [data, copies, new] = ["data", "backup", "new"].map(|name| dir.path().join(name));
+    write_some(&data);
+    let whole = restored(&data).last_applied();
+    let segment = segments(&data)[0].clone();
+    common::flip(&segment, 3 * 4096 + 80);
+    for _ in 0..2 {
+        let run = backup(&data, &copies);
+        let error = run.expect_exit(1);
+        assert!(error.contains("is incomplete") && error.contains(segment.to_str().unwrap()), "{error}");
+        assert!(error.contains("is corrupt at offset") && error.contains("snapshot?streaming=false"), "{error}");
+    }
+    let [base] = &bases(&copies)[..] else { panic!("one base") };
+    let copied = restored(base).last_applied();
+    assert!(copied > Zxid::ZERO && copied < whole);
+    tool(&["restore"], &[&copies, &new]).expect_success();
+    assert_eq!(restored(&new).last_applied(), copied);
+
+    // Once the damage is gone, the copy goes on. So it does up to a segment whose header is damaged.
+    common::flip(&segment, 3 * 4096 + 80);
+    let second = segments(&data)[1].clone();
+    common::flip(&second, 20);
+    let run = backup(&data, &copies);
+    assert!(run.expect_exit(1).contains(&format!("{} is corrupt at offset 0", second.display())), "{run:?}");
+    assert!(!run.err.contains("start empty") && restored(&bases(&copies)[0]).last_applied() > copied, "{run:?}");
+    common::flip(&second, 20);
+    assert!(backup(&data, &copies).expect_success().contains(" added"));
+    assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
+
+    // The end of the log may be missing, and nothing behind it says so. But the server has noted how far the log went.
+    let last = segments(&data).into_iter().rfind(|path| common::has_batches(path)).unwrap();
+    fs::remove_file(last).unwrap();
+    fs::remove_dir_all(&copies).unwrap();
+    let run = backup(&data, &copies);
+    assert!(run.expect_exit(1).contains(&format!("but the server has logged {whole}")), "{run:?}");
+}
+
+#[test]
+fn a_later_snapshot_replaces_what_cannot_be_copied() {
+    let dir = temp_dir();
+    let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
+    write_some(&data);
+    let segment = segments(&data)[0].clone();
+    common::flip(&segment, 3 * 4096 + 80);
+    backup(&data, &copies).expect_exit(1);
+    common::flip(&segment, 3 * 4096 + 80);
+    let server = start(&data, 1_000_000);
+    under_load(&server, |more| more(1000));
+    server.stop().unwrap();
+    common::flip(&segment, 3 * 4096 + 80);
+    let run = backup(&data, &copies);
+    assert!(run.code == Some(0) && run.err.contains("starting a new base backup"), "{run:?}");
+    assert_eq!(bases(&copies).len(), 2);
+    common::flip(&segment, 3 * 4096 + 80);
+    assert_eq!(dump(&restored(&bases(&copies)[1])), dump(&restored(&data)));
+}
+
+/// Regression: a leader's snapshot counted as complete before the transactions had come that make it whole.
+#[test]
+fn a_leaders_snapshot_is_copied_only_when_it_is_whole() {
+    let dir = temp_dir();
+    let [data, new] = ["data", "new"].map(|name| dir.path().join(name));
+    write_some(&data);
+    let mut epochs = Epochs::open(real(), &data, restored(&data).last_applied()).unwrap();
+    for what in ["backup", "export"] {
+        epochs.set_incomplete(true).unwrap();
+        assert!(tool(&[what], &[&data, &new]).expect_exit(1).contains("leader"), "{what}");
+        epochs.set_incomplete(false).unwrap();
+        tool(&[what], &[&data, &new]).expect_success();
+        fs::remove_dir_all(&new).unwrap();
+    }
+}
+
+/// Regression: a point inside the fuzzy range of a leader's snapshot gave a state that never existed, and a replay of that range
+/// counted as digest mismatches.
+#[test]
+fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatches() {
+    let dir = temp_dir();
+    let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
+    let base = backup.join("base-000001-0000000000000001");
+    let (snapshots, log) = (base.join("corral-snapshots"), base.join("corral-log"));
+    [&snapshots, &log].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+    let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid(1)).unwrap();
+    let (mut leader, mut image) = (Tree::new(1), Builder::new(1));
+    // The image has transaction 4, but not 2 and 3.
+    for (zxid, path, version) in [(1, "/", 1), (2, "/", 2), (3, "/", 3), (4, "/zookeeper", 1), (5, "/", 4)] {
+        let header = TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(zxid), time_ms: 0 };
+        let entry = TxnEntry { header, txn: Txn::SetData { path, data: None, version }, digest: None };
+        leader.apply(&entry, None);
+        if zxid > 1 {
+            writer.append(&TxnEntry { digest: Some(leader.digest()), ..entry }).unwrap();
+        }
+        if zxid == 1 || zxid == 4 {
+            image.node(path, &leader.image(leader.find(path).unwrap())).unwrap();
+        }
+    }
+    writer.finish().unwrap();
+    let options = SnapshotOptions { files: real(), dir: snapshots, compression: Default::default(), rate_limit: 0 };
+    take(&options, &image.finish_fuzzy(Zxid(1)).into(), 0, &AtomicBool::new(false)).unwrap();
+
+    for zxid in ["1", "3"] {
+        let run = tool(&["restore", "--zxid", zxid], &[&backup, &new]);
+        assert!(run.expect_exit(1).contains("the backup begins with transaction 0x4"), "{run:?}");
+    }
+    let run = tool(&["restore", "--zxid", "4"], &[&backup, &new]);
+    assert!(run.code == Some(0) && run.err.is_empty(), "{run:?}");
+    let tree = restored(&base);
+    assert_eq!((tree.digest(), tree.differences()), (leader.digest(), 0));
+}
+
+/// Regression: the tools refused a history with which a server starts.
+#[test]
+fn one_damaged_identity_does_not_prevent_a_copy() {
+    let dir = temp_dir();
+    let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
+    write_some(&data);
+    for file in ["corral-identity", "corral-log/corral-identity"].map(|name| data.join(name)) {
+        common::flip(&file, 10);
+        backup(&data, &copies).expect_success();
+        assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
+        common::flip(&file, 10);
+        fs::remove_dir_all(&copies).unwrap();
+    }
+}
+
+/// A server that misses a segment goes on in a new one, with a batch without records, and takes a snapshot.
+/// Regression: such a log seemed to end with transaction 0.
+#[test]
+fn a_copy_during_the_repair_of_a_log_is_not_complete() {
+    let dir = temp_dir();
+    let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
+    write_some(&data);
+    let last = segments(&data).into_iter().rfind(|path| common::has_batches(path)).unwrap();
+    let options = LogOptions {
+        files: real(),
+        dir: data.join("corral-log"),
+        mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::MAX, why: String::new() },
+        segment_bytes: 64 << 10,
+        pipeline_depth: 1,
+        group_commit_delay: Duration::ZERO,
+    };
+    let recovered = recover_after(&options.dir, Zxid::ZERO, |_| ()).unwrap();
+    let mut log = Log::open(&options, Pwrite::new(LogSync::None), &recovered, Arc::new(|| ())).unwrap();
+    log.renew();
+    wait_until("the log has a new segment", || {
+        log.submit(Duration::ZERO, |_| ()).unwrap();
+        log.complete(|_| ()).unwrap();
+        log.renewed_after().is_some()
+    });
+    drop(log);
+    fs::remove_file(segments(&data).into_iter().rfind(|path| *path < last).unwrap()).unwrap();
+    fs::remove_file(data.join("corral-log-end")).unwrap();
+    let run = backup(&data, &copies);
+    assert!(run.expect_exit(1).contains("is incomplete") && run.err.contains("this segment is missing"), "{run:?}");
+}
+
+#[test]
+fn only_the_log_that_the_server_writes_is_copied() {
+    let dir = temp_dir();
+    let [data, other, fast, copies, new] = ["data", "other", "fast", "backup", "new"].map(|name| dir.path().join(name));
+    [&data, &other].into_iter().for_each(|dir| write_some(dir));
+    // The log moves to its own disk, and the old copy stays.
+    fs::create_dir(&fast).unwrap();
+    copy_dir(&data.join("corral-log"), &fast.join("corral-log"));
+    fs::copy(data.join("corral-identity"), fast.join("corral-identity")).unwrap();
+    let settings = vec![format!("dataLogDir={}", fast.display()), "preAllocSize=64".to_owned()];
+    let server = Embedded::start(&EmbeddedOptions { dir: data.clone(), settings }).unwrap();
+    under_load(&server, |more| more(100));
+    let copied = backup(&data, &copies).expect_success();
+    server.stop().unwrap();
+    let tree = restore::restore(&data.join("corral-snapshots"), &fast.join("corral-log"), 1, |_| ()).unwrap().tree;
+    assert!(backup(&data, &copies).expect_success().contains(" added"), "{copied}");
+    assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&tree));
+
+    let listed = |dir: &Path| tool(&["log", "dump"], &[dir]).expect_success();
+    assert!(listed(&data) == listed(&fast) && listed(&data) != listed(&data.join("corral-log")));
+
+    let named = |what: &str, log: &Path| tool(&[what, "--log-dir", log.to_str().unwrap()], &[&data, &new]);
+    for what in ["backup", "export"] {
+        let (stale, foreign) = (named(what, &data), named(what, &other));
+        let log = data.join("corral-log");
+        let words = [log.to_str().unwrap(), "is a copy of the log", fast.to_str().unwrap(), "--log-dir"];
+        assert!(words.iter().all(|words| stale.expect_exit(2).contains(words)), "{stale:?}");
+        assert!(foreign.expect_exit(2).contains("does not belong to"), "{foreign:?}");
+        assert!(foreign.err.contains(other.to_str().unwrap()) && foreign.err.contains("--log-dir"), "{foreign:?}");
+        assert!(!new.exists());
+    }
+    // Earlier servers did not note where their log is.
+    fs::write(data.join("corral.lock"), "").unwrap();
+    for what in ["backup", "export"] {
+        let run = named(what, &data);
+        assert!(run.expect_exit(1).contains("this is an older copy of the log"), "{run:?}");
+        let _ = fs::remove_dir_all(&new);
+        named(what, &fast).expect_success();
+        fs::remove_dir_all(&new).unwrap();
+    }
+}
+
+#[test]
+fn after_a_rollback_the_copies_follow_the_server() {
+    let dir = temp_dir();
+    let [data, yesterday, copies, new] = ["data", "yesterday", "backup", "new"].map(|name| dir.path().join(name));
+    write_some(&data);
+    copy_dir(&data, &yesterday);
+    for _ in 0..2 {
+        write_some(&data);
+        backup(&data, &copies).expect_success();
+    }
+    let mut given_up = Vec::new();
+    recover_after(&data.join("corral-log"), Zxid::ZERO, |record| given_up.push(record.entry.header)).unwrap();
+    fs::remove_dir_all(&data).unwrap();
+    copy_dir(&yesterday, &data);
+    // It has fewer transactions than the copy, and writes others with the same numbers.
+    for run in 0..3 {
+        let server = start(&data, 3);
+        under_load(&server, |more| more(20));
+        server.stop().unwrap();
+        let copied = backup(&data, &copies);
+        assert_eq!(copied.out.contains("a complete copy"), run == 0, "{copied:?}");
+        assert_eq!((copied.code, bases(&copies).len()), (Some(0), 2), "{copied:?}");
+    }
+    tool(&["restore"], &[&copies, &new]).expect_success();
+    assert_eq!(dump(&restored(&new)), dump(&restored(&data)));
+    // What was given up can still be had by its time.
+    fs::remove_dir_all(&new).unwrap();
+    let before_last = given_up[given_up.len() - 50].time_ms;
+    let last = given_up.iter().rfind(|header| header.time_ms <= before_last).unwrap().zxid;
+    let out = tool(&["restore", "--time", &before_last.to_string()], &[&copies, &new]).expect_success();
+    assert!(out.contains(&format!("up to transaction {last} of")), "{last}: {out}");
+}
+
+/// Regression: a member that had set aside a damaged history had an empty one, and that became the newest part of the backup.
+#[test]
+fn a_lost_history_is_not_copied() {
+    let dir = temp_dir();
+    let [data, copies, new] = ["data", "backup", "new"].map(|name| dir.path().join(name));
+    write_some(&data);
+    let before = restored(&data);
+    backup(&data, &copies).expect_success();
+    drop(Epochs::open(real(), &data, before.last_applied()).unwrap());
+    let [data_dir, log_home] = [&data; 2].map(PathBuf::clone);
+    let layout = DataLayout { data_dir, log_home, member: None, has_others: true, accept_loss: None };
+    let damage = Damage { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
+    set_aside::damaged(&real(), &layout, damage.into()).unwrap();
+    for copies in [&copies, &dir.path().join("other")] {
+        let run = backup(&data, copies);
+        assert!(run.expect_exit(1).contains("has discarded its data"), "{run:?}");
+    }
+    assert_eq!(bases(&copies).len(), 1);
+    tool(&["restore"], &[&copies, &new]).expect_success();
+    assert_eq!(dump(&restored(&new)), dump(&before));
+}
+
+/// Regression: what was left of the old history counted as all of it.
+#[test]
+fn a_history_that_a_leaders_snapshot_replaces_is_not_copied() {
+    let dir = temp_dir();
+    let [data, new] = ["data", "new"].map(|name| dir.path().join(name));
+    write_some(&data);
+    let adopted = data.join("corral-snapshots/adopted");
+    fs::create_dir(&adopted).unwrap();
+    fs::write(adopted.join(snapshot::file_name(Zxid::new(2, 0))), "").unwrap();
+    for (what, why) in [("backup", "discarded its data"), ("export", "not finished synchronizing")] {
+        let run = tool(&[what], &[&data, &new]);
+        assert!(run.expect_exit(1).contains(why), "{run:?}");
+        let _ = fs::remove_dir_all(&new);
+    }
+    // Once that is complete, the directory is empty.
+    fs::remove_dir_all(&adopted).unwrap();
+    fs::create_dir(&adopted).unwrap();
+    backup(&data, &new).expect_success();
+}
+
+#[test]
+fn a_long_log_is_copied_with_few_open_files() {
+    let dir = temp_dir();
+    let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
+    let settings = ["preAllocSize=64", "log.sync=none"].map(str::to_owned).to_vec();
+    let server = Embedded::start(&EmbeddedOptions { dir: data.clone(), settings }).unwrap();
+    under_load(&server, |more| {
+        while segments(&data).len() < 50 {
+            more(100);
+        }
+    });
+    server.stop().unwrap();
+    let limited = r#"ulimit -n 32 && exec "$0" backup "$1" "$2""#;
+    let run = run(Command::new("sh").args(["-c", limited, env!("CARGO_BIN_EXE_corral-tool")]).args([&data, &copies]));
+    assert!(run.expect_success().contains("a complete copy"));
+    assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
+}
+
+/// Regression: both wrote into the same unfinished copy.
+#[test]
+fn of_two_first_backups_at_the_same_time_one_waits_or_is_refused() {
+    let dir = temp_dir();
+    let data = dir.path().join("data");
+    write_some(&data);
+    for round in 0..20 {
+        let copies = dir.path().join(format!("backup-{round}"));
+        let runs = std::thread::scope(|scope| {
+            let both = [(); 2].map(|()| scope.spawn(|| backup(&data, &copies)));
+            both.map(|run| run.join().unwrap())
+        });
+        // If the first one has ended, the second one finds nothing new.
+        let is_right = |run: &Run| run.code == Some(0) || run.expect_exit(1).contains("another backup or restore");
+        assert!(runs.iter().all(is_right) && runs.iter().any(|run| run.code == Some(0)), "{runs:?}");
+        let [base] = &bases(&copies)[..] else { panic!("one base") };
+        assert_eq!(dump(&restored(base)), dump(&restored(&data)));
+    }
+}
+
+#[test]
+fn frequent_copies_write_only_what_is_new() {
+    let dir = temp_dir();
+    let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
+    let server = start(&data, 1_000_000);
+    under_load(&server, |more| more(10));
+    let mut ends = Vec::new();
+    for run in 0..30 {
+        under_load(&server, |more| more(1));
+        assert_eq!(backup(&data, &copies).expect_success().contains("a complete copy"), run == 0);
+        let [base] = &bases(&copies)[..] else { panic!("one base") };
+        let [segment] = &segments(base)[..] else { panic!("one segment") };
+        ends.push(segment::parse_name(segment).unwrap().1.expect("a closed segment"));
+        // A run that breaks off leaves bytes behind the end, or an unfinished segment.
+        let mut file = fs::File::options().append(true).open(segment).unwrap();
+        file.write_all(&[7; 5000]).unwrap();
+        fs::write(base.join("corral-log/log-0000000002.new"), [7; 5000]).unwrap();
+    }
+    server.stop().unwrap();
+    assert!(ends.is_sorted() && ends[29] <= ends[0] + 29 * 8192, "{ends:?}");
+    // What was copied is not read again, on neither side.
+    common::flip(&segments(&data)[0], 4096 + 80);
+    assert!(backup(&data, &copies).expect_success().contains(" added"));
+    common::flip(&segments(&data)[0], 4096 + 80);
+    assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
+}
+
+/// The first released version began a segment with each run, and named a base after its first transaction.
+#[test]
+fn a_backup_of_an_earlier_version_is_continued() {
+    let dir = temp_dir();
+    let [data, copies, new] = ["data", "backup", "new"].map(|name| dir.path().join(name));
+    write_some(&data);
+    let base = copies.join("base-0000000000000000");
+    let log = base.join("corral-log");
+    [&base.join("corral-snapshots"), &log].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+    fs::copy(data.join("corral-identity"), copies.join("corral-identity")).unwrap();
+    let mut records = Vec::new();
+    recover_after(&data.join("corral-log"), Zxid::ZERO, |record| records.push(record.bytes.to_vec())).unwrap();
+    let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid::ZERO).unwrap();
+    for part in records[..60].chunks(20) {
+        part.iter().for_each(|bytes| writer.append(&TxnEntry::decode(bytes).unwrap()).unwrap());
+        writer.finish().unwrap();
+        let before = recover_after(&log, Zxid::ZERO, |_| ()).unwrap();
+        writer = Writer::resume(&log, 4 << 20, &before).unwrap();
+    }
+    drop(writer);
+    let out = backup(&data, &copies).expect_success();
+    assert!(out.contains(&format!("base-0000000000000000: {} transactions added", records.len() - 60)), "{out}");
+    tool(&["restore"], &[&copies, &new]).expect_success();
+    assert_eq!(dump(&restored(&new)), dump(&restored(&data)));
+}
+
+/// Regression: people were told to export the backup itself, which cannot be done.
+#[test]
+fn what_an_export_says_about_a_running_server_and_a_backup_works() {
+    let dir = temp_dir();
+    let [data, copies, copy, new] = ["data", "backup", "copy", "new"].map(|name| dir.path().join(name));
+    let server = start(&data, 3);
+    under_load(&server, |more| more(10));
+    let run = tool(&["export"], &[&data, &new]);
+    let stderr = run.expect_exit(1).replace("BACKUP", copies.to_str().unwrap()).replace("COPY", copy.to_str().unwrap());
+    let commands: Vec<&str> = stderr.split('`').skip(1).step_by(2).collect();
+    assert_eq!(commands.len(), 3, "{stderr}");
+    for command in commands {
+        let words: Vec<&str> = command.strip_prefix("corral-tool ").unwrap().split(' ').collect();
+        tool(&words, &[]).expect_success();
+    }
+    server.stop().unwrap();
+    assert!(new.join("version-2").is_dir());
+    let other = dir.path().join("other");
+    assert!(tool(&["export"], &[&copies, &other]).expect_exit(2).contains("this is a backup"));
+}
+
+#[test]
+fn wrong_input_is_one_line_and_changes_nothing() {
+    let dir = temp_dir();
+    let [data, other, backup, new] = ["data", "other", "backup", "new"].map(|name| dir.path().join(name));
+    for dir in [&data, &other] {
+        let server = start(dir, 3);
+        under_load(&server, |more| more(10));
+        server.stop().unwrap();
+    }
+    assert!(tool(&["backup"], &[&new, &backup]).expect_exit(2).contains("not the dataDir"));
+    assert!(tool(&["backup"], &[&data, &data.join("below")]).expect_exit(2).contains("is inside"));
+    assert!(tool(&["backup"], &[&data, &other.join("corral-log")]).expect_exit(2).contains("another server"));
+    tool(&["backup"], &[&data, &backup]).expect_success();
+    assert!(tool(&["backup"], &[&other, &backup]).expect_exit(2).contains("backups of another server"));
+    assert!(tool(&["restore"], &[&data, &new]).expect_exit(2).contains("there is no backup here"));
+    assert!(tool(&["restore"], &[&backup, &other]).expect_exit(2).contains("is not empty"));
+    let segment = common::file(&bases(&backup)[0].join("corral-log"), 1);
+    common::flip(&segment, 4096 + 80);
+    let run = tool(&["restore"], &[&backup, &new]);
+    assert!(run.expect_exit(1).contains("corrupt"), "{run:?}");
+    assert!(!new.exists());
+}

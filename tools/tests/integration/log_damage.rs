@@ -1,0 +1,238 @@
+//! Tests `verify`, `repair`, `ls` and `dump` of `corral-tool log` on logs with a torn tail or damage.
+//!
+//! **Not here**: what exactly counts as damage (`log_judgement.rs`).
+
+use crate::common::*;
+use corral_engine::disk::BlockSize;
+use corral_engine::txnlog::{Released, recover, recover_after};
+use corral_proto::Zxid;
+use corral_testkit::temp_dir;
+use corral_tools::log::survey::Survey;
+use std::fs;
+use std::path::Path;
+
+const BLOCK: usize = BlockSize::MAX.bytes();
+
+/// Writes 24 batches of five transactions. Each batch fills one block. Batch 15 (from 0) is the first of the
+/// second segment.
+fn sample(dir: &Path) -> Vec<Vec<u8>> {
+    let batches: Vec<Vec<_>> = (0..24).map(|batch| (1..=5).map(|one| set(batch * 5 + one, 600)).collect()).collect();
+    write_log(dir, &batches);
+    batches.concat()
+}
+
+/// The offset in its segment of the sample's batch with this number (from 0).
+fn batch_at(number: u64) -> u64 {
+    BLOCK as u64 * (1 + number % 15)
+}
+
+/// The offset in its batch of the record with this number (from 0): after the batch header and earlier
+/// records of the same size.
+fn record_at(number: u64) -> u64 {
+    let header = corral_engine::txnlog::format::BatchHeader::LEN as u64;
+    header + number * (8 + set(1, 600).len() as u64)
+}
+
+#[test]
+fn a_sound_log_verifies_and_repairs_to_a_copy() {
+    let (dir, into) = (temp_dir(), temp_dir());
+    let records = sample(dir.path());
+    let before = contents(dir.path());
+    let out = run_on_dir("verify", dir.path(), &[]).expect_success();
+    assert!(out.contains("3 segments, 120 transactions can be read, 0x1..0x78, up to segment 2 offset 40960"), "{out}");
+    assert!(out.ends_with("ok: a server recovers 120 transactions up to 0x78\n"), "{out}");
+    assert_eq!(out.lines().count(), 2, "{out}");
+    let (new, out) = repair(dir.path(), &into, &[]);
+    assert!(
+        out.contains("no corruption was found; the new log is a copy\nwrote 120 transactions 0x1..0x78 to "),
+        "{out}"
+    );
+    assert_eq!(read_back(&new, 0), records);
+    assert!(contents(dir.path()) == before);
+}
+
+#[test]
+fn a_torn_tail_is_reported_and_is_not_damage() {
+    for (at, len, expected) in [
+        // The header of the last batch, its records, all of it.
+        (0, 40, "torn tail: "),
+        (1000, 100, "left over: segment 2 offset 36864: 5 transactions 0x74..0x78 (the checksum of a record is wrong)"),
+        (0, 4096, "torn tail: "),
+    ] {
+        let (dir, into) = (temp_dir(), temp_dir());
+        let records = sample(dir.path());
+        overwrite(&file(dir.path(), 2), batch_at(23) + at, &vec![0x5a; len]);
+        let out = run_on_dir("verify", dir.path(), &[]).expect_success();
+        assert!(out.contains(expected) && out.contains("ok: a server recovers 115 transactions up to 0x73"), "{out}");
+        assert!(out.contains("torn tail: ") && out.contains("offset 36864: after transaction 0x73"), "{out}");
+        assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("intact".into(), "torn tail".into()));
+        let run = run_on_dir("dump", dir.path(), &[]);
+        assert_eq!(run.out.lines().count(), 115);
+        assert!(run.expect_exit(0).contains("torn tail: log-0000000002 offset 36864"));
+        let (new, _) = repair(dir.path(), &into, &[]);
+        assert_eq!(read_back(&new, 0), records[..115]);
+    }
+}
+
+#[test]
+fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
+    let (dir, into, all) = (temp_dir(), temp_dir(), temp_dir());
+    let records = sample(dir.path());
+    let file = file(dir.path(), 1);
+    // The third transaction of the fifth batch.
+    let at = batch_at(4) + record_at(2);
+    flip(&file, at + 100);
+    let before = contents(dir.path());
+
+    let run = run_on_dir("verify", dir.path(), &[]);
+    assert!(
+        run.expect_exit(1).contains(&format!("log-0000000001 offset {at}: the checksum of a record is wrong")),
+        "{run:?}"
+    );
+    let damage = format!(
+        "corruption: {} offset {at}, after transaction 0x14: the checksum of a record is wrong; 1 of 5 \
+         transactions lost in 0x15..0x19",
+        file.display()
+    );
+    assert!(run.out.lines().any(|line| line == damage), "{run:?}");
+    assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("corrupt".into(), "intact".into()));
+    let run = run_on_dir("dump", dir.path(), &[]);
+    assert_eq!(run.out.lines().count(), 20, "the same as recovery would replay");
+    assert!(run.expect_exit(1).contains("the last transaction before it is 0x14"), "{run:?}");
+
+    let (new, out) = repair(dir.path(), &into, &[]);
+    assert_eq!(read_back(&new, 0), records[..22], "exactly the transactions before the damage");
+    assert!(out.contains(&damage) && out.contains("dropped: 0x17..0x19 of the batch at segment 1"), "{out}");
+    assert!(out.contains("not copied: 97 transactions after the corruption, although readable (0x18..0x78)"), "{out}");
+    assert!(out.contains("snapshots that hold transactions after 0x16 do not match the new log"), "{out}");
+    assert!(out.contains("wrote 22 transactions 0x1..0x16 to "), "{out}");
+    run_on_dir("verify", &new, &[]).expect_success();
+
+    let (new, out) = repair(dir.path(), &all, &["--salvage"]);
+    assert_eq!(read_back(&new, 0), [&records[..22], &records[23..]].concat(), "all transactions but the damaged one");
+    assert!(out.contains("dropped: 0x17 of the batch at segment 1 offset 20480"), "{out}");
+    assert!(contents(dir.path()) == before, "the original was changed");
+}
+
+#[test]
+fn a_destroyed_batch_is_reported_as_lost_transactions() {
+    // One case in the middle of a segment, one at its beginning.
+    for (number, segment, count) in [(4, 1, 2), (15, 2, 3)] {
+        let (dir, into, all) = (temp_dir(), temp_dir(), temp_dir());
+        let records = sample(dir.path());
+        overwrite(&file(dir.path(), segment), batch_at(number), &vec![0; BLOCK * count]);
+        let (lost, next) = (number as usize * 5, (number as usize + count) * 5);
+        let run = run_on_dir("verify", dir.path(), &[]);
+        let expected = format!(
+            "corruption: {} offset {}, after transaction {:#x}: no batch begins here; {} transactions lost: {:#x}..{next:#x}",
+            file(dir.path(), segment).display(),
+            batch_at(number),
+            lost,
+            next - lost,
+            lost + 1,
+        );
+        run.expect_exit(1);
+        assert!(run.out.lines().any(|line| line == expected), "{expected}\n{run:?}");
+        let (new, out) = repair(dir.path(), &into, &[]);
+        assert_eq!(read_back(&new, 0), records[..lost]);
+        assert!(out.contains(&expected), "{out}");
+        let (new, _) = repair(dir.path(), &all, &["--salvage"]);
+        assert_eq!(read_back(&new, 0), [&records[..lost], &records[next..]].concat());
+    }
+}
+
+#[test]
+fn a_missing_segment_is_reported() {
+    let (dir, into) = (temp_dir(), temp_dir());
+    let batches: Vec<Vec<_>> = (1..=40).map(|zxid| vec![set(zxid, 3000)]).collect();
+    write_log(dir.path(), &batches);
+    fs::remove_file(file(dir.path(), 2)).unwrap();
+    let run = run_on_dir("verify", dir.path(), &[]);
+    run.expect_exit(1);
+    let expected = "log-0000000002 offset 0, after transaction 0xf: this segment is missing, and the batch at segment 3 offset \
+                4096 continues from it; 15 transactions lost: 0x10..0x1e";
+    assert!(run.out.contains(expected), "{run:?}");
+    let (new, _) = repair(dir.path(), &into, &["--salvage"]);
+    assert_eq!(read_back(&new, 0), [&batches[..15], &batches[30..]].concat().concat());
+}
+
+#[test]
+fn a_damaged_segment_header_loses_nothing_if_its_salt_is_intact() {
+    for (at, kept) in [(9, 120), (20, 75)] {
+        let (dir, into) = (temp_dir(), temp_dir());
+        let records = sample(dir.path());
+        flip(&file(dir.path(), 2), at);
+        let run = run_on_dir("verify", dir.path(), &[]);
+        assert!(run.expect_exit(1).contains("log-0000000002 offset 0"), "{run:?}");
+        assert_eq!(state(dir.path(), 2), "corrupt");
+        assert_eq!(run_on_dir("dump", dir.path(), &[]).out.lines().count(), kept);
+        let (new, _) = repair(dir.path(), &into, &[]);
+        assert_eq!(read_back(&new, 0), records[..kept]);
+    }
+}
+
+#[test]
+fn repair_writes_only_into_an_empty_directory_outside_the_log() {
+    let (dir, into) = (temp_dir(), temp_dir());
+    sample(dir.path());
+    fs::write(into.path().join("mine"), "").unwrap();
+    let before = contents(dir.path());
+    let inside = dir.path().join("a/new");
+    for (to, expected) in [
+        (into.path().to_owned(), "is not empty"),
+        (into.path().join("mine"), "is a file"),
+        (dir.path().to_owned(), "must not be modified"),
+        (inside.clone(), "must not be modified"),
+        (dir.path().join("../").join(dir.path().file_name().unwrap()).join("new"), "must not be modified"),
+    ] {
+        let run = run_on_dir("repair", dir.path(), &["--to", to.to_str().unwrap()]);
+        assert!(run.expect_exit(2).contains(expected), "{run:?}");
+    }
+    assert!(contents(dir.path()) == before && !inside.exists());
+    fs::create_dir(into.path().join("empty")).unwrap();
+    run_on_dir("repair", dir.path(), &["--to", into.path().join("empty").to_str().unwrap()]).expect_success();
+}
+
+/// A log whose oldest segments were deleted or recycled because a snapshot covers them.
+#[test]
+fn a_log_may_begin_after_a_snapshot() {
+    let (dir, into) = (temp_dir(), temp_dir());
+    let batches: Vec<Vec<_>> = (1..=100).map(|zxid| vec![set(zxid, 3000)]).collect();
+    let mut life = life(dir.path());
+    for (batch, zxid) in batches.iter().zip(1..) {
+        life.commit(batch);
+        life.log.release(Zxid(zxid - 20), Released::Reused);
+    }
+    drop(life);
+    assert!(!file(dir.path(), 4).exists() && file(dir.path(), 6).exists());
+    let (_, survey) = Survey::of(dir.path(), None).unwrap();
+    let after = survey.begin.after.0;
+    assert!(after >= 60 && after % 15 == 0);
+    let records = batches[after as usize..].concat();
+
+    let out = run_on_dir("verify", dir.path(), &[]).expect_success();
+    assert!(out.contains(&format!("begins after transaction {after:#x}: a server needs a snapshot")), "{out}");
+    assert!(!out.contains("torn"), "old bytes in a recycled file are not a torn tail: {out}");
+    assert!((1..=2).all(|row| state(dir.path(), row) == "intact"));
+    let out = run_on_dir("ls", dir.path(), &[]).expect_success();
+    assert!(
+        out.lines().nth_back(1).unwrap().ends_with("empty"),
+        "the prepared segment, recycled from an old file: {out}"
+    );
+    assert_eq!(run_on_dir("dump", dir.path(), &[]).expect_success().lines().count(), records.len());
+    let (new, _) = repair(dir.path(), &into, &[]);
+    assert_eq!(read_back(&new, after), records);
+    assert!(recover(&new, |_| ()).is_err(), "recovery must refuse this log without a snapshot");
+
+    // The damage is in a part that a newer snapshot covers. A server with that snapshot starts.
+    let first = recover_after(dir.path(), Zxid(after), |_| ()).unwrap().used[0].0.clone();
+    flip(&first, 8192 + 100);
+    run_on_dir("verify", dir.path(), &[]).expect_exit(1);
+    run_on_dir("verify", dir.path(), &["--after", "99"]).expect_success();
+    assert!(
+        run_on_dir("verify", dir.path(), &["--after", "1"]).expect_exit(1).contains("the log begins after transaction")
+    );
+    let into = temp_dir();
+    let (new, _) = repair(dir.path(), &into, &["--after", "99"]);
+    assert_eq!(read_back(&new, 99), records[records.len() - 1..]);
+}

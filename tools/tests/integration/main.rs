@@ -1,0 +1,28 @@
+//! Runs `corral-tool` and `corral-cli` as users do, on intact and corrupt files and with Corral servers. Also checks the released
+//! names and the rules of the source tree.
+//!
+//! **Not here**: what needs other programs (`system`, `interop`) or asserts on time (`timing`); the simulator (`sim`).
+
+mod advice;
+mod backup;
+mod bad_input;
+mod common;
+mod completeness;
+mod corpus;
+mod docs;
+mod ensemble;
+mod import;
+mod live;
+mod log;
+mod log_damage;
+mod log_judgement;
+mod members;
+mod notices;
+mod reconfigured;
+mod released;
+mod releases;
+mod roll;
+mod secure;
+mod shell;
+mod snapshot;
+mod tidy;

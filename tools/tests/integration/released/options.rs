@@ -1,0 +1,92 @@
+//! Pins the subcommands and options of all programs, and the commands of the shell with their flags.
+//!
+//! The help texts supply the current names. A pinned option that they lack is passed to the real parser, so a hidden alias counts.
+
+use super::{Names, assert_pinned, assert_pinned_with};
+use corral_testkit::built;
+use corral_testkit::output::run;
+use std::process::Command;
+
+/// No program has this option, so a command line that contains it has no effect.
+const UNKNOWN: &str = "--no-program-has-this-option";
+
+fn command(line: &str) -> Command {
+    let mut words = line.split(' ');
+    let mut command = Command::new(built(words.next().unwrap()));
+    command.args(words);
+    command
+}
+
+/// The command `line` itself, and all subcommands and options that its help lists, recursively.
+fn documented(line: &str) -> Names {
+    let help = run(command(line).arg("--help")).expect_success();
+    let (mut names, mut section) = (Names::from([line.to_owned()]), "");
+    for row in help.lines().filter(|row| !row.trim().is_empty()) {
+        let mut words = row.split_whitespace();
+        match row.len() - row.trim_start().len() {
+            0 => section = row,
+            2 if section == "Commands:" => {
+                if let Some(name) = words.next().filter(|name| *name != "help") {
+                    names.extend(documented(&format!("{line} {name}")));
+                }
+            }
+            // Descriptions are indented further.
+            2 | 6 => {
+                let options = words.take_while(|word| word.starts_with('-'));
+                names
+                    .extend(options.map(|word| format!("{line} {}", word.split([',', '.', '[', '=']).next().unwrap())));
+            }
+            _ => {}
+        }
+    }
+    names
+}
+
+/// Returns true if the parser gets past all words of `line`. It reports only the first word that it does not know.
+fn is_accepted(line: &str) -> bool {
+    let ran = run(command(line).args([UNKNOWN, UNKNOWN]));
+    ran.code == Some(0) || ran.err.contains(UNKNOWN) || ran.err.contains("a value is required for")
+}
+
+#[test]
+fn options_are_pinned() {
+    let mut names: Names = ["corral-bench", "corral-server", "corral-tool"].into_iter().flat_map(documented).collect();
+    // The shell's manual is not generated from its parser, so it does not prove that an option works.
+    let parsed = names.clone();
+    let mut shell = corral_tools::shell::manual::command();
+    shell.build();
+    for option in shell.get_arguments() {
+        names.extend(option.get_short().map(|short| format!("corral-cli -{short}")));
+        // The shell accepts each long option with one dash or two.
+        for dashes in ["-", "--"] {
+            names.extend(option.get_long().map(|long| format!("corral-cli {dashes}{long}")));
+        }
+    }
+    assert_pinned_with("options", &names, |line| parsed.contains(line) || is_accepted(line));
+}
+
+#[test]
+fn a_removed_option_or_subcommand_is_detected() {
+    for line in [
+        "corral-cli -gone",
+        "corral-server --gone",
+        "corral-bench disks -Z",
+        "corral-tool gone",
+        "corral-tool gone --help",
+        "corral-tool log dump --gone",
+    ] {
+        assert!(!is_accepted(line), "{line}");
+    }
+}
+
+#[test]
+fn shell_commands_are_pinned() {
+    let help = run(&mut command("corral-cli --json help")).expect_success();
+    let mut names = Names::new();
+    for entry in serde_json::from_str::<Vec<serde_json::Value>>(&help).unwrap() {
+        let [name, usage] = ["name", "usage"].map(|key| entry[key].as_str().unwrap());
+        let flags = usage.split([' ', '[', ']', '|', '(', ')']).filter(|word| word.starts_with('-'));
+        names.extend(flags.map(|flag| format!("{name} {flag}")).chain([name.to_owned()]));
+    }
+    assert_pinned("shell", &names);
+}

@@ -1,0 +1,87 @@
+//! Pins the names of the server: `zoo.cfg` keys, metrics, and the admin routes with their fields.
+//!
+//! The names are those of a standalone server, and of a leader, a follower and an observer with TLS.
+
+use super::{Names, assert_pinned, fields};
+use corral_net::client::four_letter_word;
+use corral_server::config::keys::{KEYS, KeySupport};
+use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
+use corral_testkit::own_certificate::certify;
+use corral_testkit::{Server, WAIT_MAX, built, connect, create_many, http, metric, temp_dir, wait_until};
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+
+/// These keys are pinned and have no effect, because the server always does what they ask for.
+const ALWAYS_ON: [&str; 2] = ["client.certReload", "sslQuorumReloadCertFiles"];
+/// These routes are actions that need credentials or a request body.
+const ACTIONS: [&str; 3] = ["restore", "shed_connections", "snapshot"];
+
+#[test]
+fn configuration_keys_are_pinned() {
+    let working = KEYS.iter().filter(|key| match key.support {
+        KeySupport::Supported { .. } => true,
+        KeySupport::Ignored(_) => ALWAYS_ON.contains(&key.name),
+        KeySupport::Refused { except, .. } => except.is_some(),
+        KeySupport::NotYet => false,
+    });
+    assert_pinned("keys", &working.map(|key| key.name.to_owned()).collect());
+}
+
+/// The names in the reply to a four-letter word, whose lines are `name=value` or `name<TAB>value`.
+pub(super) fn names_in(server: SocketAddr, word: &str) -> Names {
+    let reply = four_letter_word(server, word, WAIT_MAX).unwrap();
+    reply.lines().filter_map(|line| Some(line.split_once(['\t', '='])?.0.to_owned())).collect()
+}
+
+/// Replaces the server id in the name of a per-member metric with `*`.
+fn without_id(name: String) -> String {
+    ["_1_", "_2_"].iter().fold(name, |name, id| name.replace(id, "_*_"))
+}
+
+#[test]
+fn metrics_and_routes_are_pinned() {
+    let dir = temp_dir();
+    // The route `system_properties` echoes these keys, so the test kit's settings would become pinned names.
+    let settings = "dataDir=data clientPort=0 clientPortAddress=127.0.0.1 admin.serverPort=0 tickTime=2000 \
+                    4lw.commands.whitelist=*";
+    let mut command = Command::new(built("corral-server"));
+    command
+        .args(settings.split(' ').flat_map(|setting| ["-o", setting]))
+        .current_dir(dir.path())
+        .stdout(Stdio::piped());
+    let standalone = Server::run(command);
+
+    let (mut tls, _) = certify(dir.path());
+    tls.extend(tls.clone().iter().filter_map(|setting| Some(format!("ssl.quorum.{}", setting.strip_prefix("ssl.")?))));
+    let options = tls.iter().flat_map(|setting| ["-o", setting]).chain(["-o", "sslQuorum=true", "--servers", "2"]);
+    let ensemble = LocalEnsemble::start(Kind::Corral, &options.collect::<Vec<_>>());
+    ensemble.tool(&["add", "--observer"]).unwrap();
+    let leader = ensemble.address(ensemble.with_mode("leader")[0].parse().unwrap());
+    wait_until("the observer is synchronized", || metric(leader, "zk_synced_observers") == 1.0);
+    let members = ensemble.addresses().into_iter().map(|it| (it, SocketAddr::new(it.ip(), it.port() + 3000)));
+
+    let [mut mntr, mut metrics, mut routes, mut route_fields] = [const { Names::new() }; 4];
+    for (number, (address, admin)) in members.chain([(standalone.address, standalone.admin.unwrap())]).enumerate() {
+        // The session and its ephemeral nodes fill the lists of connections, slow writes and digests.
+        let mut client = connect(&[address]);
+        create_many(&mut client, &(0..300).map(|node| format!("/{number}-{node}")).collect::<Vec<_>>(), 1);
+        mntr.extend(names_in(address, "mntr").into_iter().map(without_id));
+        let (_, page) = http::get(admin, "/metrics");
+        let samples = page.lines().filter(|line| !line.starts_with('#'));
+        metrics.extend(samples.filter_map(|line| Some(line.split_once(['{', ' '])?.0.to_owned())));
+        let (_, index) = http::get(admin, "/commands");
+        for route in index.split("\"/commands/").skip(1).map(|link| link.split('"').next().unwrap()) {
+            routes.insert(route.to_owned());
+            if ACTIONS.contains(&route) || route == "system_properties" && address != standalone.address {
+                continue;
+            }
+            let (_, body) = http::get(admin, &format!("/commands/{route}"));
+            let json = serde_json::from_str(&body).unwrap_or_else(|error| panic!("{route}: {error}: {body}"));
+            let has_data_keys = |path: &str| path.contains("_to_") || path == "voting_view.current_config";
+            route_fields.extend(fields(&json, route, &has_data_keys).into_iter().map(without_id));
+        }
+    }
+    for (list, names) in [("mntr", mntr), ("metrics", metrics), ("routes", routes), ("route-fields", route_fields)] {
+        assert_pinned(list, &names);
+    }
+}

@@ -1,0 +1,5 @@
+//! Tests `corral-cli` with Corral servers.
+
+mod login;
+mod one_shot;
+mod reconnect;

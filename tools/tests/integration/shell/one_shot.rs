@@ -1,0 +1,127 @@
+//! Runs single commands, as scripts do.
+
+use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_testkit::output::{Run, run};
+use corral_testkit::shell::Shell;
+use corral_testkit::{free_address, temp_dir};
+use serde_json::{Value, json};
+use std::process::Command;
+
+fn with_server(test: impl FnOnce(&str)) {
+    let dir = temp_dir();
+    let options = EmbeddedOptions { dir: dir.path().to_owned(), settings: Vec::new() };
+    let server = Embedded::start(&options).unwrap();
+    test(&server.address().to_string());
+    server.stop().unwrap();
+}
+
+fn command(words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-cli"));
+    command.args(words);
+    command
+}
+
+/// Runs a command that must succeed, and returns its output.
+fn on(server: &str, words: &[&str]) -> String {
+    run(&mut command(&[&["-server", server], words].concat())).expect_success()
+}
+
+#[test]
+fn commands_have_exit_codes() {
+    with_server(|server| {
+        on(server, &["create", "/a", "x"]);
+        for (words, code, message) in [
+            (&["get", "/missing"][..], 1, "Node does not exist: /missing"),
+            (&["create", "/a"], 1, "Node already exists: /a"),
+            (&["get"], 2, "an argument is missing; usage: get [-s] [-w] [-b] [-x] path"),
+            (&["set", "/a", "two", "words"], 2, "too many arguments (quote data with spaces); usage: set path data"),
+            (&["get", "-q", "/a"], 2, "unknown option -q"),
+            (&["get", "a"], 2, "Path must start with / character"),
+            (&["create", "-t", "x", "/b"], 2, "-t x: not a valid number"),
+            (&["frobnicate"], 127, "Command not found: frobnicate"),
+            (&["rmr", "/a"], 127, "Command not found: rmr (use deleteall)"),
+        ] {
+            let Run { code: found, out, err } = run(&mut command(&[&["-server", server], words].concat()));
+            assert!(found == Some(code) && out.is_empty(), "{words:?}: {found:?} {out} {err}");
+            assert!(err.starts_with(&format!("corral-cli: {message}")) && err.lines().count() == 1, "{words:?}: {err}");
+        }
+    });
+    for wrong in [&["-serve", "a", "ls", "/"][..], &["-timeout", "soon"], &["-client-configuration", "f"]] {
+        assert_eq!(run(&mut command(wrong)).code, Some(2), "{wrong:?}");
+    }
+    let free = free_address().to_string();
+    let Run { code, err, .. } = run(&mut command(&["-server", &free, "ls", "/"]));
+    assert!(code == Some(3) && err.starts_with(&format!("corral-cli: {free}: cannot connect: ")), "{code:?} {err}");
+}
+
+#[test]
+fn data_arrives_unchanged() {
+    with_server(|server| {
+        on(server, &["create", "/null"]);
+        on(server, &["create", "/empty", ""]);
+        assert_eq!(on(server, &["get", "/null"]), "null\n");
+        assert_eq!(on(server, &["get", "/empty"]), "\n");
+        on(server, &["set", "-b", "/empty", "AP8bWzJKCg=="]);
+        let output = command(&["-server", server, "get", "/empty"]).output().unwrap();
+        assert_eq!(output.stdout, b"\0\xff\x1b[2J\n\n");
+        assert_eq!(on(server, &["get", "-b", "/empty"]), "AP8bWzJKCg==\n");
+    });
+}
+
+/// Regression: a batch was limited only by its number of nodes, so it exceeded `jute.maxbuffer`.
+#[test]
+fn deleteall_deletes_a_tree_with_long_paths() {
+    with_server(|server| {
+        let parent = format!("/top/{}", "n".repeat(60_000));
+        for path in ["/top", "/top/leaf", &parent] {
+            on(server, &["create", path]);
+        }
+        for number in 0..20 {
+            on(server, &["create", &format!("{parent}/{number}")]);
+        }
+        // The last children that are visited are presumed to be leaves.
+        on(server, &["create", &format!("{parent}/0/below")]);
+        on(server, &["deleteall", "/top"]);
+        assert_eq!(on(server, &["ls", "/"]), "[zookeeper]\n");
+    });
+}
+
+#[test]
+fn json_is_one_value_per_line() {
+    with_server(|server| {
+        let ask = |words: &[&str]| -> Vec<Value> {
+            let out = on(server, &[&["--json"], words].concat());
+            out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        };
+        assert_eq!(ask(&["create", "/a"]), [json!({ "path": "/a" })]);
+        let got = &ask(&["get", "/a"])[0];
+        assert_eq!(
+            (&got["path"], &got["dataLength"], &got["stat"]["version"]),
+            (&json!("/a"), &Value::Null, &json!(0))
+        );
+        assert_eq!(ask(&["set", "/a", ""])[0]["stat"]["version"], 1);
+        let got = &ask(&["get", "/a"])[0];
+        assert_eq!((&got["dataLength"], &got["dataBase64"]), (&json!(0), &json!("")));
+        assert_eq!(ask(&["ls", "-R", "/zookeeper"]).len(), 3);
+        assert!(ask(&["delete", "/a"]).is_empty());
+        let Run { code, err, .. } = run(&mut command(&["-server", server, "--json", "get", "/a"]));
+        let error: Value = serde_json::from_str(&err).unwrap();
+        assert_eq!((code, &error["error"]), (Some(1), &json!("NoNode")));
+    });
+}
+
+#[test]
+fn a_root_is_in_front_of_all_paths() {
+    with_server(|server| {
+        on(server, &["create", "/app"]);
+        assert_eq!(run(&mut command(&[server, "ls", "/"])).expect_success(), "[app, zookeeper]\n", "as Kafka's shell");
+        let below = format!("{server}/app");
+        assert_eq!(on(&below, &["create", "/a", "x"]), "Created /a\n");
+        assert_eq!(on(&below, &["ls", "/"]), "[a]\n");
+        assert_eq!(on(server, &["get", "/app/a"]), "x\n");
+        let mut shell = Shell::start(command(&["-server", &below]));
+        shell.run("addWatch /", 0);
+        let events = shell.run("set /a y", 1);
+        assert!(events[0].contains(" path:/a zxid: "), "{events:?}");
+    });
+}

@@ -1,0 +1,8 @@
+//! Tests the tools with other projects' programs: ZooKeeper's server and shell, Kerberos and package managers.
+
+mod apache;
+mod members;
+mod packages;
+mod reconfigured;
+mod roll;
+mod shell;

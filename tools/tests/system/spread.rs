@@ -1,0 +1,79 @@
+//! Tests the rebalancing of clients by `corral-tool ensemble roll` and `spread`. The tunnel for `--admin-via` needs bash.
+
+use corral_net::client::four_letter_word;
+use corral_testkit::local_ensemble::{Kind, LocalEnsemble, Writer};
+use corral_testkit::{StopGuard, WAIT_MAX, external};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// The number of clients of each member.
+fn clients(ensemble: &LocalEnsemble) -> Vec<usize> {
+    let count = |address| {
+        let srvr = four_letter_word(address, "srvr", WAIT_MAX).expect("the member answers");
+        let count = srvr.lines().find_map(|line| line.strip_prefix("Connections: ")?.parse::<usize>().ok());
+        // The connection that asks is one of them.
+        count.expect("it says how many") - 1
+    };
+    ensemble.addresses().into_iter().map(count).collect()
+}
+
+/// Each client writes all the time, and keeps its session.
+#[expect(clippy::disallowed_methods, reason = "clients pause between their writes")]
+#[test]
+fn clients_are_spread_over_the_members_again() {
+    const CLIENTS: usize = 30;
+    const FEWEST: usize = CLIENTS / 3 / 2;
+    let bash = external("bash");
+    let ensemble = LocalEnsemble::start(Kind::Corral, &[]);
+    let is_over = AtomicBool::new(false);
+    // All have a session before the first member stops.
+    let writers: [Writer; CLIENTS] = std::array::from_fn(|client| {
+        let mut members = ensemble.addresses();
+        members.rotate_left(client % 3);
+        if client / 3 % 2 == 1 {
+            members.swap(1, 2);
+        }
+        Writer::new(members)
+    });
+    let write = |client: usize, mut writer: Writer| {
+        writer.create(&format!("/alive{client}"), 1);
+        let session = writer.client.session().id;
+        for number in 0.. {
+            if is_over.load(Ordering::Relaxed) {
+                break;
+            }
+            writer.create(&format!("/{client}-{number}"), 0);
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        assert_eq!(writer.client.session().id, session);
+    };
+    let (runs, counts) = std::thread::scope(|scope| {
+        let _stop = StopGuard(&is_over);
+        for (client, writer) in writers.into_iter().enumerate() {
+            scope.spawn(move || write(client, writer));
+        }
+        let spread = |admin: [&str; 2]| ensemble.remote(&["spread"], &admin);
+        let rolled = ensemble.tool(&["roll"]);
+        let after_roll = clients(&ensemble);
+        let left = ensemble.tool(&["roll", "--no-spread"]);
+        let after_left = clients(&ensemble);
+        // No admin server is at that port.
+        let refused = spread(["--admin-port", &ensemble.address(1).port().to_string()]);
+        let via = "-c 'exec 3<>/dev/tcp/{host}/$(({port} + 3000)) 4<&0; cat <&4 >&3 & exec cat <&3'";
+        let over_command = spread(["--admin-via", &format!("{} {via}", bash.get_program().display())]);
+        let after_spread = clients(&ensemble);
+        ((rolled, left, refused, over_command), (after_roll, after_left, after_spread))
+    });
+    let (rolled, left, refused, over_command) = runs;
+    let (after_roll, after_left, after_spread) = counts;
+    let is_even = |clients: &[usize]| clients.iter().all(|count| *count >= FEWEST);
+    let (rolled, left) = (rolled.unwrap(), left.unwrap());
+    assert!(is_even(&after_roll), "{rolled}{after_roll:?}");
+    assert!(rolled.contains("  clients of 1, 2, 3: ") && rolled.contains(" before the restarts, "), "{rolled}");
+    assert!(!is_even(&after_left) && !left.contains("clients of"), "{left}{after_left:?}");
+    let refused = refused.expect_success();
+    assert!(refused.contains("the clients were not rebalanced, because member 127.0.0.1:"), "{refused}");
+    assert!(refused.contains("--admin-via 'ssh -W localhost:"), "{refused}");
+    let over_command = over_command.expect_success();
+    assert!(is_even(&after_spread), "{over_command}{after_spread:?}");
+}

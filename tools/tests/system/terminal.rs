@@ -1,0 +1,81 @@
+//! Types into the shell on a terminal, which `script` (util-linux) emulates.
+
+use corral_net::client::{BlockingClient, Session};
+use corral_proto::AclList;
+use corral_proto::request::{CreateRequest, Request, SetDataRequest};
+use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_testkit::{Process, external, temp_dir, wait};
+use std::io::{Read, Write};
+use std::process::Stdio;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What appears on the screen, with all control sequences.
+struct Screen {
+    parts: Receiver<Vec<u8>>,
+    /// What no test has looked at.
+    rest: String,
+}
+
+impl Screen {
+    /// Waits for a text, and returns what was in front of it.
+    fn until(&mut self, text: &str) -> String {
+        loop {
+            if let Some((before, after)) = self.rest.split_once(text) {
+                let (before, after) = (before.to_owned(), after.to_owned());
+                self.rest = after;
+                return before;
+            }
+            match self.parts.recv_timeout(TIMEOUT) {
+                Ok(part) => self.rest.push_str(&String::from_utf8_lossy(&part)),
+                Err(error) => panic!("no {text:?}: {error}; on the screen: {:?}", self.rest),
+            }
+        }
+    }
+}
+
+#[test]
+fn events_do_not_disturb_the_edited_line() {
+    let dir = temp_dir();
+    let server = Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings: Vec::new() }).unwrap();
+    let mut other = BlockingClient::connect(server.address(), Session::new(TIMEOUT), TIMEOUT).unwrap();
+    let node = CreateRequest { path: "/long-name", data: Some(b"found"), acl: AclList::OPEN, flags: 0 };
+    other.request(&Request::Create(node)).unwrap();
+
+    let shell = format!("{} -server {}", env!("CARGO_BIN_EXE_corral-cli"), server.address());
+    let mut script = external("script");
+    script.args(["-qec", &shell, "/dev/null"]).env("HOME", dir.path()).env("TERM", "xterm");
+    let mut child = Process::spawn(script.stdin(Stdio::piped()).stdout(Stdio::piped()));
+    let (mut keys, mut output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+    let (sender, parts) = channel();
+    #[expect(clippy::disallowed_methods, reason = "reading with a time limit needs a thread")]
+    std::thread::spawn(move || {
+        let mut buffer = [0; 4096];
+        while let Ok(size @ 1..) = output.read(&mut buffer)
+            && sender.send(buffer[..size].to_vec()).is_ok()
+        {}
+    });
+    let mut screen = Screen { parts, rest: String::new() };
+    screen.until("CONNECTED");
+
+    // The tab completes the path.
+    keys.write_all(b"get -w /lo\t\r").unwrap();
+    screen.until("get -w /long-name");
+    screen.until("found");
+    screen.until("CONNECTED");
+    keys.write_all(b"get /long-").unwrap();
+    screen.until("get /long-");
+    let set = SetDataRequest { path: "/long-name", data: Some(b"\x1bchanged"), version: -1 };
+    other.request(&Request::SetData(set)).unwrap();
+    screen.until("type:NodeDataChanged path:/long-name");
+    // The line is there again, with what was typed.
+    screen.until("get /long-");
+    keys.write_all(b"name\r").unwrap();
+    screen.until("\\u{1b}changed");
+    screen.until("CONNECTED");
+    keys.write_all(b"quit\r").unwrap();
+    assert!(wait(&mut child).success());
+    server.stop().unwrap();
+}
