@@ -4,15 +4,13 @@
 //! any moment. In a *synchronous* scope, time advances only when nothing is in flight, and for all members at once, so a
 //! timeout proves that a member has crashed. 3PC depends on this assumption.
 //!
-//! With `CORRAL_EXHAUSTIVE=1` in the environment, larger scopes are checked too. Each check prints its number of states:
+//! The larger scopes are ignored tests. Each check prints its number of states:
 //!
 //! ```text
-//! CORRAL_EXHAUSTIVE=1 cargo test --release -p corral-lab exhaustive -- --nocapture --test-threads 1
+//! cargo test --workspace --profile release-test --lib larger_scope -- --ignored --nocapture --test-threads 1
 //! ```
 //!
 //! **Not here**: ZAB. Its own tests check it in the same way (`server/zab/src/exhaustive`).
-
-#![expect(clippy::disallowed_methods, reason = "the environment selects the scopes")]
 
 use crate::member::{Id, Input, Instance, MemberConfig, Output, OutputOf, Protocol, Write};
 use crate::mutation::{self, Mutation};
@@ -337,10 +335,6 @@ where
 const RIVALS: &[(u8, Write)] = &[(1, x(1)), (2, x(2))];
 const ONE: &[(u8, Write)] = &[(1, x(1))];
 
-fn is_thorough() -> bool {
-    std::env::var("CORRAL_EXHAUSTIVE").is_ok_and(|text| text == "1")
-}
-
 fn two_phase(requests: &'static [(u8, Write)], budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
     let lost = |_: &_| false;
     search::<TwoPhase>(
@@ -355,9 +349,6 @@ fn two_phase_commit_always_agrees() {
     assert_eq!(two_phase(ONE, crash, None), None);
     assert_eq!(two_phase(RIVALS, NONE, None), None);
     assert_eq!(two_phase(RIVALS, NONE, Some(Mutation::MajoritiesCommit)), Some(SafetyProperty::Agreement));
-    if is_thorough() {
-        assert_eq!(two_phase(ONE, Budget { ticks: 2, duplicates: 1, ..crash }, None), None);
-    }
 }
 
 fn three_phase(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
@@ -378,15 +369,12 @@ fn three_phase_commit_agrees_while_silence_means_death() {
     assert_eq!(three_phase(crashes, Some(Mutation::PreCommitIsSkipped)), Some(SafetyProperty::Agreement));
 }
 
-fn paxos(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
+fn paxos<const ROUNDS: u32>(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
     let (requests, lost) = (RIVALS, |message: &_| {
         use crate::paxos::Message::{Chosen, Overtaken};
         matches!(message, Chosen(..) | Overtaken(_))
     });
-    let is_within: fn(&Paxos) -> bool = match is_thorough() && budget.crashes == 0 {
-        true => |paxos| paxos.round() <= 3,
-        false => |paxos| paxos.round() <= 2,
-    };
+    let is_within = |paxos: &Paxos| paxos.round() <= ROUNDS;
     search::<Paxos>(
         "paxos",
         Scope { requests, budget, is_synchronous: false, lost, forgets: Some(|_, _| false), is_within, mutation },
@@ -396,12 +384,9 @@ fn paxos(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
 #[test]
 fn paxos_never_chooses_two_values() {
     let duel = Budget { ticks: 2, ..NONE };
-    assert_eq!(paxos(duel, None), None);
-    assert_eq!(paxos(duel, Some(Mutation::AcceptedValuesAreIgnored)), Some(SafetyProperty::Agreement));
-    assert_eq!(paxos(duel, Some(Mutation::PromisesAreBroken)), Some(SafetyProperty::Agreement));
-    if is_thorough() {
-        assert_eq!(paxos(Budget { crashes: 1, restarts: 1, ..duel }, None), None);
-    }
+    assert_eq!(paxos::<2>(duel, None), None);
+    assert_eq!(paxos::<2>(duel, Some(Mutation::AcceptedValuesAreIgnored)), Some(SafetyProperty::Agreement));
+    assert_eq!(paxos::<2>(duel, Some(Mutation::PromisesAreBroken)), Some(SafetyProperty::Agreement));
 }
 
 fn raft(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
@@ -428,7 +413,28 @@ fn raft_never_replaces_a_committed_entry() {
     let two_terms = Budget { ticks: 2, ..NONE };
     assert_eq!(raft(two_terms, None), None);
     assert_eq!(raft(two_terms, Some(Mutation::ShorterLogsWin)), Some(SafetyProperty::Agreement));
-    if is_thorough() {
-        assert_eq!(raft(Budget { crashes: 1, restarts: 1, ..two_terms }, None), None);
-    }
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_two_phase_commit_with_a_duplicate() {
+    assert_eq!(two_phase(ONE, Budget { ticks: 2, crashes: 1, restarts: 1, duplicates: 1, ..NONE }, None), None);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_paxos_with_three_rounds() {
+    assert_eq!(paxos::<3>(Budget { ticks: 2, ..NONE }, None), None);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_paxos_with_a_restart() {
+    assert_eq!(paxos::<2>(Budget { ticks: 2, crashes: 1, restarts: 1, ..NONE }, None), None);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_raft_with_a_restart() {
+    assert_eq!(raft(Budget { ticks: 2, crashes: 1, restarts: 1, ..NONE }, None), None);
 }

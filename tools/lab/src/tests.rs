@@ -1,6 +1,6 @@
 //! Tests of each protocol's textbook scenarios, of random runs with fault injection, and of the counted costs.
 //!
-//! `CORRAL_LAB_SEEDS=10000 cargo test --release -p corral-lab seeds` runs more seeds.
+//! `CORRAL_LAB_SEEDS=10000 cargo test --workspace --lib tests::seeds_` runs more seeds.
 //!
 //! **Not here**: exhaustive search.
 

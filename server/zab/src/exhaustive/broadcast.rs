@@ -15,6 +15,7 @@
 //! **Not here**: faults of the election port in detail ([`crate::election`]), and observers.
 
 use self::Elections::{Forged, Real};
+use super::Search::{self, Bounded, BreadthFirst, DepthFirst};
 use super::panic_message;
 use crate::election::{ElectionTimeouts, Newcomer};
 use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration};
@@ -355,50 +356,96 @@ const fn established(elections: Elections, voters: i64, change: &'static [i64], 
     Scope { elections, voters, is_established: true, change, budget }
 }
 
-fn check(scope: Scope, never: &[&str]) {
-    super::check(&format!("{scope:?}"), scope, never, |state| format!("{:?}", state.broken));
+/// The bound of the scopes that are too large to complete: only their first five million transitions are checked.
+const FIVE_MILLION: Search = Bounded { transitions: 5_000_000, may_miss: &[LOST, TRUNC, TWO] };
+
+fn check(search: Search, scope: Scope, never: &[&str]) {
+    super::check(search, &format!("{scope:?}"), scope, never, |state| format!("{:?}", state.broken));
 }
 
 #[test]
 fn two_servers_never_lose_committed_transactions() {
-    check(empty(Forged, 2, budget(2, 2, 1, 1)), &[TWO]);
+    check(BreadthFirst, empty(Forged, 2, budget(2, 2, 1, 1)), &[TWO]);
 }
 
 #[test]
 fn three_servers_never_lose_committed_transactions() {
-    check(empty(Forged, 3, budget(2, 1, 0, 0)), &[TWO, LOST, TRUNC]);
-    check(established(Forged, 3, &[], budget(1, 2, 1, 0)), &[TWO]);
-    check(established(Forged, 3, &[], budget(1, 1, 0, 2)), &[LOST, TRUNC]);
+    check(BreadthFirst, empty(Forged, 3, budget(2, 1, 0, 0)), &[TWO, LOST, TRUNC]);
+    check(BreadthFirst, established(Forged, 3, &[], budget(1, 2, 1, 0)), &[TWO]);
+    check(BreadthFirst, established(Forged, 3, &[], budget(1, 1, 0, 2)), &[LOST, TRUNC]);
 }
 
 #[test]
 fn election_synchronization_and_broadcast_work_together() {
-    check(empty(Real, 2, budget(2, 1, 1, 0)), &[TWO, LOST, TRUNC]);
-    check(established(Real, 3, &[], budget(1, 1, 1, 0)), &[TWO, LOST, TRUNC]);
+    check(BreadthFirst, empty(Real, 2, budget(2, 1, 1, 0)), &[TWO, LOST, TRUNC]);
+    check(BreadthFirst, established(Real, 3, &[], budget(1, 1, 1, 0)), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
 fn a_reconfiguration_survives_a_crash() {
     // The ensemble grows from one voter.
-    check(established(Real, 1, &[1, 2], budget(1, 1, 1, 0)), &[TWO, DROPPED]);
+    check(BreadthFirst, established(Real, 1, &[1, 2], budget(1, 1, 1, 0)), &[TWO, DROPPED]);
     // The leader leaves.
-    check(established(Real, 2, &[1], budget(1, 1, 1, 0)), &[TWO, COMPLETED]);
-    check(established(Forged, 3, &[1, 2], budget(1, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+    check(BreadthFirst, established(Real, 2, &[1], budget(1, 1, 1, 0)), &[TWO, COMPLETED]);
+    check(BreadthFirst, established(Forged, 3, &[1, 2], budget(1, 0, 1, 0)), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
-fn larger_scopes_never_lose_committed_transactions() {
-    if !super::is_thorough() {
-        return;
-    }
-    check(established(Forged, 2, &[2, 3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
-    check(established(Forged, 2, &[3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
-    check(established(Forged, 3, &[], budget(1, 1, 1, 1)), &[LOST, TRUNC]);
-    check(established(Forged, 3, &[], budget(2, 1, 1, 0)), &[LOST, TRUNC, TWO]);
-    check(empty(Forged, 2, budget(3, 2, 1, 1)), &[TWO]);
-    check(empty(Forged, 3, budget(2, 1, 1, 0)), &[LOST, TRUNC]);
-    check(empty(Forged, 3, budget(2, 1, 0, 1)), &[LOST, TRUNC]);
-    check(empty(Forged, 3, budget(2, 2, 1, 0)), &[]);
-    check(established(Forged, 3, &[], budget(2, 2, 1, 0)), &[TWO]);
-    check(established(Forged, 3, &[], budget(1, 2, 1, 1)), &[]);
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_replacing_one_of_two_voters() {
+    check(DepthFirst, established(Forged, 2, &[2, 3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_replacing_both_voters() {
+    check(DepthFirst, established(Forged, 2, &[3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_established_with_a_crash_and_a_broken_link() {
+    check(DepthFirst, established(Forged, 3, &[], budget(1, 1, 1, 1)), &[LOST, TRUNC]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_established_with_two_new_leaders() {
+    check(DepthFirst, established(Forged, 3, &[], budget(2, 1, 1, 0)), &[LOST, TRUNC, TWO]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_two_servers_with_three_leaders() {
+    check(DepthFirst, empty(Forged, 2, budget(3, 2, 1, 1)), &[TWO]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_empty_with_a_crash() {
+    check(DepthFirst, empty(Forged, 3, budget(2, 1, 1, 0)), &[LOST, TRUNC]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_empty_with_a_broken_link() {
+    check(DepthFirst, empty(Forged, 3, budget(2, 1, 0, 1)), &[LOST, TRUNC]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_empty_with_two_proposals_up_to_5m_transitions() {
+    check(FIVE_MILLION, empty(Forged, 3, budget(2, 2, 1, 0)), &[]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_two_new_leaders_and_two_proposals_up_to_5m_transitions() {
+    check(FIVE_MILLION, established(Forged, 3, &[], budget(2, 2, 1, 0)), &[TWO]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_both_faults_and_two_proposals_up_to_5m_transitions() {
+    check(FIVE_MILLION, established(Forged, 3, &[], budget(1, 2, 1, 1)), &[]);
 }

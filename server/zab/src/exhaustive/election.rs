@@ -23,7 +23,8 @@
 mod voters;
 
 use self::voters::{EPOCH, State, Voter, Wire, id};
-use super::super::exhaustive::{check, is_thorough, panic_message};
+use super::super::exhaustive::Search::{self, BreadthFirst, DepthFirst};
+use super::super::exhaustive::{check, panic_message};
 use super::*;
 use crate::Ensemble;
 use stateright::{Model, Property};
@@ -227,12 +228,12 @@ const TWO: &str = "two members believe that they were elected";
 const KNOWN: &str = "all members know the new epoch";
 const JOINED: &str = "a restarted member joins an established epoch";
 
-fn elections(beginnings: &[&[(i64, i64)]], budget: Budget, never: &[&str]) {
+fn elections(search: Search, beginnings: &[&[(i64, i64)]], budget: Budget, never: &[&str]) {
     let servers = beginnings[0].len();
     let scope = format!("election, {servers} servers with {beginnings:?}: {budget:?}");
     let ensemble = Arc::new(Ensemble::of_equals((0..servers).map(id)));
     let beginnings = beginnings.iter().map(|disks| disks.to_vec()).collect();
-    check(&scope, Elections { ensemble, beginnings, budget }, never, |state| format!("{:?}", state.broken));
+    check(search, &scope, Elections { ensemble, beginnings, budget }, never, |state| format!("{:?}", state.broken));
 }
 
 const OLD: (i64, i64) = (1, 5);
@@ -242,32 +243,51 @@ const NEW: (i64, i64) = (2, 1);
 #[test]
 fn two_servers_always_elect_a_leader() {
     let budget = Budget { elections: 1, epochs: 1, crashes: 1, partitions: 1, losses: 1, repeats: 1, ..CALM };
-    elections(&[&[OLD, OLD], &[LONG, OLD], &[LONG, NEW]], budget, &[TWO]);
+    elections(BreadthFirst, &[&[OLD, OLD], &[LONG, OLD], &[LONG, NEW]], budget, &[TWO]);
 }
 
 #[test]
 fn three_servers_always_elect_a_leader() {
-    elections(&[&[NEW, LONG, OLD]], Budget { epochs: 1, room: 1, ..CALM }, &[]);
-    elections(&[&[OLD, OLD, OLD]], Budget { crashes: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(BreadthFirst, &[&[NEW, LONG, OLD]], Budget { epochs: 1, room: 1, ..CALM }, &[]);
+    elections(BreadthFirst, &[&[OLD, OLD, OLD]], Budget { crashes: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
-fn larger_scopes_always_elect_a_leader() {
-    if !is_thorough() {
-        return;
-    }
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_two_servers_with_all_histories() {
     let two = Budget { elections: 2, epochs: 1, crashes: 1, partitions: 1, losses: 1, repeats: 1, ..CALM };
     let all: Vec<[(i64, i64); 2]> =
         [OLD, LONG, NEW].into_iter().flat_map(|one| [OLD, LONG, NEW].map(|other| [one, other])).collect();
-    elections(&all.iter().map(<[_; 2]>::as_slice).collect::<Vec<_>>(), two, &[TWO]);
+    elections(DepthFirst, &all.iter().map(<[_; 2]>::as_slice).collect::<Vec<_>>(), two, &[TWO]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_three_servers_with_unbounded_queues() {
     let orders: [&[(i64, i64)]; 4] = [&[OLD, OLD, OLD], &[NEW, LONG, OLD], &[OLD, LONG, NEW], &[LONG, NEW, LONG]];
-    elections(&orders, CALM, &[KNOWN, JOINED]);
-    for (budget, never) in [
-        (Budget { elections: 1, room: 1, ..CALM }, &[KNOWN, JOINED][..]),
-        (Budget { partitions: 1, room: 1, ..CALM }, &[KNOWN, JOINED]),
-        (Budget { losses: 1, repeats: 1, room: 1, ..CALM }, &[KNOWN, JOINED]),
-        (Budget { epochs: 1, crashes: 1, room: 1, ..CALM }, &[]),
-    ] {
-        elections(&[&[OLD, OLD, OLD]], budget, never);
-    }
+    elections(DepthFirst, &orders, CALM, &[KNOWN, JOINED]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_three_servers_with_a_second_election() {
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { elections: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_three_servers_with_a_partition() {
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { partitions: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_three_servers_with_a_lost_and_a_repeated_vote() {
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { losses: 1, repeats: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_three_servers_with_an_epoch_and_a_crash() {
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { epochs: 1, crashes: 1, room: 1, ..CALM }, &[]);
 }

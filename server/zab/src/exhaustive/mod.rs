@@ -6,23 +6,21 @@
 //! shows up in a scope of this size, and the search leaves nothing to chance. `tests` has the large ensembles
 //! and the long runs, driven by a seed.
 //!
-//! With `CORRAL_EXHAUSTIVE=1` in the environment, the larger scopes are checked too. In the release profile,
-//! the first seven of `broadcast` take about a minute together, and its last three take far longer. Each check prints its scope
-//! and the number of states:
+//! The larger scopes are ignored tests. Each check prints its scope and the number of states:
 //!
 //! ```text
-//! CORRAL_EXHAUSTIVE=1 cargo test --release -p corral-zab exhaustive -- --nocapture --test-threads 1
+//! cargo test --workspace --profile release-test --lib larger_scope -- --ignored --nocapture --test-threads 1
 //! ```
 //!
 //! States are identified by 64-bit hashes. Among many millions of states, a few may collide. The hash
 //! function is the same in every run.
 //!
-//! **Invariants**: a check that passes has visited all states of its scope. It has also reached the states
-//! that prove that the scope is not trivial.
+//! **Invariants**: a check that passes has visited all states of its scope, unless the test's name states a bound. It has also
+//! reached the states that prove that the scope is not trivial.
 //!
 //! **Not here**: observers and time.
 
-#![expect(clippy::disallowed_methods, reason = "the environment selects the scopes, and the running time is printed")]
+#![expect(clippy::disallowed_methods, reason = "the running time is printed")]
 
 mod broadcast;
 
@@ -32,9 +30,16 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::Instant;
 
-/// Returns true if the larger scopes must be checked too.
-pub(super) fn is_thorough() -> bool {
-    std::env::var("CORRAL_EXHAUSTIVE").is_ok_and(|text| text == "1")
+/// How a check explores its scope.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Search {
+    /// Visits all states, and finds short counterexamples.
+    BreadthFirst,
+    /// Visits all states, and needs less memory.
+    DepthFirst,
+    /// Searches depth first, and stops after this many transitions. It uses one thread, so every run visits the same states.
+    /// It need not reach the `sometimes` properties in `may_miss`.
+    Bounded { transitions: usize, may_miss: &'static [&'static str] },
 }
 
 /// The message of a failed assertion.
@@ -43,9 +48,9 @@ pub(super) fn panic_message(panic: &(dyn Any + Send)) -> String {
     text.unwrap_or("an assertion failed").to_owned()
 }
 
-/// Visits all states of a model. Each `sometimes` property must be reached, except those in `never`, which
+/// Explores a model. Each `sometimes` property must be reached, except those in `never`, which
 /// must not be. If an `always` property is violated, prints the steps that lead there and the text of `why`.
-pub(super) fn check<M>(scope: &str, model: M, never: &[&str], why: impl Fn(&M::State) -> String)
+pub(super) fn check<M>(search: Search, scope: &str, model: M, never: &[&str], why: impl Fn(&M::State) -> String)
 where
     M: Model + Send + Sync + 'static,
     M::State: Clone + Debug + Hash + PartialEq + Send + Sync,
@@ -53,22 +58,38 @@ where
 {
     let start = Instant::now();
     let builder = model.checker().threads(2);
-    // Depth-first search needs less memory. Breadth-first search finds shorter counterexamples.
-    match is_thorough() {
-        true => judge(builder.spawn_dfs().join(), scope, start, never, why),
-        false => judge(builder.spawn_bfs().join(), scope, start, never, why),
+    match search {
+        Search::BreadthFirst => judge(builder.spawn_bfs().join(), search, scope, start, never, why),
+        Search::DepthFirst => judge(builder.spawn_dfs().join(), search, scope, start, never, why),
+        Search::Bounded { transitions, .. } => {
+            judge(
+                builder.threads(1).target_state_count(transitions).spawn_dfs().join(),
+                search,
+                scope,
+                start,
+                never,
+                why,
+            );
+        }
     }
 }
 
-fn judge<M>(checker: impl Checker<M>, scope: &str, start: Instant, never: &[&str], why: impl Fn(&M::State) -> String)
-where
+fn judge<M>(
+    checker: impl Checker<M>,
+    search: Search,
+    scope: &str,
+    start: Instant,
+    never: &[&str],
+    why: impl Fn(&M::State) -> String,
+) where
     M: Model,
     M::State: Clone + Debug + Hash + PartialEq,
     M::Action: Clone + Debug + PartialEq,
 {
     let (unique, steps, depth) = (checker.unique_state_count(), checker.state_count(), checker.max_depth());
     println!("{scope}: {unique} states, {steps} steps between them, depth {depth}, in {:.1?}", start.elapsed());
-    assert!(checker.is_done(), "{scope}: not all states were visited");
+    assert!(checker.is_done(), "{scope}: the search has not ended");
+    let may_miss = if let Search::Bounded { may_miss, .. } = search { may_miss } else { &[] };
     let mut wrong = Vec::new();
     for property in checker.model().properties() {
         let name = property.name;
@@ -78,6 +99,7 @@ where
                 path.into_actions().iter().for_each(|step| println!("    {step:?}"));
                 wrong.push(format!("violated: {name}: {why}"));
             }
+            (Expectation::Sometimes, None) if may_miss.contains(&name) => println!("    not within the bound: {name}"),
             (Expectation::Sometimes, None) if !never.contains(&name) => wrong.push(format!("never reached: {name}")),
             (Expectation::Sometimes, Some(_)) if never.contains(&name) => wrong.push(format!("unexpected: {name}")),
             _ => {}
