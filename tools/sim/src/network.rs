@@ -449,8 +449,6 @@ pub(super) struct Network {
     partitions: Vec<(Vec<bool>, Duration)>,
     one_ways: Vec<(usize, usize, Duration)>,
     slow_until: Duration,
-    /// When the last message arrives that a slow network has delayed. Healing does not bring it forward.
-    pub(super) delayed_until: Duration,
     /// Limits in bytes per second, each for the links of one member or of all, and with the time when it ends.
     bandwidths: Vec<(Option<usize>, u64, Duration)>,
     /// The least capacity of a lane in bytes.
@@ -496,18 +494,21 @@ impl Network {
             && !self.one_ways.iter().any(|(a, b, _)| (*a, *b) == (from, to))
     }
 
+    /// True while a fault delays messages.
+    pub(super) fn is_slow(&self, now: Duration) -> bool {
+        now < self.slow_until
+    }
+
     /// The delay of one message.
-    pub(super) fn delay(&mut self, now: Duration, random: &mut SmallRng) -> Duration {
+    pub(super) fn delay(&self, now: Duration, random: &mut SmallRng) -> Duration {
         let us = match random.random_range(0..40) {
             0 => random.random_range(500..20_000),
             _ => random.random_range(20..400),
         };
-        if now < self.slow_until {
+        if self.is_slow(now) {
             // What is late is sent again when the network is fast again.
             let latest = self.slow_until - now + Duration::from_micros(us);
-            let delay = latest.min(Duration::from_micros(us * random.random_range(1..200)));
-            self.delayed_until = self.delayed_until.max(now + delay);
-            return delay;
+            return latest.min(Duration::from_micros(us * random.random_range(1..200)));
         }
         Duration::from_micros(us)
     }

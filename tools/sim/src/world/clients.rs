@@ -92,8 +92,7 @@ impl World {
     }
 
     fn send_to_server(&mut self, id: u64) {
-        let at = self.now + self.network.delay(self.now, &mut self.random);
-        self.at(at, Event::ToServer(id));
+        self.transmit(Event::ToServer(id));
     }
 
     /// Requests arrive at a server, or the client has read and made room for more replies.
@@ -273,8 +272,7 @@ impl World {
             return;
         }
         conn.to_client.extend(frames);
-        let at = self.now + self.network.delay(self.now, &mut self.random);
-        self.at(at, Event::ToClient(id));
+        self.transmit(Event::ToClient(id));
     }
 }
 

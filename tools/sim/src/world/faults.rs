@@ -137,11 +137,21 @@ impl World {
                 .current_members()
                 .any(|it| current.ensemble().is_voter(it.id) && it.config.version() < current.version());
         current.ensemble().voters().len() >= 3
+            && self.has_quorum_without(self.members[member].id)
             && self.plan.settings.reconfig.is_none_or(|reconfig| reconfig.keeps_redundancy && !(is_empty && is_needed))
             && !self.is_weighted
             && newcomers.all(|newcomer| newcomer == Newcomer::IsNew && !is_empty)
             && !self.members.iter().any(|member| member.is_lost)
             && self.members[member].life.is_some()
+    }
+
+    /// True if the other voters are a quorum of the newest configuration that one of them has stored as active. That may be older
+    /// than the current one: after a change from two voters to three, both old voters are needed until the activation is stored.
+    fn has_quorum_without(&self, id: ServerId) -> bool {
+        let voters = self.configurations.current().ensemble();
+        let others = self.members.iter().filter(|other| other.id != id && voters.is_voter(other.id));
+        let stored = others.map(|other| other.config.version()).max();
+        stored.is_some_and(|version| self.configurations.after(version).ensemble().is_quorum(|voter| voter != id))
     }
 
     pub(super) fn die(&mut self, index: usize, power: bool, back: Duration) {
@@ -176,7 +186,7 @@ impl World {
         self.crashes.disarm();
         self.quiet_until = Duration::ZERO;
         self.client_failover = (CLIENT_TIMEOUT, 4000);
-        self.network.heal();
+        self.heal_network();
         // A core that has met a full disk may still be waiting to try again.
         let lives = self.members.iter().filter_map(|member| member.life.as_ref());
         let busy_until = lives.flat_map(|life| life.process.busy_until.iter().copied());
@@ -261,5 +271,34 @@ impl World {
                 true
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Size;
+    use crate::settings::{Reconfig, Settings};
+
+    fn run_until(world: &mut World, is_done: impl Fn(&World) -> bool) {
+        while !is_done(world) {
+            assert!(world.now < Duration::from_secs(10), "the reconfiguration makes no progress");
+            world.step();
+        }
+    }
+
+    #[test]
+    fn a_voter_keeps_its_history_while_a_joint_quorum_needs_it() {
+        let reconfig = Some(Reconfig { spares: 1, is_standalone_enabled: false, keeps_redundancy: true });
+        let size = Size { servers: 2, observers: 0, clients: 1, steps: 0 };
+        let settings = Settings { reconfig, ..Settings::PLAIN };
+        let scratch = tempfile::tempdir().unwrap();
+        let mut world = World::new(Plan { seed: 1, size, grows: false, settings, faults: Vec::new() }, scratch.path());
+        run_until(&mut world, |world| world.members.iter().all(SimulatedMember::serves));
+        world.plan_change(Change::AddVoter, None);
+        run_until(&mut world, |world| world.configurations.changes() == 1);
+        let leader = world.members.iter().position(SimulatedMember::leads).unwrap();
+        assert!(!world.can_lose_history(leader, false), "only the leader has stored the activation");
+        run_until(&mut world, |world| world.can_lose_history(leader, false));
     }
 }

@@ -15,6 +15,30 @@ use std::io::ErrorKind;
 const CALL_AGAIN: Duration = Duration::from_millis(25);
 
 impl World {
+    /// Schedules the arrival of a message after the network's delay.
+    pub(super) fn transmit(&mut self, arrival: Event) {
+        self.transmit_not_before(self.now, arrival);
+    }
+
+    fn transmit_not_before(&mut self, earliest: Duration, arrival: Event) {
+        let at = earliest.max(self.now + self.network.delay(self.now, &mut self.random));
+        self.at(at, arrival);
+        if self.network.is_slow(self.now) {
+            self.delayed.insert((at, self.number));
+        }
+    }
+
+    /// Ends all network faults, and delivers the delayed messages at once, so that the liveness deadlines can count from now.
+    /// Each connection keeps its order, because its bytes wait in a queue and an arrival takes them from the front.
+    pub(super) fn heal_network(&mut self) {
+        self.network.heal();
+        for key in std::mem::take(&mut self.delayed) {
+            if let Some(arrival) = self.events.remove(&key) {
+                self.at(self.now, arrival);
+            }
+        }
+    }
+
     /// A call from one member to another arrives, for the `tries`th time. It is answered on any of the ports with these `numbers`.
     pub(super) fn call(&mut self, wire: WireId, numbers: Vec<u16>, tries: u32) {
         let wires = self.network.wires.clone();
@@ -48,8 +72,7 @@ impl World {
             }
             None => Err(ErrorKind::ConnectionRefused),
         };
-        let at = self.now + self.network.delay(self.now, &mut self.random);
-        self.at(at, Event::Opened(wire, result));
+        self.transmit(Event::Opened(wire, result));
     }
 
     fn passes_both_ways(&mut self, one: usize, other: usize) -> bool {
@@ -60,8 +83,7 @@ impl World {
     pub(super) fn plan_wires(&mut self) {
         let touched = self.network.wires.borrow_mut().take_touched();
         for (id, side, earliest) in touched {
-            let at = self.now + self.network.delay(self.now, &mut self.random);
-            self.at(at.max(earliest), Event::Wire(id, side));
+            self.transmit_not_before(earliest, Event::Wire(id, side));
         }
     }
 
@@ -122,5 +144,38 @@ impl World {
             self.network.wires.borrow_mut().cut(id, side, &mut self.random);
         }
         self.plan_wires();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Size;
+    use crate::settings::Settings;
+
+    /// The pending arrivals on connections between members, in order, each with its time.
+    fn arrivals(world: &World) -> Vec<(Duration, WireId, Side)> {
+        let events = world.events.iter().filter_map(|((at, _), event)| match event {
+            Event::Wire(id, side) => Some((*at, *id, *side)),
+            _ => None,
+        });
+        events.collect()
+    }
+
+    #[test]
+    fn healing_delivers_messages_that_were_delayed_past_the_liveness_deadline() {
+        let size = Size { servers: 3, observers: 0, clients: 3, steps: 0 };
+        let plan = Plan { seed: 1, size, grows: false, settings: Settings::PLAIN, faults: Vec::new() };
+        let scratch = tempfile::tempdir().unwrap();
+        let (mut world, slow_until) = (World::new(plan, scratch.path()), Duration::from_secs(600));
+        world.network.slow_down(slow_until);
+        while !matches!(arrivals(&world)[..], [_, .., (last, ..)] if last > world.now + LEADER) {
+            assert!(world.now < slow_until, "no message was delayed past the deadline");
+            world.step();
+        }
+        let expected: Vec<_> = arrivals(&world).into_iter().map(|(_, id, side)| (world.now, id, side)).collect();
+        world.end_faults();
+        assert_eq!(arrivals(&world), expected);
+        world.settle();
     }
 }

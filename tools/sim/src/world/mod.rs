@@ -59,7 +59,7 @@ use operator::Operator;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use sessions::LiveSessions;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
@@ -211,6 +211,8 @@ pub(super) struct World {
     random: SmallRng,
     events: BTreeMap<(Duration, u64), Event>,
     number: u64,
+    /// The keys in `events` of the messages that were sent over a slow network. Some have arrived already.
+    delayed: BTreeSet<(Duration, u64)>,
     configurations: Configurations,
     operator: Operator,
     members: Vec<SimulatedMember>,
@@ -281,6 +283,7 @@ impl World {
             random,
             events: BTreeMap::new(),
             number: 0,
+            delayed: BTreeSet::new(),
             configurations: Configurations::new(first),
             operator: Operator::default(),
             members,
@@ -364,7 +367,7 @@ impl World {
     }
 
     fn settle(&mut self) {
-        let began = self.now.max(self.network.delayed_until);
+        let began = self.now;
         // The tree shrinks when sessions expire, but a transfer that has begun still carries their ephemeral nodes.
         let mut sending_time = Duration::ZERO;
         let mut until = |world: &mut World, most: Duration, what: &str, is_done: &dyn Fn(&World) -> bool| {
@@ -374,7 +377,7 @@ impl World {
                 assert!(world.now < began + most, "liveness: {what} {} ms after the last fault", most.as_millis());
                 world.step();
             }
-            world.now.saturating_sub(began)
+            world.now - began
         };
         let leader = until(self, LEADER, "nobody leads", &|world| world.members.iter().any(SimulatedMember::leads));
         let members = until(self, MEMBERS, "a member does not serve", &World::is_complete);

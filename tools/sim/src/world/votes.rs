@@ -25,8 +25,7 @@ impl Calls<'_> {
     fn open(&mut self, to: ServerId, port: PeerPort, numbers: Vec<u16>) -> Attempt<Pipe> {
         let world = &mut *self.world;
         let (wire, pipe) = world.network.dial(self.id, to.0 as usize - 1, port, &mut world.random);
-        let at = world.now + world.network.delay(world.now, &mut world.random);
-        world.at(at, Event::Call(wire, numbers, 0));
+        world.transmit(Event::Call(wire, numbers, 0));
         Attempt::Opening(pipe, REMOTE)
     }
 }
