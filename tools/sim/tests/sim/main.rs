@@ -1,0 +1,115 @@
+//! Runs the simulator: seeds pass, a seed gives the same run each time, every coverage probe is reached, and deliberate
+//! protocol bugs (mutations) are detected.
+//!
+//! `CORRAL_SIM_SEEDS` sets the number of seeds, and `CORRAL_SIM_CASES` the number of enumerated crashes. `CORRAL_SIM_MUTANT`
+//! selects mutations by their names, separated by commas.
+//!
+//! **Invariants**: all durations are simulated time. Only the ignored `repin_*` tests search for seeds ([`pins`]).
+
+#![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
+
+mod mutations;
+mod pins;
+mod plans;
+mod probes;
+
+use corral_engine::disk::metered::Metered;
+use corral_sim::plan::Plan;
+use corral_sim::settings::KEEPER_SEEDS;
+use corral_sim::{Counts, enumeration, in_parallel, journal, simulate};
+use plans::{AT_ONCE, HAND_OVER, SIZE, after_an_outage, default_plan, without_a_disk};
+use std::panic::catch_unwind;
+use std::path::Path;
+use std::thread::available_parallelism;
+use std::time::Duration;
+
+#[global_allocator]
+static ALLOCATOR: Metered = Metered;
+
+fn number(name: &str, few: u64) -> u64 {
+    std::env::var(name).map_or(few, |text| text.parse().expect("a number"))
+}
+
+/// A directory for the simulated disks, in memory if possible.
+fn scratch() -> tempfile::TempDir {
+    let shm = Path::new("/dev/shm");
+    tempfile::tempdir_in(if shm.is_dir() { shm } else { Path::new(env!("CARGO_TARGET_TMPDIR")) })
+        .expect("the directory is writable")
+}
+
+fn threads() -> usize {
+    available_parallelism().map_or(1, usize::from)
+}
+
+/// Runs the default plan of a seed. If it fails, prints the command that reproduces the failure.
+fn run_seed(seed: u64, scratch: &Path) -> Counts {
+    catch_unwind(|| simulate(default_plan(seed), scratch, false))
+        .unwrap_or_else(|_| panic!("seed {seed} fails; reproduce it with: corral-tool sim --seed {seed} --trace"))
+}
+
+#[test]
+fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
+    let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", 12));
+    let run = |seed| run_seed(seed, scratch.path());
+    let (counts, _) = in_parallel(KEEPER_SEEDS..KEEPER_SEEDS + seeds, threads(), run);
+    assert!(counts.extended_answers > 50 * seeds, "only {} replies in {seeds} seeds", counts.extended_answers);
+}
+
+/// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log, which
+/// the simulator must refuse. A unit test in `world/faults.rs` reaches that decision without depending on a seed.
+#[test]
+fn seed_1000001448_recovers_from_an_interrupted_reconfiguration() {
+    run_seed(1_000_001_448, scratch().path());
+}
+
+/// Runs `count` of the enumerated cases, evenly spread.
+fn enumerate(count: u64, scratch: &Path) -> (u64, Counts) {
+    let cases = enumeration::cases(1, scratch);
+    let (all, count) = (cases.len() as u64, count.min(cases.len() as u64));
+    let run = |number| cases[(number * all / count) as usize].run(scratch, false);
+    (count, in_parallel(0..count, threads(), run).0)
+}
+
+#[test]
+fn three_members_survive_crashes_at_every_step_of_a_synchronization() {
+    let (cases, counts) = enumerate(number("CORRAL_SIM_CASES", 97), scratch().path());
+    assert_eq!(counts.aimed_crashes, cases);
+    assert!(counts.truncations > 0 && counts.snapshots > 0 && counts.log_ranges > 0, "{counts:?}");
+}
+
+#[test]
+fn a_seed_gives_the_same_run_each_time() {
+    let scratch = scratch();
+    let run = || {
+        let counts = simulate(Plan::new(7, SIZE), scratch.path(), true);
+        (counts, journal::take())
+    };
+    let (first, lines) = run();
+    let (again, same_lines) = run();
+    assert_eq!(first, again);
+    assert!(!lines.is_empty());
+    for (one, other) in lines.iter().zip(&same_lines) {
+        assert_eq!(one, other);
+    }
+}
+
+#[test]
+fn a_server_without_a_working_disk_does_not_stop_the_others() {
+    let scratch = scratch();
+    for seed in 1..=6 {
+        let counts = simulate(without_a_disk(seed), scratch.path(), false);
+        assert!(counts.time > Duration::from_secs(2), "seed {seed} was over in {:?}", counts.time);
+        assert!(counts.longest_commit_gap < HAND_OVER, "seed {seed}: no commit for {:?}", counts.longest_commit_gap);
+    }
+}
+
+/// Members resend their votes as soon as the network is back, however long they have been looking for a leader.
+#[test]
+fn after_a_long_outage_there_is_a_leader_at_once() {
+    let scratch = scratch();
+    for seed in 1..=3 {
+        let counts = simulate(after_an_outage(seed), scratch.path(), false);
+        assert!(counts.time > Duration::from_secs(3), "seed {seed} was over in {:?}", counts.time);
+        assert!(counts.longest_election < AT_ONCE, "seed {seed}: no leader for {:?}", counts.longest_election);
+    }
+}

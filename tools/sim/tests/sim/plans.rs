@@ -1,0 +1,264 @@
+//! The fault plans of the tests. A plan depends only on its arguments.
+
+use corral_server::budget::Bounds;
+use corral_server::mutation::Mutation;
+use corral_sim::DEFAULT_STEPS;
+use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
+use corral_sim::change::{Change, Who};
+use corral_sim::plan::{Fault, Kind, Loss, Plan, Size};
+use corral_sim::settings::{Reconfig, Settings};
+use std::time::Duration;
+
+pub(crate) const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps: DEFAULT_STEPS };
+
+/// The plan that `corral-tool sim --seed` runs.
+pub(crate) fn default_plan(seed: u64) -> Plan {
+    Plan::new(seed, Size::draw(seed, DEFAULT_STEPS))
+}
+
+/// One of three servers has a full or hung disk for much longer than `syncLimit`. There are no other faults.
+pub(crate) fn without_a_disk(seed: u64) -> Plan {
+    let member = seed as usize % 3;
+    let kind = if seed.is_multiple_of(2) { Kind::FullDisk(member) } else { Kind::HungDisk(member) };
+    let ms = Duration::from_millis;
+    let fault = Fault { number: 0, at: ms(400), kind, lasts: ms(4000) };
+    let size = Size { steps: 40_000, ..SIZE };
+    let bounds = Bounds { backlog: 1 << 10, ..Bounds::PRODUCTION };
+    let settings = Settings { bounds, ..Settings::PLAIN };
+    Plan { seed, size, grows: false, settings, faults: vec![fault] }
+}
+
+/// The longest time without commits: four ticks of 50 ms until the leader steps down or the follower is
+/// dropped, and an election.
+pub(crate) const HAND_OVER: Duration = Duration::from_millis(1500);
+
+/// No server reaches another one for some seconds. Then there are no more faults.
+pub(crate) fn after_an_outage(seed: u64) -> Plan {
+    let ms = Duration::from_millis;
+    let cut = |member: usize| {
+        let kind = Kind::Partition((0..SIZE.servers).map(|other| other == member).collect());
+        Fault { number: member, at: ms(300), kind, lasts: ms(60_000) }
+    };
+    let size = Size { steps: 40_000, ..SIZE };
+    Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: vec![cut(0), cut(1)] }
+}
+
+/// The longest election after an outage.
+pub(crate) const AT_ONCE: Duration = Duration::from_millis(200);
+
+/// A plan in which the faults that `round` returns, each with its duration in ms, happen every `every_ms`.
+fn in_rounds(seed: u64, size: Size, every_ms: u64, round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
+    let ms = Duration::from_millis;
+    let rounds = (1..60).flat_map(|count| round(count).into_iter().map(move |fault| (count as u64 * every_ms, fault)));
+    let faults =
+        rounds.enumerate().map(|(number, (at, (kind, lasts)))| Fault { number, at: ms(at), kind, lasts: ms(lasts) });
+    Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: faults.collect() }
+}
+
+/// A plan in which the operator asks for `changes` in turn, each after the faults that `round` returns.
+fn with_changes(seed: u64, changes: &[Change], round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
+    let reconfig = Some(Reconfig { spares: 3, is_standalone_enabled: false, keeps_redundancy: false });
+    let change = |count: usize| (Kind::Reconfigure(changes[count % changes.len()], None), 0);
+    let plan = in_rounds(seed, SIZE, 150, |count| [round(count), vec![change(count)]].concat());
+    Plan { settings: Settings { reconfig, ..Settings::PLAIN }, ..plan }
+}
+
+/// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would make
+/// this test slow, so these get only the kinds of faults that they need.
+pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
+    let member = |offset: usize| (seed as usize + offset) % 3;
+    let crash = |step, restart| {
+        let (trigger, delay) = (Trigger::After(step), Duration::ZERO);
+        Crash { trigger, skip: 0, delay, victims: Victims::All, power: true, corrupts: false, restart }
+    };
+    // With small bounds, the formulas for memory and disk space leave little room.
+    let small = |value_max: usize| {
+        let learner = 8 * (value_max + (6 << 10));
+        let bounds = Bounds { learner, recent_txns: learner / 2, backlog: 4 * value_max + 1024, ..Settings::NARROW };
+        Settings { bounds, value_max, segment_bytes: 128 << 10, ..Settings::PLAIN }
+    };
+    let observed = Size { observers: 1, clients: 8, steps: 30_000, ..SIZE };
+    match mutation {
+        // Clients reconnect all the time, and the requests of their old connections reach the leader late.
+        Mutation::RequestsKeepTheirClientsNumbers => {
+            let late = |count| vec![(Kind::OneWay(member(count), 2), 40), (Kind::SlowNetwork, 25)];
+            let plain = Settings {
+                reconfig: None,
+                has_observer_masters: false,
+                has_local_sessions: false,
+                ..Plan::new(seed, SIZE).settings
+            };
+            let settings = Settings { client_moves: 3 + seed as u32 % 20, ..plain };
+            Plan { settings, ..in_rounds(seed, Size { clients: 8, steps: 16_000, ..SIZE }, 50, late) }
+        }
+        Mutation::TruncationNeedsNoProof => {
+            let chain = vec![
+                crash(Step::Proposed, Restart::LeaderLast),
+                crash(Step::Proposed, Restart::FollowersLast),
+                crash(Step::Replaced, Restart::LeaderLast),
+            ];
+            let settings = Settings { committed_log: 1, snapshot_size_factor: None, ..Settings::PLAIN };
+            Plan { settings, ..in_rounds(seed, SIZE, 300, |_| vec![(Kind::Aimed(chain.clone()), 20)]) }
+        }
+        Mutation::CoresReadBeforeTheyAreTold => in_rounds(seed, Size { clients: 30, ..SIZE }, 0, |_| Vec::new()),
+        Mutation::SlicedReadsIgnoreChanges => {
+            let settings = Settings { is_contended: true, ..Settings::PLAIN };
+            Plan { settings, ..in_rounds(seed, Size { clients: 30, ..SIZE }, 0, |_| Vec::new()) }
+        }
+        Mutation::FiltersIgnoreRecursiveWatches => {
+            let settings = Settings { is_contended: true, ..Settings::PLAIN };
+            Plan { settings, ..in_rounds(seed, SIZE, 0, |_| Vec::new()) }
+        }
+        Mutation::HistoryIsAcknowledgedBeforeItIsDurable => in_rounds(seed, SIZE, 100, |count| {
+            let chain = vec![crash(Step::Proposed, Restart::FollowersLast), crash(Step::Serves, Restart::LeaderLast)];
+            vec![(Kind::SlowDisk(member(count)), 100), (Kind::Aimed(chain), 20)]
+        }),
+        Mutation::AcknowledgementsOutliveTheirLink => in_rounds(seed, SIZE, 40, |count| {
+            let broken = (0..3).map(|more| (Kind::BrokenConnection((count + more) as u32), 0));
+            broken
+                .chain([(Kind::SlowDisk(member(count / 8)), 300), (Kind::SlowDisk(member(count / 8 + 1)), 300)])
+                .collect()
+        }),
+        // One member is behind, the second loses its history, and the third is down.
+        Mutation::LostHistoriesVote | Mutation::WipedMembersCount => {
+            let loss = if mutation == Mutation::LostHistoriesVote { Loss::FlippedBit } else { Loss::EmptyDisk };
+            in_rounds(seed, Size { steps: 16_000, ..SIZE }, 200, |count| match count {
+                1 => vec![(Kind::Death(member(0)), 450)],
+                3 => vec![(Kind::LostHistory(member(1), loss), 5), (Kind::Death(member(2)), 60_000)],
+                _ => Vec::new(),
+            })
+        }
+        Mutation::RetriedWritesPileUp => {
+            let settings =
+                Settings { client_timeout: Duration::from_millis(15), client_retries: true, ..small(20 << 10) };
+            let round = |_| vec![(Kind::FullDisk(0), 3000), (Kind::Burst(16), 0)];
+            Plan { settings, ..in_rounds(seed, Size { servers: 1, observers: 0, ..observed }, 40, round) }
+        }
+        Mutation::JoiningLearnersHoldProposals => {
+            let round = |count| match count % 12 {
+                2 => vec![(Kind::Death(3), 5), (Kind::SlowDisk(3), 300)],
+                _ => vec![(Kind::Burst(16), 0)],
+            };
+            Plan { settings: small(20 << 10), ..in_rounds(seed, observed, 25, round) }
+        }
+        Mutation::PaddingIsNotCharged => {
+            let bounds = Bounds { learner: 256 << 10, ..small(0).bounds };
+            let settings = Settings { bounds, sync_limit: 60, pwrite: 1.0, client_moves: 4000, ..small(0) };
+            let round = |count| if count == 1 { vec![(Kind::SlowLink(1, 5_000), 60_000)] } else { Vec::new() };
+            Plan { settings, ..in_rounds(seed, Size { servers: 1, ..observed }, 200, round) }
+        }
+        Mutation::SlowLearnersPinTheLog => {
+            let round = |count| match count {
+                6 => vec![(Kind::Death(3), 100), (Kind::SlowLink(3, 100_000), 60_000)],
+                _ => vec![(Kind::Burst(16), 0)],
+            };
+            let settings = Settings { snapshot_after: 20, segment_bytes: 32 << 10, ..small(6 << 10) };
+            Plan { settings, ..in_rounds(seed, Size { steps: 60_000, ..observed }, 40, round) }
+        }
+        Mutation::RecoveryKeepsTheOldTree => {
+            let round = |count| match count {
+                1 => vec![(Kind::Growth(60), 0)],
+                _ => vec![(Kind::Death(3), 100)],
+            };
+            let settings = Settings { snapshot_size_factor: None, committed_log: 1, ..small(20 << 10) };
+            Plan { settings, ..in_rounds(seed, observed, 500, round) }
+        }
+        Mutation::StaleLearnersServe => {
+            let round = |count| if count == 1 { vec![(Kind::SlowLink(3, 5_000), 60_000)] } else { Vec::new() };
+            in_rounds(seed, Size { observers: 1, steps: 16_000, ..SIZE }, 200, round)
+        }
+        // No periodic snapshot covers the damaged log.
+        Mutation::DamagedFilesStay | Mutation::DamagedLogsAreDeletedWithoutASnapshot => {
+            let round =
+                |count| vec![if count % 3 == 1 { (Kind::BitRot(member(0)), 0) } else { (Kind::Death(member(0)), 5) }];
+            let faults = in_rounds(seed, Size { steps: 16_000, ..SIZE }, 250, round);
+            let plan = Plan { settings: Settings { snapshot_after: 100_000, ..Settings::PLAIN }, ..faults };
+            if mutation == Mutation::DamagedFilesStay { plan.with_only(&[0]) } else { plan }
+        }
+        Mutation::DivergedMembersLead => {
+            in_rounds(seed, SIZE, 500, |_| vec![(Kind::WrongDigest(2), 5), (Kind::Death(0), 20), (Kind::Death(1), 20)])
+        }
+        Mutation::SessionsExpireDuringShutdown => {
+            let round = |_| vec![(Kind::Shutdown(0), 1500), (Kind::HungDisk(0), 1500)];
+            in_rounds(seed, Size { servers: 1, ..SIZE }, 300, round)
+        }
+        Mutation::ShutdownLeavesALogGap => {
+            let settings = Settings { snapshot_after: 40, ..Settings::PLAIN };
+            // One snapshot must release segments of the previous process and of the running one.
+            let size = Size { steps: 16_000, ..SIZE };
+            Plan {
+                settings,
+                ..in_rounds(seed, size, 20 + 15 * (seed % 8), |count| vec![(Kind::Shutdown(member(count)), 5)])
+            }
+        }
+        Mutation::ChangesNeedOnlyTheOldQuorum
+        | Mutation::ChangesNeedOnlyTheNewQuorum
+        | Mutation::LeadersCountWhereTheyDoNotVote
+        | Mutation::RemovedLeadersGoOn
+        | Mutation::EveryLeaderInventsAVersion
+        | Mutation::ChangesAreAppliedBeforeTheyAreActive
+        | Mutation::TheConfigNodeIsNotPublished => {
+            with_changes(seed, &[Change::ReplaceAll], |count| vec![(Kind::SlowDisk((seed as usize + count) % 6), 100)])
+        }
+        Mutation::EveryChangeClosesTheLinks => with_changes(seed, &[Change::Nothing], |_| Vec::new()),
+        // A change is among the last transactions of an epoch.
+        Mutation::ChangesEndWithTheirEpoch => {
+            let plan = with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]);
+            Plan { settings: Settings { epoch_max: 20 + seed as u32 % 20, ..plan.settings }, ..plan }
+        }
+        Mutation::ProposalsOvertakeAChange => with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]),
+        // A process is killed between a rename and the sync of its directory, and its successor loses power.
+        Mutation::MembershipIsNotSyncedAtStartup => {
+            let loss = crash(Step::Elected, Restart::Random);
+            let kill = Crash { trigger: Trigger::During(Operation::Membership), skip: 6, power: false, ..loss };
+            let (kind, lasts) = (Kind::Aimed(vec![kill, loss]), Duration::from_millis(5));
+            let faults = vec![Fault { number: 0, at: Duration::ZERO, kind, lasts }];
+            Plan { faults, ..with_changes(seed, &[Change::Nothing], |_| Vec::new()) }
+        }
+        // An observer misses that the only voter has got others. That voter loses its disk, and then reaches only the observer.
+        Mutation::WipedServersBecomeTheOnlyVoter => {
+            let round = |count| match count {
+                2 => vec![(Kind::Death(1), 2500), (Kind::Reconfigure(Change::AddAll, None), 0)],
+                4 => {
+                    let sides = (0..5).map(|member| member < 2).collect();
+                    vec![(Kind::LostHistory(0, Loss::EmptyDisk), 5), (Kind::Partition(sides), 60_000)]
+                }
+                _ => Vec::new(),
+            };
+            let reconfig = Some(Reconfig { spares: 3, is_standalone_enabled: false, keeps_redundancy: true });
+            let size = Size { servers: 1, observers: 1, clients: 1, steps: 30_000 };
+            Plan { settings: Settings { reconfig, ..Settings::PLAIN }, ..in_rounds(seed, size, 150, round) }
+        }
+        Mutation::JoiningVotersDoNotCount => with_changes(seed, &[Change::AddAll], |_| Vec::new()),
+        Mutation::PendingChangesAreNotStored
+        | Mutation::PendingChangesAreForgottenAtStartup
+        | Mutation::ElectionsIgnorePendingChanges
+        | Mutation::FormerMembersAreDialed
+        | Mutation::StaleChangesSurviveANewLeader
+        | Mutation::ConfigurationsInVotesAreIgnored => {
+            with_changes(seed, &[Change::ReplaceAll, Change::Replace(Who::Leader)], |count| {
+                let step = [Step::ChangeProposed, Step::ChangeActivated][count % 2];
+                let restart = [Restart::LeaderLast, Restart::Random][seed as usize % 2];
+                vec![(Kind::Aimed(vec![crash(step, restart)]), 60)]
+            })
+        }
+        Mutation::LeadersWithoutADiskStay => without_a_disk(seed),
+        Mutation::LostVotesAreNotSentAgain => after_an_outage(seed),
+        _ => default_plan(seed),
+    }
+}
+
+/// A plan with the faults that a probe needs, if hundreds of default plans miss that probe.
+pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
+    match probe {
+        "TruncationRefused" => Some(plan_for(Mutation::TruncationNeedsNoProof, seed)),
+        // An observer catches up from the log of a leader whose disk lags behind the commits.
+        "SyncPaused" => {
+            let disk = if seed.is_multiple_of(2) { Kind::HungDisk } else { Kind::SlowDisk };
+            let round = |count| vec![(Kind::Death(3), 20), (disk((seed as usize + count) % 3), 100)];
+            let settings = Settings { committed_log: 1, ..Settings::PLAIN };
+            Some(Plan { settings, ..in_rounds(seed, Size { observers: 1, ..SIZE }, 120, round) })
+        }
+        _ => None,
+    }
+}
