@@ -119,12 +119,14 @@ fn linked(metadata: &Value) -> Vec<Crate> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let by_id = |list: &Value| items(list).into_iter().map(|it| (text(&it["id"]), it)).collect::<BTreeMap<_, _>>();
     let (packages, nodes) = (by_id(&metadata["packages"]), by_id(&metadata["resolve"]["nodes"]));
-    let is_macro =
-        |package: &Value| items(&package["targets"]).iter().any(|it| items(&it["kind"]).contains(&"proc-macro".into()));
+    let builds = |package: &Value, kind: &str| {
+        items(&package["targets"]).iter().any(|it| items(&it["kind"]).contains(&kind.into()))
+    };
     let mut linked = BTreeSet::new();
     let mut ahead: Vec<String> = items(&metadata["workspace_members"]).iter().map(text).collect();
+    ahead.retain(|id| packages.get(id).is_some_and(|package| builds(package, "bin")));
     while let Some(id) = ahead.pop() {
-        if packages.get(&id).is_none_or(is_macro) || !linked.insert(id.clone()) {
+        if packages.get(&id).is_none_or(|package| builds(package, "proc-macro")) || !linked.insert(id.clone()) {
             continue;
         }
         // The kind of an ordinary dependency is null.

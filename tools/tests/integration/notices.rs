@@ -10,7 +10,7 @@ fn every_linked_crate_is_in_the_notices() {
     let notices = run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).arg("notices").arg(root)).expect_success();
     let mut tree = Command::new(env!("CARGO"));
     tree.args(["tree", "--workspace", "--locked", "--edges", "normal,no-proc-macro", "--prefix", "none"]);
-    let tree = tree.current_dir(root).output().unwrap();
+    let tree = tree.args(["--exclude", "corral-testkit"]).current_dir(root).output().unwrap();
     let tree = String::from_utf8(tree.stdout).unwrap();
     // Such as `bytes v1.2.3`. The crates of the workspace have a path behind that.
     let crates = tree.lines().filter(|line| !line.contains("(/")).filter_map(|line| {
@@ -24,6 +24,7 @@ fn every_linked_crate_is_in_the_notices() {
     };
     let missing: Vec<&String> = crates.iter().filter(|name| !has(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
+    assert!(!notices.contains("\nrcgen "), "only tests use this crate");
     for text in [
         "Permission is hereby granted",
         "Redistribution and use in source and binary forms",
