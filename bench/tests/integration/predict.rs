@@ -12,6 +12,7 @@ fn predict(dir: &Path, arguments: &[&str]) -> Output {
 }
 
 #[test]
+#[ignore = "slow; `.ci/full scale` runs it"]
 fn a_saved_prediction_gives_the_same_one_again() {
     let dir = temp_dir();
     // No disk meets this p99, so the work does not depend on its speed. A timing test covers the search for the highest rate.

@@ -70,6 +70,7 @@ fn several_disks_are_compared_in_the_same_rounds() {
 }
 
 #[test]
+#[ignore = "slow; `.ci/full scale` runs it"]
 fn measured_hosts_and_links_give_a_prediction() {
     let dir = temp_dir();
     let mut listener = Process::spawn(&mut bench(dir.path(), "probe --listen 127.0.0.1:0"));

@@ -50,7 +50,8 @@ pub(crate) fn tempdir() -> TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
-/// A new temporary directory in memory if possible. A simulated disk decides by itself what is durable.
+/// A new temporary directory in memory if possible. It is for tests that simulate the disk or corrupt files themselves, and so
+/// decide what is durable.
 pub(crate) fn memory_dir() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempdir() }
@@ -387,7 +388,7 @@ pub(crate) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// Copies all files to a new directory.
 pub(crate) fn copy(dir: &Path) -> TempDir {
-    let copy = tempdir();
+    let copy = memory_dir();
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         fs::copy(&path, copy.path().join(path.file_name().unwrap())).unwrap();

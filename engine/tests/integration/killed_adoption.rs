@@ -1,5 +1,6 @@
 //! A process is killed while it adopts a snapshot, and the power fails after its successor has started.
 
+use crate::common::memory_dir;
 use corral_engine::Tree;
 use corral_engine::disk::files::real;
 use corral_engine::disk::simulated::SimulatedDisk;
@@ -10,7 +11,6 @@ use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
 use std::fs;
-use std::path::Path;
 use std::sync::Arc;
 
 /// Regression: the final rename was visible but not durable. The power loss undid it, and the next start deleted the log with
@@ -19,7 +19,7 @@ use std::sync::Arc;
 fn an_adoption_that_a_restart_finds_complete_stays_complete() {
     for calls in 0.. {
         for seed in 0..8 {
-            let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+            let root = memory_dir();
             let (snapshots, log) = (root.path().join("snapshots"), root.path().join("log"));
             fs::create_dir(&snapshots).and_then(|()| fs::create_dir(&log)).unwrap();
             let disk = SimulatedDisk::new(root.path(), seed);
@@ -53,9 +53,7 @@ fn a_restart_deletes_the_old_history_only_when_the_adopted_one_is_durable() {
     let (old, new) = (Zxid(1), Zxid(2));
     // Returns whether the adoption, and whether its completion, had ended before it was interrupted.
     let interrupted = |killed_after: u32, power_lost_after: u32, seed: u64| {
-        let root =
-            tempfile::tempdir_in(if Path::new("/dev/shm").is_dir() { "/dev/shm" } else { env!("CARGO_TARGET_TMPDIR") })
-                .unwrap();
+        let root = memory_dir();
         let (snapshots, log) = (root.path().join("snapshots"), root.path().join("log"));
         fs::create_dir(&snapshots).and_then(|()| fs::create_dir(&log)).unwrap();
         let options =

@@ -394,7 +394,7 @@ fn recovered_records_are_synced_before_the_log_continues() {
 /// until the disk was full.
 #[test]
 fn a_restart_with_one_write_takes_only_a_few_blocks() {
-    let dir = tempdir();
+    let dir = memory_dir();
     let mode = mode(LogIo::Pwrite, LogSync::None);
     let bytes = || -> u64 { contents(dir.path()).values().map(|bytes| bytes.len() as u64).sum() };
     for restart in 1..=500 {

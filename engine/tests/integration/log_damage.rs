@@ -28,7 +28,7 @@ fn plain(block: BlockSize) -> WriteMode {
 /// A log with two lives and at least four segments, and its records. `last` are the lengths of the records in
 /// the last batch.
 fn sample(rng: &mut SmallRng, block: BlockSize, last: &[usize]) -> (TempDir, Vec<Vec<u8>>) {
-    let dir = tempdir();
+    let dir = memory_dir();
     for life in 0..2 {
         let mut log = LogRun::on_device(dir.path(), &plain(block), SEGMENT, 1);
         for _ in 0..12 {
@@ -351,7 +351,7 @@ fn batches_with_another_salt_than_their_segment_are_damage() {
 #[test]
 fn a_segment_of_another_log_is_damage() {
     let logs = [7, 8].map(|cxid| {
-        let dir = tempdir();
+        let dir = memory_dir();
         let mut log = LogRun::on_device(dir.path(), &plain(BlockSize::MAX), SEGMENT, 1);
         log.cxid = cxid;
         (0..40).for_each(|_| log.commit_one(5000));
@@ -372,7 +372,7 @@ fn a_segment_of_another_log_is_damage() {
 /// A server repairs damage that its snapshot covers, but it may be restarted before it has done so.
 #[test]
 fn damage_that_a_snapshot_covers_stays_covered_when_the_log_goes_on() {
-    let dir = tempdir();
+    let dir = memory_dir();
     let mode = plain(BlockSize::MIN);
     let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
     (0..6).for_each(|_| log.commit_one(100));
@@ -400,7 +400,7 @@ fn damage_at_the_end_of_a_closed_segment_is_not_a_torn_tail() {
 
 /// The same for a log of this number of batches. With a single one, nothing of the log can be read.
 fn damage_the_last_of(batches: usize) {
-    let dir = tempdir();
+    let dir = memory_dir();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut life = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
     (0..batches).for_each(|_| life.commit_one(100));

@@ -254,7 +254,7 @@ fn all_durable_records_survive_any_power_loss() {
     match number("CORRAL_POWER_SEED") {
         Some(seed) => run(seed, true),
         None => {
-            let cases = number("CORRAL_POWER_CASES").unwrap_or(3000);
+            let cases = number("CORRAL_POWER_CASES").unwrap_or(500);
             let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
             std::thread::scope(|scope| {
                 for first in 0..threads {

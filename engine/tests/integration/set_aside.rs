@@ -2,6 +2,7 @@
 //! single step. Afterwards every file must still exist, under its old or its new name, and the member must know that it
 //! has lost its history.
 
+use crate::common::memory_dir;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, real};
 use corral_engine::disk::simulated::SimulatedDisk;
@@ -16,7 +17,7 @@ use tempfile::TempDir;
 
 /// Makes the directory of a member, with a log of two files and one snapshot.
 fn member() -> TempDir {
-    let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let home = memory_dir();
     for (dir, files) in [(LOG_DIR, &["log-1", "log-2"][..]), (SNAPSHOT_DIR, &["snapshot-1"])] {
         fs::create_dir(home.path().join(dir)).unwrap();
         files.iter().for_each(|name| fs::write(home.path().join(dir).join(name), name).unwrap());

@@ -2,7 +2,7 @@
 //! exact. Txns that were dropped must never come back, not even through a snapshot.
 
 use crate::common::{
-    LogRun, assert_same, contents, copy, is_closed_as_empty, mode, read_back_after, snapshots_in, tempdir,
+    LogRun, assert_same, contents, copy, is_closed_as_empty, memory_dir, mode, read_back_after, snapshots_in,
 };
 use corral_engine::disk::device::Device;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
@@ -37,7 +37,7 @@ struct Store {
 impl Store {
     fn new() -> Store {
         let mode = mode(LogIo::Pwrite, LogSync::None);
-        Store { snapshots: tempdir(), log: tempdir(), history: Vec::new(), from: 0, mode }
+        Store { snapshots: memory_dir(), log: memory_dir(), history: Vec::new(), from: 0, mode }
     }
 
     fn options(&self) -> LogOptions {

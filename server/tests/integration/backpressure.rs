@@ -35,6 +35,7 @@ fn await_full_window(address: SocketAddr) {
 
 /// Regression: a follower cut its own link when 128 MiB waited for it, and a leader dropped both followers.
 #[test]
+#[ignore = "large; `.ci/full scale` runs it"]
 fn a_burst_of_large_writes_waits_and_closes_no_link() {
     let ensemble = ensemble_with_long_timeouts();
     let value = vec![7; VALUE];
@@ -67,6 +68,7 @@ fn retry(address: SocketAddr, session: Session, value: &[u8]) -> RawClient {
 
 /// Regression: a write's charge ended with its connection, so every retry added its bytes again.
 #[test]
+#[ignore = "large; `.ci/full scale` runs it"]
 fn clients_that_reconnect_and_retry_do_not_use_up_the_memory() {
     let ensemble = ensemble_with_long_timeouts();
     let leader = ensemble.address(3);
@@ -97,6 +99,7 @@ pub(crate) fn create_numbered(client: &mut BlockingClient, count: u64, data: &[u
 
 /// Regression: it held its old tree beside the new one, and was killed at every start under a memory limit.
 #[test]
+#[ignore = "large; `.ci/full scale` runs it"]
 fn a_member_that_takes_a_snapshot_holds_one_tree() {
     const TREE_MIB: u64 = 120;
     let mut ensemble = Ensemble::new(3, 0);

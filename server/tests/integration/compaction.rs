@@ -20,7 +20,8 @@ fn single_writes_are_kept_in_less_than_twice_zookeepers_space() {
         create(&mut client, &format!("/n{n}"), &data).unwrap();
     }
     eventually("all but the current and the preallocated segment are compacted", || {
-        let mut sizes: Vec<u64> = segments(dir.path()).iter().map(|path| path.metadata().unwrap().len()).collect();
+        let mut sizes: Vec<u64> =
+            segments(dir.path()).iter().flat_map(|path| path.metadata()).map(|file| file.len()).collect();
         sizes.retain(|size| *size != SEGMENT_BYTES);
         let is_small = sizes.iter().sum::<u64>() < 2 * APACHE_BYTES * WRITES;
         (sizes.len() as u64 >= WRITES * 4096 / SEGMENT_BYTES && is_small).then_some(())

@@ -6,11 +6,11 @@
 use corral_engine::snapshot;
 use corral_proto::Zxid;
 use corral_proto::multi::{MultiOp, MultiRequest};
-use corral_proto::request::{Request, SetDataRequest};
+use corral_proto::request::{PathVersion, Request, SetDataRequest};
 use corral_proto::snapshot_file::HEADER;
 use corral_server::transfer::SnapshotDecoder;
 use corral_testkit::http::{Answer, exchange};
-use corral_testkit::{Server, create, get, temp_dir};
+use corral_testkit::{Server, StopGuard, create, create_many, get, temp_dir};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -34,7 +34,7 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
     let mut client = server.client();
     let pair = ["/first", "/last"];
     pair.iter().for_each(|path| create(&mut client, path, b"0").unwrap());
-    (0..2000).for_each(|nth| create(&mut client, &format!("/first/{nth}"), &[7; 100]).unwrap());
+    create_many(&mut client, &Vec::from_iter((0..2000).map(|nth| format!("/first/{nth:0100}"))), 0);
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -48,11 +48,16 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
                     MultiOp::SetData(set).encode_into(&mut both);
                 }
                 client.request(&Request::Multi(MultiRequest::from_encoded(2, &both))).unwrap();
-                create(&mut client, &format!("/first/{}", 2000 + nth), b"").unwrap();
+                create(&mut client, &format!("/first/{:0100}", 1999 + nth), b"").unwrap();
+                // The tree keeps its size. Otherwise each download would make the next one longer.
+                let oldest = format!("/first/{:0100}", nth - 1);
+                client.request(&Request::Delete(PathVersion { path: &oldest, version: -1 })).unwrap();
             }
         });
-        let mut last = Zxid::ZERO;
+        let (_stop, mut last) = (StopGuard(&stop), Zxid::ZERO);
         for _ in 0..20 {
+            // A new session is a transaction, so the zxid grows even if the writer is slow.
+            server.client();
             let answer = ask(admin, "GET /commands/snapshot");
             assert_eq!(answer.status, 200, "{}", answer.text());
             assert_eq!(answer.header("snapshot_size"), answer.body.len().to_string());
@@ -65,7 +70,6 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
             let [first, second] = pair.map(|path| tree.data(tree.find(path).unwrap()).unwrap());
             assert_eq!(first, second, "both are set in one transaction");
         }
-        stop.store(true, Ordering::Relaxed);
     });
     let left: Vec<_> = std::fs::read_dir(dir.path().join("corral-snapshots")).unwrap().collect();
     assert!(left.is_empty(), "{left:?}");

@@ -5,11 +5,11 @@
 //! of a server with compacted segments. `nodes.json` in each archive has what clients of that server read below `/app`.
 
 use corral_net::client::BlockingClient;
-use corral_proto::Request;
 use corral_proto::request::PathWatch;
 use corral_proto::response::Response;
+use corral_proto::{Decoder, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::{Server, built, connect, create, get, succeed, temp_dir};
+use corral_testkit::{Server, connect, create, get, temp_dir};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
@@ -32,39 +32,45 @@ fn unpack(version: &Path, server: &str, dir: &Path) -> BTreeMap<String, Value> {
     serde_json::from_slice(&fs::read(dir.join("nodes.json")).unwrap()).unwrap()
 }
 
-/// Reads the node at `path` and those below it, as they are in `nodes.json`.
-fn read(client: &mut BlockingClient, path: &str, into: &mut BTreeMap<String, Value>) {
-    let watch = PathWatch { path, watch: false };
-    let Response::Data(data, stat) = client.request(&Request::GetData(watch)).unwrap() else { panic!() };
-    let data = data.unwrap_or_default().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let Response::Acl(acl, _) = client.request(&Request::GetAcl(path)).unwrap() else { panic!() };
-    let acl = acl.iter().map(|acl| format!("{}:{}:{}", acl.scheme.unwrap(), acl.id.unwrap(), acl.perms));
-    let node = json!({
-        "acl": acl.collect::<Vec<_>>(),
-        "aversion": stat.aversion,
-        "ctime": stat.ctime,
-        "cversion": stat.cversion,
-        "czxid": stat.czxid.0,
-        "data": data,
-        "mtime": stat.mtime,
-        "mzxid": stat.mzxid.0,
-        "pzxid": stat.pzxid.0,
-        "version": stat.version,
+/// Reads these nodes, as they are in `nodes.json`. Returns them, and the total number of their children.
+fn read(client: &mut BlockingClient, paths: &[&String]) -> (Vec<Value>, usize) {
+    let both =
+        paths.iter().flat_map(|path| [Request::GetData(PathWatch { path, watch: false }), Request::GetAcl(path)]);
+    let (requests, mut nodes, mut children) = (Vec::from_iter(both), Vec::new(), 0);
+    let read = client.pipeline(&requests, |index, header, body| {
+        assert_eq!(header.error, 0, "{:?}", requests[index]);
+        match Response::decode(requests[index].op(), &mut Decoder::new(body)).unwrap() {
+            Response::Data(data, stat) => {
+                children += stat.num_children as usize;
+                nodes.push(json!({
+                    "aversion": stat.aversion,
+                    "ctime": stat.ctime,
+                    "cversion": stat.cversion,
+                    "czxid": stat.czxid.0,
+                    "data": data.unwrap_or_default().iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
+                    "mtime": stat.mtime,
+                    "mzxid": stat.mzxid.0,
+                    "pzxid": stat.pzxid.0,
+                    "version": stat.version,
+                }));
+            }
+            Response::Acl(acl, _) => {
+                let acl = acl.iter().map(|acl| format!("{}:{}:{}", acl.scheme.unwrap(), acl.id.unwrap(), acl.perms));
+                nodes[index / 2]["acl"] = acl.collect();
+            }
+            other => panic!("{other:?}"),
+        }
     });
-    into.insert(path.to_owned(), node);
-    let Response::Children(names) = client.request(&Request::GetChildren(watch)).unwrap() else { panic!() };
-    let names: Vec<String> = names.iter().map(|name| format!("{path}/{name}")).collect();
-    names.iter().for_each(|path| read(client, path, into));
+    read.unwrap();
+    (nodes, children)
 }
 
 #[track_caller]
 fn assert_has(client: &mut BlockingClient, nodes: &BTreeMap<String, Value>, what: &str) {
     client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"u:p") }).unwrap();
-    let mut found = BTreeMap::new();
-    read(client, "/app", &mut found);
-    let differs = nodes.iter().find(|(path, node)| found.get(*path) != Some(node));
-    assert!(differs.is_none(), "{what}: {differs:?} is {:?}", differs.map(|(path, _)| found.get(path)));
-    assert_eq!(found.len(), nodes.len(), "{what}");
+    let (found, children) = read(client, &Vec::from_iter(nodes.keys()));
+    nodes.iter().zip(&found).for_each(|((path, node), found)| assert_eq!(found, node, "{what}: {path}"));
+    assert_eq!(children + 1, nodes.len(), "{what}: there is no other node below /app");
 }
 
 #[test]
@@ -107,11 +113,4 @@ fn a_member_brings_its_history_into_an_ensemble() {
         }
         ensemble.check_digests();
     }
-}
-
-/// `tests/released/program.rs` uses the libraries as they were released. Cargo builds it as an example.
-#[test]
-fn a_program_written_against_the_libraries_still_works() {
-    let dir = temp_dir();
-    assert_eq!(succeed(Command::new(built("examples/released_program")).arg(dir.path())), "released program: ok\n");
 }

@@ -7,7 +7,6 @@ use corral_net::client::four_letter_word;
 use corral_testkit::ensemble::three_members;
 use corral_testkit::{Server, WAIT_MAX, command, create, eventually, signal, temp_dir, wait};
 use std::fs;
-use std::io::Read;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;

@@ -30,6 +30,7 @@ fn a_paused_follower_does_not_use_up_its_leaders_memory() {
 /// Regression: while a learner took its snapshot, the leader kept the following txns in memory as whole
 /// buffers, and never freed them. This cost half a gigabyte per join, and gigabytes if the learner was paused.
 #[test]
+#[ignore = "large; `.ci/full scale` runs it"]
 fn learners_that_join_under_load_do_not_use_up_their_leaders_memory() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set("syncLimit=1000");

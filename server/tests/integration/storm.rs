@@ -11,7 +11,7 @@
 use crate::model::{Nodes, Op, choose, expected_after, restored, send_write, served, without_zxids};
 use corral_engine::history::restore::restore;
 use corral_net::client::{BlockingClient, ClientError, Session};
-use corral_testkit::{Server, WAIT_MAX, create, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, create, temp_dir, wait_until};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::net::SocketAddr;
@@ -115,7 +115,6 @@ fn after_every_kill_the_tree_matches_the_model() {
         written: 0,
     };
     let mut writers: Vec<Writer> = (0..WRITERS).map(writer).collect();
-    let (mut snapshots, mut segments) = (0.0, 0.0);
     for round in 0..=rounds {
         let server = Server::start(dir.path(), &SETTINGS);
         let mut client = server.client();
@@ -135,14 +134,14 @@ fn after_every_kill_the_tree_matches_the_model() {
                 let address = server.address;
                 scope.spawn(move || writer.write(address));
             }
-            std::thread::sleep(lives);
             if round % 4 == 0 {
-                snapshots += server.metric("zk_cnt_snapshottime");
-                segments += server.metric("zk_log_segments");
+                wait_until("there are a snapshot and a second segment", || {
+                    server.metric("zk_cnt_snapshottime") > 0.0 && server.metric("zk_log_segments") > 1.0
+                });
             }
-            corral_testkit::signal(server.pid(), libc::SIGKILL);
+            std::thread::sleep(lives);
+            server.kill();
         });
-        server.kill();
         let restored_tree =
             restore(&dir.path().join("corral-snapshots"), &dir.path().join("corral-log"), round, |_| ()).unwrap();
         for writer in &mut writers {
@@ -152,5 +151,4 @@ fn after_every_kill_the_tree_matches_the_model() {
     let written: u64 = writers.iter().map(|writer| writer.written).sum();
     println!("{rounds} rounds, {written} writes accepted");
     assert!(written > rounds * WRITERS as u64, "too few writes");
-    assert!(snapshots > 0.0 && segments > rounds as f64 / 4.0, "too few: {snapshots} snapshots, {segments} segments");
 }

@@ -8,6 +8,7 @@
 //! | write under faults, and check that nothing was lost | [`writers`], [`load`] |
 //! | inject faults, as root | [`network`], [`image`], [`slow_disk`] |
 //! | configure security | [`tls`], [`own_certificate`], [`sasl`], [`kdc`] |
+//! | run the tools and the benchmark | [`output`], [`local_ensemble`], [`shell`], [`mod@bench`], [`stub`] |
 //! | run other programs, and wait | [`external`], [`Process`], [`eventually`] |
 //!
 //! **Invariants**: no process, mount or namespace outlives its test, even after a panic. Tests share no address or directory,

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: clients that keep their sessions and write at a fixed rate ([`crate::load`]).
 
-use crate::{Node, connect, eventually};
+use crate::{Node, connect, wait_until};
 use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::ErrorCode;
@@ -71,10 +71,12 @@ impl Writers {
         Writers { stop, count: done, threads }
     }
 
-    /// Waits until `writes` more writes were acknowledged.
+    /// Waits until `writes` more writes were acknowledged. The timeout applies to each write, so no rate is required.
     pub fn await_more(&self, writes: u64) {
         let before = self.count.load(Ordering::Relaxed);
-        eventually("writes are acknowledged", || (self.count.load(Ordering::Relaxed) >= before + writes).then_some(()));
+        for total in before..=before + writes {
+            wait_until("the next write is acknowledged", || self.count.load(Ordering::Relaxed) >= total);
+        }
     }
 
     pub fn finish(self) -> AcknowledgedWrites {

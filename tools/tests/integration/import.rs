@@ -23,9 +23,9 @@ fn tool(arguments: &[&str], from: &Path, to: &Path) -> Run {
 
 /// The zxids in a log with these contents, and the remarks about it.
 fn read(bytes: &[u8]) -> Result<(Vec<i64>, Vec<String>), String> {
-    let dir = temp_dir();
-    let path = dir.path().join("log.100000001");
-    fs::write(&path, bytes).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_owned();
+    std::io::Write::write_all(&mut file.as_file(), bytes).unwrap();
     let mut progress = Progress { last: Zxid::ZERO, digest: None, gap: None };
     let (mut zxids, mut notes) = (Vec::new(), Vec::new());
     let read = replay(&[(Zxid::new(1, 1), path)], &mut progress, &mut |note| notes.push(note.to_owned()), |entry| {

@@ -24,5 +24,6 @@ mod releases;
 mod roll;
 mod secure;
 mod shell;
+mod sim;
 mod snapshot;
 mod tidy;

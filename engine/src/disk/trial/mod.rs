@@ -120,7 +120,6 @@ fn location(dir: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::files::RealFiles;
-    use super::super::{WriteMode, ring};
     use super::*;
     use std::fs;
 

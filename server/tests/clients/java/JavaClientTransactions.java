@@ -172,8 +172,10 @@ final class JavaClientTransactions {
             Suite.Inbox<WatchedEvent> heard = new Suite.Inbox<>();
             String ttl = zk.create(base + "/ttl", null, JavaClient.OPEN, CreateMode.PERSISTENT_WITH_TTL, new Stat(), 500);
             String long_ = zk.create(base + "/long", null, JavaClient.OPEN, CreateMode.PERSISTENT_WITH_TTL, new Stat(), 600_000);
-            String parent = zk.create(base + "/parent", null, JavaClient.OPEN, CreateMode.PERSISTENT_WITH_TTL, new Stat(), 1);
-            zk.create(parent + "/child", null, JavaClient.OPEN, CreateMode.EPHEMERAL);
+            // The parent expires at once without a child, so one transaction creates both.
+            String parent = base + "/parent";
+            zk.multi(List.of(Op.create(parent, null, JavaClient.OPEN, CreateMode.PERSISTENT_WITH_TTL, 1),
+                Op.create(parent + "/child", null, JavaClient.OPEN, CreateMode.EPHEMERAL)));
             String unused = zk.create(base + "/unused", null, JavaClient.OPEN, CreateMode.CONTAINER);
             String used = zk.create(base + "/used", null, JavaClient.OPEN, CreateMode.CONTAINER);
             zk.create(used + "/child", null, JavaClient.OPEN, CreateMode.PERSISTENT);

@@ -246,7 +246,7 @@ fn takes_over_and_scales(version: zookeeper::Release, replicas: usize) {
     }
     let _zookeepers = [2, 1].map(|ordinal| release.start_bitnami(version, ordinal, 3));
     create(&mut connect(servers[2], Session::new(WAIT_MAX)), "/back", b"").unwrap();
-    acknowledged.check(&dump(servers[2]));
+    acknowledged.check(&corral_testkit::dump(servers[2]));
 }
 
 #[test]

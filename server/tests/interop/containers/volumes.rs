@@ -12,7 +12,6 @@ const EPHEMERAL: i32 = 1;
 
 /// How an image is deployed.
 struct Image {
-    name: &'static str,
     uid: u32,
     /// The mount points of its volumes.
     volumes: &'static [&'static str],
@@ -27,7 +26,6 @@ struct Image {
 }
 
 const OFFICIAL: Image = Image {
-    name: "official",
     uid: 1000,
     volumes: &["/data", "/datalog"],
     config: "dataDir={0}\ndataLogDir={1}\ninitLimit=5\nsyncLimit=2\nserver.1=localhost:2888:3888;2181",
@@ -38,7 +36,6 @@ const OFFICIAL: Image = Image {
 };
 
 const BITNAMI: Image = Image {
-    name: "bitnami",
     uid: 1001,
     volumes: &["/bitnami/zookeeper"],
     config: "dataDir={0}/data\nclientPort=2181",
@@ -49,7 +46,6 @@ const BITNAMI: Image = Image {
 };
 
 const CONFLUENT: Image = Image {
-    name: "confluent",
     uid: 1000,
     volumes: &["/var/lib/zookeeper/data", "/var/lib/zookeeper/log"],
     config: "dataDir={0}\ndataLogDir={1}\nclientPort=2181",

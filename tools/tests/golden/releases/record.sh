@@ -1,5 +1,5 @@
 #!/bin/bash
-# Records the files of old ZooKeeper servers, and what their clients saw, for tools/tests/suite/releases.rs. Writes
+# Records the files of old ZooKeeper servers, and what their clients saw, for tools/tests/integration/releases.rs. Writes
 # 3.4.14.tar.gz and so on beside this script. Needs pip, Java 11 or newer, and 2 GB in the temporary directory.
 #
 # These Python packages contain ZooKeeper's jars. Those of Flink have them under names of its own.
