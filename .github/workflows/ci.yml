@@ -1,22 +1,31 @@
-# Runs .ci/run, which has all checks and installs what they need.
+# Runs .ci/run for every change, and each part of .ci/full every night. The scripts install what they need.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        script: >-
+          ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["run"]' ||
+          '["full interop", "full tools", "full packages", "full scale", "full seeds", "full models", "full fuzz", "full api", "full timing"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 60
     # The tests need Debian's packages, and privileges for network namespaces, loop devices and io_uring.
     container:
       image: rust:1.95-bookworm
@@ -25,6 +34,18 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The check of the API needs the released commit.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
-      - run: .ci/run
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            target
+          key: ${{ matrix.script }}-${{ hashFiles('**/Cargo.lock', 'Cargo.toml', '.ci/install', '.github/workflows/ci.yml') }}
+      - run: .ci/${{ matrix.script }}

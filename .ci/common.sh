@@ -1,0 +1,36 @@
+# shellcheck shell=bash
+# Shared by the scripts of this directory, which source it: the working directory, the search path, and timed steps.
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
+tools=$PWD/target/tools
+PATH=$PATH:/usr/sbin:/sbin:$tools/bin:$tools/python/bin
+
+fail() {
+  echo "$0: $1" >&2
+  exit 2
+}
+
+# step NAME COMMAND...: runs a command, and records its time and its result. Later steps run even if it fails.
+steps=()
+failures=0
+step() {
+  local name=$1 began=$SECONDS status result=ok
+  shift
+  printf '\n== %s\n' "$name"
+  # `errexit` has no effect inside a command whose result is tested, so the result is read afterwards.
+  set +e
+  (
+    set -e
+    "$@"
+  )
+  status=$?
+  set -e
+  [ "$status" = 0 ] || result=FAILED failures=$((failures + 1))
+  steps+=("$(printf '%6d s  %-6s  %s' $((SECONDS - began)) "$result" "$name")")
+}
+
+# Prints the steps, and exits with 1 if one has failed.
+finish() {
+  printf '%s\n' "" "${steps[@]}"
+  printf '%6d s  in total\n' "$SECONDS"
+  [ "$failures" = 0 ] || exit 1
+}
