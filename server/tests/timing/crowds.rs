@@ -20,7 +20,7 @@ use corral_testkit::{
     Server, StopGuard, WAIT_MAX, command_with_ulimit, connect, create, eventually, eventually_within, get,
     high_water_mib, processor_time, set, temp_dir,
 };
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
