@@ -195,6 +195,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow; `.ci/full scale` runs it"]
     fn a_false_winner_is_rare() {
         for rounds in [2, 3, 4, 6, 10, 20] {
             for speeds in [&[1.0; 2][..], &[1.0; 6], &[1.0; 20], &[1.0, 1.0, 1.01, 1.02, 1.05, 1.3]] {

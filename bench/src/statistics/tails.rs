@@ -161,6 +161,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow; `.ci/full scale` runs it"]
     fn a_false_winner_is_rare() {
         let disk = |stalls| Disk { stalls, ms: 40 };
         for rounds in [6, 10, 20] {

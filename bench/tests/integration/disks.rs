@@ -240,6 +240,7 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
 }
 
 #[test]
+#[ignore = "slow; `.ci/full scale` runs it"]
 fn a_steady_run_has_a_course_and_a_picture_of_it() {
     let dir = temp_dir();
     let page = dir.path().join("page.html");

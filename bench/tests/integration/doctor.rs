@@ -24,6 +24,7 @@ fn is_empty(dir: &Path) -> bool {
 }
 
 #[test]
+#[ignore = "slow; `.ci/full scale` runs it"]
 fn a_directory_of_this_machine_is_examined() {
     let dir = temp_dir();
     let (output, stderr) = doctor(&[text(dir.path()), "--json", "-"]);

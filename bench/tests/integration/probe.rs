@@ -54,6 +54,7 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
 }
 
 #[test]
+#[ignore = "slow; `.ci/full scale` runs it"]
 fn several_disks_are_compared_in_the_same_rounds() {
     let dir = temp_dir();
     ["a", "b"].iter().for_each(|name| fs::create_dir(dir.path().join(name)).unwrap());
