@@ -430,9 +430,9 @@ impl Watches {
 }
 
 /// Adds the slots that are not in the list yet.
-fn add_new(notified: &mut SmallVec<[u32; 2]>, slots: &[u32]) {
-    // A search in a short list is faster than a set.
-    if notified.len().saturating_mul(slots.len()) < 1000 {
+fn add_new<Slot: Copy + Ord>(notified: &mut SmallVec<[Slot; 2]>, slots: &[Slot]) {
+    // A search in a short list is faster than a set. The list grows while it is searched.
+    if (notified.len() + slots.len()).saturating_mul(slots.len()) < 1000 {
         slots.iter().for_each(|slot| {
             if !notified.contains(slot) {
                 notified.push(*slot)
@@ -440,7 +440,7 @@ fn add_new(notified: &mut SmallVec<[u32; 2]>, slots: &[u32]) {
         });
         return;
     }
-    let mut known: BTreeSet<u32> = notified.iter().copied().collect();
+    let mut known: BTreeSet<Slot> = notified.iter().copied().collect();
     notified.extend(slots.iter().copied().filter(|slot| known.insert(*slot)));
 }
 
@@ -558,6 +558,22 @@ mod tests {
         assert_eq!(watches.fire(&change(EventType::NodeCreated, "/a/b")).len(), CLIENTS as usize);
         (0..CLIENTS).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
         assert!(watches.is_empty() && watches.watchers.is_empty());
+    }
+
+    /// Regression: an empty list counted as short, so notifying the recursive watchers of a path took quadratic time.
+    #[test]
+    fn many_slots_are_added_without_a_linear_search() {
+        /// A linear search tests for equality, whereas a set uses the order.
+        #[derive(Clone, Copy, Eq, PartialOrd, Ord)]
+        struct OrderOnly(u32);
+        impl PartialEq for OrderOnly {
+            fn eq(&self, _: &OrderOnly) -> bool {
+                panic!("a long list is searched linearly")
+            }
+        }
+        let mut notified = SmallVec::new();
+        add_new(&mut notified, &Vec::from_iter((0..1000).rev().map(OrderOnly)));
+        assert!(notified.iter().map(|slot| slot.0).eq((0..1000).rev()));
     }
 
     /// Regression: to find out whether a connection watches a path already, the shorter list of the two was searched. With
