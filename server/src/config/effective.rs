@@ -77,7 +77,8 @@ impl EffectiveSettings {
 
     /// The setting of `key`. `None` if it is not set.
     pub(super) fn get(&self, key: &str) -> Option<&Setting> {
-        debug_assert!(keys::find(key).is_some(), "{key} is not listed in the table");
+        #[cfg(test)]
+        assert!(keys::find(key).is_some(), "{key} is not listed in the table");
         self.0.iter().find(|setting| setting.key == key)
     }
 
