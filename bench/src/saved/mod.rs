@@ -195,10 +195,9 @@ mod tests {
     fn reports_of_released_versions_are_read() {
         let load = serde_json::to_value(crate::load::report::tests::report(Some(500.0), |_| ())).unwrap();
         let disks = serde_json::to_value(crate::disks::example()).unwrap();
-        for (json, names) in [
-            (load, include_str!("early_release/json-load.txt")),
-            (disks, include_str!("early_release/json-disks.txt")),
-        ] {
+        for (json, names) in
+            [(load, include_str!("early_release/json-load.txt")), (disks, include_str!("early_release/json-disks.txt"))]
+        {
             let old = released(&json, "", &names.lines().collect::<Vec<_>>());
             assert!(old["schema"].is_u64() && old != json, "{old:#}");
             Saved::parse(old.to_string().as_bytes()).unwrap();

@@ -1,19 +1,12 @@
 //! Runs `corral-bench doctor` on file systems with bad settings.
 
+use corral_testkit::bench::doctor;
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
 use corral_testkit::{external, temp_dir};
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
-
-fn doctor(arguments: &[&str]) -> (Output, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
-    let output = command.arg("doctor").args(arguments).output().expect("the program starts");
-    let stderr = String::from_utf8(output.stderr.clone()).expect("messages are UTF-8");
-    (output, stderr)
-}
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("the path is UTF-8")

@@ -6,12 +6,12 @@ use corral_testkit::{Server, create, eventually, temp_dir};
 
 #[test]
 fn the_page_fits_every_screen_and_follows_the_server() {
+    let mut browser = Browser::start();
     let dir = temp_dir();
     let server = Server::start(dir.path(), &["admin.enableServer=true", "admin.serverPort=0"]);
     let admin = server.admin.expect("the banner has the address");
     let url = format!("http://{admin}/");
     let mut client = server.client();
-    let mut browser = Browser::start();
     eventually("there is a sample for the chart", || get(admin, "/").1.contains("id=\"hour\"").then_some(()));
     let mut papers = Vec::new();
     for (width, scheme) in [(390, "light"), (390, "dark"), (1280, "light"), (1280, "dark")] {

@@ -4,6 +4,7 @@
 //! nothing happened.
 
 use crate::external;
+use crate::namespaces::isolate_network;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::MetadataExt;
@@ -42,8 +43,10 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts the browser.
+    /// Starts the browser. The test [leaves the machine's network](isolate_network), because Chromium calls its vendor's hosts. So
+    /// start it before the servers that it visits.
     pub fn start() -> Browser {
+        isolate_network();
         let profile = tempfile::tempdir().unwrap();
         let mut command = Command::new("sh");
         command.args(["-c", START]).arg(external("chromium").get_program());
