@@ -54,6 +54,10 @@ groups:
         expr: increase(digest_mismatches_count[5m]) > 0
         annotations:
           summary: "the data of {{ $labels.instance }} has diverged from the leader's"
+      - alert: CorralDuplicateServerId
+        expr: increase(duplicate_server_id_count[10m]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} sees two servers with one id; its log has both addresses"
       - alert: CorralCertificateExpires
         expr: tls_certificate_days_left < 14
         annotations:

@@ -73,6 +73,10 @@ mutations! {
         WipedServersBecomeTheOnlyVoter,
         EveryChangeClosesTheLinks,
         ChangesEndWithTheirEpoch,
+        AnyServerMayUseAnId,
+        IdsAreTransferredInOnePhase,
+        DuplicatesEvictEachOther,
+        ClonesKeepTheIncarnation,
     ]
     engine: [
         TruncationNeedsNoProof,

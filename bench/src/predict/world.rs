@@ -127,7 +127,12 @@ impl World<'_> {
         let at = outside.clock.now() + travel;
         let index_of = |server: ServerId| server.0 as usize - 1;
         for (to, vote) in votes {
-            let event = PeerEvent::Vote(ServerId(from as i64 + 1), vote, None);
+            let event = PeerEvent::Vote(
+                (ServerId(from as i64 + 1), ([127, 0, 0, 1], 0).into()),
+                vote,
+                None,
+                Default::default(),
+            );
             self.servers[index_of(to)].outside.peer_events.push_back((at, event));
         }
         for leader in dials {

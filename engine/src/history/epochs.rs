@@ -39,7 +39,7 @@ const FILE: &str = "epochs";
 pub const FIRST_AS_MEMBER: u32 = 1;
 
 /// The contents of the file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Record {
     accepted: u32,
     current: u32,
@@ -47,6 +47,8 @@ struct Record {
     is_incomplete: bool,
     /// The member that made the promises. `None` in files of older versions and from `corral-tool`.
     member: Option<ServerId>,
+    /// See [`Epochs::credentials`].
+    credentials: Option<String>,
     /// How often the file has changed.
     change: u64,
 }
@@ -125,7 +127,7 @@ impl Epochs {
         }
         let epochs = Epochs { files, dir: OpenedDir::new(dir)?, copy_dir, record };
         match both {
-            Both { damage: None, own, copy } if own == Some(record) => {
+            Both { damage: None, own, copy } if own.as_ref() == Some(&epochs.record) => {
                 if copy != own {
                     epochs.store_copy();
                 }
@@ -184,7 +186,7 @@ impl Epochs {
     /// As for [`Epochs::open_with_copy`].
     pub fn peek(dir: &Path, copy_dir: &Path) -> Result<Option<Promised>, StorageError> {
         let both = Both::read(dir, (copy_dir != dir).then_some(copy_dir))?;
-        let newest = both.own.and(both.newest());
+        let newest = both.newest().filter(|_| both.own.is_some());
         Ok(newest.map(|Record { accepted, current, is_lost, is_incomplete, .. }| Promised {
             accepted,
             current,
@@ -205,10 +207,25 @@ impl Epochs {
     /// name is only a help.
     pub fn claim(&mut self, me: ServerId) {
         if self.record.member.is_none()
-            && let Err(error) = self.replace(Record { member: Some(me), ..self.record })
+            && let Err(error) = self.replace(Record { member: Some(me), ..self.record.clone() })
         {
             tracing::warn!("cannot record that this is the data of server {me}: {error}");
         }
+    }
+
+    /// The member's incarnation, and the incarnations that it knows for the other server ids. They are promises, too, so they are
+    /// kept here, as a line that only the protocol interprets. Earlier releases ignore and drop it.
+    pub fn credentials(&self) -> Option<&str> {
+        self.record.credentials.as_deref()
+    }
+
+    /// Stores the [credentials](Epochs::credentials).
+    ///
+    /// # Errors
+    /// As for [`Epochs::promise`].
+    pub fn set_credentials(&mut self, line: &str) -> Result<(), StorageError> {
+        assert!(!line.contains('\n'), "the credentials are one line");
+        self.replace(Record { credentials: Some(line.to_owned()), ..self.record })
     }
 
     /// Returns true if this member has lost its history.
@@ -221,7 +238,7 @@ impl Epochs {
     /// # Errors
     /// [`StorageError::Io`].
     pub fn mark_history_lost(&mut self) -> Result<(), StorageError> {
-        self.replace(Record { is_lost: true, ..self.record })
+        self.replace(Record { is_lost: true, ..self.record.clone() })
     }
 
     /// Returns true if the history is a leader's snapshot without all that belongs to it. The tree in it may hold parts of
@@ -235,7 +252,7 @@ impl Epochs {
     /// # Errors
     /// [`StorageError::Io`].
     pub fn set_incomplete(&mut self, is_incomplete: bool) -> Result<(), StorageError> {
-        self.replace(Record { is_incomplete, ..self.record })
+        self.replace(Record { is_incomplete, ..self.record.clone() })
     }
 
     /// The newest epoch that this member promised.
@@ -255,7 +272,7 @@ impl Epochs {
     /// mounted over the directory.
     pub fn promise(&mut self, epoch: u32) -> Result<(), StorageError> {
         assert!(epoch >= self.accepted(), "epoch {epoch} is promised after {}", self.accepted());
-        self.replace(Record { accepted: epoch, ..self.record })
+        self.replace(Record { accepted: epoch, ..self.record.clone() })
     }
 
     /// Records that this member has taken over the history of the leader of `epoch`, which it promised before.
@@ -266,7 +283,7 @@ impl Epochs {
     pub fn take_over(&mut self, epoch: u32) -> Result<(), StorageError> {
         let is_promised = epoch >= self.current() && epoch <= self.accepted();
         assert!(is_promised, "epoch {epoch} was promised before it is taken over");
-        self.replace(Record { current: epoch, is_lost: false, ..self.record })
+        self.replace(Record { current: epoch, is_lost: false, ..self.record.clone() })
     }
 
     /// Writes the file again if another program has deleted it.
@@ -323,7 +340,7 @@ impl Both {
         };
         match read(dir) {
             Err(StorageError::Corrupt { file, offset, why }) if copy.is_some() => {
-                Ok(Both { own: copy, copy, damage: Some(Damage { file, offset, why }) })
+                Ok(Both { own: copy.clone(), copy, damage: Some(Damage { file, offset, why }) })
             }
             own => Ok(Both { own: own?, copy, damage: None }),
         }
@@ -331,7 +348,7 @@ impl Both {
 
     /// The one of the two files that counts.
     fn newest(&self) -> Option<Record> {
-        self.copy.into_iter().chain(self.own).max_by_key(|record| record.change)
+        self.copy.iter().chain(&self.own).max_by_key(|record| record.change).cloned()
     }
 }
 
@@ -345,6 +362,7 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
         is_lost: note.optional("history", |state| (state == "lost").then_some(()))?.is_some(),
         is_incomplete: note.optional("incomplete", |state| (state == "yes").then_some(()))?.is_some(),
         member: note.optional("member", |id| id.parse().ok().map(ServerId))?,
+        credentials: note.optional("credentials", |text| Some(text.to_owned()))?,
         change: note.optional("change", |count| count.parse().ok())?.unwrap_or_default(),
     }))
 }
@@ -360,6 +378,9 @@ impl Record {
         }
         if let Some(member) = self.member {
             lines += &format!("member={member}\n");
+        }
+        if let Some(credentials) = &self.credentials {
+            lines += &format!("credentials={credentials}\n");
         }
         if self.change > 0 {
             lines += &format!("change={}\n", self.change);

@@ -155,6 +155,8 @@ pub struct ReplicaReport {
     pub pending_syncs: usize,
     /// Number of txns after which the digest of the tree differed from the leader's.
     pub digest_mismatches: u64,
+    /// Reports of two live processes with one server id.
+    pub duplicate_ids: u64,
     /// The tree's digests after some of the newest txns, oldest first.
     pub digests: Vec<(Zxid, TreeDigest)>,
     /// Counters of the log.

@@ -3,7 +3,7 @@
 //! **Not here**: reading the members (`server_lines`), and changing them ([`corral_zab::membership`]).
 
 use corral_proto::{ServerId, Zxid};
-use corral_zab::server_spec::{PeerAddress, ServerSpec};
+use corral_zab::server_spec::ServerSpec;
 use corral_zab::{Configuration, Ensemble, Membership};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -64,13 +64,10 @@ impl Members {
         };
         let membership =
             Membership::new(with_known_hosts(membership.committed()), membership.pending().map(with_known_hosts));
-        let is_own = |address: &PeerAddress| {
-            self.own.addresses.iter().any(|own| own.quorum.host == address.quorum.host)
-                || is_local(&address.quorum.host)
-        };
+
         let mut own = match membership.committed().servers().get(&self.me) {
             Some(listed) if self.own.is_wildcard() => listed.clone().with_host(&self.own.addresses[0].quorum.host),
-            Some(listed) if listed.addresses.iter().any(is_own) => listed.clone(),
+            Some(listed) if self.is_own(listed, is_local) => listed.clone(),
             Some(listed) => {
                 tracing::warn!(
                     "server.{}={listed} is not on this host, so this server keeps listening as {}",
@@ -84,6 +81,30 @@ impl Members {
         own.client = own.client.or_else(|| self.own.client.clone());
         own.secure_client = own.secure_client.or_else(|| self.own.secure_client.clone());
         Members { rewritable_file: self.rewritable_file.clone(), ..Members::new(self.me, membership, own) }
+    }
+
+    /// Returns true if `next` has moved this server's id to another machine, so that it must stop.
+    ///
+    /// A line that does not name this machine proves little: the server may be about to replace the member with its id, or be behind
+    /// NAT. So the line must have changed, and either have left the address on which this server listens, or another server must have
+    /// taken the id (`is_displaced`).
+    pub(crate) fn is_replaced_in(
+        &self,
+        next: &Membership,
+        is_local: impl Fn(&str) -> bool,
+        listens_on_all: bool,
+        is_displaced: bool,
+    ) -> bool {
+        let Some(after) = next.committed().servers().get(&self.me) else { return false };
+        let before = self.membership.committed().servers().get(&self.me);
+        let has_moved = self.membership.version() > Zxid::ZERO && !before.is_some_and(|it| shares_host(it, after));
+        let was_own = !listens_on_all && !self.own.is_wildcard() && before.is_some_and(|it| shares_host(it, &self.own));
+        has_moved && (was_own || is_displaced) && !after.is_wildcard() && !self.is_own(after, is_local)
+    }
+
+    /// Returns true if a line names this machine.
+    fn is_own(&self, line: &ServerSpec, is_local: impl Fn(&str) -> bool) -> bool {
+        shares_host(line, &self.own) || line.addresses.iter().any(|address| is_local(&address.quorum.host))
     }
 
     /// The first address of this server.
@@ -102,6 +123,10 @@ impl Members {
         }
         hosts
     }
+}
+
+fn shares_host(one: &ServerSpec, other: &ServerSpec) -> bool {
+    one.addresses.iter().any(|one| other.addresses.iter().any(|other| one.quorum.host == other.quorum.host))
 }
 
 /// The address of a member for the other members.
@@ -168,6 +193,35 @@ mod tests {
             ("server.2=b:1:2", "a:1:2;a:3"),
         ] {
             assert_eq!(changed("server.1=a:1:2;a:3", after).0, own, "{after}");
+        }
+    }
+
+    #[test]
+    fn a_server_stops_only_if_its_id_has_moved_to_another_machine() {
+        let membership = |host: &str, version| {
+            let line = if host.is_empty() { String::new() } else { format!("server.1={host}:1:2") };
+            let text = format!("{line}\nserver.2=b:1:2\nversion={version}");
+            Membership::new(Arc::new(Configuration::parse(&text).unwrap()), None)
+        };
+        // Its own host, the version and the host of its line, the new host, and whether it stops as the holder and when displaced.
+        for (own, version, before, after, expected) in [
+            ("old", 1, "old", "new", [true, true]),
+            ("old", 1, "old", "here", [false, false]),
+            ("old", 1, "old", "", [false, false]),
+            ("old", 1, "", "new", [false, true]),
+            ("new", 0, "new", "old", [false, false]),
+            ("0.0.0.0", 1, "old", "new", [false, true]),
+            ("private", 1, "public", "public", [false, false]),
+        ] {
+            let members = Members::new(
+                ServerId(1),
+                membership(before, version),
+                ServerSpec::parse(&format!("{own}:1:2")).unwrap(),
+            );
+            let stops = |is_displaced| {
+                members.is_replaced_in(&membership(after, 2), |host| host == "here", false, is_displaced)
+            };
+            assert_eq!([false, true].map(stops), expected, "{own}: {before} to {after}");
         }
     }
 

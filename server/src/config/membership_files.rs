@@ -41,6 +41,7 @@ pub(super) const COMMITTED: &str = "zoo.cfg.dynamic";
 pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
 pub(super) const OWN_LINE: &str = "own";
 pub(super) const FIRST_LINE: &str = "first";
+const REPLACED: &str = "replaced";
 
 /// Returns true for the keys that may be in a file of members.
 pub(super) fn is_member_key(key: &str) -> bool {
@@ -78,6 +79,30 @@ pub(super) fn read_configuration(
     let invalid =
         |error| ConfigError::Read { path: path.into(), source: io::Error::new(ErrorKind::InvalidData, error) };
     read_optional(path, read)?.map(|text| Configuration::parse(&text).map_err(invalid)).transpose()
+}
+
+/// Refuses to start a server whose id has moved to another host, unless its data has moved there, too.
+pub(crate) fn check_not_replaced(
+    members: &Members,
+    data_dir: &Path,
+    is_local: impl Fn(&str) -> bool,
+) -> Result<(), StorageError> {
+    let marker = data_dir.join(DIR).join(REPLACED);
+    match members.membership.server(members.me) {
+        _ if !marker.exists() => Ok(()),
+        Some(line) if !line.addresses.iter().any(|it| is_local(&it.quorum.host)) => Err(replaced(members, marker)),
+        _ => fs::remove_file(&marker).map_err(StorageError::io("delete", &marker)),
+    }
+}
+
+fn replaced(members: &Members, marker: PathBuf) -> StorageError {
+    let (me, version) = (members.me, members.membership.version().0);
+    let host = &members.membership.server(me).unwrap_or(&members.own).addresses[0].quorum.host;
+    let why = format!(
+        "this server was replaced: configuration {version:x} has server {me} at {host}, which is not on this host. Keep it \
+         stopped, or join it again with empty directories; if that address does lead here, delete this file"
+    );
+    StorageError::Refused { path: marker, why }
 }
 
 /// Writes a member's membership.
@@ -154,6 +179,16 @@ impl MembershipFiles {
             }
         }
         Ok(())
+    }
+
+    /// Stores a membership in which this server's id belongs to another host, with a marker for [`check_not_replaced`]. Returns the
+    /// error with which the server stops.
+    pub(crate) fn store_as_replaced(&mut self, members: &Members) -> StorageError {
+        let marker = self.dir.join(REPLACED);
+        if let Err(error) = self.replace(&marker, b"", None).and_then(|()| self.store(members)) {
+            tracing::warn!("{error}");
+        }
+        replaced(members, marker)
     }
 
     /// Writes Apache's files. `named` is the version that the configuration file has.

@@ -47,6 +47,7 @@ pub use host::HostConfig;
 pub use loading::{check, check_in, check_settings, check_settings_in, load, load_in};
 pub use members::{MemberAddress, Members};
 pub use membership_files::MembershipFiles;
+pub(crate) use membership_files::check_not_replaced;
 pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};
 pub use sasl::{JaasFile, SaslConfig};

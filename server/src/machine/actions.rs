@@ -1,7 +1,7 @@
 //! Messages from other members, and the peer's actions other than logging and applying: votes, links,
 //! epochs, memberships, and histories that are sent.
 //!
-//! **Invariants**: actions are carried out in order; an epoch or a membership is durable before anything is sent that
+//! **Invariants**: actions are carried out in order; an epoch, a roster or a membership is durable before anything is sent that
 //! depends on it.
 //!
 //! **Not here**: decisions ([`crate::replica`]), what changes the history here ([`super::replacement`]), the send queues of
@@ -50,8 +50,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         peers.links.poll_streams();
         while let Some(event) = environment.next_peer_event() {
             match event {
-                PeerEvent::Vote(from, vote, config) => {
-                    self.replica.notified(now.uptime, from, &Notification { config: config.as_deref(), ..vote })
+                PeerEvent::Vote(from, vote, config, annex) => {
+                    let vote = Notification { config: config.as_deref(), ..vote };
+                    self.replica.tell(now.uptime, |peer, out| peer.notified_from(now.uptime, from, &vote, &annex, out));
+                }
+                PeerEvent::Duplicate(id, incumbent, rival) => {
+                    self.replica.tell(now.uptime, |peer, _| peer.report_duplicate(id, Some(incumbent), rival));
                 }
                 PeerEvent::Gone(member) => self.replica.tell(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
                 PeerEvent::Dialed(leader, connection) => {
@@ -86,7 +90,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 continue;
             }
             if let Ok(link) = links.accepted(stream, remote, &mut |stream, link| environment.watch(stream, link)) {
-                self.replica.accepted(now.uptime, link);
+                self.replica.tell(now.uptime, |peer, out| peer.accepted_from(now.uptime, link, remote, out));
             }
         }
     }
@@ -227,6 +231,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         loop {
+            if let Some(credentials) = self.replica.take_credentials() {
+                with_room(environment, |_| Ok(self.peers().epochs.set_credentials(&credentials.stored())))?;
+                environment.show_credentials(&credentials);
+            }
             let actions = self.replica.take_actions();
             if actions.is_empty() {
                 return Ok(());

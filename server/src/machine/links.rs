@@ -28,8 +28,8 @@ use std::time::Duration;
 
 /// Bytes that are read from one link before the other links get their turn and the bounds are checked again.
 const READ: usize = 256 << 10;
-/// Upper bound in bytes for the data of a link's first packet. The sender has not identified itself yet.
-const HANDSHAKE_MAX: usize = 4 << 10;
+/// Upper bound in bytes for a link's first packet, which may have a full roster. The sender has not identified itself yet.
+const HANDSHAKE_MAX: usize = 32 << 10;
 /// Upper bound for open links. An ensemble needs a handful.
 pub(super) const LINKS_MAX: usize = 1024;
 

@@ -37,6 +37,7 @@ use corral_engine::tree::Change;
 use corral_engine::txnlog::{Log, LogOptions};
 use corral_proto::Zxid;
 use corral_proto::peer::PeerState;
+use corral_zab::roster::Credentials;
 use std::io::{Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -152,6 +153,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         };
         member.begin_maintenance()?;
         Ok(member)
+    }
+
+    /// Gives a member of an ensemble its stored credentials, or new ones. `random` must differ in every process.
+    pub fn identify(&mut self, random: u64) {
+        if let Some(peers) = &self.peers {
+            let credentials = Credentials::new(random, peers.epochs.credentials());
+            self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
+        }
     }
 
     /// What is on the disk, and where.

@@ -41,6 +41,7 @@ mod send_queue;
 mod shutdown;
 // Tracks unreachable members, in order to warn about them.
 mod unreached;
+mod vote_addresses;
 mod votes;
 
 pub use clients::Clients;
@@ -66,7 +67,9 @@ use corral_proto::peer::Notification;
 use corral_proto::{ServerId, Zxid};
 use corral_zab::LinkId;
 use corral_zab::Membership;
+use corral_zab::VoteAnnex;
 use corral_zab::log_range::LogRange;
+use corral_zab::roster::Credentials;
 use crossbeam::channel::Sender;
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -78,8 +81,10 @@ const REPLIES_BEFORE_COMMITS_MAX: usize = 4;
 
 /// A message from another member that did not come over a link.
 pub enum PeerEvent<S> {
-    /// A vote from the peer with this id, and the text of its configuration if the membership can change.
-    Vote(ServerId, Notification<'static>, Option<String>),
+    /// A vote from the peer with this id and address, the text of its configuration if the membership can change, and its annex.
+    Vote((ServerId, SocketAddr), Notification<'static>, Option<String>, VoteAnnex),
+    /// The peer with this id is at the first address, and another process at the second one uses its id.
+    Duplicate(ServerId, SocketAddr, SocketAddr),
     /// The process of the peer with this id has ended.
     Gone(ServerId),
     /// The result of dialling this leader or observer master: the connection, or `None` if that failed.
@@ -135,6 +140,8 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     /// Starts to connect to a leader or an observer master. [`CoreEnvironment::next_peer_event`] returns the result. False if no
     /// attempt can be made now.
     fn dial(&mut self, to: ServerId, port: PeerPort) -> bool;
+    /// Appends these credentials, which are durable, to the votes from now on.
+    fn show_credentials(&mut self, _: &Credentials) {}
     /// Makes a membership durable, and then uses its addresses.
     ///
     /// # Errors

@@ -65,6 +65,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             proposed: self.replica.proposed(),
             synchronized: figures.synchronized,
             pending_syncs: self.replica.pending_syncs(),
+            duplicate_ids: self.replica.peer().duplicates(),
             digest_mismatches: tree.differences(),
             digests: tree.past_digests().collect(),
             log: log.counters(),

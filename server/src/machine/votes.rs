@@ -10,10 +10,13 @@
 //! The addresses follow the membership ([`VoteConns::set_membership`]). If that can change, a server that is not a member yet, or has
 //! moved, is dialled back at the addresses that it has announced.
 //!
+//! Two processes may use one id. Both keep a connection and get this member's votes, so that they do not evict each other. During an
+//! election, the votes of the one that does not hold the id are ignored ([`corral_zab::roster`]).
+//!
 //! The caller passes in what arrived ([`VoteConns::event`], [`VoteConns::accepted`], [`VoteConns::looked_up`]), and takes out
 //! the events for `core-0` ([`VoteConns::take_events`]).
 //!
-//! **Invariants**: at most one connection to each member is used for votes, and a few more are being opened; another
+//! **Invariants**: at most two connections for each id are used for votes, and a few more are being opened; another
 //! member can make this one buffer at most one frame.
 //!
 //! **Not here**: the contents of votes ([`crate::replica`]); the links between learners and the leader ([`super::links`]),
@@ -21,14 +24,16 @@
 
 use super::PeerEvent;
 use super::unreached::Unreached;
-use crate::coverage::Probe;
+use super::vote_addresses::Addresses;
+use corral_zab::roster::{Credentials, Incarnation, Roster};
+
 use crate::mutation::{self, Mutation};
 use bytes::{Buf, BufMut, BytesMut};
 use corral_proto::peer::vote::FRAME_MAX;
 use corral_proto::peer::{Hello, Notification, Parsed, PeerState};
 use corral_proto::{Jute, ServerId, Zxid};
 use corral_zab::server_spec::{Endpoint, ServerSpec};
-use corral_zab::{Configuration, Membership, PeerPort};
+use corral_zab::{Configuration, Membership, PeerPort, VoteAnnex};
 use slab::Slab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read, Write};
@@ -39,8 +44,8 @@ use std::time::Duration;
 /// ends are closed one after the other, so the first attempt may come too early.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Upper bound for the servers whose announced addresses are kept.
-const ANNOUNCED_MAX: usize = 256;
+/// A duplicate that keeps asking for a connection is reported again after this many connect timeouts.
+const REPORT_TIMEOUTS: u32 = 12;
 
 /// A stream to another member, which may still be opening.
 pub trait PeerStream: Read + Write {
@@ -113,6 +118,18 @@ struct Conn<S> {
     since: Duration,
     inbound: BytesMut,
     outbound: Vec<u8>,
+    /// The newest vote that has yet to be sent.
+    next: Option<Notification<'static>>,
+    /// The state and the incarnation in the last vote that has arrived.
+    sender: Option<(PeerState, Incarnation)>,
+}
+
+/// An unbroken series of requests to be dialled back, under an id that has a connection.
+struct Callbacks {
+    last: Duration,
+    /// If the series lasts until then, the requests come from another process.
+    report_at: Duration,
+    is_reported: bool,
 }
 
 /// All connections for votes.
@@ -122,17 +139,17 @@ pub struct VoteConns<S> {
     hello: Vec<u8>,
     /// The committed configuration, as votes carry it.
     config_text: String,
-    /// The members of the committed and the pending configuration.
-    members: BTreeMap<ServerId, ServerSpec>,
-    /// The election addresses that servers have announced in place of those in `members`.
-    announced: BTreeMap<ServerId, Vec<Endpoint>>,
+    annex: VoteAnnex,
+    /// The holders of the ids, also from the votes that `core-0` has not seen yet.
+    roster: Roster,
+    addresses: Addresses,
     conns: Slab<Conn<S>>,
-    open: BTreeMap<ServerId, usize>,
-    /// The newest vote for each member that was not sent yet.
-    queued: BTreeMap<ServerId, Vec<u8>>,
+    /// The open connections of each id that has any, oldest first.
+    open: BTreeMap<ServerId, Vec<usize>>,
+    callbacks: BTreeMap<ServerId, Callbacks>,
     /// The newest vote for each member. It is sent again over a new connection, because the old one may have
     /// lost it.
-    last: BTreeMap<ServerId, Vec<u8>>,
+    last: BTreeMap<ServerId, Notification<'static>>,
     /// This member looks for a leader.
     is_looking: bool,
     /// The members that had a connection for votes. One of these that refuses another connection has ended.
@@ -151,11 +168,12 @@ impl<S: PeerStream> VoteConns<S> {
             options,
             hello: Vec::new(),
             config_text: String::new(),
-            members: BTreeMap::new(),
-            announced: BTreeMap::new(),
+            annex: VoteAnnex::default(),
+            roster: Roster::default(),
+            addresses: Addresses::default(),
             conns: Slab::new(),
             open: BTreeMap::new(),
-            queued: BTreeMap::new(),
+            callbacks: BTreeMap::new(),
             last: BTreeMap::new(),
             is_looking: false,
             known: BTreeSet::new(),
@@ -177,56 +195,29 @@ impl<S: PeerStream> VoteConns<S> {
             // Apache's servers restart their election for ever if they see a newer version that they may not adopt.
             false => committed.without_secure_ports().with_version(Zxid::ZERO).to_string(),
         };
-        let before = std::mem::take(&mut self.members);
-        for (id, spec) in membership.configurations().flat_map(Configuration::servers) {
-            self.members.entry(*id).or_insert_with(|| spec.clone());
-        }
-        for (id, old) in before {
-            if mutation::is_on(Mutation::FormerMembersAreDialed) {
-                self.members.entry(id).or_insert_with(|| old.clone());
-            }
-            let new = self.members.get(&id);
-            if new.is_some_and(|new| new.election_endpoints() == old.election_endpoints()) {
-                continue;
-            }
-            self.announced.remove(&id);
-            self.open.remove(&id).into_iter().for_each(|conn| _ = self.conns.try_remove(conn));
+        for id in self.addresses.set_membership(membership) {
+            self.open.remove(&id).into_iter().flatten().for_each(|conn| _ = self.conns.remove(conn));
             self.known.remove(&id);
-            if new.is_none() {
+            self.callbacks.remove(&id);
+            if !self.addresses.is_member(id) {
                 self.last.remove(&id);
-                self.queued.remove(&id);
             }
         }
     }
 
-    /// The addresses at which a port of a server may be reached.
-    fn addresses(&self, to: ServerId, port: PeerPort) -> Vec<Endpoint> {
-        let spec = self.members.get(&to);
-        let mut all = spec.map_or_else(
-            Vec::new,
-            if port == PeerPort::Election { ServerSpec::election_endpoints } else { ServerSpec::quorum_endpoints },
-        );
-        match (port, self.options.observer_master_port) {
-            (PeerPort::Election, _) => all.extend(self.announced.get(&to).into_iter().flatten().cloned()),
-            (PeerPort::Observer, Some(number)) => all.iter_mut().for_each(|address| address.port = number),
-            _ => {}
-        }
-        all
+    /// Appends these credentials to the votes from now on.
+    pub fn set_credentials(&mut self, credentials: Credentials) {
+        self.roster.merge(credentials.roster());
+        self.annex.credentials = Some(credentials);
     }
 
-    /// Keeps the addresses that a server has announced, if they are new.
-    fn note_announced(&mut self, sid: ServerId, mut addresses: Vec<Endpoint>) {
-        self.announced.remove(&sid);
-        let known = self.addresses(sid, PeerPort::Election);
-        addresses.retain(|address| !address.is_wildcard() && !known.contains(address));
-        addresses.truncate(ServerSpec::ADDRESSES_MAX);
-        if self.options.is_reconfigurable && !addresses.is_empty() {
-            if self.announced.len() == ANNOUNCED_MAX {
-                self.announced.pop_first().into_iter().for_each(|(id, _)| _ = self.queued.remove(&id));
-            }
-            Probe::AddressAnnounced.hit();
-            self.announced.insert(sid, addresses);
-        }
+    fn conns_of(&self, id: ServerId) -> impl Iterator<Item = &Conn<S>> {
+        self.open.get(&id).into_iter().flatten().map(|conn| &self.conns[*conn])
+    }
+
+    /// Returns true if the process on a connection is known to hold `id`.
+    fn is_holder(&self, id: ServerId, conn: &Conn<S>) -> bool {
+        conn.sender.is_some_and(|(_, incarnation)| self.roster.is_holder(id, incarnation))
     }
 
     /// Takes the votes that have arrived and the results of [`VoteConns::dial`], for `core-0`.
@@ -265,41 +256,74 @@ impl<S: PeerStream> VoteConns<S> {
         notification: &Notification<'_>,
         environment: &mut dyn VoteEnvironment<S>,
     ) {
-        let body = Notification { config: Some(&self.config_text), ..*notification };
-        let mut frame = Vec::with_capacity(4 + body.encoded_len());
-        frame.put_u32(body.encoded_len() as u32);
-        body.encode(&mut frame);
+        let notification = Notification { config: None, ..*notification };
         self.is_looking = notification.state == PeerState::Looking;
-        if self.members.contains_key(&to) {
-            self.last.insert(to, frame.clone());
-        } else if !self.open.contains_key(&to) {
-            // A server that is no member connects again and repeats its vote.
-            return;
+        let is_open = self.open.contains_key(&to);
+        self.queue(now, to, notification);
+        // A server that is no member connects again and repeats its vote.
+        if self.addresses.is_member(to) {
+            self.last.insert(to, notification);
+            if !is_open {
+                self.dial(now, to, PeerPort::Election, environment);
+            }
         }
-        self.queued.insert(to, frame);
-        match self.open.get(&to) {
-            Some(conn) => self.flush(now, *conn),
-            None => self.dial(now, to, PeerPort::Election, environment),
+    }
+
+    fn queue(&mut self, now: Duration, to: ServerId, notification: Notification<'static>) {
+        for conn in self.open.get(&to).cloned().unwrap_or_default() {
+            self.conns[conn].next = Some(notification);
+            self.flush(now, conn);
         }
+    }
+
+    /// Sends the newest vote again. That also ends a connection whose other side is gone.
+    fn repeat(&mut self, now: Duration, to: ServerId) {
+        self.last.get(&to).copied().into_iter().for_each(|last| self.queue(now, to, last));
     }
 
     /// Opens the connections that are missing, as long as this member looks for a leader.
     fn dial_missing(&mut self, now: Duration, environment: &mut dyn VoteEnvironment<S>) {
-        let missing = self.last.keys().filter(|to| self.is_looking && !self.open.contains_key(to));
-        let missing: Vec<ServerId> = missing.copied().collect();
-        missing.into_iter().for_each(|to| self.dial(now, to, PeerPort::Election, environment));
+        for to in Vec::from_iter(self.last.keys().copied().filter(|_| self.is_looking)) {
+            let is_outsider = |conn: &Conn<S>| {
+                let is_excluded = |(_, it)| it != Incarnation::NONE && self.roster.excludes(to, it);
+                conn.sender.is_some_and(is_excluded) && now > conn.since + self.options.connect_timeout
+            };
+            if !self.open.contains_key(&to) {
+                self.dial(now, to, PeerPort::Election, environment);
+            } else if self.conns_of(to).all(is_outsider) {
+                self.dial_at(now, (to, PeerPort::Election), self.addresses.listed(to, PeerPort::Election), environment);
+            }
+        }
     }
 
-    /// Starts to open a connection. For votes, each attempt gets a little time before the next one begins.
+    /// Starts to open a connection.
     pub fn dial(&mut self, now: Duration, to: ServerId, port: PeerPort, environment: &mut dyn VoteEnvironment<S>) {
+        let mut addresses = self.addresses.listed(to, port);
+        match (port, self.options.observer_master_port) {
+            (PeerPort::Election, _) => addresses.extend(self.addresses.announced(to)),
+            (PeerPort::Observer, Some(number)) => addresses.iter_mut().for_each(|address| address.port = number),
+            _ => {}
+        }
+        addresses.dedup();
+        self.dial_at(now, (to, port), addresses, environment);
+    }
+
+    /// For votes, each attempt gets a little time before the next one begins.
+    fn dial_at(
+        &mut self,
+        now: Duration,
+        (to, port): (ServerId, PeerPort),
+        addresses: Vec<Endpoint>,
+        environment: &mut dyn VoteEnvironment<S>,
+    ) {
         let stage = Stage::Dialing(to, port);
         let is_new = |conn: &Conn<S>| conn.stage == stage && now < conn.since + self.options.retry;
         if port == PeerPort::Election && self.conns.iter().any(|(_, conn)| is_new(conn)) {
             return;
         }
-        let attempt = match self.addresses(to, port) {
-            addresses if addresses.is_empty() => Attempt::Failed(io::Error::other("it is not in the configuration")),
-            addresses => environment.dial(to, port, addresses),
+        let attempt = match addresses.is_empty() {
+            true => Attempt::Failed(io::Error::other("it is not in the configuration")),
+            false => environment.dial(to, port, addresses),
         };
         self.looked_up(now, to, port, attempt, environment);
     }
@@ -338,7 +362,7 @@ impl<S: PeerStream> VoteConns<S> {
         match environment.watch(&mut stream, entry.key()) {
             Ok(()) => {
                 let (inbound, outbound) = (BytesMut::new(), Vec::new());
-                entry.insert(Conn { stream, remote, stage, since: now, inbound, outbound });
+                entry.insert(Conn { stream, remote, stage, since: now, inbound, outbound, next: None, sender: None });
             }
             Err(error) => self.not_dialed(now, stage, &error.to_string()),
         }
@@ -349,6 +373,7 @@ impl<S: PeerStream> VoteConns<S> {
         if let Stage::Dialing(to, PeerPort::Election) = stage
             && error.kind() == ErrorKind::ConnectionRefused
             && self.known.contains(&to)
+            && !self.open.contains_key(&to)
         {
             self.events.push(PeerEvent::Gone(to));
         }
@@ -375,11 +400,15 @@ impl<S: PeerStream> VoteConns<S> {
     fn close(&mut self, now: Duration, conn: usize, why: &str) {
         let Some(Conn { stage, since, remote, .. }) = self.conns.try_remove(conn) else { return };
         if let Stage::Open(sid) = stage
-            && self.open.get(&sid) == Some(&conn)
+            && let Some(open) = self.open.get_mut(&sid)
         {
+            open.retain(|other| *other != conn);
+            if !open.is_empty() {
+                return;
+            }
             self.open.remove(&sid);
-            if !self.members.contains_key(&sid) {
-                self.queued.remove(&sid);
+            self.callbacks.remove(&sid);
+            if !self.addresses.is_member(sid) {
                 self.known.remove(&sid);
             }
             if now > since + self.options.retry {
@@ -440,28 +469,57 @@ impl<S: PeerStream> VoteConns<S> {
         self.conns[conn].stage = Stage::Open(sid);
         self.known.insert(sid);
         self.unreached.reached(&(sid, PeerPort::Election));
-        if let Some(older) = self.open.insert(sid, conn)
-            && older != conn
-        {
-            self.conns.try_remove(older);
+        // A process closes its older connection when it has dialled a new one. So one that stays open belongs to another process.
+        let older = self.open.remove(&sid).unwrap_or_default();
+        let others = older
+            .iter()
+            .copied()
+            .filter(|it| sid > self.options.me || self.conns[*it].remote != self.conns[conn].remote);
+        let kept = others.max_by_key(|it| self.is_holder(sid, &self.conns[*it]));
+        older.into_iter().filter(|it| Some(*it) != kept).for_each(|it| _ = self.conns.remove(it));
+        self.open.insert(sid, kept.into_iter().chain([conn]).collect());
+        self.repeat(now, sid);
+    }
+
+    /// The process at `remote`, whose id is smaller, has asked to be dialled back.
+    fn call_back(
+        &mut self,
+        now: Duration,
+        (sid, remote): (ServerId, SocketAddr),
+        environment: &mut dyn VoteEnvironment<S>,
+    ) {
+        self.repeat(now, sid);
+        let newest = self.conns_of(sid).last().filter(|_| self.last.contains_key(&sid));
+        let Some(&Conn { remote: connected, since, sender, .. }) = newest else {
+            return self.dial(now, sid, PeerPort::Election, environment);
+        };
+        let VoteOptions { retry, connect_timeout, .. } = self.options;
+        let series = self.callbacks.remove(&sid).filter(|series| now < series.last + 4 * retry);
+        let mut series =
+            series.unwrap_or(Callbacks { last: now, report_at: now + connect_timeout, is_reported: false });
+        // A member that has a leader asks for no connection.
+        let has_leader = sender.is_some_and(|(state, _)| state != PeerState::Looking);
+        if now >= series.report_at && has_leader && (series.is_reported || since >= series.last) {
+            (series.report_at, series.is_reported) = (now + connect_timeout * REPORT_TIMEOUTS, true);
+            self.events.push(PeerEvent::Duplicate(sid, connected, remote));
         }
-        if !self.queued.contains_key(&sid)
-            && let Some(last) = self.last.get(&sid)
-        {
-            self.queued.insert(sid, last.clone());
+        match self.addresses.announced(sid) {
+            announced if !announced.is_empty() => self.dial_at(now, (sid, PeerPort::Election), announced, environment),
+            _ if series.is_reported => {}
+            _ => self.dial(now, sid, PeerPort::Election, environment),
         }
-        self.flush(now, conn);
+        self.callbacks.insert(sid, Callbacks { last: now, ..series });
     }
 
     fn flush(&mut self, now: Duration, slot: usize) {
         let Some(conn) = self.conns.get_mut(slot) else { return };
-        let Stage::Open(sid) = conn.stage else { return };
         loop {
             if conn.outbound.is_empty() {
-                match self.queued.remove(&sid) {
-                    Some(frame) => conn.outbound = frame,
-                    None => return,
-                }
+                let Some(next) = conn.next.take() else { return };
+                let (body, annex) = (Notification { config: Some(&self.config_text), ..next }, self.annex.to_string());
+                conn.outbound.put_u32((body.encoded_len() + annex.len()) as u32);
+                body.encode(&mut conn.outbound);
+                conn.outbound.put_slice(annex.as_bytes());
             }
             match conn.stream.write(&conn.outbound) {
                 Ok(n) => drop(conn.outbound.drain(..n)),
@@ -511,11 +569,11 @@ impl<S: PeerStream> VoteConns<S> {
                 return Err("it has this server's own id".to_owned());
             }
             if sid < self.options.me {
-                if let Some(older) = self.open.remove(&sid) {
-                    self.conns.try_remove(older);
+                let remote = conn.remote;
+                if self.options.is_reconfigurable {
+                    self.addresses.announce(sid, addresses);
                 }
-                self.note_announced(sid, addresses);
-                self.dial(now, sid, PeerPort::Election, environment);
+                self.call_back(now, (sid, remote), environment);
                 return Err("this server connects back to it".to_owned());
             }
             self.opened(now, slot, sid);
@@ -532,8 +590,22 @@ impl<S: PeerStream> VoteConns<S> {
             let frame = conn.inbound.split_to(4 + len);
             match Notification::decode(&frame[4..]) {
                 Ok(notification) => {
-                    let config = notification.config.filter(|_| self.options.is_reconfigurable).map(str::to_owned);
-                    self.events.push(PeerEvent::Vote(sid, Notification { config: None, ..notification }, config))
+                    let annex = VoteAnnex::parse(frame.get(4 + notification.encoded_len()..).unwrap_or_default());
+                    let incarnation = annex.credentials.as_ref().map_or(Incarnation::NONE, Credentials::incarnation);
+                    conn.sender = Some((notification.state, incarnation));
+                    let from = (sid, conn.remote);
+                    annex.credentials.iter().for_each(|theirs| self.roster.merge(theirs.roster()));
+                    let is_outranked =
+                        self.roster.excludes(sid, incarnation) && self.conns_of(sid).any(|it| self.is_holder(sid, it));
+                    if !(self.is_looking && is_outranked) {
+                        let config = notification.config.filter(|_| self.options.is_reconfigurable).map(str::to_owned);
+                        self.events.push(PeerEvent::Vote(
+                            from,
+                            Notification { config: None, ..notification },
+                            config,
+                            annex,
+                        ));
+                    }
                 }
                 Err(error) => tracing::debug!("server {sid} sent an invalid vote: {error}"),
             }

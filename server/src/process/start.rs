@@ -10,6 +10,7 @@ use super::auth::logins;
 use super::banner::{self, Described, TreeSize};
 use super::host::dedicated;
 use super::host::logging;
+use super::host::moving_port::is_local;
 use super::host::pinning::Pinning;
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
@@ -20,8 +21,8 @@ use super::storage::restore_progress;
 use super::storage::store::Store;
 use crate::admin::environment::{environment, log_storage, user_name};
 use crate::admin::report::ServerFacts;
-use crate::config::Config;
 use crate::config::processors::listed;
+use crate::config::{Config, check_not_replaced};
 use crate::requests::audit::log_server;
 use corral_engine::StorageError;
 use corral_engine::history::restore::{Progress, Restored};
@@ -76,6 +77,7 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     let handshake = config.members.as_ref().map(|_| PeerHandshake::load(&config, peer_certificates.clone()));
     let handshake = handshake.transpose().map_err(StartError::Sasl)?;
     let mut store = Store::open(&config)?;
+    config.members.iter().try_for_each(|members| check_not_replaced(members, &config.data_dir, is_local))?;
     if logins.as_ref().is_some_and(|it| it.runs_aside) || handshake.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
         logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
     }

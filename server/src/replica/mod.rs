@@ -66,6 +66,7 @@ use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, SessionId, TreeDigest, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::{MemberEpochs, Message, Record};
+use corral_zab::roster::Credentials;
 use corral_zab::{Action, LinkId, Membership, Peer, PeerOptions};
 use following::{FollowerState, RequestNumbers};
 use leading::LeaderState;
@@ -517,6 +518,11 @@ impl Replica {
     /// Returns true if one of them stores a membership. It must be carried out before the log is written or the tree changes.
     pub fn has_unstored_membership(&self) -> bool {
         self.has_unstored_membership
+    }
+
+    /// See [`Peer::take_credentials`].
+    pub fn take_credentials(&mut self) -> Option<Credentials> {
+        self.peer.take_credentials()
     }
 
     /// Takes the peer's actions since the last call that need sockets or files.

@@ -15,7 +15,7 @@ use crate::clients::delivery::Item;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::request::PathVersion;
-use corral_proto::{Jute, OpCode, Request, SessionId, Zxid};
+use corral_proto::{Jute, OpCode, Request, SessionId};
 use corral_zab::message::{Extension, Message};
 use corral_zab::{Action, LinkId};
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl Replica {
                 Ok(request) if request.op == OpCode::Sync.code() => following.forward_observers_sync(link),
                 // The observer waits for a transaction. Every leader turns the deletion of an invalid path into an error.
                 Ok(request) if following.session_links.get(&request.session).is_some_and(|owner| *owner != link) => {
-                    let notice = Message::about(PacketKind::Ping, Zxid(-1));
+                    let notice = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
                     let notice = notice.with_extension(Extension::SessionMoved, request.session.0 as u64);
                     self.actions.push(Action::Send(link, notice));
                     let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();

@@ -60,7 +60,7 @@ impl Replica {
             (Action::Deliver(link, message), _) => self.delivered = Some((link, message)),
             (Action::Transition(transition), _) => self.transition(now, transition),
             (Action::Send(link, ping), Role::Following(following))
-                if ping.kind == PacketKind::Ping && link == following.link =>
+                if ping.kind == PacketKind::Ping && ping.zxid != Message::NO_HEARTBEAT && link == following.link =>
             {
                 self.actions.extend(following.with_active_sessions(&ping).map(|ping| Action::Send(link, ping)));
             }

@@ -63,4 +63,12 @@ corral_engine::probes! {
     NewerConfigurationRefused,
     /// An observer master has relayed a reconfiguration.
     ChangeRelayed,
+    /// A leader has given a server id to another incarnation.
+    IdTransferred,
+    /// A server has waited for its id, because too few voters were connected to fence the holder.
+    IdTransferWaits,
+    /// Two live processes have used one id.
+    DuplicateReported,
+    /// A server has renewed its incarnation, because a clone was seen.
+    IncarnationRenewed,
 }

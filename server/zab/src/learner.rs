@@ -212,6 +212,11 @@ impl Learner {
         self.epoch
     }
 
+    /// Returns true until the leader has named its epoch.
+    pub(crate) fn is_in_discovery(&self) -> bool {
+        self.phase == Phase::Discovery
+    }
+
     /// Returns true if clients may be served.
     pub fn serves(&self) -> bool {
         self.phase == Phase::Broadcast && self.serves_from.is_none()

@@ -12,7 +12,7 @@
 //! 3. [`learner`] is the part of the members that join this epoch.
 //!
 //! [`membership`] says who the members are and what a quorum is, also while they change. A standalone server is its own quorum: it
-//! leads without an election, and its writes take the same path.
+//! leads without an election, and its writes take the same path. [`roster`] says which server holds each id.
 
 pub mod coverage;
 pub mod mutation;
@@ -21,6 +21,7 @@ pub mod configuration;
 pub mod ensemble;
 pub mod membership;
 pub mod reconfig;
+pub mod roster;
 pub mod server_spec;
 
 pub mod committed_log;
@@ -33,9 +34,12 @@ mod quorum;
 pub mod sync;
 
 mod action;
+mod admission;
+mod annex;
 mod peer;
 
 pub use action::{Action, PeerPort, Transition};
+pub use annex::VoteAnnex;
 pub use configuration::Configuration;
 pub use ensemble::Ensemble;
 pub use leadership::LinkId;

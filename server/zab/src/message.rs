@@ -57,6 +57,9 @@ impl Extension {
 }
 
 impl Message {
+    /// The zxid of a `PING` that only carries something for a Corral member.
+    pub const NO_HEARTBEAT: Zxid = Zxid(-1);
+
     /// A received packet. Its data has its own memory.
     pub fn new(kind: PacketKind, zxid: Zxid, data: Option<Bytes>) -> Message {
         let held = data.as_ref().map_or(0, Bytes::len);
@@ -80,17 +83,26 @@ impl Message {
 
     /// The same packet with one more extension.
     pub fn with_extension(self, extension: Extension, value: u64) -> Message {
-        let value = format!("{value:x}");
+        self.with_field(extension.scheme(), &format!("{value:x}"))
+    }
+
+    /// The same packet with one more entry in its list of identities.
+    pub(crate) fn with_field(self, name: &str, value: &str) -> Message {
         let others =
             self.auth.as_deref().and_then(|ids| IdList::from_encoded(ids).ok()).into_iter().flat_map(|ids| ids.iter());
-        let ids = encode_ids(others.chain([(extension.scheme(), value.as_str())]).collect::<Vec<_>>().into_iter());
+        let ids = encode_ids(others.chain([(name, value)]).collect::<Vec<_>>().into_iter());
         Message { auth: Some(ids.into()), ..self }
     }
 
     /// The value of an extension. `None` if the sender has not added it.
     pub fn extension(&self, extension: Extension) -> Option<u64> {
+        u64::from_str_radix(self.field(extension.scheme())?, 16).ok()
+    }
+
+    /// The value that [`Message::with_field`] has added.
+    pub(crate) fn field(&self, name: &str) -> Option<&str> {
         let mut ids = IdList::from_encoded(self.auth.as_deref()?).ok()?.iter();
-        u64::from_str_radix(ids.find(|(scheme, _)| *scheme == extension.scheme())?.1, 16).ok()
+        Some(ids.find(|(scheme, _)| *scheme == name)?.1)
     }
 
     /// The data. Empty if there is none.

@@ -41,6 +41,10 @@ pub enum Mutation {
     WipedServersBecomeTheOnlyVoter,
     EveryChangeClosesTheLinks,
     ChangesEndWithTheirEpoch,
+    AnyServerMayUseAnId,
+    IdsAreTransferredInOnePhase,
+    DuplicatesEvictEachOther,
+    ClonesKeepTheIncarnation,
 }
 
 /// Returns true if `mutation` is on in this thread.

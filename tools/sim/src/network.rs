@@ -22,11 +22,9 @@ use rand::rngs::SmallRng;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
-
-/// The bytes at the start of a link that hold `LEADERINFO` and the packet that begins the synchronization.
-const HEAD: usize = 128;
 
 /// One life of a member: its process from start to death.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,8 +119,9 @@ pub(super) struct Wire {
     lanes: [Lane; 2],
     /// The history in the snapshot that was sent over it.
     pub(super) snapshot: Option<Vec<Entry>>,
-    /// The first bytes that the called member has sent.
+    /// What the called member has sent on a link and is not parsed yet, until `sync_order` is known.
     head: Vec<u8>,
+    sync_order: Option<(PacketKind, Zxid)>,
 }
 
 impl Wire {
@@ -141,9 +140,17 @@ impl Wire {
 
     /// The packet with which the leader has begun the synchronization on this link: `DIFF`, `TRUNC` or `SNAP`.
     pub(super) fn sync_order(&self) -> Option<(PacketKind, Zxid)> {
-        let Ok(Parsed::Complete(_, used)) = Packet::parse(&self.head, HEAD) else { return None };
-        let Ok(Parsed::Complete(packet, _)) = Packet::parse(&self.head[used..], HEAD) else { return None };
-        Some((packet.kind, packet.zxid))
+        self.sync_order
+    }
+
+    fn look_for_sync_order(&mut self, bytes: &[u8]) {
+        self.head.extend(bytes);
+        while let Ok(Parsed::Complete(Packet { kind, zxid, .. }, used)) = Packet::parse(&self.head, usize::MAX) {
+            if !matches!(kind, PacketKind::Ping | PacketKind::LeaderInfo) {
+                return self.sync_order = Some((kind, zxid));
+            }
+            self.head.drain(..used);
+        }
     }
 
     fn lane(&mut self, side: Side) -> &mut Lane {
@@ -192,6 +199,7 @@ impl Wires {
             lanes: rooms.map(Lane::new),
             snapshot: None,
             head: Vec::new(),
+            sync_order: None,
         };
         wires.wires.insert(id, wire);
         (id, Pipe { wires: this.clone(), id, side: Side::Dialer })
@@ -356,6 +364,12 @@ pub(super) struct Pipe {
 }
 
 impl Pipe {
+    /// The address of the host at the other end.
+    pub(super) fn remote(&self) -> SocketAddr {
+        let host = self.wires.borrow().wires[&self.id].end(self.side.other()).member;
+        ([10, 0, 0, host as u8 + 1], 2888).into()
+    }
+
     /// Sets what its member uses the wire for.
     pub(super) fn is_for(&mut self, purpose: Purpose) {
         let wires = &mut *self.wires.borrow_mut();
@@ -423,8 +437,8 @@ impl Write for Pipe {
             return Err(ErrorKind::WouldBlock.into());
         }
         lane.sent.extend(&bytes[..count]);
-        if self.side == Side::Called {
-            wire.head.extend(&bytes[..count.min(HEAD - wire.head.len())]);
+        if self.side == Side::Called && wire.port != PeerPort::Election && wire.sync_order.is_none() {
+            wire.look_for_sync_order(&bytes[..count]);
         }
         wires.touched.insert((self.id, to));
         Ok(count)

@@ -8,6 +8,7 @@ use corral_proto::ServerId;
 use corral_proto::peer::Notification;
 use corral_server::config::Members;
 use corral_server::machine::{PeerPort, VoteConns, VoteOptions};
+use corral_zab::roster::Credentials;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ pub(super) enum VoteCommand {
     Send(ServerId, Notification<'static>),
     Dial(ServerId, PeerPort),
     Members(Box<Members>),
+    Credentials(Credentials),
 }
 
 /// The thread's connections, and what waits for it.

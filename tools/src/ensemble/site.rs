@@ -122,7 +122,10 @@ impl Site {
     pub(super) fn retire(&self, id: ServerId) -> Result<String, Failure> {
         match self.find(id) {
             Some(member) => Ok(format!("stopped member {id}; its files are in {}", member.retire()?.display())),
-            None => Ok(format!("stop the old server {id} if it is still running: it serves clients until then")),
+            None => Ok(format!(
+                "stop the old server {id} if it is still running: it serves clients until then. Disable its service and delete its \
+                 data, or do so before its host boots again, so that it cannot return as a second server {id}"
+            )),
         }
     }
 

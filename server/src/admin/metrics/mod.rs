@@ -238,6 +238,11 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             "Transactions after which the tree differed from the leader's.",
             replica.digest_mismatches,
         ),
+        counter(
+            "duplicate_server_id_count",
+            "Reports of two live processes with one server id.",
+            replica.duplicate_ids,
+        ),
         Metric {
             name: "held_bytes",
             help: "Bytes buffered under each memory limit, for the client, learner or core that uses the most.",

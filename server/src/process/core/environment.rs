@@ -40,9 +40,11 @@ use corral_proto::{ServerId, SessionId, Zxid};
 use corral_zab::LinkId;
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::MemberEpochs;
+use corral_zab::roster::Credentials;
 use corral_zab::{Ensemble, Membership, PeerOptions, PeerPort};
 use crossbeam::channel::Sender;
 use mio::{Interest, Registry, Token};
+use rand::{Rng, SeedableRng};
 use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
@@ -131,6 +133,8 @@ impl CoreZeroIo {
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
         let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
         member.found_damage(damage);
+        // Other servers see this number, so it must not reveal the seed of the hash functions.
+        member.identify(rand::rngs::SmallRng::from_os_rng().random());
         Ok((member, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
     }
 
@@ -302,6 +306,10 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
 
     fn dial(&mut self, to: ServerId, port: PeerPort) -> bool {
         self.core_zero_io().peer_sockets().election.dial(to, port)
+    }
+
+    fn show_credentials(&mut self, credentials: &Credentials) {
+        self.core_zero_io().peer_sockets().show_credentials(credentials);
     }
 
     fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError> {

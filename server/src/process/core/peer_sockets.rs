@@ -18,6 +18,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::files;
 use corral_net::listener::Listener;
 use corral_zab::Membership;
+use corral_zab::roster::Credentials;
 use mio::{Interest, Registry, Token};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -29,6 +30,8 @@ pub(super) struct PeerSockets {
     pub(super) registry: Registry,
     pub(super) election: ElectionHandle,
     members: Members,
+    /// Another server has taken over the id of this one.
+    is_displaced: bool,
     files: MembershipFiles,
     client_ports: ClientPorts,
     /// The addresses of the quorum port, as startup has checked them. `None` after a reconfiguration has changed them.
@@ -55,14 +58,25 @@ impl PeerSockets {
             election: ElectionHandle::start(shared, &members, ports.election, handshake)?,
             files,
             client_ports: ClientPorts::new(shared, &members.own),
+            is_displaced: false,
             members,
             quorum: Some(ports.quorum),
             listener: None,
         })
     }
 
-    /// Stores a membership, and makes this server act on it.
+    /// Appends these credentials to the votes from now on.
+    pub(super) fn show_credentials(&mut self, credentials: &Credentials) {
+        self.is_displaced = credentials.is_displaced(self.members.me);
+        self.election.set_credentials(credentials);
+    }
+
+    /// Stores a membership, and makes this server act on it. The error for a membership that replaces this server ends the process.
     pub(super) fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError> {
+        let on_all = self.shared.config.quorum_listen_on_all;
+        if self.members.is_replaced_in(membership, is_local, on_all, self.is_displaced) {
+            return Err(self.files.store_as_replaced(&self.members.changed_to(membership)));
+        }
         let members = self.members.changed_on_host(membership, is_local);
         self.files.store(&members)?;
         self.shared.config.hosts.replace(members.hosts());

@@ -19,6 +19,7 @@ use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_proto::ServerId;
 use corral_proto::peer::Notification;
+use corral_zab::roster::Credentials;
 use corral_zab::server_spec::Endpoint;
 use crossbeam::channel::{Receiver, Sender, TryRecvError, bounded};
 use mio::net::TcpStream;
@@ -47,10 +48,11 @@ enum ElectionCommand {
 /// A member that has connected.
 type Caller = (PeerSocket, SocketAddr);
 
-/// What a reconfiguration has changed, until the thread takes it. It must not be lost like a command, and only the newest counts.
+/// What `core-0` has changed, until the thread takes it. It must not be lost like a command, and only the newest counts.
 #[derive(Default)]
 struct Changes {
     members: Option<Members>,
+    credentials: Option<Credentials>,
     listener: Option<Option<Listener>>,
 }
 
@@ -142,6 +144,12 @@ impl ElectionHandle {
             wake_up.wake();
             Ok(())
         });
+    }
+
+    /// Appends these credentials to the votes from now on.
+    pub(crate) fn set_credentials(&self, credentials: &Credentials) {
+        self.changes.lock().credentials = Some(credentials.clone());
+        self.wake_up.wake();
     }
 
     /// Sends a vote to a member. The vote is lost if the queue is full.
@@ -240,7 +248,8 @@ impl ElectionThread {
         loop {
             self.wake_up.about_to_sleep();
             let due = self.conns.deadline().saturating_sub(self.shared.now().uptime);
-            let has_changes = !matches!(*self.changes.lock(), Changes { members: None, listener: None });
+            let has_changes =
+                !matches!(*self.changes.lock(), Changes { members: None, credentials: None, listener: None });
             let has_work =
                 has_changes || !self.inbox.is_empty() || !self.callers.is_empty() || self.sockets.resolver.has_found();
             let timeout = if has_work { Duration::ZERO } else { due };
@@ -297,7 +306,8 @@ impl ElectionThread {
     }
 
     fn take_changes(&mut self) {
-        let Changes { members, listener } = std::mem::take(&mut *self.changes.lock());
+        let Changes { members, credentials, listener } = std::mem::take(&mut *self.changes.lock());
+        credentials.into_iter().for_each(|credentials| self.conns.set_credentials(credentials));
         if let Some(members) = members {
             self.conns.set_membership(&members.membership, &members.own);
             self.sockets.handshake.set_members(&members);
@@ -312,7 +322,9 @@ impl ElectionThread {
     fn send_event(&self, event: PeerEvent<PeerSocket>) {
         // A vote may be lost, because it is sent again. The result of dialling must not be lost.
         let _ = match event {
-            PeerEvent::Vote(..) | PeerEvent::Gone(_) => self.outbox.try_send(event).map_err(drop),
+            PeerEvent::Vote(..) | PeerEvent::Gone(_) | PeerEvent::Duplicate(..) => {
+                self.outbox.try_send(event).map_err(drop)
+            }
             PeerEvent::Dialed(leader, link) => {
                 let link = link.map(|(stream, remote)| (hand_over(self.poll.registry(), stream), remote));
                 self.outbox.send(PeerEvent::Dialed(leader, link)).map_err(drop)

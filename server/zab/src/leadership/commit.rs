@@ -49,6 +49,13 @@ impl Leadership {
         id == self.me || follows && !self.membership.is_observer(id)
     }
 
+    /// Discards the promise and the outstanding acknowledgements of a voter, because another server has taken its id.
+    pub(crate) fn forget(&mut self, voter: ServerId) {
+        self.followers.remove(&voter);
+        self.synchronized.remove(&voter);
+        self.quorum.reset_ack(voter, self.committed);
+    }
+
     /// The connected learners that have `reconfigEnabled=false`.
     pub(crate) fn static_learners(&self) -> impl Iterator<Item = ServerId> {
         self.learners.values().filter(|learner| learner.has_static_members).map(|learner| learner.sid)

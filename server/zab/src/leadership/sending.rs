@@ -250,6 +250,11 @@ impl Leadership {
         tracing::info!("sending server {sid} the last {sent} transactions after {from}");
     }
 
+    /// The newest transaction that every later history has. `None` until the epoch is established.
+    pub(crate) fn last_committed(&self) -> Option<Zxid> {
+        Some(self.newest()).filter(|newest| self.is_established() && newest.counter() > 0)
+    }
+
     /// The newest committed transaction.
     fn newest(&self) -> Zxid {
         let before = if self.committed.counter() > 0 { self.committed } else { self.epochs.last };

@@ -4,6 +4,7 @@
 //!
 //! **Not here**: the protocol on the link ([`Learner`]), and how stale the tree may be ([`super::lease`]).
 
+use super::identity::Exchange;
 use super::leading::Leading;
 use super::lease::Lease;
 use super::reconfiguration::Handover;
@@ -28,6 +29,9 @@ pub(super) const NEWCOMER_HINT: &str = ". This server has no data. If its disk w
     Start the missing ones. If one is permanently lost, create a file named initialize in dataDir, and restart this \
     server";
 
+/// Appended to the log message when the leader has answered, but has not named its epoch.
+const NOT_ADMITTED_HINT: &str = ". It has no quorum, or another server is using this server's id; see the leader's log";
+
 /// The state of a learner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Following {
@@ -35,6 +39,7 @@ pub(super) struct Following {
     pub(super) link: LinkId,
     /// The port at the other end of the link, which tells a leader from an observer master.
     pub(super) port: PeerPort,
+    pub(super) exchange: Exchange,
     /// The newest configuration that has come over this link.
     pub(super) received: Option<Arc<Configuration>>,
     /// The handover that a relayed change may need, until that change is applied. It takes place if the observer master leaves.
@@ -69,6 +74,7 @@ impl Following {
             learner,
             link,
             port,
+            exchange: Exchange::default(),
             received: None,
             possible_handover: None,
             ignores_configuration: false,
@@ -137,6 +143,7 @@ impl Peer {
             LearnerAction::AdoptEpoch(epoch) => {
                 following.lease.acknowledged(now);
                 self.adopt_leaders_membership(out);
+                self.record_own_admission(out);
                 self.adopt_epoch(epoch, out);
             }
             LearnerAction::Truncate(upto) => out.push(Action::Truncate(upto)),
@@ -192,7 +199,17 @@ impl Peer {
         let Role::Following(following) = &mut self.role else { return };
         if now >= following.silent_until {
             let limit = if following.learner.is_synchronized() { "syncLimit" } else { "initLimit" };
-            let hint = if self.serving || self.election.may_count() { "" } else { NEWCOMER_HINT };
+            let hint = match self.serving {
+                false
+                    if following.exchange.is_mutual
+                        && following.learner.is_in_discovery()
+                        && self.epochs.current > 0 =>
+                {
+                    NOT_ADMITTED_HINT
+                }
+                false if !self.election.may_count() => NEWCOMER_HINT,
+                _ => "",
+            };
             self.start_election(now, &format!("the leader was silent for {limit} ticks{hint}"), out);
         } else if self.serving {
             if let Some(due) = following.next_heartbeat.as_mut().filter(|due| **due <= now) {

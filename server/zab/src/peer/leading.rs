@@ -8,9 +8,11 @@
 use super::timeouts::LearnerTimeouts;
 use super::{Peer, PeerOptions, Role};
 use crate::action::{Action, PeerPort};
+use crate::admission::Admission;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
 use crate::message::Record;
 use corral_proto::Zxid;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The learners of a peer.
@@ -18,14 +20,16 @@ use std::time::Duration;
 pub(super) struct Leading {
     pub(super) leadership: Leadership,
     pub(super) timeouts: LearnerTimeouts,
+    pub(super) admission: Admission,
 }
 
 impl Leading {
     pub(super) fn new(leadership: Leadership, options: &PeerOptions, now: Duration) -> Leading {
-        Leading { leadership, timeouts: LearnerTimeouts::new(options, now) }
+        Leading { leadership, timeouts: LearnerTimeouts::new(options, now), admission: Admission::default() }
     }
 
-    pub(super) fn connected(&mut self, link: LinkId, now: Duration) {
+    pub(super) fn connected(&mut self, link: LinkId, address: SocketAddr, now: Duration) {
+        self.admission.connected(link, address);
         self.leadership.connected(link);
         self.timeouts.connected(link, now);
     }
@@ -33,6 +37,7 @@ impl Leading {
     pub(super) fn disconnected(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
         self.leadership.disconnected(link, out);
         self.timeouts.disconnected(link);
+        self.admission.disconnected(link);
     }
 
     pub(super) fn deadline(&self) -> Duration {
@@ -111,7 +116,11 @@ impl Peer {
     pub(super) fn tick_learners(&mut self, now: Duration, out: &mut Vec<Action>) {
         let (log, needs_followers) = (self.log_state, !self.membership.is_quorum_alone(self.options.me));
         let leader = self.leadership().map(|_| (log, needs_followers));
+        let is_due = self.leading().is_some_and(|leading| leading.deadline() <= now);
         self.lead(now, out, |leading, actions| leading.timeouts.tick(&leading.leadership, now, leader, actions));
+        if is_due {
+            self.review_admissions(now, out);
+        }
     }
 
     /// Makes a follower that has applied everything up to `applied` an observer master, if that is configured.

@@ -6,21 +6,28 @@
 use super::Peer;
 use super::following::NEWCOMER_HINT;
 use crate::action::Action;
+use crate::admission::UNKNOWN_ADDRESS;
 use crate::leadership::{LeaderAction, LinkId};
 use crate::message::Message;
 use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 impl Peer {
-    fn is_link_to_leader(&self, link: LinkId) -> bool {
+    pub(super) fn is_link_to_leader(&self, link: LinkId) -> bool {
         self.learner().is_some_and(|(own, _)| own == link)
     }
 
     /// A learner has connected.
     pub fn accepted(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
+        self.accepted_from(now, link, UNKNOWN_ADDRESS, out);
+    }
+
+    /// A learner has connected from this address.
+    pub fn accepted_from(&mut self, now: Duration, link: LinkId, address: SocketAddr, out: &mut Vec<Action>) {
         match self.leading() {
-            Some(leading) => leading.connected(link, now),
+            Some(leading) => leading.connected(link, address, now),
             None => out.push(Action::Drop(link, "this member does not lead".to_owned())),
         }
     }
@@ -28,6 +35,7 @@ impl Peer {
     /// Handles a packet that arrived on a link.
     pub fn on_message(&mut self, now: Duration, link: LinkId, message: Message, out: &mut Vec<Action>) {
         self.progress(now, link);
+        let Some(message) = self.screen(now, link, message, out) else { return };
         if self.is_link_to_leader(link) {
             return self.follow(now, out, |learner, actions| learner.on_message(message, actions));
         }
@@ -69,7 +77,8 @@ impl Peer {
             if let Some(sid) = self.learner_master().and_then(|leadership| leadership.learner(link)) {
                 tracing::warn!("the link to server {sid} was closed: {why}");
             }
-            return self.lead(now, out, |leading, actions| leading.disconnected(link, actions));
+            self.lead(now, out, |leading, actions| leading.disconnected(link, actions));
+            return self.review_admissions(now, out);
         }
         // A leader that has handed over closes its links.
         if self.awaits_handover() {
@@ -119,7 +128,10 @@ impl Peer {
     /// The log does not have the range that was to be sent on `link`. Nothing was sent yet, neither from the range nor what was to
     /// follow it. The learner gets a snapshot instead.
     pub fn log_lacks(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
-        self.lead(now, out, |leading, actions| leading.leadership.log_lacks(link, actions));
+        self.lead(now, out, |leading, actions| {
+            leading.admission.resend(link);
+            leading.leadership.log_lacks(link, actions);
+        });
     }
 
     /// The transfer from the log failed after something was sent, and the link is closed.

@@ -10,6 +10,7 @@
 //! **Not here**: what a transaction means, sessions, and any I/O.
 
 mod following;
+mod identity;
 mod leading;
 mod lease;
 mod links;
@@ -26,6 +27,7 @@ use crate::membership::Membership;
 use crate::message::{MemberEpochs, Record};
 use crate::mutation::{self, Mutation};
 use crate::reconfig::ReconfigRules;
+use crate::roster::Credentials;
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::PeerState;
 use corral_proto::{ServerId, Zxid};
@@ -137,6 +139,10 @@ enum Role {
 pub struct Peer {
     options: PeerOptions,
     membership: Membership,
+    credentials: Option<Credentials>,
+    /// The driver has yet to take the credentials.
+    has_new_credentials: bool,
+    duplicates: u64,
     election: Election,
     epochs: MemberEpochs,
     role: Role,
@@ -179,6 +185,9 @@ impl Peer {
         let mut peer = Peer {
             options,
             membership,
+            credentials: None,
+            has_new_credentials: false,
+            duplicates: 0,
             election,
             epochs,
             role: Role::AwaitingLog(None),

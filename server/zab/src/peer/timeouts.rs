@@ -146,6 +146,11 @@ impl LearnerTimeouts {
         }
     }
 
+    /// When something last came over a link.
+    pub(super) fn last_seen(&self, link: LinkId) -> Duration {
+        self.links.get(&link).map_or(Duration::ZERO, |watched| watched.last_seen)
+    }
+
     /// Keeps the stamp in a learner's packet, if it has one.
     pub(super) fn record_timestamp(&mut self, link: LinkId, message: &Message) {
         if let Some(stamp) = message.extension(Extension::Stamp)

@@ -8,12 +8,15 @@ use super::following::Following;
 use super::leading::Leading;
 use super::{LogState, Peer, Role};
 use crate::action::{Action, PeerPort, Transition};
+use crate::admission::{Sighting, UNKNOWN_ADDRESS};
+use crate::annex::VoteAnnex;
 use crate::coverage::Probe;
 use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::leadership::{Leadership, LinkId};
 use crate::learner::Learner;
 use corral_proto::ServerId;
 use corral_proto::peer::{Notification, PeerState};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// How often a member tries to connect to the leader that it has elected, and the unit of the pauses in between. The pauses double
@@ -131,16 +134,35 @@ impl Peer {
         }
     }
 
+    /// Handles a notification without an annex ([`Peer::notified_from`]).
+    pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>, out: &mut Vec<Action>) {
+        self.notified_from(now, (from, UNKNOWN_ADDRESS), notification, &VoteAnnex::default(), out);
+    }
+
     /// Handles a notification that arrived on the election port.
     ///
     /// A prospective leader gives up if a voter without which it has no quorum has started a later election round, and the grace
     /// period for followers to connect (half a tick by default) is over.
-    pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>, out: &mut Vec<Action>) {
+    pub fn notified_from(
+        &mut self,
+        now: Duration,
+        (from, address): (ServerId, SocketAddr),
+        notification: &Notification<'_>,
+        annex: &VoteAnnex,
+        out: &mut Vec<Action>,
+    ) {
+        let seen = Sighting::new(from, annex.credentials.as_ref(), address);
+        if let Some(credentials) = &annex.credentials {
+            self.learn_credentials(now, (seen, notification.state == PeerState::Looking), credentials, out);
+        }
+        let is_outsider = annex.credentials.is_some()
+            && self.credentials.as_ref().is_some_and(|own| own.roster.excludes(from, seen.incarnation));
         self.learn_configuration(now, from, notification.config, out);
         if let Role::Leading(leading) = &self.role
             && notification.state == PeerState::Looking
             && notification.round > self.election.round()
             && self.membership.is_voter(from)
+            && !is_outsider
             && leading.leadership.needs_for_quorum(from)
             && leading.timeouts.is_connect_grace_over(now)
         {
@@ -276,8 +298,11 @@ impl Peer {
         };
         out.push(Action::Transition(Transition::Connected(link)));
         let version = self.options.reconfig.map(|_| self.membership.version());
-        out.push(Action::Send(link, learner.first_packet(me, version.unwrap_or_default())));
-        self.role = Role::Following(Box::new(Following::new(learner, link, port, &self.options, now)));
+        let first = learner.first_packet(me, version.unwrap_or_default());
+        out.push(Action::Send(link, self.claim().map_or(first.clone(), |claim| claim.attach(first))));
+        let mut following = Following::new(learner, link, port, &self.options, now);
+        following.exchange.sent = self.credentials.clone();
+        self.role = Role::Following(Box::new(following));
     }
 
     /// The tree differs from the leader's. The peer leaves its role, and stays out of the lead until a leader has replaced the tree.

@@ -360,6 +360,7 @@ impl SimulatedMember {
         let voter = Voter::new(exchange.clone(), options, replica, log, history, epochs);
         let mut voter = voter.unwrap_or_else(|error| panic!("R5: {error}"));
         voter.found_damage(damage);
+        voter.identify(fingerprint((self.life_id().member, self.lives)));
         let mut voter = Some(voter);
         let worker = |core: usize| WorkerOptions {
             core: core as u16,

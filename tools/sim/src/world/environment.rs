@@ -22,10 +22,11 @@ use corral_server::machine::{
     CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamPiece, TransferRequest, TurnEvent,
 };
 use corral_server::replica::Replica;
+use corral_zab::roster::Credentials;
 use corral_zab::{Membership, PeerPort};
 use crossbeam::channel::Sender;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Weak;
 
 impl World {
@@ -138,7 +139,7 @@ pub(super) struct SimulatedEnvironment<'a> {
     pub(super) core: usize,
     /// The turn was caused by a timer alone.
     pub(super) by_timer: bool,
-    /// The turn replaces or truncates the history, ends its loss, or stores a membership.
+    /// The turn replaces or truncates the history, ends its loss, or stores a membership or a roster.
     pub(super) changes_history: bool,
     /// Number of calls on files that another thread makes in production.
     pub(super) elsewhere: u64,
@@ -218,6 +219,13 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         true
     }
 
+    fn show_credentials(&mut self, credentials: &Credentials) {
+        let _simulator = Scope::unmetered();
+        self.changes_history = true;
+        self.world.trace(Some(self.index()), || format!("stores the credentials {}", credentials.stored()));
+        self.world.command_votes(self.process, VoteCommand::Credentials(credentials.clone()));
+    }
+
     fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError> {
         let _simulator = Scope::unmetered();
         self.changes_history = true;
@@ -233,7 +241,9 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     }
 
     fn accept(&mut self) -> Option<(Pipe, SocketAddr)> {
-        Some((self.process.connected_learners.pop_front()?, REMOTE))
+        let pipe = self.process.connected_learners.pop_front()?;
+        let remote = pipe.remote();
+        Some((pipe, remote))
     }
 
     fn watch(&mut self, stream: &mut Pipe, link: LinkId) -> io::Result<()> {
@@ -398,6 +408,3 @@ impl Jobs for SimulatedEnvironment<'_> {
         true
     }
 }
-
-/// The remote address of every connection.
-pub(super) const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2888);

@@ -6,7 +6,7 @@
 use super::super::member::ProcessState;
 use super::super::network::{LifeId, Pipe, Purpose};
 use super::super::votes::{VoteCommand, VoteThread};
-use super::environment::REMOTE;
+
 use super::*;
 use corral_server::machine::{Attempt, PeerPort, VoteEnvironment};
 use corral_zab::Membership;
@@ -26,7 +26,8 @@ impl Calls<'_> {
         let world = &mut *self.world;
         let (wire, pipe) = world.network.dial(self.id, to.0 as usize - 1, port, &mut world.random);
         world.transmit(Event::Call(wire, numbers, 0));
-        Attempt::Opening(pipe, REMOTE)
+        let remote = pipe.remote();
+        Attempt::Opening(pipe, remote)
     }
 }
 
@@ -85,6 +86,7 @@ impl World {
             match command {
                 VoteCommand::Send(to, notification) => votes.conns.send(now, to, &notification, &mut calls),
                 VoteCommand::Dial(to, port) => votes.conns.dial(now, to, port, &mut calls),
+                VoteCommand::Credentials(credentials) => votes.conns.set_credentials(credentials),
                 VoteCommand::Members(members) => {
                     votes.conns.set_membership(&members.membership, &members.own);
                     calls.known = Some(members.membership.clone());
@@ -97,7 +99,8 @@ impl World {
             votes.conns.looked_up(now, to, port, attempt, &mut calls);
         }
         for pipe in std::mem::take(&mut votes.called) {
-            votes.conns.accepted(now, pipe, REMOTE, &mut calls);
+            let remote = pipe.remote();
+            votes.conns.accepted(now, pipe, remote, &mut calls);
         }
         votes.conns.tick(now, &mut calls);
         let (peer_events, deadline) = (votes.conns.take_events(), votes.conns.deadline());

@@ -1,0 +1,382 @@
+//! Decides which of the servers that connect to a leader may use their ids. It holds back a learner's first packet until then, so
+//! [`Leadership`] never sees two servers with one id. [`crate::roster`] explains why the transfer of an id is safe.
+//!
+//! Of several links with one id, the *incumbent* is the appointed one, or else the oldest. The others wait until its link ends. So a
+//! duplicate cannot evict a working member, and a restarted member takes over as soon as its dead link is noticed.
+//!
+//! An id is transferred at once if its holder is unknown, as in a new or just upgraded ensemble, or if the operator has declared the
+//! server new. An observer master only keeps the links stable, because observers do not count.
+//!
+//! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its id. So a
+//! member that knows of a transfer never completes a quorum with the old server.
+//!
+//! **Not here**: the packets (`packets`), and the learner's side (`crate::peer`).
+
+mod packets;
+
+pub(crate) use packets::{Claim, Notice, Sighting};
+
+use crate::coverage::Probe;
+use crate::leadership::{Leadership, LinkId};
+use crate::membership::Membership;
+use crate::message::{Extension, Message};
+use crate::mutation::{self, Mutation};
+use crate::roster::{Credentials, Incarnation, Roster};
+use corral_proto::{ServerId, Zxid};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+/// The address of a peer whose driver has not told it.
+pub(crate) const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// A duplicate is reported again after this many ticks.
+const REPORT_TICKS: u32 = 30;
+
+/// An instruction to the caller.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    /// Give the leadership this first packet.
+    Admit(LinkId, Message),
+    Send(LinkId, Notice),
+    /// Close a link, because its process has opened a newer one.
+    Close(LinkId, ServerId),
+    /// What the previous holder of this id has promised and acknowledged no longer counts.
+    Forget(ServerId),
+    /// Report that this process and the one at this address use one id. Without an address, the other one is this server.
+    Duplicate(Sighting, Option<SocketAddr>),
+}
+
+/// What the decisions depend on, and the credentials that they change.
+pub(crate) struct Context<'a> {
+    pub(crate) me: ServerId,
+    pub(crate) own: &'a mut Claim,
+    /// False on an observer master.
+    pub(crate) is_leader: bool,
+    pub(crate) membership: &'a Membership,
+    pub(crate) leadership: &'a Leadership,
+    /// When something last arrived on a link.
+    pub(crate) last_seen: &'a dyn Fn(LinkId) -> Duration,
+    pub(crate) now: Duration,
+    pub(crate) tick: Duration,
+    pub(crate) decisions: Vec<Decision>,
+}
+
+impl Context<'_> {
+    fn roster(&self) -> &Roster {
+        &self.own.credentials.roster
+    }
+
+    /// Returns true if every quorum in which `id` may take part has another voter for which `has` is true. An id that is a quorum by
+    /// itself cannot be fenced.
+    fn fences(&self, id: ServerId, has: impl Fn(ServerId) -> bool) -> bool {
+        self.membership.configurations().map(|it| it.ensemble()).all(|voters| {
+            !voters.is_voter(id) || voters.is_quorum_alone(id) || !voters.is_quorum(|voter| voter == id || !has(voter))
+        })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum State {
+    /// Its first packet is held back. A warning is due at this time.
+    Waiting(Message, Option<Duration>),
+    Admitted,
+    /// It has no credentials, and its history shows that it was replaced. The link times out, which slows its retries.
+    Refused,
+}
+
+/// A learner that has sent its first packet.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Applicant {
+    id: ServerId,
+    address: SocketAddr,
+    /// `None` for ZooKeeper and earlier releases.
+    claim: Option<Claim>,
+    state: State,
+    /// The roster that it was sent last.
+    sent: Option<Roster>,
+    /// Without a claim, until it is recorded: the end of its history, and that of the leader's when it connected.
+    unrecorded: Option<(Zxid, Option<Zxid>)>,
+    /// Another process has used its id. That is a duplicate if both are alive after this time.
+    contested_from: Option<Duration>,
+}
+
+impl Applicant {
+    fn sighting(&self) -> Sighting {
+        Sighting::new(self.id, self.claim.as_ref().map(|claim| &claim.credentials), self.address)
+    }
+
+    /// Returns true unless it has an incarnation that does not hold its id.
+    fn may_count(&self, roster: &Roster) -> bool {
+        self.claim.as_ref().is_none_or(|claim| roster.is_holder(self.id, claim.credentials.incarnation))
+    }
+}
+
+/// The servers that have connected to a leader or an observer master.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Admission {
+    addresses: BTreeMap<LinkId, SocketAddr>,
+    applicants: BTreeMap<LinkId, Applicant>,
+    /// The incarnation whose promise and acknowledgements the leadership has for each voter. These outlive a link.
+    counted: BTreeMap<ServerId, Incarnation>,
+    /// [`Applicant::contested_from`] for this server.
+    contested_from: Option<Duration>,
+}
+
+impl Admission {
+    pub(crate) fn connected(&mut self, link: LinkId, address: SocketAddr) {
+        self.addresses.insert(link, address);
+    }
+
+    pub(crate) fn disconnected(&mut self, link: LinkId) {
+        self.addresses.remove(&link);
+        self.applicants.remove(&link);
+    }
+
+    /// What was queued on a link has been discarded.
+    pub(crate) fn resend(&mut self, link: LinkId) {
+        self.applicants.entry(link).and_modify(|applicant| applicant.sent = None);
+    }
+
+    /// Returns true if a link has yet to send its first packet.
+    pub(crate) fn is_new(&self, link: LinkId) -> bool {
+        self.addresses.contains_key(&link)
+    }
+
+    /// Takes the first packet of a link, in which the learner says that it is server `id`.
+    pub(crate) fn apply(&mut self, context: &mut Context<'_>, link: LinkId, id: ServerId, first: Message) {
+        let Some(address) = self.addresses.remove(&link) else { return };
+        let claim = Claim::of(&first);
+        claim.iter().for_each(|claim| context.own.credentials.roster.merge(&claim.credentials.roster));
+        let state = State::Waiting(first, Some(context.now + context.tick));
+        let new = Applicant { id, address, claim, state, sent: None, unrecorded: None, contested_from: None };
+        self.applicants.retain(|older, old| {
+            // A clone of a running VM has the same process number, and servers behind NAT have the same address.
+            let is_same = old.sighting().process == new.sighting().process && old.address.ip() == address.ip();
+            let is_superseded = old.id == id && (is_same || mutation::is_on(Mutation::DuplicatesEvictEachOther));
+            context.decisions.extend(is_superseded.then_some(Decision::Close(*older, id)));
+            !is_superseded
+        });
+        self.applicants.insert(link, new);
+    }
+
+    /// The learner on `link` has stored these credentials.
+    pub(crate) fn update(&mut self, context: &mut Context<'_>, link: LinkId, credentials: Credentials) {
+        if let Some(claim) = self.applicants.get_mut(&link).and_then(|applicant| applicant.claim.as_mut()) {
+            context.own.credentials.roster.merge(&credentials.roster);
+            claim.credentials = credentials;
+        }
+    }
+
+    /// Checks the history in the `ACKEPOCH` of a learner without credentials. Returns false if the packet must be ignored.
+    pub(crate) fn check_history(&mut self, context: &Context<'_>, link: LinkId, ack: &Message) -> bool {
+        let applicant = self.applicants.get_mut(&link).filter(|it| it.claim.is_none() && context.is_leader);
+        let Some(Applicant { id, address, state, unrecorded, .. }) = applicant else { return true };
+        let last = ack.extension(Extension::LogEnd).map_or(ack.zxid, |last| Zxid(last as i64));
+        if context.membership.is_voter(*id) && context.roster().is_predecessor(*id, last) {
+            tracing::error!(
+                "server {id} at {address} is refused: its data ends with {last}, which is from before server {id} was replaced. \
+                 Stop it; or if it is meant to be server {id}, give it empty directories"
+            );
+            *state = State::Refused;
+            return false;
+        }
+        *unrecorded = Some((last, context.leadership.last_committed()));
+        true
+    }
+
+    /// The link that speaks for each id.
+    fn incumbents(&self, context: &Context<'_>) -> BTreeMap<ServerId, LinkId> {
+        let mut all: Vec<_> = self.applicants.iter().collect();
+        all.retain(|(_, it)| it.state != State::Refused && it.id != context.me);
+        all.sort_by_key(|(link, it)| {
+            let is_appointed = context.roster().appointed(it.id) == Some(it.sighting().incarnation);
+            (is_appointed && context.is_leader, it.state == State::Admitted, Reverse(**link))
+        });
+        // The last link of an id stays in the map.
+        all.into_iter().map(|(link, it)| (it.id, *link)).collect()
+    }
+
+    /// A process is looking for a leader.
+    pub(crate) fn sight(&mut self, context: &mut Context<'_>, seen: Sighting) {
+        let link = self.incumbents(context).get(&seen.id).copied();
+        let process = link.map_or(context.own.credentials.process, |link| self.applicants[&link].sighting().process);
+        if process != seen.process {
+            self.contest(context, link, seen);
+        }
+    }
+
+    /// A `rival` uses the id of the learner on `link`, or else perhaps that of this server. It may also be that server after a restart.
+    fn contest(&mut self, context: &mut Context<'_>, link: Option<LinkId>, rival: Sighting) {
+        let incumbent = link.and_then(|link| self.applicants.get_mut(&link));
+        let (incarnation, address, contested_from) = match incumbent {
+            Some(it) => (it.sighting().incarnation, Some(it.address), &mut it.contested_from),
+            None if rival.id == context.me => (context.own.credentials.incarnation, None, &mut self.contested_from),
+            None => return,
+        };
+        match *contested_from {
+            None => *contested_from = Some(context.now + context.tick),
+            Some(from) if link.map_or(context.now, context.last_seen) >= from => {
+                *contested_from = Some(context.now + context.tick * REPORT_TICKS);
+                context.decisions.push(Decision::Duplicate(rival, address));
+            }
+            Some(_) => return,
+        }
+        if incarnation == rival.incarnation && incarnation != Incarnation::NONE {
+            match link {
+                _ if mutation::is_on(Mutation::ClonesKeepTheIncarnation) => {}
+                Some(link) => context.decisions.push(Decision::Send(link, Notice::Renew)),
+                None => context.own.credentials.renew(context.me),
+            }
+        }
+    }
+
+    /// Makes all decisions that are due. Call this after every change, and with every round of pings.
+    pub(crate) fn review(&mut self, context: &mut Context<'_>) {
+        let incumbents = self.incumbents(context);
+        let rivals = self.applicants.iter().filter(|(link, it)| incumbents.get(&it.id) != Some(link));
+        for rival in rivals.map(|(_, it)| it.sighting()).collect::<Vec<_>>() {
+            self.contest(context, incumbents.get(&rival.id).copied(), rival);
+        }
+        // Only a quorum knows the holders.
+        if context.is_leader && context.membership.is_quorum(|id| id == context.me || incumbents.contains_key(&id)) {
+            self.record_servers_without_credentials(context);
+            self.transfer(context, &incumbents, context.me, &context.own.clone());
+            for applicant in incumbents.values().map(|link| &self.applicants[link]) {
+                applicant.claim.iter().for_each(|claim| self.transfer(context, &incumbents, applicant.id, claim));
+            }
+        }
+        self.forget_former_holders(context);
+        for (link, applicant) in self.applicants.iter_mut().filter(|(_, it)| it.claim.is_some()) {
+            if applicant.sent.as_ref() != Some(context.roster()) {
+                applicant.sent = Some(context.roster().clone());
+                context.decisions.push(Decision::Send(*link, Notice::Credentials(context.own.credentials.clone())));
+            }
+        }
+        incumbents.values().for_each(|link| self.admit(context, &incumbents, *link));
+    }
+
+    /// Records that a synchronized learner without credentials has taken an id, after a downgrade or as a replacement.
+    fn record_servers_without_credentials(&mut self, context: &mut Context<'_>) {
+        for (_, it) in self.applicants.iter_mut().filter(|(link, _)| context.leadership.is_synchronized(**link)) {
+            let roster = &mut context.own.credentials.roster;
+            if let Some((last, leaders)) = it.unrecorded.take()
+                && (last == Zxid::ZERO || roster.excludes(it.id, Incarnation::NONE))
+            {
+                roster.appoint(it.id, Incarnation::NONE, leaders.filter(|_| last == Zxid::ZERO));
+            }
+        }
+    }
+
+    /// Takes the steps that are possible to make the server with this `claim` the holder of `id`.
+    fn transfer(
+        &self,
+        context: &mut Context<'_>,
+        incumbents: &BTreeMap<ServerId, LinkId>,
+        id: ServerId,
+        claim: &Claim,
+    ) {
+        let (incarnation, (_, last), roster) = (claim.credentials.incarnation, claim.history, context.roster());
+        if roster.is_holder(id, incarnation) {
+            return;
+        }
+        let is_vacant = !roster.excludes(id, Incarnation::NONE) && !roster.is_predecessor(id, last);
+        let is_immediate = is_vacant || claim.is_declared_new || mutation::is_on(Mutation::AnyServerMayUseAnId);
+        if roster.appointed(id) != Some(incarnation) {
+            if !is_immediate && !self.can_fence(context, incumbents, id) {
+                return Probe::IdTransferWaits.hit();
+            }
+            if !is_vacant {
+                Probe::IdTransferred.hit();
+                tracing::info!("server {id} has the new incarnation {incarnation}; its predecessor no longer counts");
+            }
+            let replaced_at = context.leadership.last_committed().filter(|_| last == Zxid::ZERO);
+            context.own.credentials.roster.appoint(id, incarnation, replaced_at);
+        }
+        if is_immediate || self.is_fenced(context, incumbents, id) {
+            context.own.credentials.roster.confirm(id);
+        }
+    }
+
+    /// The roster of `voter`, if it is connected and may witness a transfer. A server that was replaced itself may not. Nor may one
+    /// that is ahead of a new leader: it and the old holder may be the only ones that have a committed write.
+    fn witness<'a>(
+        &'a self,
+        context: &'a Context<'_>,
+        incumbents: &BTreeMap<ServerId, LinkId>,
+        voter: ServerId,
+    ) -> Option<&'a Roster> {
+        let (roster, is_established) = (context.roster(), context.leadership.is_established());
+        if voter == context.me {
+            return (is_established || !context.own.credentials.is_displaced(voter)).then_some(roster);
+        }
+        let applicant = &self.applicants[incumbents.get(&voter)?];
+        // A server without credentials stores no roster, and must not keep an ensemble from replacing a disk.
+        let Some(Claim { credentials, history, .. }) = &applicant.claim else { return Some(roster) };
+        let is_displaced = credentials.was_holder && roster.excludes(voter, credentials.incarnation);
+        let may_witness = match is_established {
+            true => !is_displaced || applicant.state == State::Admitted,
+            false => {
+                !is_displaced && (*history <= context.own.history || !context.membership.ensemble().may_lead(voter))
+            }
+        };
+        may_witness.then_some(&credentials.roster)
+    }
+
+    /// Returns true if enough voters are connected to fence the old holder of `id`.
+    fn can_fence(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, id: ServerId) -> bool {
+        context.fences(id, |voter| self.witness(context, incumbents, voter).is_some())
+    }
+
+    /// Returns true if enough voters have stored the appointment for `id`.
+    fn is_fenced(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, id: ServerId) -> bool {
+        let knows = |roster: &Roster| roster.agrees_on(context.roster(), id);
+        context.fences(id, |voter| self.witness(context, incumbents, voter).is_some_and(knows))
+            || mutation::is_on(Mutation::IdsAreTransferredInOnePhase)
+    }
+
+    fn forget_former_holders(&mut self, context: &mut Context<'_>) {
+        for (id, incarnation) in std::mem::take(&mut self.counted) {
+            match self.applicants.values().find(|it| it.id == id && it.state == State::Admitted) {
+                Some(linked) => self.counted.extend(linked.claim.as_ref().map(|it| (id, it.credentials.incarnation))),
+                None if context.roster().excludes(id, incarnation) => context.decisions.push(Decision::Forget(id)),
+                None => self.counted.extend(context.membership.is_voter(id).then_some((id, incarnation))),
+            }
+        }
+    }
+
+    /// Admits the incumbent on `link` if it waits and may be admitted.
+    fn admit(&mut self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, link: LinkId) {
+        let applicant @ Applicant { id, address, state: State::Waiting(first, warn_at), .. } = &self.applicants[&link]
+        else {
+            return;
+        };
+        let (id, roster) = (*id, context.roster());
+        let counts = |it: &&Applicant| it.id != id && it.state == State::Admitted && context.membership.is_voter(it.id);
+        let mut quorum = self.applicants.values().filter(counts).chain([applicant]);
+        let unconfirmed = match roster.is_holder(context.me, context.own.credentials.incarnation) {
+            true => quorum.find(|it| !it.may_count(roster)).map(|it| it.id),
+            false => Some(context.me),
+        };
+        // A first appointment is confirmed at once, but the voters that are present should store it, too.
+        let is_known = self.is_fenced(context, incumbents, id) || !self.can_fence(context, incumbents, id);
+        let state = if unconfirmed.is_none() && is_known || !context.is_leader || !context.membership.is_voter(id) {
+            let incarnation = applicant.sighting().incarnation;
+            if self.counted.insert(id, incarnation).is_some_and(|former| former != incarnation) {
+                context.decisions.push(Decision::Forget(id));
+            }
+            context.decisions.push(Decision::Admit(link, first.clone()));
+            State::Admitted
+        } else if let Some(unconfirmed) = unconfirmed.filter(|_| warn_at.is_some_and(|at| at <= context.now)) {
+            tracing::warn!(
+                "server {id} at {address} is not admitted yet: server {unconfirmed} is not confirmed as the holder of its id, so \
+                 it needs a quorum of the other voters. Start the missing ones; if server {unconfirmed} was replaced, stop it"
+            );
+            State::Waiting(first.clone(), None)
+        } else {
+            return;
+        };
+        self.applicants.entry(link).and_modify(|applicant| applicant.state = state);
+    }
+}

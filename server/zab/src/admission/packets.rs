@@ -1,0 +1,101 @@
+//! How credentials travel over a link. Like an [`Extension`](crate::message::Extension), they are in a packet's list of identities.
+//!
+//! **Invariant**: a [`Notice`] is sent only to a peer that has shown credentials on that link, because others would take it for a
+//! heartbeat.
+
+use crate::message::Message;
+use crate::roster::{Credentials, Incarnation, hex};
+use corral_proto::peer::PacketKind;
+use corral_proto::{ServerId, Zxid};
+use std::net::SocketAddr;
+
+const CREDENTIALS: &str = "corral-credentials";
+const HISTORY: &str = "corral-history";
+const RENEW: &str = "corral-renew";
+const SIGHTING: &str = "corral-sighting";
+
+/// What a learner adds to its first packet.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Claim {
+    pub(crate) credentials: Credentials,
+    /// Its `currentEpoch`, and the end of its log.
+    pub(crate) history: (u32, Zxid),
+    /// It has no data, and the operator has said that it counts all the same ([`crate::election::Newcomer::IsNew`]).
+    pub(crate) is_declared_new: bool,
+}
+
+impl Claim {
+    pub(crate) fn attach(&self, message: Message) -> Message {
+        let history = format!("{:x} {:x} {}", self.history.0, self.history.1.0, u8::from(self.is_declared_new));
+        message.with_field(CREDENTIALS, &self.credentials.to_string()).with_field(HISTORY, &history)
+    }
+
+    pub(super) fn of(message: &Message) -> Option<Claim> {
+        let mut numbers = message.field(HISTORY)?.split(' ').map(hex);
+        Some(Claim {
+            credentials: Credentials::parse(message.field(CREDENTIALS)?)?,
+            history: (numbers.next()??.try_into().ok()?, Zxid(numbers.next()?? as i64)),
+            is_declared_new: numbers.next()?? == 1,
+        })
+    }
+}
+
+/// A process that has used a server id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Sighting {
+    pub(crate) id: ServerId,
+    /// 0 if it has no credentials.
+    pub(crate) process: u64,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) address: SocketAddr,
+}
+
+impl Sighting {
+    pub(crate) fn new(id: ServerId, credentials: Option<&Credentials>, address: SocketAddr) -> Sighting {
+        let (process, incarnation) = credentials.map_or((0, Incarnation::NONE), |it| (it.process, it.incarnation));
+        Sighting { id, process, incarnation, address }
+    }
+
+    fn parse(text: &str) -> Option<Sighting> {
+        let mut words = text.split(' ');
+        Some(Sighting {
+            id: ServerId(words.next()?.parse().ok()?),
+            process: hex(words.next()?)?,
+            incarnation: Incarnation::parse(words.next()?)?,
+            address: words.next()?.parse().ok()?,
+        })
+    }
+}
+
+/// A packet about server ids. It may be sent in any phase of a link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Notice {
+    /// The sender has stored these credentials.
+    Credentials(Credentials),
+    /// From a leader: a clone of the learner is running, so it must renew its incarnation.
+    Renew,
+    /// From a learner: this process is looking for a leader.
+    Sighting(Sighting),
+}
+
+impl Notice {
+    pub(crate) fn to_message(&self) -> Message {
+        let ping = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
+        match self {
+            Notice::Credentials(credentials) => ping.with_field(CREDENTIALS, &credentials.to_string()),
+            Notice::Renew => ping.with_field(RENEW, "1"),
+            Notice::Sighting(Sighting { id, process, incarnation, address }) => {
+                ping.with_field(SIGHTING, &format!("{id} {process:x} {incarnation} {address}"))
+            }
+        }
+    }
+
+    pub(crate) fn of(message: &Message) -> Option<Notice> {
+        if message.kind != PacketKind::Ping || message.zxid != Message::NO_HEARTBEAT {
+            return None;
+        }
+        let credentials = message.field(CREDENTIALS).and_then(Credentials::parse).map(Notice::Credentials);
+        let sighting = message.field(SIGHTING).and_then(Sighting::parse).map(Notice::Sighting);
+        credentials.or(sighting).or(message.field(RENEW).map(|_| Notice::Renew))
+    }
+}

@@ -1,0 +1,233 @@
+//! A peer's credentials: it shows them to its leader or checks those of its learners, and spreads every change of its roster.
+//!
+//! **Invariant**: the driver stores changed credentials before it carries out any further action ([`Peer::take_credentials`]).
+//!
+//! **Not here**: the rules ([`crate::roster`]), and a leader's decisions (`crate::admission`).
+
+use super::leading::Leading;
+use super::{Peer, Role};
+use crate::action::{Action, PeerPort};
+use crate::admission::{Admission, Claim, Context, Decision, Notice, Sighting};
+use crate::coverage::Probe;
+use crate::election::Newcomer;
+use crate::leadership::LinkId;
+use crate::message::Message;
+use crate::roster::Credentials;
+use corral_proto::ServerId;
+use corral_proto::peer::PacketKind;
+use corral_proto::peer::learner::LearnerInfo;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// The exchange of credentials on the link to a leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Exchange {
+    /// The leader has sent credentials, so it understands notices.
+    pub(super) is_mutual: bool,
+    /// The credentials that the leader was sent last.
+    pub(super) sent: Option<Credentials>,
+    /// No further sighting is forwarded before this time.
+    next_sighting: Duration,
+}
+
+impl Peer {
+    /// Gives a new peer its credentials. Without them it trusts every server id, as ZooKeeper does.
+    pub fn identify(&mut self, credentials: Credentials) {
+        (self.credentials, self.has_new_credentials) = (Some(credentials), true);
+    }
+
+    /// The current credentials.
+    pub fn credentials(&self) -> Option<&Credentials> {
+        self.credentials.as_ref()
+    }
+
+    /// The credentials, if they have changed since the last call. The driver must make them durable before it carries out the
+    /// actions that it has been given, and append them to its votes ([`crate::VoteAnnex`]).
+    pub fn take_credentials(&mut self) -> Option<Credentials> {
+        std::mem::take(&mut self.has_new_credentials).then(|| self.credentials.clone())?
+    }
+
+    /// How often this peer has reported two live processes with one id.
+    pub fn duplicates(&self) -> u64 {
+        self.duplicates
+    }
+
+    /// Reports that the process at `rival` uses the id of the one at `incumbent`, or else that of this server.
+    pub fn report_duplicate(&mut self, id: ServerId, incumbent: Option<SocketAddr>, rival: SocketAddr) {
+        Probe::DuplicateReported.hit();
+        self.duplicates += 1;
+        let own = self.membership.server(id).map_or(String::new(), |spec| format!("{} ", spec.addresses[0].quorum));
+        let incumbent = incumbent.map_or(format!("{own}(this server)"), |address| address.to_string());
+        tracing::error!(
+            "duplicate server id: {incumbent} and {rival} both claim to be server {id}. Only the first one takes part. Stop the \
+             one that is not meant to be server {id}"
+        );
+    }
+
+    /// What this peer tells a leader about itself.
+    pub(super) fn claim(&self) -> Option<Claim> {
+        Some(Claim {
+            credentials: self.credentials.clone()?,
+            // A member that has lost its history votes without one.
+            history: if self.is_lost { Default::default() } else { (self.epochs.current, self.epochs.last) },
+            is_declared_new: self.options.newcomer == Newcomer::IsNew && self.epochs.current == 0,
+        })
+    }
+
+    /// Changes the credentials, and tells the leader.
+    fn change_credentials(&mut self, out: &mut Vec<Action>, change: impl FnOnce(&mut Credentials)) {
+        let Some(own) = &mut self.credentials else { return };
+        let before = own.clone();
+        change(own);
+        own.was_holder |= own.roster.is_holder(self.options.me, own.incarnation);
+        Probe::IncarnationRenewed.hit_if(own.incarnation != before.incarnation);
+        if own.is_displaced(self.options.me) && !before.is_displaced(self.options.me) {
+            tracing::warn!(
+                "another server has taken over as server {}, so this one does not count for a quorum. Stop it if it was replaced \
+                 or is a copy",
+                self.options.me
+            );
+        }
+        self.has_new_credentials |= *own != before;
+        if let Role::Following(following) = &mut self.role
+            && following.exchange.is_mutual
+            && following.exchange.sent.as_ref() != Some(own)
+        {
+            following.exchange.sent = Some(own.clone());
+            out.push(Action::Send(following.link, Notice::Credentials(own.clone()).to_message()));
+        }
+    }
+
+    /// Takes the credentials in a vote. The leader is told of a process that `is_looking`, because it knows whether the id is in use.
+    pub(super) fn learn_credentials(
+        &mut self,
+        now: Duration,
+        (seen, is_looking): (Sighting, bool),
+        theirs: &Credentials,
+        out: &mut Vec<Action>,
+    ) {
+        self.change_credentials(out, |own| own.roster.merge(&theirs.roster));
+        if let Role::Following(following) = &mut self.role
+            && is_looking
+            && following.exchange.is_mutual
+            && following.exchange.next_sighting <= now
+        {
+            following.exchange.next_sighting = now + self.options.tick / 2;
+            out.push(Action::Send(following.link, Notice::Sighting(seen).to_message()));
+        }
+        self.admit(now, out, |admission, context| is_looking.then(|| admission.sight(context, seen)));
+    }
+
+    /// This learner has adopted its leader's epoch. A leader without credentials has admitted it without a record, so it makes one.
+    pub(super) fn record_own_admission(&mut self, out: &mut Vec<Action>) {
+        let me = self.options.me;
+        if matches!(&self.role, Role::Following(it) if it.port == PeerPort::Quorum && !it.exchange.is_mutual) {
+            self.change_credentials(out, |own| {
+                if !own.roster.is_holder(me, own.incarnation) {
+                    own.roster.appoint(me, own.incarnation, None);
+                    own.roster.confirm(me);
+                }
+            });
+        }
+    }
+
+    /// Handles the packets that concern server ids, and returns any other.
+    pub(super) fn screen(
+        &mut self,
+        now: Duration,
+        link: LinkId,
+        message: Message,
+        out: &mut Vec<Action>,
+    ) -> Option<Message> {
+        if self.credentials.is_none() {
+            return Some(message);
+        }
+        if let Some(notice) = Notice::of(&message) {
+            self.on_notice(now, link, notice, out);
+            return None;
+        }
+        match message.kind {
+            PacketKind::FollowerInfo | PacketKind::ObserverInfo if !self.is_link_to_leader(link) => {
+                let Ok(LearnerInfo { sid, .. }) = LearnerInfo::decode(message.bytes()) else { return Some(message) };
+                match self.leading()?.admission.is_new(link) {
+                    true => _ = self.admit(now, out, |admission, context| admission.apply(context, link, sid, message)),
+                    false => self.drop_learner(now, link, "it has repeated its first packet".to_owned(), out),
+                }
+                None
+            }
+            PacketKind::AckEpoch => {
+                let is_valid =
+                    self.admit(now, out, |admission, context| admission.check_history(context, link, &message));
+                (is_valid != Some(false)).then_some(message)
+            }
+            _ => Some(message),
+        }
+    }
+
+    fn on_notice(&mut self, now: Duration, link: LinkId, notice: Notice, out: &mut Vec<Action>) {
+        let me = self.options.me;
+        match &mut self.role {
+            Role::Following(following) if following.link == link => {
+                following.exchange.is_mutual = true;
+                self.change_credentials(out, |own| match notice {
+                    Notice::Credentials(leaders) => own.roster.merge(&leaders.roster),
+                    Notice::Renew => own.renew(me),
+                    Notice::Sighting(_) => {}
+                });
+            }
+            _ => {
+                self.admit(now, out, |admission, context| match notice {
+                    Notice::Credentials(credentials) => admission.update(context, link, credentials),
+                    Notice::Sighting(seen) => admission.sight(context, seen),
+                    Notice::Renew => {}
+                });
+            }
+        }
+    }
+
+    /// Admits the learners that need not wait any longer.
+    pub(super) fn review_admissions(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.admit(now, out, |_, _| ());
+    }
+
+    /// Runs a `step` of the admission, if this peer serves learners, and acts on all decisions that are due.
+    fn admit<R>(
+        &mut self,
+        now: Duration,
+        out: &mut Vec<Action>,
+        step: impl FnOnce(&mut Admission, &mut Context<'_>) -> R,
+    ) -> Option<R> {
+        let (mut own, membership) = (self.claim()?, self.membership.clone());
+        let (me, tick, is_leader) = (self.options.me, self.options.tick, self.leadership().is_some());
+        let Leading { leadership, timeouts, admission } = self.leading()?;
+        let mut context = Context {
+            me,
+            own: &mut own,
+            is_leader,
+            membership: &membership,
+            leadership,
+            last_seen: &|link| timeouts.last_seen(link),
+            now,
+            tick,
+            decisions: Vec::new(),
+        };
+        let result = step(admission, &mut context);
+        admission.review(&mut context);
+        let mut decisions = context.decisions;
+        // The leadership must see a learner's new link before it loses the old one, or it may give up for lack of a quorum.
+        decisions.sort_by_key(|decision| matches!(decision, Decision::Close(..)));
+        self.change_credentials(out, |credentials| *credentials = own.credentials);
+        for decision in decisions {
+            match decision {
+                Decision::Admit(link, first) => {
+                    self.lead(now, out, |leading, actions| leading.leadership.on_message(link, first, actions));
+                }
+                Decision::Send(link, notice) => out.push(Action::Send(link, notice.to_message())),
+                Decision::Close(link, id) => self.drop_learner(now, link, format!("server {id} has reconnected"), out),
+                Decision::Forget(id) => self.lead(now, out, |leading, _| leading.leadership.forget(id)),
+                Decision::Duplicate(rival, incumbent) => self.report_duplicate(rival.id, incumbent, rival.address),
+            }
+        }
+        Some(result)
+    }
+}

@@ -1,0 +1,247 @@
+//! Which server holds each id. Two servers that both count as one voter would make two disjoint quorums possible.
+//!
+//! Each data directory has a random [`Incarnation`], and a [`Roster`] names the incarnation that holds each id. Members store their
+//! roster with their epochs, and merge the rosters that arrive with votes and over links. A leader counts only confirmed holders.
+//!
+//! A leader transfers an id in two phases. First it *appoints* the new incarnation, which fences the old one on every member that
+//! stores this. It *confirms* the appointment when the other voters that have stored it intersect every quorum. So any quorum with
+//! the old server has a member that tells its leader of the transfer.
+//!
+//! A clone has the incarnation of its original. When both are seen, the one that is connected *renews* its incarnation. That needs no
+//! confirmation, because the id stays with the same server.
+//!
+//! **Invariants**: merging is commutative, associative and idempotent, so rosters converge. A member stores a roster before it sends
+//! it. A roster has at most [`IDS_MAX`] entries.
+//!
+//! **Not here**: when a leader appoints and confirms (`admission`).
+
+use corral_proto::{ServerId, Zxid};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The most ids in a roster. The oldest appointments are forgotten, and a leader repeats those of its learners.
+pub const IDS_MAX: usize = 256;
+
+/// Distinguishes the servers that have used one id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Incarnation {
+    random: u64,
+    /// Grows by a random step with each renewal.
+    renewal: u64,
+}
+
+impl Incarnation {
+    /// Stands for a ZooKeeper server or an earlier release, which have no incarnation.
+    pub const NONE: Incarnation = Incarnation { random: 0, renewal: 0 };
+
+    pub(crate) fn parse(text: &str) -> Option<Incarnation> {
+        let (random, renewal) = text.split_once('.')?;
+        Some(Incarnation { random: hex(random)?, renewal: hex(renewal)? })
+    }
+}
+
+impl fmt::Display for Incarnation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}.{:x}", self.random, self.renewal)
+    }
+}
+
+/// The entry of one id. Of two entries the greater one wins, so the order of the fields matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Holder {
+    generation: u64,
+    incarnation: Incarnation,
+    is_confirmed: bool,
+    /// The newest committed transaction when a server without data last took the id. It identifies predecessors that have no
+    /// incarnation: their history ends earlier.
+    replaced_at: Zxid,
+}
+
+/// The holder of each id, as far as one member knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Roster(BTreeMap<ServerId, Holder>);
+
+impl Roster {
+    /// Adds what `other` knows.
+    pub fn merge(&mut self, other: &Roster) {
+        other.0.iter().for_each(|(id, holder)| self.insert(*id, *holder));
+    }
+
+    fn insert(&mut self, id: ServerId, holder: Holder) {
+        self.0.entry(id).and_modify(|known| *known = holder.max(*known)).or_insert(holder);
+        if self.0.len() > IDS_MAX {
+            let oldest = self.0.iter().min_by_key(|(_, holder)| **holder).map(|(id, _)| *id);
+            self.0.retain(|id, _| Some(*id) != oldest);
+        }
+    }
+
+    /// The incarnation that was last appointed for `id`.
+    pub fn appointed(&self, id: ServerId) -> Option<Incarnation> {
+        self.0.get(&id).map(|holder| holder.incarnation)
+    }
+
+    /// Returns true if `id` was last given to another incarnation than this one.
+    pub fn excludes(&self, id: ServerId, incarnation: Incarnation) -> bool {
+        self.appointed(id).is_some_and(|appointed| appointed != incarnation)
+    }
+
+    /// Returns true if `incarnation` is the confirmed holder of `id`.
+    pub fn is_holder(&self, id: ServerId, incarnation: Incarnation) -> bool {
+        self.0.get(&id).is_some_and(|holder| holder.incarnation == incarnation && holder.is_confirmed)
+    }
+
+    /// Returns true if both rosters have the same appointment for `id`.
+    pub(crate) fn agrees_on(&self, other: &Roster, id: ServerId) -> bool {
+        let appointment = |roster: &Roster| roster.0.get(&id).map(|it| (it.generation, it.incarnation.random));
+        appointment(self) == appointment(other)
+    }
+
+    /// Returns true if a server whose history ends with `last` held `id` before it was replaced.
+    pub(crate) fn is_predecessor(&self, id: ServerId, last: Zxid) -> bool {
+        last > Zxid::ZERO && self.0.get(&id).is_some_and(|holder| last < holder.replaced_at)
+    }
+
+    /// Gives `id` to `incarnation`, unconfirmed. `replaced_at` is given if that server has no data.
+    pub(crate) fn appoint(&mut self, id: ServerId, incarnation: Incarnation, replaced_at: Option<Zxid>) {
+        let newest = self.0.values().map(|holder| holder.generation).max().unwrap_or(0);
+        let replaced_at = replaced_at.or(self.0.get(&id).map(|holder| holder.replaced_at)).unwrap_or_default();
+        self.insert(id, Holder { generation: newest.saturating_add(1), incarnation, is_confirmed: false, replaced_at });
+    }
+
+    /// Confirms the appointment for `id`.
+    pub(crate) fn confirm(&mut self, id: ServerId) {
+        self.0.entry(id).and_modify(|holder| holder.is_confirmed = true);
+    }
+}
+
+/// What a server tells other members about itself. This prevents accidents; it is not authentication.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Credentials {
+    /// A random number of the process, which tells a reconnection from a clone.
+    pub(crate) process: u64,
+    pub(crate) incarnation: Incarnation,
+    /// It has been the confirmed holder of its id at some time.
+    pub(crate) was_holder: bool,
+    pub(crate) roster: Roster,
+}
+
+impl Credentials {
+    /// The credentials of a process that has drawn the number `random`, and has found the text of [`Credentials::stored`]. Without
+    /// that text it gets a new incarnation.
+    pub fn new(random: u64, stored: Option<&str>) -> Credentials {
+        let incarnation = Incarnation { random: random.max(1), renewal: 0 };
+        let new = Credentials { process: random, incarnation, was_holder: false, roster: Roster::default() };
+        stored.and_then(|stored| Credentials::parse(&format!("{random:x} {stored}"))).unwrap_or(new)
+    }
+
+    /// The part that outlives the process, as one line.
+    pub fn stored(&self) -> String {
+        let entry = |(id, Holder { generation, incarnation, is_confirmed, replaced_at }): (&ServerId, &Holder)| {
+            format!(" {id}:{generation:x}:{incarnation}:{}:{:x}", u8::from(*is_confirmed), replaced_at.0)
+        };
+        let entries: String = self.roster.0.iter().map(entry).collect();
+        format!("{} {}{entries}", self.incarnation, u8::from(self.was_holder))
+    }
+
+    /// Parses what `Display` has written.
+    pub(crate) fn parse(text: &str) -> Option<Credentials> {
+        let entry = |word: &str| {
+            let mut parts = word.split(':');
+            let id = ServerId(parts.next()?.parse().ok()?);
+            let (generation, incarnation) = (hex(parts.next()?)?, Incarnation::parse(parts.next()?)?);
+            let (is_confirmed, replaced_at) = (parts.next()? == "1", Zxid(hex(parts.next()?)? as i64));
+            Some((id, Holder { generation, incarnation, is_confirmed, replaced_at }))
+        };
+        let mut words = text.split(' ');
+        Some(Credentials {
+            process: hex(words.next()?)?,
+            incarnation: Incarnation::parse(words.next()?)?,
+            was_holder: words.next()? == "1",
+            roster: Roster(words.take(IDS_MAX).map(entry).collect::<Option<_>>()?),
+        })
+    }
+
+    /// The incarnation of this server.
+    pub fn incarnation(&self) -> Incarnation {
+        self.incarnation
+    }
+
+    /// The holders that this server knows.
+    pub fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    /// Returns true if this server once held `id`, and another one has been appointed since.
+    pub fn is_displaced(&self, id: ServerId) -> bool {
+        self.was_holder && self.roster.excludes(id, self.incarnation)
+    }
+
+    /// Takes an incarnation that no existing copy of the data has, if this server holds `id`.
+    pub(crate) fn renew(&mut self, id: ServerId) {
+        if let Some(holder) = self.roster.0.get_mut(&id).filter(|holder| holder.incarnation == self.incarnation) {
+            holder.incarnation.renewal = holder.incarnation.renewal.saturating_add(1 + self.process % (1 << 32));
+            self.incarnation = holder.incarnation;
+        }
+    }
+}
+
+impl fmt::Display for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x} {}", self.process, self.stored())
+    }
+}
+
+pub(crate) fn hex(text: &str) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: ServerId = ServerId(3);
+
+    fn holder(random: u64) -> Credentials {
+        let mut credentials = Credentials::new(random, None);
+        credentials.roster.appoint(ID, credentials.incarnation, Some(Zxid::new(2, 5)));
+        credentials.roster.confirm(ID);
+        Credentials { was_holder: true, ..credentials }
+    }
+
+    #[test]
+    fn the_stored_text_is_stable_and_survives_a_restart() {
+        let (before, stored) = (holder(0xab), "ab.0 1 3:1:ab.0:1:200000005");
+        assert_eq!(before.stored(), stored);
+        assert_eq!(Credentials::parse(&before.to_string()).as_ref(), Some(&before));
+        assert_eq!(Credentials::new(7, Some(stored)), Credentials { process: 7, ..before });
+        for text in ["", "1", "1 2 1", "1 2.0 1 3", "1 2.0 1 3:1:x.0:1:0"] {
+            assert_eq!(Credentials::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_renewal_displaces_a_clone_but_not_a_successor() {
+        let (mut original, mut clone) = (holder(9), holder(9));
+        let (mut leaders, successor) = (original.roster.clone(), Credentials::new(1, None).incarnation);
+        leaders.appoint(ID, successor, None);
+        original.renew(ID);
+        clone.roster.merge(&original.roster);
+        assert!(clone.is_displaced(ID) && clone.roster.is_holder(ID, original.incarnation));
+        original.roster.merge(&leaders);
+        assert!(original.is_displaced(ID) && !original.roster.is_holder(ID, successor));
+        assert_eq!(original.roster.appointed(ID), Some(successor));
+    }
+
+    #[test]
+    fn full_rosters_converge() {
+        let full = |first: i64| {
+            let mut roster = Roster::default();
+            (first..first + 300).for_each(|id| roster.appoint(ServerId(id), holder(id as u64).incarnation, None));
+            roster
+        };
+        let (mut one, mut other) = (full(0), full(100));
+        one.merge(&full(100));
+        other.merge(&full(0));
+        assert_eq!((one.0.len(), &one), (IDS_MAX, &other));
+    }
+}
