@@ -77,6 +77,8 @@ mutations! {
         IdsAreTransferredInOnePhase,
         DuplicatesEvictEachOther,
         ClonesKeepTheIncarnation,
+        FailedCandidatesKeepWinning,
+        PromotedObserversDoNotVote,
     ]
     engine: [
         TruncationNeedsNoProof,
@@ -122,6 +124,7 @@ mutations! {
         TheConfigNodeIsNotPublished,
         FormerMembersAreDialed,
         MembershipIsNotSyncedAtStartup,
+        PendingAddressesAreNotDialed,
     ]
 }
 

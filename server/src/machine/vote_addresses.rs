@@ -17,7 +17,8 @@ const ANNOUNCED_MAX: usize = 256;
 /// The addresses of other servers.
 #[derive(Default)]
 pub(super) struct Addresses {
-    /// Those of the members of the committed and the pending configuration.
+    /// Those of the members of the committed and the pending configuration. A member may have activated a change that is still
+    /// pending here.
     listed: BTreeMap<ServerId, Vec<PeerAddress>>,
     /// The election addresses that servers have announced in place of the listed ones.
     announced: BTreeMap<ServerId, Vec<Endpoint>>,
@@ -28,7 +29,10 @@ impl Addresses {
     pub(super) fn set_membership(&mut self, membership: &Membership) -> Vec<ServerId> {
         let mut before = std::mem::take(&mut self.listed);
         for (id, spec) in membership.configurations().flat_map(Configuration::servers) {
-            self.listed.entry(*id).or_insert_with(|| spec.addresses.clone());
+            let listed = self.listed.entry(*id).or_default();
+            if listed.is_empty() || !mutation::is_on(Mutation::PendingAddressesAreNotDialed) {
+                listed.extend(spec.addresses.iter().cloned());
+            }
         }
         before.retain(|id, old| {
             if mutation::is_on(Mutation::FormerMembersAreDialed) {

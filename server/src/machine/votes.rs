@@ -189,6 +189,7 @@ impl<S: PeerStream> VoteConns<S> {
     /// Uses the addresses of `membership` from now on. Members that have left are forgotten, and connections to old addresses are closed.
     pub fn set_membership(&mut self, membership: &Membership, own: &ServerSpec) {
         self.hello = hello(self.options.me, own);
+        self.annex.set_membership(membership);
         let committed = Configuration::clone(membership.committed());
         self.config_text = match self.options.is_reconfigurable {
             true => committed.to_string(),

@@ -299,13 +299,16 @@ impl Replica {
         let Ok(Revalidated { session, valid }) = Revalidated::decode(message.bytes()) else { return };
         let Some(waiting) = following.renewals.get_mut(&session) else { return };
         let Some(asker) = waiting.pop_front() else { return };
-        if waiting.is_empty() {
+        let is_latest = waiting.is_empty();
+        if is_latest {
             following.renewals.remove(&session);
         }
         if !valid {
             following.session_links.remove(&session);
         }
         let (conn, timeout_ms) = match asker {
+            // The session has been resumed again meanwhile, here or on an observer. The leader cannot tell these apart.
+            Asker::Client((conn, _)) if valid && !is_latest => return self.enqueue(conn, Item::Close { conn }),
             Asker::Client(client) => client,
             Asker::Observer(link) => return self.actions.push(Action::Send(link, message.clone())),
         };

@@ -71,4 +71,10 @@ corral_engine::probes! {
     DuplicateReported,
     /// A server has renewed its incarnation, because a clone was seen.
     IncarnationRenewed,
+    /// An election has passed over a candidate that had failed to establish itself.
+    CandidatePassedOver,
+    /// An election has begun again, because it needs a candidate that was passed over.
+    CandidatesReconsidered,
+    /// An observer has followed a leader whose pending configuration makes it a voter.
+    PromotedObserverFollows,
 }

@@ -24,6 +24,7 @@
 //!
 //! While a reconfiguration is pending, an election needs a joint quorum. The voters that it adds are no candidates yet, but support
 //! the best vote. To join a leader that others have elected, the committed configuration is enough: that leader may not have the change.
+//! An observer that the change makes a voter learns of it from the votes, and connects as a follower.
 //!
 //! An election alone guarantees little. Messages may be late, and two members may both believe that they were
 //! elected. The next step, discovery, makes this harmless. The election only has to end, and to prefer the
@@ -145,6 +146,10 @@ pub struct Election {
     /// The vote for this member itself, with which a candidate starts a round.
     own: Vote,
     is_candidate: bool,
+    /// The candidates that this member does not vote for (`crate::candidates`). It still joins one that others have elected.
+    passed_over: BTreeSet<ServerId>,
+    /// The voters whose pending configuration makes this observer a voter, until the next leader has decided that change.
+    promoted_by: BTreeSet<ServerId>,
     /// During an election the current vote, afterwards the winning vote.
     vote: Vote,
     /// The votes of this round, including this member's own.
@@ -178,6 +183,8 @@ impl Election {
             round: 0,
             own: Vote::NONE,
             is_candidate: true,
+            passed_over: BTreeSet::new(),
+            promoted_by: BTreeSet::new(),
             vote: Vote::NONE,
             ballots: BTreeMap::new(),
             settled: BTreeMap::new(),
@@ -206,12 +213,31 @@ impl Election {
     /// Takes `leader` as elected, because the reconfiguration `zxid` has designated it. `epoch` is that of this member's history.
     pub(crate) fn designate(&mut self, leader: ServerId, zxid: Zxid, epoch: i64, out: &mut Outbox) -> Elected {
         self.own = Vote { leader: self.me, zxid, epoch };
+        self.promoted_by.clear();
         self.end(Vote { leader, zxid, epoch }, self.round, out)
     }
 
     /// Sets whether this member may be elected, from its next [`Election::start`] on.
     pub(crate) fn set_candidate(&mut self, is_candidate: bool) {
         self.is_candidate = is_candidate;
+    }
+
+    /// Sets the candidates that this member does not vote for.
+    pub(crate) fn pass_over(&mut self, candidates: BTreeSet<ServerId>) {
+        self.passed_over = candidates;
+    }
+
+    /// Returns true if `voter` has taken part in this election, and is not known to have ended since.
+    pub(crate) fn has_answered(&self, voter: ServerId) -> bool {
+        voter == self.me || self.seen_voters.contains(&voter) && !self.gone.contains(&voter)
+    }
+
+    /// Notes whether the pending configuration of `voter` makes this observer a voter.
+    pub(crate) fn set_promoted_by(&mut self, voter: ServerId, is_promoted: bool) {
+        match is_promoted && self.membership.is_voter(voter) && !mutation::is_on(Mutation::PromotedObserversDoNotVote) {
+            true => self.promoted_by.insert(voter),
+            false => self.promoted_by.remove(&voter),
+        };
     }
 
     /// The voters that a quorum of newcomers waits for. Empty in any other case.
@@ -300,6 +326,7 @@ impl Election {
         self.settled.clear();
         self.seen_voters.clear();
         self.gone.clear();
+        self.promoted_by.clear();
         self.begin();
         // A sole voter is a quorum, and no notification arrives that would end its election.
         let is_decided = !self.is_lost() && self.agree(&self.ballots, &self.ballot());
@@ -430,7 +457,12 @@ impl Election {
         let is_acceptable = self.is_candidate
             || ballot.vote.leader != self.me
                 && (ballot.vote.epoch, ballot.vote.zxid) >= (self.own.epoch, self.own.zxid);
-        if self.membership.ensemble().may_lead(ballot.vote.leader) && is_better && is_acceptable {
+        let leader = ballot.vote.leader;
+        if self.membership.ensemble().may_lead(leader)
+            && !self.passed_over.contains(&leader)
+            && is_better
+            && is_acceptable
+        {
             self.cast(ballot.vote);
         }
         if (self.round, self.vote) != before {
@@ -515,7 +547,7 @@ impl Election {
         self.may_count = self.is_safe_with(vote);
         self.state = match vote.leader {
             leader if leader == self.me => PeerState::Leading,
-            _ if self.membership.is_observer(self.me) => PeerState::Observing,
+            _ if self.membership.is_observer(self.me) && self.promoted_by.is_empty() => PeerState::Observing,
             _ => PeerState::Following,
         };
         (self.vote, self.round, self.finish_at) = (vote, round.max(self.round), None);

@@ -24,6 +24,7 @@ pub mod reconfig;
 pub mod roster;
 pub mod server_spec;
 
+mod candidates;
 pub mod committed_log;
 pub mod election;
 pub mod leadership;

@@ -45,6 +45,8 @@ pub enum Mutation {
     IdsAreTransferredInOnePhase,
     DuplicatesEvictEachOther,
     ClonesKeepTheIncarnation,
+    FailedCandidatesKeepWinning,
+    PromotedObserversDoNotVote,
 }
 
 /// Returns true if `mutation` is on in this thread.

@@ -5,14 +5,18 @@
 use super::socket::PeerSocket;
 use crate::process::host::spawn;
 use corral_zab::server_spec::Endpoint;
-use crossbeam::channel::bounded;
+use crossbeam::channel::{RecvTimeoutError, bounded};
 use mio::net::TcpStream;
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 /// [`crate::machine::VoteOptions::retry`]. Also the first pause between two attempts to open a connection.
 pub(super) const RETRY: Duration = Duration::from_millis(500);
+
+/// The first and the longest pause before an address that has refused is dialled again, while another one has yet to answer.
+const REDIAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
 /// The way to a member.
 pub(super) enum Way {
@@ -25,6 +29,9 @@ pub(super) enum Way {
 /// Dials all `endpoints` at once, and uses the first connection. A name may have several addresses itself. Those are tried one after
 /// the other: the member may listen on one of them only, as Apache's do.
 ///
+/// A new leader refuses connections for a moment. So an endpoint that refuses is dialled again until all have failed once. Otherwise the
+/// next attempt would have to wait for the timeout in a network that drops packets.
+///
 /// # Errors
 /// No name can be looked up.
 pub(super) fn reach_any(
@@ -34,9 +41,11 @@ pub(super) fn reach_any(
 ) -> io::Result<Option<Way>> {
     let is_only_way = endpoints.len() == 1 && run_handshake.is_none();
     let (sender, results) = bounded(endpoints.len());
-    for Endpoint { host, port } in endpoints {
-        let sender = sender.clone();
-        let dial = move || {
+    let (_until_return, returned) = bounded::<()>(0);
+    let mut unanswered: BTreeSet<usize> = (0..endpoints.len()).collect();
+    for (index, Endpoint { host, port }) in endpoints.into_iter().enumerate() {
+        let (sender, returned, mut pause) = (sender.clone(), returned.clone(), REDIAL.0);
+        let dial = move || loop {
             let all = (&*host, port).to_socket_addrs().map(Vec::from_iter);
             let opened = all.map(|all| match all[..] {
                 [address] if is_only_way => Some(Ok((None, address))),
@@ -44,13 +53,18 @@ pub(super) fn reach_any(
                     all.into_iter().map(|address| open(&address, timeout).map(|socket| (Some(socket), address))),
                 ),
             });
-            let _ = sender.send((host, opened));
+            let is_refused = matches!(&opened, Ok(Some(Err(error))) if error.kind() == ErrorKind::ConnectionRefused);
+            let _ = sender.send((index, host.clone(), opened));
+            if !is_refused || returned.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+            pause = REDIAL.1.min(2 * pause);
         };
         spawn("dial", dial).map_err(io::Error::other)?;
     }
     drop(sender);
     let mut failed = Ok(None);
-    for (host, opened) in results {
+    for (index, host, opened) in results {
         match opened {
             Ok(Some(Ok((None, address)))) => return Ok(Some(Way::Address(address))),
             Ok(Some(Ok((Some(socket), address)))) => {
@@ -66,6 +80,10 @@ pub(super) fn reach_any(
             Ok(Some(Err(error))) => failed = Ok(Some(Way::Closed(error))),
             Err(error) if matches!(failed, Ok(None)) => failed = Err(error),
             Ok(None) | Err(_) => {}
+        }
+        unanswered.remove(&index);
+        if unanswered.is_empty() {
+            break;
         }
     }
     failed
@@ -96,5 +114,35 @@ fn open(address: &SocketAddr, connect_timeout: Duration) -> io::Result<TcpStream
                 return Ok(TcpStream::from_std(socket));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use socket2::{Domain, Socket, Type};
+
+    /// Regression: the attempt failed after the whole timeout of the silent address, and so did the failover that waited for it.
+    #[test]
+    fn a_refusing_address_is_dialled_again_while_another_is_silent() {
+        let bound = || {
+            let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+            socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+            let address = socket.local_addr().unwrap().as_socket().unwrap();
+            (socket, address)
+        };
+        let [(late, wanted), (silent, dropping), (other, failing)] = [bound(), bound(), bound()];
+        // Linux drops the packets for a listener whose backlog is full.
+        silent.listen(0).unwrap();
+        let _backlog = std::net::TcpStream::connect(dropping).unwrap();
+        other.listen(1).unwrap();
+        // The wanted port opens only when the attempt is under way.
+        let handshake = |socket, address, _: &str| match address == wanted {
+            true => Ok(PeerSocket::plain(socket)),
+            false => late.listen(1).and(Err(ErrorKind::InvalidData.into())),
+        };
+        let endpoints = [wanted, dropping, failing].map(|address| Endpoint::parse(&address.to_string()).unwrap());
+        let way = reach_any(endpoints.into(), Duration::from_secs(30), Some(handshake)).unwrap();
+        assert!(matches!(way, Some(Way::Open(_, address)) if address == wanted));
     }
 }

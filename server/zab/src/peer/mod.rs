@@ -19,6 +19,7 @@ mod timeouts;
 mod transitions;
 
 use crate::action::Action;
+use crate::candidates::Candidates;
 use crate::committed_log::CommittedLog;
 use crate::election::{Election, ElectionTimeouts, Newcomer};
 use crate::leadership::{Leadership, LinkId, SyncLimits};
@@ -144,6 +145,7 @@ pub struct Peer {
     has_new_credentials: bool,
     duplicates: u64,
     election: Election,
+    candidates: Candidates,
     epochs: MemberEpochs,
     role: Role,
     /// The role ends with a reconfiguration that is committed, but not applied yet.
@@ -189,6 +191,7 @@ impl Peer {
             has_new_credentials: false,
             duplicates: 0,
             election,
+            candidates: Candidates::default(),
             epochs,
             role: Role::AwaitingLog(None),
             handover: None,

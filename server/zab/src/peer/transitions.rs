@@ -10,6 +10,7 @@ use super::{LogState, Peer, Role};
 use crate::action::{Action, PeerPort, Transition};
 use crate::admission::{Sighting, UNKNOWN_ADDRESS};
 use crate::annex::VoteAnnex;
+use crate::candidates::Candidates;
 use crate::coverage::Probe;
 use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::leadership::{Leadership, LinkId};
@@ -49,6 +50,9 @@ impl Peer {
             Role::Following(_) => tracing::warn!("no longer following: {why}"),
             _ => tracing::info!("looking for a leader again: {why}"),
         }
+        if let Some(leader) = self.leader().filter(|_| self.state() != PeerState::Observing) {
+            self.candidates.failed(leader, matches!(self.role, Role::Connecting(_)));
+        }
         self.leave(now, None, why, out);
     }
 
@@ -67,6 +71,9 @@ impl Peer {
             let (history, uncommitted) = leading.leadership.into_history();
             self.history = history;
             self.unapplied.extend(uncommitted);
+        }
+        if self.serving {
+            self.candidates = Candidates::default();
         }
         (self.serving, self.handover) = (false, None);
         out.push(Action::Transition(Transition::Left));
@@ -90,7 +97,18 @@ impl Peer {
         }
         self.role = Role::Looking;
         out.push(Action::Transition(Transition::Looking));
-        self.election.set_candidate(is_candidate);
+        // Another voter may go on waiting for the failed leader for a whole `initLimit`.
+        let (tick, limit) = (self.options.tick, self.options.init_limit.max(self.options.connect_limit));
+        let passed_over = self.candidates.begin(&self.membership, now + tick, now + tick * limit + tick * 2);
+        if Probe::CandidatePassedOver.hit_if(!passed_over.is_empty()) {
+            tracing::warn!(
+                "this server does not vote for server {} now, which was elected but has not established itself; check that its \
+                 quorum port can be reached",
+                list(passed_over.iter().copied(), " or ")
+            );
+        }
+        self.election.set_candidate(is_candidate && !passed_over.contains(&self.options.me));
+        self.election.pass_over(passed_over);
         self.election.start(
             now,
             if self.is_lost { LOST_HISTORY } else { self.epochs.last },
@@ -178,6 +196,7 @@ impl Peer {
             return;
         }
         let mut votes = Outbox::new();
+        self.election.set_promoted_by(from, annex.promoted.contains(&self.options.me));
         let elected = self.election.on_notification(now, from, notification, &mut votes);
         notify(votes, out);
         elected.into_iter().for_each(|elected| self.elected(now, elected, out));
@@ -192,6 +211,12 @@ impl Peer {
     pub fn tick(&mut self, now: Duration, out: &mut Vec<Action>) {
         match &mut self.role {
             Role::AwaitingLog(_) => {}
+            Role::Looking
+                if self.candidates.expire(now, &self.membership, |voter| self.election.has_answered(voter)) =>
+            {
+                Probe::CandidatesReconsidered.hit();
+                self.start_election(now, "no leader can be elected without the candidates that have failed", out);
+            }
             Role::Looking => {
                 let mut votes = Outbox::new();
                 let before = self.election.missing_voters();
@@ -223,7 +248,7 @@ impl Peer {
     pub fn deadline(&self) -> Option<Duration> {
         match &self.role {
             Role::AwaitingLog(_) => None,
-            Role::Looking => self.election.deadline(),
+            Role::Looking => self.election.deadline().into_iter().chain(self.candidates.deadline()).min(),
             Role::Connecting(connecting) => Some(connecting.deadline()),
             Role::Following(following) => following.deadline(self.serving, self.lease_end()),
             Role::Leading(_) if self.options.is_standalone => None,
@@ -254,7 +279,7 @@ impl Peer {
     /// that its id and the round select, so that the observers spread. It goes to the leader only if that is the only voter.
     fn target(&self, tries: u32) -> (ServerId, PeerPort) {
         let (me, leader) = (self.options.me, self.election.vote().leader);
-        let uses_masters = self.options.has_observer_masters && self.membership.is_observer(me);
+        let uses_masters = self.options.has_observer_masters && self.election.state() == PeerState::Observing;
         let masters: Vec<ServerId> =
             self.membership.ensemble().voters().filter(|voter| uses_masters && *voter != leader).collect();
         let turn = me.0.wrapping_add(self.election.round()).wrapping_add(tries.into());
@@ -283,7 +308,9 @@ impl Peer {
 
     fn start_following(&mut self, now: Duration, link: LinkId, port: PeerPort, out: &mut Vec<Action>) {
         let me = self.options.me;
-        let learner = Learner::new(self.membership.is_observer(me), self.epochs);
+        let is_observer = self.election.state() == PeerState::Observing;
+        Probe::PromotedObserverFollows.hit_if(!is_observer && self.membership.is_observer(me));
+        let learner = Learner::new(is_observer, self.epochs);
         // A member does not count towards the quorum that establishes the epoch if it has lost its data (`is_lost`), or if it has
         // never had any data and a voter missed the election (`may_count` is false).
         let is_excluded_from_quorum = self.is_lost || !self.election.may_count();
