@@ -58,6 +58,11 @@ groups:
         expr: increase(duplicate_server_id_count[10m]) > 0
         annotations:
           summary: "{{ $labels.instance }} sees two servers with one id; its log has both addresses"
+      - alert: CorralMemberListMismatch
+        expr: member_list_mismatch > 0
+        for: 15m
+        annotations:
+          summary: "the configuration of {{ $labels.instance }} lists other members than the ensemble has"
       - alert: CorralCertificateExpires
         expr: tls_certificate_days_left < 14
         annotations:

@@ -125,6 +125,9 @@ mutations! {
         FormerMembersAreDialed,
         MembershipIsNotSyncedAtStartup,
         PendingAddressesAreNotDialed,
+        StoredListsOutrankEdits,
+        EditsNeedOnlyAQuorum,
+        ForeignListsAreUsed,
     ]
 }
 

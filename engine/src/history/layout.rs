@@ -16,6 +16,9 @@ pub const LOG_DIR: &str = "corral-log";
 /// The directory of the snapshots, in `dataDir`.
 pub const SNAPSHOT_DIR: &str = "corral-snapshots";
 
+/// The directory in `dataDir` in which a member keeps its member list. It has the identity of the history that the list belongs to.
+pub const MEMBERSHIP_DIR: &str = "membership";
+
 /// The directories of one server, and what the operator says about them.
 #[derive(Clone, Debug)]
 pub struct DataLayout {

@@ -367,6 +367,13 @@ impl History {
 /// Writes a new identity, for a new history or after an accepted loss. `log.acceptLoss` names the old identity, so its value
 /// cannot accept a second loss.
 fn renew(files: &dyn Files, layout: &DataLayout, identity: Identity) -> Result<(), StorageError> {
+    // A member list without an identity belongs to the data beside it, so it stays valid if a crash interrupts this.
+    let list_dir = layout.data_dir.join(layout::MEMBERSHIP_DIR);
+    let old = list_dir.join(identity::FILE);
+    if old.exists() {
+        files.remove(&old).map_err(StorageError::io("delete", &old))?;
+        sync_dir(files, &list_dir)?;
+    }
     identity.write_all(files, &layout.data_dir, &[&layout.log_dir(), &layout.log_home])
 }
 

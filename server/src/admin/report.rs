@@ -290,6 +290,8 @@ pub struct ServerFacts {
     pub settings: Vec<Setting>,
     /// The ensemble. `None` for a standalone server.
     pub members: Option<Members>,
+    /// The configuration lists other members than those in force.
+    pub is_member_list_stale: bool,
     /// The address on which clients are served.
     pub client_address: Option<SocketAddr>,
     /// The path of the admin server's commands.

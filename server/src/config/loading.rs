@@ -260,6 +260,9 @@ mod tests {
             load(Some(&file), &[], &defaults).map(|(config, _)| config)
         };
         std::fs::write(dir.path().join("myid"), "1").unwrap();
+        corral_engine::history::identity::Identity(1)
+            .write(&corral_engine::disk::files::RealFiles, dir.path())
+            .unwrap();
         let first = start_with("server.1=a:1:2;3").unwrap().members.unwrap();
         // The new line of this server has no client port, and a group names a server that has left.
         let grown =

@@ -53,17 +53,13 @@ impl Members {
     /// The server keeps its line if it is not listed, or if the new one has only other machines: it may be about to replace the member
     /// with its id. It also keeps a client port that the new line leaves out.
     ///
-    /// In containers, each member's own line may have a wildcard, and the leader's line is then sent to all. So a member keeps its own
+    /// In containers, each member's own line may have a wildcard, and a leader may publish its own. So a member keeps its own
     /// wildcard, and the hosts under which it knows the others.
     pub fn changed_on_host(&self, membership: &Membership, is_local: impl Fn(&str) -> bool) -> Members {
-        let with_known_hosts = |configuration: &Arc<Configuration>| {
-            Arc::new(Configuration::clone(configuration).with_hosts(|id, spec| {
-                let known = if id == self.me { Some(&self.own) } else { self.membership.server(id) };
-                known.filter(|_| spec.is_wildcard()).map(|known| known.addresses[0].quorum.host.clone())
-            }))
-        };
-        let membership =
-            Membership::new(with_known_hosts(membership.committed()), membership.pending().map(with_known_hosts));
+        let membership = membership.with_hosts(|id, spec| {
+            let known = if id == self.me { Some(&self.own) } else { self.membership.server(id) };
+            known.filter(|_| spec.is_wildcard()).map(|known| known.addresses[0].quorum.host.clone())
+        });
 
         let mut own = match membership.committed().servers().get(&self.me) {
             Some(listed) if self.own.is_wildcard() => listed.clone().with_host(&self.own.addresses[0].quorum.host),

@@ -2,7 +2,8 @@
 //!
 //! `<dataDir>/membership` has the committed and the pending configuration, because they belong to the history: the configuration file
 //! may be read-only, or be generated anew at each start. It also has the server's own line while that differs from the committed one,
-//! and its first line, by which it recognizes a configuration file that was never rewritten.
+//! and its first line, by which it recognizes a configuration file that was never rewritten. The identity of the history ties
+//! the directory to the data beside it (`foreign_members`).
 //!
 //! Apache's files are written as well if that is possible, so that operators' scripts work and a directory can change hands. `C` is the
 //! configuration file:
@@ -26,6 +27,8 @@ use crate::mutation::{self, Mutation};
 use corral_engine::StorageError;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
+use corral_engine::history::identity::Identity;
+use corral_engine::history::layout::MEMBERSHIP_DIR;
 use corral_proto::Zxid;
 use corral_zab::Configuration;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
@@ -36,7 +39,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The directory in `dataDir`, and the names of its files.
-pub(super) const DIR: &str = "membership";
+pub(super) const DIR: &str = MEMBERSHIP_DIR;
 pub(super) const COMMITTED: &str = "zoo.cfg.dynamic";
 pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
 pub(super) const OWN_LINE: &str = "own";
@@ -128,6 +131,11 @@ impl MembershipFiles {
         MembershipFiles { files, dir: data_dir.join(DIR), stored: Zxid::ZERO, config_file, first_line }
     }
 
+    /// The version of the members in the configuration file. `None` if it cannot be rewritten.
+    pub(crate) fn configured_version(&self) -> Option<Zxid> {
+        self.config_file.as_ref().map(|(_, version)| *version)
+    }
+
     /// Makes the membership that startup has read durable, and brings all files up to date if that is possible.
     ///
     /// # Errors
@@ -153,6 +161,11 @@ impl MembershipFiles {
         let (committed, pending) = (members.membership.committed(), members.membership.pending());
         if self.stored == Zxid::ZERO {
             make_dir(&*self.files, &self.dir)?;
+            if let Some(Ok(Some(history))) = self.dir.parent().map(Identity::read)
+                && Identity::read(&self.dir).ok() != Some(Some(history))
+            {
+                history.write(&*self.files, &self.dir)?;
+            }
         }
         if committed.version() > self.stored {
             if let Some(line) = &self.first_line {
@@ -169,7 +182,7 @@ impl MembershipFiles {
         self.store_pending(&self.dir.join(PENDING), pending.map(|pending| &**pending))?;
         if let Some((path, version)) = self.config_file.take() {
             match self.store_beside(&path, version, members) {
-                Ok(()) => self.config_file = Some((path, committed.version())),
+                Ok(()) => self.config_file = Some((path, committed.version().max(version))),
                 Err(error) => {
                     Probe::ConfigFileNotRewritten.hit();
                     // It would never be brought up to date.

@@ -19,12 +19,14 @@ mod access;
 pub mod client;
 mod effective;
 mod file;
+mod foreign_members;
 mod host;
 mod java_flags;
 mod java_settings;
 pub mod keys;
 mod limits;
 mod loading;
+mod member_source;
 mod members;
 mod membership_files;
 #[cfg(test)]
@@ -43,8 +45,10 @@ mod tls;
 mod unknown_keys;
 
 pub use file::{Origin, Setting, parse};
+pub use foreign_members::retire_foreign_members;
 pub use host::HostConfig;
 pub use loading::{check, check_in, check_settings, check_settings_in, load, load_in};
+pub(crate) use member_source::{configured_members, is_same_list};
 pub use members::{MemberAddress, Members};
 pub use membership_files::MembershipFiles;
 pub(crate) use membership_files::check_not_replaced;

@@ -88,7 +88,7 @@ pub(super) fn resolve(
 
     let jaas = jaas(&given);
     let own = server_lines::own_line(&listed, &stored, &data_dir, &read)?;
-    let members = server_lines::members(&given, (&listed, own.as_ref()), &stored, &data_dir, &read, &mut warnings)?;
+    let members = server_lines::members(&given, (&listed, own.as_ref()), &stored, &data_dir, &mut warnings)?;
     let (me, mine) = (own.as_ref().map(|own| own.id), own.as_ref().or(listed.first().filter(|_| listed.len() == 1)));
     let tls = tls(&given, mine, &mut warnings)?;
     let hosts = Arc::new(Hosts::new(members.iter().flat_map(Members::hosts)));
@@ -238,7 +238,7 @@ pub(super) fn resolve(
         host: host(&given, defaults)?,
         words: words(given.text("4lw.commands.whitelist"), read_only, &mut warnings),
         http: http(&given),
-        settings,
+        settings: stored.given.clone(),
     };
     warnings.extend(without_effect(&given, &config));
     Ok((config, warnings))

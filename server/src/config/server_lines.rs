@@ -11,7 +11,7 @@
 
 use super::effective::{EffectiveSettings, bad, missing};
 use super::file::{Origin, Setting};
-use super::membership_files::{read_configuration, read_optional};
+use super::membership_files::read_optional;
 use super::stored_members::StoredMembers;
 use super::{ConfigError, Members};
 use crate::mutation::{self, Mutation};
@@ -99,7 +99,6 @@ pub(super) fn members(
     (listed, own): (&[ServerLine<'_>], Option<&ServerLine<'_>>),
     stored: &StoredMembers,
     data_dir: &Path,
-    read: impl Fn(&Path) -> io::Result<String>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Members>, ConfigError> {
     let voters = listed.iter().filter(|member| !member.spec.is_observer).count();
@@ -167,9 +166,11 @@ pub(super) fn members(
         bad(setting, why.to_string(), "each participant in one group, and weights above 0")
     })?;
     let has_pending = is_reconfigurable && !mutation::is_on(Mutation::PendingChangesAreForgottenAtStartup);
-    let pending = stored.pending.iter().filter(|_| has_pending).map(|path| read_configuration(path, &read));
-    let pending = pending.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().max_by_key(Configuration::version);
-    let membership = Membership::new(Arc::new(committed.with_version(stored.version)), pending.map(Arc::new));
+    let membership = Membership::new(
+        Arc::new(committed.with_version(stored.version)),
+        stored.pending.clone().filter(|_| has_pending),
+    );
+    let membership = if stored.is_edited { membership.edited() } else { membership };
     Ok(Some(Members {
         rewritable_file: stored.rewritable_file.clone(),
         ..Members::new(me, membership, own.spec.clone())

@@ -1,23 +1,28 @@
 //! Turns the members that are stored in files into settings at startup.
 //!
-//! The members may be in three places: the settings, the file that `dynamicConfigFile` names, and the data directory. The newest
-//! version wins, and the data directory wins a tie, because operators do not edit it.
+//! The members may be in three places: the settings, the file that `dynamicConfigFile` names, and the data directory. Of the first
+//! two only one can have them, and `member_source` chooses between that and the data directory.
 //!
-//! **Invariant**: the data of one ensemble is never started with the static members of another, or standalone.
+//! **Invariant**: the data of one ensemble is never started without members, nor with those of another once it was reconfigured.
 //!
 //! **Not here**: writing the files ([`super::membership_files`]), and checking the members (`server_lines`).
 
 use super::ConfigError;
 use super::effective::bad;
 use super::file::{Origin, Setting};
+use super::foreign_members::is_foreign;
+use super::keys::parse_bool;
+use super::member_source::{Source, choose, configured_members, has_same_voters, is_reconfigured, is_same_list};
 use super::membership_files::{self, is_member_key, read_configuration, read_optional};
+use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
-use corral_zab::Configuration;
 use corral_zab::configuration::{parse_version, server_id};
 use corral_zab::server_spec::{Endpoint, ServerSpec};
+use corral_zab::{Configuration, Membership};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// What the files say about the members, apart from the settings that they add.
 pub(super) struct StoredMembers {
@@ -25,15 +30,19 @@ pub(super) struct StoredMembers {
     pub(super) version: Zxid,
     /// It comes from the data directory, because the configured one is older or was edited.
     pub(super) is_from_data_dir: bool,
-    /// The files that may have a pending configuration.
-    pub(super) pending: Vec<PathBuf>,
+    /// See [`Membership::edited`].
+    pub(super) is_edited: bool,
+    /// The pending configuration.
+    pub(super) pending: Option<Arc<Configuration>>,
+    /// All settings with the configured members, whichever members count.
+    pub(super) given: Vec<Setting>,
     /// The line with which this server listens, if that is not the committed one.
     pub(super) own_line: Option<Setting>,
     /// See [`super::Members::rewritable_file`].
     pub(super) rewritable_file: Option<(PathBuf, Zxid)>,
 }
 
-/// Adds the members from the file that `dynamicConfigFile` names, or replaces them by newer ones from the data directory.
+/// Adds the members from the file that `dynamicConfigFile` names. Replaces them if those in the data directory count.
 pub(super) fn with_stored_members(
     mut settings: Vec<Setting>,
     file: Option<&Path>,
@@ -43,67 +52,121 @@ pub(super) fn with_stored_members(
 ) -> Result<(Vec<Setting>, StoredMembers), ConfigError> {
     let is_overridden =
         settings.iter().any(|it| !it.is_from_file() && (is_member(it) || it.key == "dynamicConfigFile"));
-    let (version, mut members) = dynamic_members(&settings, &read)?;
-    let dir = data_dir.join(membership_files::DIR);
+    let (version, members) = dynamic_members(&settings, &read)?;
+    insert_after_files(&mut settings, members);
     let mut stored = StoredMembers {
         version,
         is_from_data_dir: false,
-        pending: vec![dir.join(membership_files::PENDING)],
+        is_edited: false,
+        pending: None,
         own_line: None,
         rewritable_file: file.filter(|_| !is_overridden).map(|file| (file.to_owned(), version)),
+        given: settings.clone(),
     };
+    let (dir, is_foreign) = (data_dir.join(membership_files::DIR), is_foreign(data_dir, &read));
+    let read_own = |path: &Path| if is_foreign { Err(io::ErrorKind::NotFound.into()) } else { read(path) };
     let path = dir.join(membership_files::COMMITTED);
-    let kept = read_configuration(&path, &read)?;
-    let advice = format!("delete {} to use the configured ones", dir.display());
+    let kept = read_configuration(&path, read_own)?;
     let is_data_dir_current = kept.as_ref().map_or(Zxid::ZERO, Configuration::version) >= version;
-    if members.is_empty() && !settings.iter().any(is_member) && (version == Zxid::ZERO || !is_data_dir_current) {
+    if !settings.iter().any(is_member) && (version == Zxid::ZERO || !is_data_dir_current) {
         // A standalone server would acknowledge writes that the ensemble discards later.
-        return match kept {
-            None => Ok((settings, stored)),
-            Some(_) => Err(ConfigError::BadValue {
-                origin: Origin::File { path, line: 1 },
-                key: "server.N".into(),
-                wrong: "the data belongs to an ensemble with these members, but the configuration has none".to_owned(),
-                allowed: format!("those members; or delete {} to run standalone", dir.display()),
-            }),
-        };
+        let wrong = "the data belongs to an ensemble with these members, but the configuration has none";
+        return if kept.is_none() { Ok((settings, stored)) } else { Err(conflict(&dir, wrong, "to run standalone")) };
     }
+    let enabled = settings.iter().rfind(|setting| setting.key == "reconfigEnabled");
+    let is_reconfigurable = enabled.and_then(|setting| parse_bool(&setting.value)) == Some(true);
     // The copy beside the configuration file may have a change that was dropped or replaced when that copy could not be written.
-    stored.pending.extend(file.filter(|_| !is_data_dir_current).map(membership_files::pending_beside));
-
-    let own_path = dir.join(membership_files::OWN_LINE);
-    let own_text = read_optional(&own_path, &read)?.unwrap_or_default();
-    let own_line = member_settings(&own_path, &own_text)?.pop();
-    let kept_members = member_settings(&path, &kept.as_ref().map(Configuration::to_string).unwrap_or_default())?;
-    let is_edited = by_key(settings.iter().chain(&members)) != by_key(&kept_members);
-    if let Some(kept) = kept.filter(|kept| kept.version() > version || kept.version() == version && is_edited) {
-        let lines = || settings.iter().chain(&members).filter_map(|setting| Some((setting, server_line(setting)?)));
-        let configured: BTreeMap<ServerId, ServerSpec> = lines().map(|(_, line)| line).collect();
-        let first_path = dir.join(membership_files::FIRST_LINE);
-        let first_line = member_settings(&first_path, &read_optional(&first_path, &read)?.unwrap_or_default())?;
+    let beside = file.filter(|_| is_reconfigurable && !is_data_dir_current).map(membership_files::pending_beside);
+    let beside = beside.map(|path| read_configuration(&path, &read)).transpose()?.flatten();
+    let pending = read_configuration(&dir.join(membership_files::PENDING), read_own)?.into_iter().chain(beside);
+    stored.pending = pending.max_by_key(Configuration::version).map(Arc::new);
+    let line_in = |name| {
+        let path = dir.join(name);
+        let text = read_optional(&path, read_own)?.unwrap_or_default();
+        Ok::<_, ConfigError>((member_settings(&path, &text)?.pop(), Configuration::version_in(&text)))
+    };
+    let ((own_line, own_version), (first_line, _)) =
+        (line_in(membership_files::OWN_LINE)?, line_in(membership_files::FIRST_LINE)?);
+    if let Some(kept) = kept.filter(|_| is_data_dir_current) {
+        let kept = Membership::new(Arc::new(kept), stored.pending.clone());
+        let me = read(&data_dir.join("myid")).ok().and_then(|text| server_id(text.split_whitespace().next()?).ok());
+        let configured = configured_members(&settings).map(|it| it.with_version(version));
+        let source = match (me, &configured) {
+            (Some(me), Some(configured)) => stored.follow(me, configured, &kept, is_reconfigurable),
+            // The lines are checked later, with a message that names the wrong one.
+            (_, None) if version == Zxid::ZERO && !is_reconfigured(&kept) => Source::Edited,
+            _ => Source::Stored,
+        };
         let own = own_line.iter().chain(&first_line).filter_map(|line| ServerSpec::parse(&line.value));
-        // A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a copy, but
-        // is one that has fallen behind.
-        if let Some((setting, _)) = lines().next()
-            && version == Zxid::ZERO
-            && is_another_ensemble(&configured, &kept, own)
-        {
-            let wrong = format!("the data belongs to an ensemble with other members, which are in {}", path.display());
-            return Err(bad(setting, wrong, &format!("those members; or {advice}")));
+        let advice = "to use the configured ones";
+        match source {
+Source::Edited | Source::Growing => {}
+Source::Conflict => return Err(conflict(&dir, "a reconfiguration has left this server as the only voter, but the configuration lists several", advice)),
+// A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a copy, but
+// is one that has fallen behind.
+Source::Stored if version == Zxid::ZERO && is_another_ensemble(&settings, kept.committed(), own) => {
+return Err(conflict(&dir, "the data belongs to an ensemble with other members than the configured ones", advice));
+}
+Source::Stored if configured.is_some_and(|it| is_same_list(&it, kept.committed())) => {}
+Source::Stored => warnings.push(format!("the members are those in {}, and not the configured ones; delete {} {advice}, after all members have stopped", path.display(), dir.display())),
+}
+        let kept_members = member_settings(&path, &kept.committed().to_string())?;
+        if source != Source::Edited && (kept.version() > version || by_key(&settings) != by_key(&kept_members)) {
+            settings.retain(|setting| !is_member(setting));
+            insert_after_files(&mut settings, kept_members);
+            (stored.version, stored.is_from_data_dir) = (kept.version(), true);
         }
-        if configured != *kept.servers() {
-            warnings
-                .push(format!("the members are those in {}, and not the configured ones; {advice}", path.display()));
-        }
-        settings.retain(|setting| !is_member(setting));
-        members = kept_members;
-        (stored.version, stored.is_from_data_dir) = (kept.version(), true);
     }
-    stored.own_line = own_line
-        .filter(|_| stored.version > Zxid::ZERO && Configuration::version_in(&own_text) >= Some(stored.version));
+    stored.own_line = own_line.filter(|_| stored.version > Zxid::ZERO && own_version >= Some(stored.version));
+    Ok((settings, stored))
+}
+
+impl StoredMembers {
+    /// Chooses the source of the members, and sets the version and the pending change that an edit needs.
+    fn follow(
+        &mut self,
+        me: ServerId,
+        configured: &Configuration,
+        kept: &Membership,
+        is_reconfigurable: bool,
+    ) -> Source {
+        let source = choose(me, configured, kept, is_reconfigurable);
+        match source {
+            Source::Edited => {
+                self.version = Zxid::ZERO;
+                self.pending = kept.pending().filter(|pending| is_same_list(configured, pending)).cloned();
+                self.is_edited = is_reconfigurable
+                    && !has_same_voters(configured, kept.committed())
+                    && !mutation::is_on(Mutation::EditsNeedOnlyAQuorum);
+            }
+            Source::Growing => {
+                self.pending = Some(Arc::new(configured.clone().with_version(Zxid::new(kept.version().epoch() + 1, 0))))
+            }
+            // An edit was undone. No other server can have activated it.
+            _ if !is_reconfigured(kept) && kept.ensemble().voters().eq([me]) => self.pending = None,
+            Source::Stored | Source::Conflict => {}
+        }
+        if matches!(source, Source::Edited | Source::Growing) {
+            // Members that have not been restarted still have the stored list. It must not overwrite the edit.
+            self.rewritable_file.iter_mut().for_each(|(_, version)| *version = kept.version());
+        }
+        source
+    }
+}
+
+/// The error for a stored list in `dir` that contradicts the configuration.
+fn conflict(dir: &Path, wrong: &str, purpose: &str) -> ConfigError {
+    ConfigError::BadValue {
+        origin: Origin::File { path: dir.join(membership_files::COMMITTED), line: 1 },
+        key: "server.N".into(),
+        wrong: wrong.to_owned(),
+        allowed: format!("the members in this file; or delete {} {purpose}", dir.display()),
+    }
+}
+
+fn insert_after_files(settings: &mut Vec<Setting>, members: Vec<Setting>) {
     let end_of_files = settings.iter().take_while(|setting| setting.is_from_file()).count();
     settings.splice(end_of_files..end_of_files, members);
-    Ok((settings, stored))
 }
 
 fn is_member(setting: &Setting) -> bool {
@@ -135,11 +198,8 @@ fn dynamic_members(
 
 /// Returns true if some `configured` line is not a `kept` one, and none has the quorum address of a kept member or of an earlier line
 /// of this server (`own`).
-fn is_another_ensemble(
-    configured: &BTreeMap<ServerId, ServerSpec>,
-    kept: &Configuration,
-    own: impl Iterator<Item = ServerSpec>,
-) -> bool {
+fn is_another_ensemble(configured: &[Setting], kept: &Configuration, own: impl Iterator<Item = ServerSpec>) -> bool {
+    let configured: BTreeMap<ServerId, ServerSpec> = configured.iter().filter_map(server_line).collect();
     let known: Vec<Endpoint> =
         kept.servers().values().cloned().chain(own).flat_map(|spec| spec.quorum_endpoints()).collect();
     let mut addresses = configured.values().flat_map(ServerSpec::quorum_endpoints);
@@ -168,7 +228,6 @@ fn member_settings(path: &Path, text: &str) -> Result<Vec<Setting>, ConfigError>
 mod tests {
     use super::super::{Defaults, file, resolve};
     use super::*;
-    use corral_zab::Membership;
 
     const MEMBERS: &str = "server.1=a:1:2;2181\nserver.2=b:1:2\nserver.3=c:1:2";
 
@@ -183,6 +242,7 @@ mod tests {
             file::parse(path, &format!("dataDir=/d\nclientPort=2181\nreconfigEnabled=true\n{lines}")).unwrap();
         let read = |path: &Path| match files.iter().find(|(name, _)| path == Path::new(name)) {
             Some((_, text)) => Ok(text.clone()),
+            None if path == Path::new("/d/epochs") => Ok(String::new()),
             None if path == Path::new("/d/myid") => Ok("1".to_owned()),
             None => Err(io::ErrorKind::NotFound.into()),
         };

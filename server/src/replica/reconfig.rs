@@ -73,7 +73,7 @@ impl Replica {
     /// Writes the committed configuration into the tree, unless its transaction is yet to be applied. A pending change that the tree
     /// has applied stays, because a learner that gets a snapshot of this tree must store that change first.
     pub(super) fn publish_members(&self, tree: &mut Tree) {
-        let (options, committed) = (self.peer.options(), self.peer.membership().committed());
+        let (options, committed) = (self.peer.options(), self.peer.published_configuration());
         let pending = self.peer.membership().pending().map(|pending| pending.version());
         match options.reconfig {
             _ if options.is_standalone => {}

@@ -38,12 +38,35 @@ use std::sync::Arc;
 pub struct Membership {
     committed: Arc<Configuration>,
     pending: Option<Arc<Configuration>>,
+    /// See [`Membership::edited`].
+    is_edited: bool,
 }
 
 impl Membership {
     /// A membership with these configurations. `pending` is ignored unless it is newer.
     pub fn new(committed: Arc<Configuration>, pending: Option<Arc<Configuration>>) -> Membership {
-        Membership { pending: pending.filter(|pending| pending.version() > committed.version()), committed }
+        Membership {
+            pending: pending.filter(|pending| pending.version() > committed.version()),
+            committed,
+            is_edited: false,
+        }
+    }
+
+    /// Marks a configuration without a version as an edit that has changed the voters. Its first leader needs all of them, because one
+    /// that is missing may still run with the old voters, or be the only one with a write that they have committed.
+    pub fn edited(self) -> Membership {
+        Membership { is_edited: self.version() == Zxid::ZERO, ..self }
+    }
+
+    /// Returns true for an [edit](Membership::edited) that no leader has established yet.
+    pub fn is_edited(&self) -> bool {
+        self.is_edited
+    }
+
+    /// This membership with another host for the members for which `host` returns one.
+    pub fn with_hosts(&self, host: impl Fn(ServerId, &ServerSpec) -> Option<String>) -> Membership {
+        let change = |it: &Arc<Configuration>| Arc::new(Configuration::clone(it).with_hosts(&host));
+        Membership { committed: change(&self.committed), pending: self.pending.as_ref().map(change), ..*self }
     }
 
     /// The members of `ensemble`, with made-up addresses ([`Configuration::without_addresses`]).
@@ -78,13 +101,12 @@ impl Membership {
 
     /// This membership with another pending configuration, or none.
     pub fn with_pending(&self, pending: Option<Arc<Configuration>>) -> Membership {
-        Membership::new(self.committed.clone(), pending)
+        Membership { is_edited: self.is_edited, ..Membership::new(self.committed.clone(), pending) }
     }
 
     /// This membership once `next` is known to be committed. An older configuration changes nothing.
     pub fn activated(&self, next: &Arc<Configuration>) -> Membership {
-        let committed = if next.version() > self.version() { next } else { &self.committed };
-        Membership::new(committed.clone(), self.pending.clone())
+        if next.version() > self.version() { Membership::new(next.clone(), self.pending.clone()) } else { self.clone() }
     }
 
     /// Returns true if the pending configuration has another quorum system.
@@ -118,12 +140,13 @@ impl Membership {
         self.ensemble().voters().chain(joining.filter(|id| !self.ensemble().is_voter(*id)))
     }
 
-    /// Returns true if the voters for which `has` is true are a quorum in each configuration.
+    /// Returns true if the voters for which `has` is true are a quorum in each configuration. An edit needs all voters.
     pub fn is_quorum(&self, has: impl Fn(ServerId) -> bool) -> bool {
         if mutation::is_on(Mutation::ElectionsIgnorePendingChanges) {
             return self.ensemble().is_quorum(has);
         }
         self.configurations().all(|configuration| configuration.ensemble().is_quorum(&has))
+            && (!self.is_edited || self.voters().all(&has))
     }
 
     /// Returns true if `id` needs no other voter for a quorum.

@@ -412,6 +412,12 @@ fn status(members: &[LocalMember], out: &mut dyn Write) -> Result<(), Failure> {
         };
         writeln!(out, "{:<7} {:<17} {pid:<9} {mode:<10} {zxid}", member.id, member.client.to_string())?;
     }
+    for member in members.iter().filter(|member| member.pid().is_some()) {
+        view::Counts::ask(member.client)
+            .mismatch(&member.id.to_string())
+            .iter()
+            .try_for_each(|line| writeln!(out, "{line}"))?;
+    }
     Ok(())
 }
 

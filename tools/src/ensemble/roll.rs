@@ -82,6 +82,7 @@ pub(super) fn roll(
             members[member].name()
         ))
     })?;
+    members.iter().filter_map(|it| it.counts().mismatch(it.name())).try_for_each(|line| report(out, &line))?;
     // The sort is stable, so the others keep their order.
     chosen.sort_by_key(|member| *member == now.leader);
     if is_dry {

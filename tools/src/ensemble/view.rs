@@ -66,19 +66,20 @@ pub(super) fn mode_and_zxid(srvr: &str) -> Option<(&str, &str)> {
     Some((value("Mode: ")?, value("Zxid: ")?))
 }
 
-/// How many members a leader counts.
+/// What `mntr` says about the members. Only a leader counts them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     /// Members that vote, also those that are down.
     pub(super) voters: Option<u64>,
     synced_followers: Option<u64>,
     synced_observers: Option<u64>,
+    is_member_list_stale: bool,
 }
 
 impl Counts {
-    /// Asks the leader there. All is `None` if it does not say.
-    pub(super) fn ask(leader: impl Into<Endpoint>) -> Counts {
-        four_letter_word(leader, "mntr", ANSWER).map_or_else(|_| Counts::default(), |answer| Counts::parse(&answer))
+    /// Asks the member there. All is `None` if it does not say.
+    pub(super) fn ask(member: impl Into<Endpoint>) -> Counts {
+        four_letter_word(member, "mntr", ANSWER).map_or_else(|_| Counts::default(), |answer| Counts::parse(&answer))
     }
 
     fn parse(answer: &str) -> Counts {
@@ -87,7 +88,13 @@ impl Counts {
             voters: value("zk_quorum_size\t"),
             synced_followers: value("zk_synced_followers\t"),
             synced_observers: value("zk_synced_observers\t"),
+            is_member_list_stale: value("zk_member_list_mismatch\t") == Some(1),
         }
+    }
+
+    /// A line for the operator if the configuration of this member is not in force.
+    pub(super) fn mismatch(&self, name: &str) -> Option<String> {
+        self.is_member_list_stale.then(|| format!("member {name} is configured with other members than the ensemble has; compare its server lines with /zookeeper/config"))
     }
 
     /// False if the leader does not say which members are synchronized.

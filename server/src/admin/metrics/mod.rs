@@ -169,6 +169,11 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
             text("peer_state", "The role and the phase of the protocol.", &format!("{verb} - {}", replica.phase)),
         );
         all.extend(ensemble(replica, voters, report.uptime_ms));
+        all.push(gauge(
+            "member_list_mismatch",
+            "1 if the configuration lists other members than those in force.",
+            u8::from(facts.is_member_list_stale),
+        ));
         all.extend(apache::members(facts, replica));
     }
     all.extend(report.tls.iter().flat_map(|state| tls(state, report.wall_ms)));

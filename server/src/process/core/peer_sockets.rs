@@ -5,7 +5,7 @@
 //!
 //! **Not here**: when to listen and to dial ([`corral_zab`]).
 
-use crate::config::{Members, MembershipFiles};
+use crate::config::{Members, MembershipFiles, configured_members, is_same_list};
 use crate::machine::PeerPort;
 use crate::process::clients::rebinding::ClientPorts;
 use crate::process::host::moving_port::is_local;
@@ -17,8 +17,8 @@ use crate::process::shared::{LINKS, Shared};
 use corral_engine::StorageError;
 use corral_engine::disk::files;
 use corral_net::listener::Listener;
-use corral_zab::Membership;
 use corral_zab::roster::Credentials;
+use corral_zab::{Configuration, Membership};
 use mio::{Interest, Registry, Token};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -33,6 +33,8 @@ pub(super) struct PeerSockets {
     /// Another server has taken over the id of this one.
     is_displaced: bool,
     files: MembershipFiles,
+    /// The members in the configuration at startup, or since this server has written a newer version there.
+    configured: Option<Configuration>,
     client_ports: ClientPorts,
     /// The addresses of the quorum port, as startup has checked them. `None` after a reconfiguration has changed them.
     quorum: Option<Vec<SocketAddr>>,
@@ -52,7 +54,10 @@ impl PeerSockets {
         if shared.config.reconfig.is_some() {
             files.resume(&members).map_err(|error| error.to_string())?;
         }
+        let configured = configured_members(&shared.config.settings);
+        shared.update_facts(|facts| facts.is_member_list_stale = differs(configured.as_ref(), &members));
         Ok(PeerSockets {
+            configured,
             shared: shared.clone(),
             registry,
             election: ElectionHandle::start(shared, &members, ports.election, handshake)?,
@@ -78,9 +83,16 @@ impl PeerSockets {
             return Err(self.files.store_as_replaced(&self.members.changed_to(membership)));
         }
         let members = self.members.changed_on_host(membership, is_local);
+        let before = self.files.configured_version();
         self.files.store(&members)?;
+        if self.files.configured_version() > before {
+            self.configured = Some(Configuration::clone(members.membership.committed()));
+        }
         self.shared.config.hosts.replace(members.hosts());
-        self.shared.update_facts(|facts| facts.set_members(&members));
+        self.shared.update_facts(|facts| {
+            facts.set_members(&members);
+            facts.is_member_list_stale = differs(self.configured.as_ref(), &members);
+        });
         if members.own.quorum_endpoints() != self.members.own.quorum_endpoints() {
             self.quorum = None;
         }
@@ -150,4 +162,8 @@ impl PeerSockets {
             }
         }
     }
+}
+
+fn differs(configured: Option<&Configuration>, members: &Members) -> bool {
+    !configured.is_some_and(|configured| is_same_list(configured, members.membership.committed()))
 }

@@ -6,7 +6,7 @@
 //! **Not here**: whether the log and snapshots are complete ([`corral_engine::history`]); whether the directories stay in place
 //! (`super::directory_monitor`).
 
-use crate::config::{Choice, Config, Members};
+use crate::config::{Choice, Config, Members, retire_foreign_members};
 use crate::process::conversion::error::ConversionError;
 use crate::process::conversion::in_place::{self, Volumes};
 use crate::process::host::spawn;
@@ -52,6 +52,7 @@ impl Store {
             }
             locks.push(lock(dir, &layout.log_home)?);
         }
+        retire_foreign_members(&RealFiles, config)?;
         if let Err(error) = in_place::take_over(volumes, config) {
             // ZooKeeper finds its directories as it left them.
             if matches!(volumes.has_corral_data(), Ok(false)) {

@@ -10,6 +10,7 @@ use super::{Peer, PeerOptions, Role};
 use crate::action::{Action, PeerPort};
 use crate::admission::Admission;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
+use crate::membership::Membership;
 use crate::message::Record;
 use corral_proto::Zxid;
 use std::net::SocketAddr;
@@ -130,10 +131,10 @@ impl Peer {
         }
         // The driver applies these before it takes the next action.
         self.applied(now, applied, out);
+        let published = Membership::new(self.published_configuration().clone(), self.membership.pending().cloned());
         let Role::Following(following) = &mut self.role else { return };
         let history = std::mem::take(&mut self.history);
-        let mut leadership =
-            Leadership::relaying(self.options.me, self.membership.clone(), self.epochs.current, applied, history);
+        let mut leadership = Leadership::relaying(self.options.me, published, self.epochs.current, applied, history);
         leadership.set_sync_limits(self.options.sync_limits);
         if self.options.reconfig.is_some() {
             leadership.enable_reconfiguration();

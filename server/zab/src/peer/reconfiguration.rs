@@ -130,6 +130,31 @@ impl Peer {
         }
     }
 
+    /// Replaces the wildcard in this member's own line by the host under which another member knows it. If this member is elected, its
+    /// lines become the first version, and nobody can dial a wildcard.
+    pub(super) fn learn_own_host(&mut self, text: Option<&str>, out: &mut Vec<Action>) {
+        let me = self.options.me;
+        let is_wanted = self.options.reconfig.is_some()
+            && matches!(self.role, Role::Looking)
+            && self.membership.latest().version() == Zxid::ZERO
+            && self.membership.server(me).is_some_and(|own| own.is_wildcard() && own.addresses.len() == 1);
+        if let Some(theirs) = text.filter(|_| is_wanted).and_then(|text| Configuration::parse(text).ok())
+            && let Some(line) = theirs.servers().get(&me)
+        {
+            self.store_membership(
+                self.membership.with_hosts(|id, _| (id == me).then(|| line.addresses[0].quorum.host.clone())),
+                out,
+            );
+        }
+    }
+
+    /// The committed configuration as clients see it. A learner has its leader's text, because each member stores its own hosts in place
+    /// of the wildcards that ZooKeeper and earlier releases publish.
+    pub fn published_configuration(&self) -> &Arc<Configuration> {
+        let leaders = if let Role::Following(following) = &self.role { following.received.as_ref() } else { None };
+        leaders.filter(|it| it.version() == self.membership.version()).unwrap_or(self.membership.committed())
+    }
+
     /// A reconfiguration is about to be appended to this learner's log.
     pub(super) fn reconfiguration_proposed(
         &mut self,

@@ -123,6 +123,12 @@ impl Peer {
                  leader that a quorum of the other servers elects"
             ),
         }
+        if self.membership.is_edited() {
+            tracing::warn!(
+                "the participants were edited, so a leader needs all of {}; start them, or undo the edit",
+                list(self.membership.voters(), ", ")
+            );
+        }
         if let Some(pending) = self.membership.pending().filter(|_| self.membership.changes_quorums()) {
             tracing::info!(
                 "a reconfiguration is pending, so a leader needs a quorum of the participants {} and one of {}",
@@ -176,6 +182,7 @@ impl Peer {
         let is_outsider = annex.credentials.is_some()
             && self.credentials.as_ref().is_some_and(|own| own.roster.excludes(from, seen.incarnation));
         self.learn_configuration(now, from, notification.config, out);
+        self.learn_own_host(notification.config, out);
         if let Role::Leading(leading) = &self.role
             && notification.state == PeerState::Looking
             && notification.round > self.election.round()

@@ -32,7 +32,8 @@ const COMMITTED: &str = "version-2.export-";
 /// The name of the directories that keep Corral's files, before the number.
 const REVERTED: &str = "corral.reverted-";
 
-/// What belongs to Corral's history. The stored members stay, because the operator may need them for ZooKeeper's configuration.
+/// What belongs to Corral's history. The stored members stay, because the operator may need them for ZooKeeper's configuration. Without
+/// the history they are not used any more ([`crate::config::retire_foreign_members`]).
 const HISTORY: [&str; 8] = [
     LOG_DIR,
     SNAPSHOT_DIR,

@@ -1,0 +1,126 @@
+//! Decides whether a server starts with its configured members, or with the list that is stored with its data.
+//!
+//! Once a `reconfig` request has changed the list, the newest version wins, because the configuration file may be read-only or generated.
+//! Until then the list is only a copy of a file, so an edit wins, as with ZooKeeper.
+//!
+//! **Invariant**: an edit cannot make a second leader. Other voters take effect only when all of them have been restarted with the
+//! edit, and only if the voters that are dropped are no quorum by themselves.
+//!
+//! **Not here**: reading the lists (`stored_members`).
+
+use super::file::Setting;
+use super::membership_files::is_member_key;
+use crate::mutation::{self, Mutation};
+use corral_proto::{ServerId, Zxid};
+use corral_zab::server_spec::{Endpoint, PeerAddress, ServerSpec};
+use corral_zab::{Configuration, Membership};
+
+/// Where the members come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// The stored list.
+    Stored,
+    /// The configuration, which the next leader gives a new version.
+    Edited,
+    /// The stored list, in which this server is the only voter. It proposes the configuration as a change, because the servers that
+    /// already follow it need not have been restarted.
+    Growing,
+    /// Neither: this server would lead alone although its configuration lists other voters.
+    Conflict,
+}
+
+/// The members in `settings`, if they are valid.
+pub(crate) fn configured_members(settings: &[Setting]) -> Option<Configuration> {
+    let members = settings.iter().filter(|setting| is_member_key(&setting.key));
+    Configuration::parse(&members.map(|it| format!("{}={}\n", it.key, it.value)).collect::<String>()).ok()
+}
+
+/// Returns true if the lists differ only as the files of one ensemble usually do: in a wildcard, or in a client port that is left out.
+pub(crate) fn is_same_list(one: &Configuration, other: &Configuration) -> bool {
+    let is_same = |one: &Endpoint, other: &Endpoint| {
+        one.port == other.port && (one.host == other.host || one.is_wildcard() || other.is_wildcard())
+    };
+    let is_same_address = |(one, other): (&PeerAddress, &PeerAddress)| {
+        is_same(&one.quorum, &other.quorum) && is_same(&one.election, &other.election)
+    };
+    let is_same_line = |(one, other): (&ServerSpec, &ServerSpec)| {
+        let mut clients =
+            one.client.iter().zip(&other.client).chain(one.secure_client.iter().zip(&other.secure_client));
+        one.addresses.len() == other.addresses.len()
+            && one.addresses.iter().zip(&other.addresses).all(is_same_address)
+            && clients.all(|(one, other)| is_same(one, other))
+    };
+    one.ensemble() == other.ensemble() && one.servers().values().zip(other.servers().values()).all(is_same_line)
+}
+
+/// Returns true if both lists have the same quorums.
+pub(super) fn has_same_voters(one: &Configuration, other: &Configuration) -> bool {
+    let (one, other) = (one.ensemble(), other.ensemble());
+    one.voters().chain(other.voters()).all(|id| one.voter(id) == other.voter(id))
+}
+
+/// Returns true if a `reconfig` request has made the stored list or its pending change. Other versions are the start of an epoch.
+pub(super) fn is_reconfigured(stored: &Membership) -> bool {
+    stored.configurations().any(|it| it.version().counter() > 0)
+}
+
+/// Chooses for server `me`. The `stored` list is at least as new as the `configured` one.
+pub(super) fn choose(me: ServerId, configured: &Configuration, stored: &Membership, is_reconfigurable: bool) -> Source {
+    // The server has written that file itself, and could not bring it up to date.
+    let is_behind = configured.version() > Zxid::ZERO && configured.version() < stored.version();
+    let (old, new) = (stored.ensemble(), configured.ensemble());
+    let has_several = new.voters().len() > 1;
+    if is_behind || is_same_list(configured, stored.committed()) || mutation::is_on(Mutation::StoredListsOutrankEdits) {
+        Source::Stored
+    } else if is_reconfigured(stored) {
+        let is_alone = if is_reconfigurable { stored.voters().eq([me]) } else { old.voters().eq([me]) };
+        if is_alone && has_several { Source::Conflict } else { Source::Stored }
+    } else if old.voters().eq([me]) && has_several {
+        if is_reconfigurable { Source::Growing } else { Source::Edited }
+    } else if has_same_voters(configured, stored.committed()) || has_several && !old.is_quorum(|id| !new.is_voter(id)) {
+        Source::Edited
+    } else {
+        Source::Stored
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_zab::Ensemble;
+
+    fn voters(count: i64, version: Zxid) -> Configuration {
+        Configuration::without_addresses(&Ensemble::of_equals((1..=count).map(ServerId))).with_version(version)
+    }
+
+    #[test]
+    fn an_edit_wins_until_the_first_reconfiguration() {
+        let (none, first, changed) = (Zxid::ZERO, Zxid::new(1, 0), Zxid::new(1, 7));
+        for (stored, configured, expected) in [
+            ((3, first), (3, none), Source::Stored),
+            ((3, first), (5, none), Source::Edited),
+            ((3, first), (5, first), Source::Edited),
+            ((5, first), (3, none), Source::Edited),
+            ((7, first), (3, none), Source::Stored),
+            ((3, first), (1, none), Source::Stored),
+            ((1, first), (3, none), Source::Growing),
+            ((3, changed), (5, none), Source::Stored),
+            ((1, changed), (3, none), Source::Conflict),
+            ((1, changed), (3, changed), Source::Conflict),
+            ((1, changed), (3, first), Source::Stored),
+        ] {
+            let membership = Membership::new(voters(stored.0, stored.1).into(), None);
+            let chosen = choose(ServerId(1), &voters(configured.0, configured.1), &membership, true);
+            assert_eq!(chosen, expected, "{stored:?} is stored, and {configured:?} is configured");
+        }
+        let changing = Membership::new(voters(3, first).into(), Some(voters(4, changed).into()));
+        assert_eq!(choose(ServerId(1), &voters(5, none), &changing, true), Source::Stored);
+    }
+
+    #[test]
+    fn a_wildcard_or_a_missing_client_port_is_no_edit() {
+        let list = |line| Configuration::parse(&format!("server.1={line}")).unwrap();
+        let lines = ["0.0.0.0:1:2;3", "a:1:2", "b:1:2;3", "a:1:4;3", "a:1:2;4"];
+        assert_eq!(lines.map(|line| is_same_list(&list("a:1:2;3"), &list(line))), [true, true, false, false, false]);
+    }
+}
