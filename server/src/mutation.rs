@@ -74,7 +74,6 @@ mutations! {
         EveryChangeClosesTheLinks,
         ChangesEndWithTheirEpoch,
         AnyServerMayUseAnId,
-        IdsAreTransferredInOnePhase,
         DuplicatesEvictEachOther,
         ClonesKeepTheIncarnation,
         FailedCandidatesKeepWinning,

@@ -55,7 +55,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     self.replica.tell(now.uptime, |peer, out| peer.notified_from(now.uptime, from, &vote, &annex, out));
                 }
                 PeerEvent::Duplicate(id, incumbent, rival) => {
-                    self.replica.tell(now.uptime, |peer, _| peer.report_duplicate(id, Some(incumbent), rival));
+                    self.replica
+                        .tell(now.uptime, |peer, out| peer.found_duplicate(now.uptime, id, [incumbent, rival], out));
                 }
                 PeerEvent::Gone(member) => self.replica.tell(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
                 PeerEvent::Dialed(leader, connection) => {

@@ -1,13 +1,15 @@
 //! Other ways from a learner to its leader than the one quorum port: observer masters, and members with several addresses.
 
 use corral_net::client::{BlockingClient, Session};
-use corral_proto::Request;
+use corral_proto::request::PathVersion;
+use corral_proto::{Jute, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::load::Load;
 use corral_testkit::local_sessions::{owner, resume};
 use corral_testkit::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, create_with_flags, remove};
+use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::sockets::{has_connection, listener};
-use corral_testkit::{WAIT_MAX, connect, create_many, eventually};
+use corral_testkit::{WAIT_MAX, connect, create_many, eventually, metric, wait_until};
 use std::time::Duration;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -74,6 +76,33 @@ fn an_observer_learns_from_a_follower_and_fails_over_to_another() {
     eventually("the follower listens for observers", || listener(ensemble.port(1, MASTER_PORT)));
     assert_eq!(listener(ensemble.port(other, MASTER_PORT)), None);
     load.finish(&ensemble);
+}
+
+/// Regression: the master accepted its own client when the leader's first reply came, so both connections could write.
+#[test]
+fn only_the_later_of_two_pending_connections_of_a_session_can_write() {
+    let mut ensemble = Ensemble::new(3, 1);
+    ensemble.set(&format!("observerMasterPort={MASTER_PORT}"));
+    ensemble.start_each(&[&CORRAL; 3]);
+    let session = connect(&[ensemble.address(1)]).session();
+    ensemble.pause(2);
+    let [mut earlier, mut later] = [1, 3].map(|id| {
+        let mut client = RawClient::connect(ensemble.address(id)).unwrap();
+        client.send([session.connect_request().to_vec()]).unwrap();
+        wait_until("the member asks its leader", || {
+            metric(ensemble.address(id), "zk_connection_revalidate_count") == 1.0
+        });
+        client
+    });
+    ensemble.resume(2);
+    later.receive().unwrap();
+    let write = |client: &mut RawClient| {
+        client
+            .send([payload(1, &Request::Delete(PathVersion { path: "/none", version: -1 }))])
+            .and_then(|()| client.receive())
+    };
+    write(&mut later).unwrap();
+    assert!(earlier.receive().and_then(|_| write(&mut earlier)).is_err());
 }
 
 #[test]

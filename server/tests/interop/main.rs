@@ -16,3 +16,4 @@ mod sasl;
 mod status_page;
 mod swap;
 mod tls;
+mod upgrade;

@@ -9,4 +9,5 @@ mod mounts;
 mod partition;
 mod read_faults;
 mod read_only_config;
+mod server_ids;
 mod service;

@@ -48,7 +48,11 @@ impl Simulation {
         let (voters, rest) = ids.split_at(random.random_range(1..=5));
         let (observers, rest) = rest.split_at(random.random_range(0..=1));
         let spares = &rest[..options.reconfig.map_or(0, |_| random.random_range(0..=rest.len()))];
-        let cluster = Cluster::new(voters, observers, spares, options);
+        let mut cluster = Cluster::new(voters, observers, spares, options);
+        // In some ensembles, a part of the servers runs ZooKeeper or an earlier release.
+        let share = [0.0, 0.5, 1.0, 1.0][seed as usize % 4];
+        let identified: Vec<_> = cluster.members.keys().copied().filter(|_| random.random_bool(share)).collect();
+        identified.into_iter().for_each(|id| cluster.identify(id));
         let fault_interval = [20, 60, 200].choose(&mut random).copied();
         let (cut_off, slow, reached) = Default::default();
         Simulation { cluster, random, is_traced, fault_interval, cut_off, slow, reached }

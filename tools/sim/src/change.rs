@@ -4,8 +4,7 @@
 //! in force then.
 //!
 //! **Invariant**: in a run in which members may lose their data ([`Reconfig::keeps_redundancy`]), no request leads to groups, and none
-//! to fewer than three voters unless there were even fewer before. Nor does one make an observer a voter. An observer does not hear of a
-//! pending change, so it cannot stand in for a voter that loses its data meanwhile.
+//! to fewer than three voters unless there were even fewer before.
 //!
 //! **Not here**: when a request is sent (`world/operator.rs`), and the checks of its effect (`configurations`).
 
@@ -41,6 +40,10 @@ pub enum Change {
     SwapRole(Who),
     /// A member gets another port for learners, votes or clients.
     Move(Who),
+    /// An observer becomes a voter.
+    Promote,
+    /// All members get other ports for learners and votes.
+    MoveAll,
     /// All members but one leave.
     ShrinkToOne,
     /// Every server gets a random role or none. The voters may get groups and weights.
@@ -66,7 +69,7 @@ impl Change {
         use {Change::*, Who::*};
         let mut kinds = vec![AddVoter, AddVoter];
         let personal = [Leader, Learner].map(|who| [Remove(who), Replace(who), SwapRole(who), Move(who)]);
-        let others = [AddObserver, AddAll, ReplaceAll, ShrinkToOne, Redraw, Nothing, Invalid];
+        let others = [AddObserver, AddAll, ReplaceAll, ShrinkToOne, Redraw, Nothing, Invalid, Promote, MoveAll];
         for kind in personal.into_iter().flatten().chain(others) {
             kinds.extend(std::iter::repeat_n(kind, pick(random, &[0, 0, 1, 1, 3])));
         }
@@ -112,8 +115,8 @@ impl Situation<'_> {
         }
         let servers = self.changed(change, random)?;
         let voters: Vec<ServerId> = servers.iter().filter(|(_, spec)| !spec.is_observer).map(|(id, _)| *id).collect();
-        let promotes = voters.iter().any(|id| current.servers().get(id).is_some_and(|spec| spec.is_observer));
-        if self.rules.keeps_redundancy && (promotes || voters.len() < current.ensemble().voters().len().min(3)) {
+
+        if self.rules.keeps_redundancy && voters.len() < current.ensemble().voters().len().min(3) {
             return None;
         }
         let (mut groups, mut weights) = (BTreeMap::new(), BTreeMap::new());
@@ -172,6 +175,17 @@ impl Situation<'_> {
                 spec.addresses[0].quorum.port += ports & 1;
                 spec.addresses[0].election.port += ports >> 1 & 1;
                 spec.client.as_mut()?.port += ports >> 2;
+            }
+            Change::Promote => {
+                let spec = servers.values_mut().filter(|spec| spec.is_observer).choose(random)?;
+                *spec = with_role(spec, false);
+            }
+            Change::MoveAll => {
+                for spec in servers.values_mut() {
+                    *spec = with_role(spec, spec.is_observer);
+                    spec.addresses[0].quorum.port += 1;
+                    spec.addresses[0].election.port += 1;
+                }
             }
             Change::ShrinkToOne => {
                 let last = self.current.ensemble().voters().choose(random)?;

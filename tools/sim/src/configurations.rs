@@ -22,11 +22,21 @@ pub(super) struct Configurations {
     chain: Vec<Arc<Configuration>>,
     /// The membership of each leader at the moment when it proposed a change, by the version of the change.
     proposed: BTreeMap<Zxid, Membership>,
+    /// The members that the operator has written into the files. They replace the first ones without a joint quorum.
+    edit: Option<Configuration>,
 }
 
 impl Configurations {
     pub(super) fn new(first: Configuration) -> Configurations {
-        Configurations { chain: vec![Arc::new(first)], proposed: BTreeMap::new() }
+        Configurations { chain: vec![Arc::new(first)], proposed: BTreeMap::new(), edit: None }
+    }
+
+    pub(super) fn note_edit(&mut self, edit: Configuration) {
+        self.edit = Some(edit);
+    }
+
+    fn is_edit(&self, configuration: &Configuration) -> bool {
+        self.edit.as_ref().is_some_and(|edit| edit.has_same_members(configuration))
     }
 
     /// The newest configuration that has become active.
@@ -68,6 +78,7 @@ impl Configurations {
         let is_active = after.version() == zxid || !self.is_proposed(zxid);
         assert!(is_active, "membership: the change {zxid} is committed, but is active on no member");
         before.ensemble().is_quorum(&has) && after.ensemble().is_quorum(&has)
+            || self.is_edit(self.current()) && self.current().ensemble().is_quorum(&has)
     }
 
     /// A member is about to store a membership. Returns true if it proposes a new change.
@@ -78,7 +89,8 @@ impl Configurations {
             assert!(known.latest() == next, "membership: two configurations have the version {version}");
             return false;
         }
-        let is_first = membership.version() == Zxid::ZERO && next.has_same_members(membership.committed());
+        let is_first =
+            membership.version() == Zxid::ZERO && next.has_same_members(membership.committed()) || self.is_edit(next);
         assert!(is_first == (version.counter() == 0), "membership: the version {version} is invented");
         self.proposed.insert(version, membership.clone());
         true
@@ -96,13 +108,13 @@ impl Configurations {
         };
         let (old, new) = (self.current().ensemble(), committed.ensemble());
         assert!(
-            change.committed() == self.current(),
+            change.committed() == self.current() || self.is_edit(committed),
             "membership: configuration {version} becomes active as a change of {}, but {} is active",
             change.version(),
             self.current().version()
         );
         for (voters, name) in [(old, "old"), (new, "new")] {
-            let is_known = voters.is_quorum(&knows);
+            let is_known = voters.is_quorum(&knows) || name == "old" && self.is_edit(committed);
             assert!(
                 is_known,
                 "membership: configuration {version} becomes active without a quorum of the {name} voters"
@@ -145,8 +157,11 @@ mod tests {
     fn with_two_changes() -> (Configurations, [Arc<Configuration>; 2]) {
         let first = voters(&[1, 2, 3], Zxid::new(1, 0));
         let changes = [voters(&[3, 4, 5], Zxid::new(1, 5)), voters(&[1, 2], Zxid::new(2, 1))];
-        let mut all =
-            Configurations { chain: vec![voters(&[1, 2, 3], Zxid::ZERO), first.clone()], proposed: BTreeMap::new() };
+        let mut all = Configurations {
+            chain: vec![voters(&[1, 2, 3], Zxid::ZERO), first.clone()],
+            proposed: BTreeMap::new(),
+            edit: None,
+        };
         changes.iter().for_each(|next| assert!(all.note_pending(&Membership::new(first.clone(), Some(next.clone())))));
         (all, changes)
     }

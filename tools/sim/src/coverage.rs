@@ -55,6 +55,14 @@ corral_engine::probes! {
     WipedServerHasOldMembers,
     /// The operator has helped a server that could find no member.
     StrandedServerRestarted,
+    /// A quorum has elected a leader while other servers stayed cut off.
+    LeaderElectedDuringOutage,
+    /// A replaced host has run beside its successor.
+    PredecessorReturned,
+    /// Edited files have changed the voters.
+    EditActivated,
+    /// A server has refused to lead alone, because its file listed several voters.
+    SoleVoterRefusedToStart,
 }
 
 thread_local! {

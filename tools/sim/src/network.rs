@@ -12,6 +12,7 @@
 
 use super::coverage::Probe;
 use super::history::Entry;
+use super::plan::Firewall;
 use corral_engine::disk::metered::Scope;
 use corral_proto::Zxid;
 use corral_proto::peer::{Packet, PacketKind, Parsed};
@@ -462,6 +463,7 @@ pub(super) struct Network {
     /// The partitions in force, each with the time when it ends.
     partitions: Vec<(Vec<bool>, Duration)>,
     one_ways: Vec<(usize, usize, Duration)>,
+    firewalls: Vec<(Firewall, Duration)>,
     slow_until: Duration,
     /// Limits in bytes per second, each for the links of one member or of all, and with the time when it ends.
     bandwidths: Vec<(Option<usize>, u64, Duration)>,
@@ -476,6 +478,20 @@ impl Network {
 
     pub(super) fn block(&mut self, from: usize, to: usize, until: Duration) {
         self.one_ways.push((from, to, until));
+    }
+
+    pub(super) fn add_firewall(&mut self, firewall: Firewall, until: Duration) {
+        self.firewalls.push((firewall, until));
+    }
+
+    /// The firewall that blocks a wire now.
+    pub(super) fn firewall(&self, now: Duration, wire: WireId) -> Option<Firewall> {
+        let wires = self.wires.borrow();
+        let Wire { ends: [to, from], port, .. } = wires.get(wire)?;
+        let mut active = self.firewalls.iter().filter(|(_, until)| *until > now).map(|(firewall, _)| *firewall);
+        active.find(|it| {
+            it.member == to.member && it.from.is_none_or(|it| it == from.member) && it.port.is_none_or(|it| it == *port)
+        })
     }
 
     pub(super) fn slow_down(&mut self, until: Duration) {
@@ -498,6 +514,7 @@ impl Network {
     pub(super) fn heal(&mut self) {
         (self.partitions, self.one_ways, self.slow_until) = (Vec::new(), Vec::new(), Duration::ZERO);
         self.bandwidths.clear();
+        self.firewalls.clear();
     }
 
     /// True if a message from one member to the other can arrive now.

@@ -6,7 +6,7 @@
 //! - power loss of one member or of all at once. Any part of the unsynced data may be lost;
 //! - crashes that are aimed at a state change or a file operation ([`super::aim`]);
 //! - network partitions, links that pass packets in one direction only, broken connections, slow networks, one
-//!   member with little bandwidth;
+//!   member with little bandwidth, firewalls that refuse or drop on one port;
 //! - bursts of large writes from all clients at once;
 //! - disks that are slow, full, or hang;
 //! - starts with a disk that is missing, swapped, read-only or new, that refuses a call, or that loses power;
@@ -18,7 +18,7 @@
 //!
 //! Each seed enables a random subset of these kinds, because some faults mask others: a member that is killed all the time
 //! never fills a queue. In some runs, one server with data grows into the ensemble. In a third of the runs, an operator changes the
-//! members meanwhile ([`super::change`]).
+//! members meanwhile ([`super::change`]). A third of the runs end with a [`Drill`].
 //!
 //! The clocks for timeouts always run at different speeds. A plan never contains a disk that loses synced data, two members
 //! without their data at the same time, flipped bits in the last batches of a log (which are indistinguishable from a torn
@@ -30,7 +30,8 @@
 
 use super::aim::{self, Crash, Step};
 use super::change::Change;
-use super::settings::{Reconfig, Settings, pick};
+use super::settings::{Drill, Reconfig, Settings, pick};
+use corral_zab::PeerPort;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::fmt;
@@ -107,6 +108,8 @@ pub enum Kind {
     Partition(Vec<bool>),
     /// Packets from the first member to the second do not arrive.
     OneWay(usize, usize),
+    /// A firewall blocks connections to a member.
+    Firewall(Firewall),
     /// A connection between members breaks.
     BrokenConnection(u32),
     /// A member's disk is slow.
@@ -140,6 +143,31 @@ pub enum Kind {
     BadStart(usize, StartFault),
     /// The operator asks for a change of the members, at once or right after any member has taken a step.
     Reconfigure(Change, Option<Step>),
+}
+
+/// A rule that blocks inbound connections. The member can still open connections itself.
+#[derive(Clone, Copy, Debug)]
+pub struct Firewall {
+    /// The member behind it.
+    pub member: usize,
+    /// The only member that it blocks. `None` blocks all.
+    pub from: Option<usize>,
+    /// The only port that it blocks. `None` blocks all.
+    pub port: Option<PeerPort>,
+    /// It answers with a reset. Otherwise it drops the packets.
+    pub refuses: bool,
+}
+
+impl Firewall {
+    pub(super) fn draw(member: usize, members: usize, random: &mut SmallRng) -> Firewall {
+        let port = pick(random, &[None, Some(PeerPort::Quorum), Some(PeerPort::Quorum), Some(PeerPort::Election)]);
+        Firewall {
+            member,
+            from: random.random_ratio(1, 4).then(|| random.random_range(0..members)),
+            port,
+            refuses: random.random(),
+        }
+    }
 }
 
 /// What is wrong with a member's disks during one start.
@@ -226,6 +254,12 @@ impl fmt::Display for Kind {
                 write!(f, "servers {} and {} cannot reach each other", side(false), side(true))
             }
             Kind::OneWay(from, to) => write!(f, "packets from server {} to {} are blocked", from + 1, to + 1),
+            Kind::Firewall(Firewall { member, from, port, refuses }) => {
+                let from = from.map_or("all servers".to_owned(), |from| format!("server {}", from + 1));
+                let port = port.map_or("any".to_owned(), |port| format!("the {port:?}").to_lowercase());
+                let verb = if *refuses { "refuses" } else { "drops" };
+                write!(f, "a firewall {verb} connections from {from} to {port} port of server {}", member + 1)
+            }
             Kind::BrokenConnection(_) => f.write_str("a connection breaks"),
             Kind::SlowDisk(member) => write!(f, "the disk of server {} is slow", member + 1),
             Kind::HungDisk(member) => write!(f, "the disk of server {} hangs", member + 1),
@@ -326,6 +360,11 @@ impl Plan {
         });
         settings.has_observer_masters = features.random_ratio(1, 4);
         settings.has_local_sessions = features.random_ratio(1, 10);
+        let hosts = &mut SmallRng::seed_from_u64(seed ^ 0x686f_7374);
+        let rare = if settings.reconfig.is_some() { Drill::Edit } else { Drill::Outage };
+        settings.drill = hosts
+            .random_ratio(1, 3)
+            .then(|| pick(hosts, &[Drill::Outage, Drill::Outage, Drill::Predecessor, Drill::Clone, rare]));
         let members = size.servers + size.observers + settings.reconfig.map_or(0, |reconfig| reconfig.spares);
         let mut at = ms(pick(random, &[0, 100, 200, 400]));
         let faults = (0..FAULTS).map(|number| {
@@ -333,16 +372,29 @@ impl Plan {
             let kind = pick(random, &kinds)(random.random_range(0..members), members, random);
             Fault { number, at, kind, lasts: ms(pick(random, durations) + random.random_range(0..100)) }
         });
-        let mut faults = faults.collect();
-        if let Some(reconfig) = settings.reconfig {
+        let mut faults: Vec<Fault> = faults.collect();
+        for fault in faults.iter_mut().filter(|fault| matches!(fault.kind, Kind::OneWay(..) | Kind::Partition(_))) {
+            if hosts.random_ratio(1, 4) {
+                fault.kind = Kind::Firewall(Firewall::draw(hosts.random_range(0..members), members, hosts));
+            }
+        }
+        if let Some(reconfig) = settings.reconfig.filter(|_| settings.drill != Some(Drill::Edit)) {
             add_changes(&mut faults, reconfig, members, features);
         }
         Plan { seed, size, grows: random.random_ratio(1, 8) && settings.reconfig.is_none(), settings, faults }
     }
 
-    /// The same plan with only the faults that have these numbers.
+    /// The same plan with the default timeouts of production. Faults and clients slow down with the ticks; disks and networks do not.
+    pub fn with_production_timeouts(mut self) -> Plan {
+        let settings = Settings { has_production_timeouts: true, sync_limit: 5, ..self.settings };
+        self.faults.iter_mut().for_each(|it| (it.at, it.lasts) = (settings.scaled(it.at), settings.scaled(it.lasts)));
+        Plan { settings, ..self }
+    }
+
+    /// The same plan with only the faults that have these numbers. Without any, it has no drill either.
     pub fn with_only(mut self, numbers: &[usize]) -> Plan {
         self.faults.retain(|fault| numbers.contains(&fault.number));
+        self.settings.drill.take_if(|_| numbers.is_empty());
         self
     }
 }

@@ -56,6 +56,23 @@ pub struct Settings {
     pub has_local_sessions: bool,
     /// Members offer the extensions of ClickHouse Keeper (`keeper.extensions`), and clients use them.
     pub has_keeper_extensions: bool,
+    /// Members have the default timeouts of production. Otherwise a tick is 40 times as short, and the limits have fewer ticks.
+    pub has_production_timeouts: bool,
+    /// What happens after the faults of the plan.
+    pub drill: Option<Drill>,
+}
+
+/// An operation or an outage that spans many timeouts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Drill {
+    /// As many servers as a quorum can spare stay down or unreachable, perhaps from the middle of a change on.
+    Outage,
+    /// A voter is replaced by a new host with its id, and the old host returns with its disks.
+    Predecessor,
+    /// A copy of a voter's disks runs beside it.
+    Clone,
+    /// The operator edits the voters in the files, and restarts all servers.
+    Edit,
 }
 
 /// The settings of a run in which an operator changes the members.
@@ -65,7 +82,7 @@ pub struct Reconfig {
     pub spares: usize,
     /// `standaloneEnabled`: a change must leave two voters.
     pub is_standalone_enabled: bool,
-    /// The operator uses no groups, promotes no observer, and keeps three voters once it has them. Only then may members lose
+    /// The operator uses no groups, and keeps three voters once it has them. Only then may members lose
     /// their data.
     pub keeps_redundancy: bool,
 }
@@ -105,7 +122,29 @@ impl Settings {
         has_observer_masters: false,
         has_local_sessions: false,
         has_keeper_extensions: false,
+        has_production_timeouts: false,
+        drill: None,
     };
+
+    /// A time that is given for short ticks, in proportion to the ticks of this run.
+    pub(super) fn scaled(&self, time: Duration) -> Duration {
+        time * if self.has_production_timeouts { 40 } else { 1 }
+    }
+
+    /// `tickTime`.
+    pub(super) fn tick(&self) -> Duration {
+        self.scaled(Duration::from_millis(50))
+    }
+
+    /// `initLimit`, in ticks.
+    pub(super) fn init_limit(&self) -> u32 {
+        if self.has_production_timeouts { 10 } else { 8 }
+    }
+
+    /// `initLimit`, as a time.
+    pub(super) fn init_time(&self) -> Duration {
+        self.tick() * self.init_limit()
+    }
 
     /// Draws the settings of a run. Large values cost processor time, so few runs have them.
     pub(super) fn draw(seed: u64, random: &mut SmallRng) -> Settings {

@@ -171,7 +171,7 @@ fn contents(dir: &Path) -> Contents {
     all
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     for (path, bytes) in contents(from) {
         let target = to.join(path.strip_prefix(from).expect("it is below"));
         match path.is_dir() {

@@ -48,8 +48,8 @@ impl VoteThread {
             me: members.me,
             is_reconfigurable: settings.reconfig.is_some(),
             observer_master_port: settings.has_observer_masters.then_some(OBSERVER_MASTER_PORT),
-            retry: RETRY,
-            connect_timeout: CONNECT_TIMEOUT,
+            retry: settings.scaled(RETRY),
+            connect_timeout: settings.scaled(CONNECT_TIMEOUT),
         };
         VoteThread {
             conns: VoteConns::new(options, &members.membership, &members.own),

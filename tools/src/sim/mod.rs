@@ -42,6 +42,9 @@ pub struct Options {
     /// Faults to apply: `all`, `none`, or their numbers, separated by commas
     #[arg(long, default_value = "all", value_parser = faults)]
     pub faults: Faults,
+    /// Use the default timeouts of a server (tickTime=2000, initLimit=10, syncLimit=5) instead of short ones
+    #[arg(long, conflicts_with = "enumerate")]
+    pub production_timeouts: bool,
     /// Number of threads that run seeds [default: one per processor]
     #[arg(long)]
     pub threads: Option<usize>,
@@ -90,6 +93,7 @@ impl Options {
             ..drawn
         };
         let plan = Plan::new(seed, size);
+        let plan = if self.production_timeouts { plan.with_production_timeouts() } else { plan };
         match &self.faults {
             Faults(Some(numbers)) => plan.with_only(numbers),
             Faults(None) => plan,
@@ -99,7 +103,10 @@ impl Options {
     /// The arguments that select a seed and the size of its run.
     fn arguments(&self, seed: u64) -> String {
         let Size { servers, observers, clients, steps } = self.plan(seed).size;
-        format!("--seed {seed} --servers {servers} --observers {observers} --clients {clients} --steps {steps}")
+        let timeouts = if self.production_timeouts { " --production-timeouts" } else { "" };
+        format!(
+            "--seed {seed} --servers {servers} --observers {observers} --clients {clients} --steps {steps}{timeouts}"
+        )
     }
 }
 

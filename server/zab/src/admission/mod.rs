@@ -354,9 +354,9 @@ impl Admission {
         };
         let (id, roster) = (*id, context.roster());
         let counts = |it: &&Applicant| it.id != id && it.state == State::Admitted && context.membership.is_voter(it.id);
-        let mut quorum = self.applicants.values().filter(counts).chain([applicant]);
+        let quorum = || self.applicants.values().filter(counts).chain([applicant]);
         let unconfirmed = match roster.is_holder(context.me, context.own.credentials.incarnation) {
-            true => quorum.find(|it| !it.may_count(roster)).map(|it| it.id),
+            true => quorum().find(|it| !it.may_count(roster)).map(|it| it.id),
             false => Some(context.me),
         };
         // A first appointment is confirmed at once, but the voters that are present should store it, too.

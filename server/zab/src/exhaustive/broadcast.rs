@@ -12,14 +12,14 @@
 //! Time stands still. The election's timeouts are zero, and [`Step::GiveUp`] stands for all others. A link breaks when one of its ends
 //! closes it without a reason. Of members that are still interchangeable, only the first one is tried.
 //!
-//! **Not here**: faults of the election port in detail ([`crate::election`]), and observers.
+//! **Not here**: faults of the election port in detail ([`crate::election`]).
 
 use self::Elections::{Forged, Real};
 use super::Search::{self, Bounded, BreadthFirst, DepthFirst};
 use super::panic_message;
 use crate::election::{ElectionTimeouts, Newcomer};
 use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration};
-use crate::{Action, PeerOptions, Phase, Transition};
+use crate::{Action, Membership, PeerOptions, Phase, Transition};
 use corral_proto::peer::{PacketKind, PeerState, Vote};
 use corral_proto::{ServerId, TxnEntry};
 use stateright::{Model, Property};
@@ -31,6 +31,21 @@ enum Elections {
     Real,
     Forged,
 }
+
+/// What else happens in a scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Twist {
+    /// Server 1 has a second host, [`TWIN`]. Either may take the id from the other, and return later with its old disk.
+    Duplicate,
+    /// The servers that the change adds are observers before. A quorum must elect a leader without any one other server.
+    Promotion,
+    /// A quorum must elect a leader while any one other server is down, or votes and cannot be dialled.
+    Outage,
+    /// The change is no request, but an edit of the files. Each server reads it when it restarts.
+    Edit,
+}
+
+const TWIN: ServerId = ServerId(9);
 
 /// The limits of a check: how often each kind of event may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -52,6 +67,7 @@ struct Scope {
     /// The voters of the one reconfiguration. Empty if there is none.
     change: &'static [i64],
     budget: Budget,
+    twist: Option<Twist>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -69,6 +85,7 @@ struct State {
 enum Event {
     Step(Step),
     Reconfigure(ServerId),
+    Edit(ServerId),
     /// A member starts with this many transactions in memory, and is told that `leader` was elected.
     Elect {
         member: ServerId,
@@ -83,6 +100,14 @@ enum Event {
 }
 
 impl Scope {
+    fn with(self, twist: Twist) -> Scope {
+        Scope { twist: Some(twist), ..self }
+    }
+
+    fn has_request(&self) -> bool {
+        !self.change.is_empty() && self.twist != Some(Twist::Edit)
+    }
+
     fn start(&self) -> State {
         let zero = Duration::ZERO;
         let options = PeerOptions {
@@ -93,7 +118,13 @@ impl Scope {
         };
         let voters: Vec<i64> = (1..=self.voters).collect();
         let spares: Vec<i64> = self.change.iter().copied().filter(|id| *id > self.voters).collect();
-        let mut cluster = Cluster::new(&voters, &[], &spares, options);
+        let mut cluster = match self.twist {
+            Some(Twist::Promotion) => Cluster::new(&voters, &spares, &[], options),
+            _ => Cluster::new(&voters, &[], &spares, options),
+        };
+        if self.twist == Some(Twist::Duplicate) {
+            voters.iter().for_each(|id| cluster.identify(ServerId(*id)));
+        }
         let (all, leader, run) =
             (Vec::from_iter(cluster.members.keys().copied()), ServerId(self.voters), &mut Run::default());
         if self.is_established {
@@ -104,10 +135,13 @@ impl Scope {
                 }
             }
         }
-        let is_symmetric = self.elections == Forged && self.change.is_empty();
+        if self.twist == Some(Twist::Duplicate) {
+            cluster.duplicate(ServerId(1), TWIN);
+        }
+        let is_symmetric = self.elections == Forged && self.change.is_empty() && self.twist.is_none();
         let interchangeable =
             all.into_iter().filter(|id| is_symmetric && !(self.is_established && *id == leader)).collect();
-        State { cluster, left: self.budget, may_reconfigure: !self.change.is_empty(), interchangeable, broken: None }
+        State { cluster, left: self.budget, may_reconfigure: self.has_request(), interchangeable, broken: None }
     }
 
     /// Returns false if this exceeds the budget.
@@ -129,6 +163,10 @@ impl Scope {
                 return false;
             }
             Event::Reconfigure(_) => {}
+            Event::Edit(member) => {
+                cluster.member(member).disk.membership =
+                    Membership::new(configuration(self.change, &[]).into(), None).edited()
+            }
             Event::Elect { member, leader, in_memory } => cluster.elect(member, leader, in_memory, run),
             Event::Hear { member, from } => {
                 cluster.take(Step::Start(member, 0), run);
@@ -192,10 +230,17 @@ impl Scope {
                 return events
                     .extend((cluster.peers().count() < 2).then_some(Event::Step(Step::Start(id, usize::MAX))));
             }
+            let is_unedited = **disk.membership.latest().ensemble() == **cluster.configurations[0].ensemble();
+            events.extend(
+                (self.twist == Some(Twist::Edit) && self.change.contains(&id.0) && is_unedited)
+                    .then_some(Event::Edit(id)),
+            );
             let may_lead = |leader: ServerId| disk.membership.ensemble().may_lead(leader);
             let elect = |leader, in_memory| Event::Elect { member: id, leader, in_memory };
             events.extend((0..=disk.log.len()).filter(|_| may_lead(id) && left.leaderships > 0).map(|n| elect(id, n)));
-            let leaders = cluster.peers().filter(|(leader, peer)| peer.leadership().is_some() && may_lead(*leader));
+            let leaders = cluster.peers().filter(|(leader, peer)| {
+                peer.leadership().is_some() && may_lead(*leader) && *leader != cluster.members[&id].options.me
+            });
             events.extend(leaders.map(|(leader, _)| elect(leader, 0)));
             let newer =
                 cluster.members.iter().filter(|(_, other)| other.disk.membership.version() > disk.membership.version());
@@ -227,20 +272,42 @@ fn concerned(cluster: &Cluster, event: Event) -> ServerId {
             cluster.links[&link].ends[End::Learner as usize].owner
         }
         Event::Step(step) => cluster.parties(step).0,
-        Event::Reconfigure(member) | Event::Elect { member, .. } | Event::Hear { member, .. } => member,
+        Event::Reconfigure(member) | Event::Edit(member) | Event::Elect { member, .. } | Event::Hear { member, .. } => {
+            member
+        }
     }
 }
 
 /// Returns true if the members soon serve together, once all are up and timeouts are longer than the delivery of messages.
-fn recovers(mut cluster: Cluster) -> bool {
+fn recovers(cluster: Cluster) -> bool {
+    reaches(cluster, Some, Cluster::has_converged)
+}
+
+/// Returns true if there is soon a new leader although server `lost` is down, or else cannot be dialled. Also true if a quorum needs it.
+fn elects_without(mut cluster: Cluster, lost: ServerId, is_down: bool) -> bool {
+    if !cluster.members.values().all(|member| member.disk.membership.is_quorum(|voter| voter != lost)) {
+        return true;
+    }
+    let leaders = cluster.peers().filter(|(_, peer)| peer.leadership().is_some()).map(|(id, _)| id);
+    for id in Vec::from_iter(leaders.chain([lost])) {
+        cluster.take(Step::Crash(id, cluster.members[&id].disk.durable), &mut Run::default());
+    }
+    cluster.firewalled = Some(lost);
+    let fault = |step| Some(step).filter(|step| !(is_down && matches!(step, Step::Start(id, _) if *id == lost)));
+    reaches(cluster, fault, |cluster| cluster.peers().any(|(_, peer)| peer.accepts_proposals()))
+}
+
+/// Returns true if `goal` holds within five `initLimit`s, in which the members that `allowed` lets start run without a fault.
+fn reaches(mut cluster: Cluster, allowed: impl Fn(Step) -> Option<Step>, goal: impl Fn(&Cluster) -> bool) -> bool {
     let run = &mut Run::default();
     for _ in 0..100 {
-        if cluster.has_converged() {
+        if goal(&cluster) {
             return true;
         }
         cluster.now += TICK / 2;
         for id in Vec::from_iter(cluster.members.keys().copied()) {
-            cluster.take(if cluster.peer(id).is_some() { Step::Tick(id) } else { Step::Start(id, usize::MAX) }, run);
+            let step = if cluster.peer(id).is_some() { Step::Tick(id) } else { Step::Start(id, usize::MAX) };
+            allowed(step).into_iter().for_each(|step| cluster.take(step, run));
             cluster.stabilize(
                 Duration::ZERO,
                 |_, step| !matches!(step, Step::Tick(_)),
@@ -309,7 +376,7 @@ impl Model for Scope {
             }),
             // The following states must be reached. This shows that the properties above were not checked on trivial states only.
             Property::sometimes(COMMITTED, |scope: &Scope, state: &State| {
-                state.cluster.committed.len() == usize::from(scope.budget.proposals) + scope.change.len().min(1)
+                state.cluster.committed.len() == usize::from(scope.budget.proposals) + usize::from(scope.has_request())
             }),
             Property::sometimes(ESTABLISHED, |scope: &Scope, state: &State| {
                 state.cluster.established.last()
@@ -328,7 +395,26 @@ impl Model for Scope {
                 state.cluster.peers().filter(|(_, peer)| peer.accepts_proposals()).count() > 1
             }),
         ];
-        if !self.change.is_empty() {
+        match self.twist {
+            Some(Twist::Promotion | Twist::Outage) => properties.push(Property::always(
+                "a healthy quorum elects a leader",
+                |_, State { cluster, .. }: &State| {
+                    !cluster.pending().is_empty()
+                        || cluster.members.keys().all(|id| {
+                            elects_without(cluster.clone(), *id, true) && elects_without(cluster.clone(), *id, false)
+                        })
+                },
+            )),
+            Some(Twist::Duplicate) => properties
+                .push(Property::sometimes("the second host serves", |_, state: &State| {
+                    state.cluster.peer(TWIN).is_some_and(|peer| peer.serves())
+                })),
+            Some(Twist::Edit) => properties.push(Property::sometimes("the edit is active", |_, state: &State| {
+                state.cluster.configurations.len() > 2
+            })),
+            None => {}
+        }
+        if self.has_request() {
             properties.push(Property::sometimes(COMPLETED, |_, State { cluster, .. }: &State| {
                 let version = cluster.configuration().version();
                 version.counter() > 0
@@ -349,11 +435,11 @@ const fn budget(leaderships: u8, proposals: u8, crashes: u8, breaks: u8) -> Budg
 }
 
 const fn empty(elections: Elections, voters: i64, budget: Budget) -> Scope {
-    Scope { elections, voters, is_established: false, change: &[], budget }
+    Scope { elections, voters, is_established: false, change: &[], budget, twist: None }
 }
 
 const fn established(elections: Elections, voters: i64, change: &'static [i64], budget: Budget) -> Scope {
-    Scope { elections, voters, is_established: true, change, budget }
+    Scope { elections, voters, is_established: true, change, budget, twist: None }
 }
 
 /// The bound of the scopes that are too large to complete: only their first five million transitions are checked.
@@ -388,6 +474,30 @@ fn a_reconfiguration_survives_a_crash() {
     // The leader leaves.
     check(BreadthFirst, established(Real, 2, &[1], budget(1, 1, 1, 0)), &[TWO, COMPLETED]);
     check(BreadthFirst, established(Forged, 3, &[1, 2], budget(1, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+}
+
+#[test]
+fn two_hosts_with_one_id_never_make_two_quorums() {
+    check(BreadthFirst, established(Forged, 3, &[], budget(1, 1, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
+}
+
+#[test]
+fn a_quorum_elects_a_leader_without_an_unreachable_server() {
+    check(BreadthFirst, established(Forged, 3, &[], budget(0, 1, 1, 0)).with(Twist::Outage), &[TWO, LOST, TRUNC]);
+}
+
+#[test]
+fn a_quorum_with_a_promoted_observer_elects_a_leader() {
+    check(
+        BreadthFirst,
+        established(Forged, 3, &[1, 2, 3, 4], budget(0, 0, 1, 0)).with(Twist::Promotion),
+        &[TWO, LOST, TRUNC, COMPLETED, DROPPED],
+    );
+}
+
+#[test]
+fn edited_files_never_make_two_quorums() {
+    check(BreadthFirst, established(Forged, 3, &[1, 2, 4], budget(1, 0, 2, 0)).with(Twist::Edit), &[TWO, LOST, TRUNC]);
 }
 
 #[test]

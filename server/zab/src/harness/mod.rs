@@ -12,11 +12,14 @@
 mod safety;
 pub(crate) mod text;
 
+use crate::VoteAnnex;
+use crate::admission::UNKNOWN_ADDRESS;
 use crate::committed_log::{BYTES_MAX, CommittedLog};
 use crate::ensemble::Voter;
 use crate::log_range::{LogRange, LogRangeWalk};
 use crate::message::{MemberEpochs, Message};
 use crate::reconfig::{ReconfigRules, Refusal};
+use crate::roster::Credentials;
 use crate::{Action, Configuration, Ensemble, LinkId, Membership, Peer, PeerOptions, PeerPort, Transition};
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
@@ -44,6 +47,8 @@ pub(crate) struct Disk {
     pub(crate) accepted: u32,
     pub(crate) current: u32,
     pub(crate) membership: Membership,
+    /// `None` for a server without credentials, such as ZooKeeper.
+    pub(crate) credentials: Option<Credentials>,
 }
 
 impl Disk {
@@ -58,7 +63,7 @@ impl Disk {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Member {
-    options: PeerOptions,
+    pub(crate) options: PeerOptions,
     pub(crate) disk: Disk,
     /// `None` while the member is down.
     pub(crate) peer: Option<Peer>,
@@ -111,6 +116,7 @@ pub(crate) struct Ballot {
     pub(crate) to: ServerId,
     pub(crate) notification: Notification<'static>,
     pub(crate) configuration: Arc<Configuration>,
+    annex: VoteAnnex,
 }
 
 /// Something that happens in a cluster.
@@ -157,9 +163,12 @@ pub(crate) struct Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Cluster {
     pub(crate) now: Duration,
+    /// The servers by their ids. A second server for an id has a number of its own here, and nobody can dial it.
     pub(crate) members: BTreeMap<ServerId, Arc<Member>>,
     pub(crate) links: BTreeMap<LinkId, Arc<Link>>,
     pub(crate) votes: Vec<Ballot>,
+    /// The server whose ports for learners refuse connections.
+    pub(crate) firewalled: Option<ServerId>,
     /// The number of transactions that leaders have ordered. Each has its number as its `cxid`, so no two are equal.
     pub(crate) ordered: i32,
     /// Everything that was ever committed, in order.
@@ -189,12 +198,32 @@ impl Cluster {
         let member = |id: &i64| {
             let own = if spares.contains(id) { Arc::new(configuration(voters, &[*id])) } else { first.clone() };
             let membership = Membership::new(own, None);
-            let disk = Disk { log: vec![], durable: 0, snapshot: Zxid::ZERO, accepted: 0, current: 0, membership };
+            let disk = Disk {
+                log: vec![],
+                durable: 0,
+                snapshot: Zxid::ZERO,
+                accepted: 0,
+                current: 0,
+                membership,
+                credentials: None,
+            };
             let options = PeerOptions { me: ServerId(*id), ..options };
             (options.me, Arc::new(Member { options, disk, peer: None, listens: None, dials: None }))
         };
         let members = [voters, observers, spares].into_iter().flatten().map(member).collect();
         Cluster { members, configurations: vec![first], ..Cluster::default() }
+    }
+
+    /// Gives a server that is down a new incarnation.
+    pub(crate) fn identify(&mut self, id: ServerId) {
+        self.member(id).disk.credentials = Some(Credentials::new(id.0 as u64, None));
+    }
+
+    /// Adds server `twin`, which has the id and the history of `original`, but a new incarnation, as after a restore.
+    pub(crate) fn duplicate(&mut self, original: ServerId, twin: ServerId) {
+        let copy = Member { peer: None, listens: None, dials: None, ..Member::clone(&self.members[&original]) };
+        self.members.insert(twin, Arc::new(copy));
+        self.identify(twin);
     }
 
     pub(crate) fn peer(&self, id: ServerId) -> Option<&Peer> {
@@ -226,7 +255,9 @@ impl Cluster {
         }
         for (id, member) in &self.members {
             steps.extend((member.disk.durable + 1..=member.disk.log.len()).rev().map(|upto| Step::Flush(*id, upto)));
-            steps.extend(member.dials.map(|(to, port)| Step::Connect(*id, self.members[&to].listens == Some(port))));
+            steps.extend(member.dials.map(|(to, port)| {
+                Step::Connect(*id, self.members[&to].listens == Some(port) && self.firewalled != Some(to))
+            }));
         }
         steps
     }
@@ -263,7 +294,8 @@ impl Cluster {
                     history.forget();
                 }
                 let epochs = MemberEpochs { accepted: disk.accepted, current: disk.current, last: disk.last() };
-                *peer = Some(Peer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
+                let peer = peer.insert(Peer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
+                disk.credentials.iter().for_each(|stored| peer.identify(stored.clone()));
                 self.carry_out(id, out, run);
             }
             Step::Crash(_, kept) => self.crash(id, kept),
@@ -315,13 +347,18 @@ impl Cluster {
         let is_known = Arc::ptr_eq(&ballot.configuration, member.disk.membership.committed());
         let text = (!is_known).then(|| ballot.configuration.to_string());
         let notification = Notification { config: text.as_deref(), ..ballot.notification };
-        self.call(ballot.to, run, |peer, out| peer.notified(now, ballot.from, &notification, out));
+        self.call(ballot.to, run, |peer, out| {
+            peer.notified_from(now, (ballot.from, UNKNOWN_ADDRESS), &notification, &ballot.annex, out)
+        });
     }
 
     /// A vote of the first round that `from` has not sent.
     pub(crate) fn forge(&self, from: ServerId, to: ServerId, vote: Vote) -> Ballot {
         let notification = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
-        Ballot { from, to, notification, configuration: self.members[&from].disk.membership.committed().clone() }
+        let membership = &self.members[&from].disk.membership;
+        let mut annex = VoteAnnex::default();
+        annex.set_membership(membership);
+        Ballot { from, to, notification, configuration: membership.committed().clone(), annex }
     }
 
     /// Starts a member, and tells it that all voters vote for `leader`. These votes have no newer configuration.
@@ -408,7 +445,12 @@ impl Cluster {
     }
 
     fn carry_out(&mut self, id: ServerId, mut actions: Vec<Action>, run: &mut Run) {
-        while !actions.is_empty() {
+        loop {
+            let Member { peer, disk, .. } = self.member(id);
+            disk.credentials = peer.as_mut().and_then(Peer::take_credentials).or(disk.credentials.take());
+            if actions.is_empty() {
+                return;
+            }
             for action in std::mem::take(&mut actions) {
                 if run.crashes_after.take_if(|left| *left == 0).is_some() {
                     return self.crash(id, self.members[&id].disk.durable);
@@ -427,7 +469,10 @@ impl Cluster {
         let (disk, peer) = (&mut member.disk, member.peer.as_mut().expect("the member is up"));
         match action {
             Action::Notify(to, notification) => {
-                let ballot = Ballot { from: id, to, notification, configuration: disk.membership.committed().clone() };
+                let mut annex = VoteAnnex { credentials: disk.credentials.clone(), ..VoteAnnex::default() };
+                annex.set_membership(&disk.membership);
+                let ballot =
+                    Ballot { from: id, to, notification, configuration: disk.membership.committed().clone(), annex };
                 self.votes.extend(self.peer(to).is_some().then_some(ballot));
             }
             Action::Dial(to, port) => member.dials = Some((to, port)),

@@ -5,7 +5,7 @@
 //!
 //! **Not here**: how a cluster reaches a state ([`super`]).
 
-use super::{Cluster, proposed_configuration};
+use super::{Cluster, Disk, proposed_configuration};
 use crate::{Action, Configuration, PeerPort};
 use corral_proto::{ServerId, Zxid};
 
@@ -70,14 +70,21 @@ impl Cluster {
     /// Checks what must hold after every step.
     pub(crate) fn check(&self) {
         // The last entry stands for all, because a member's log is compared when it commits.
-        let has_all = |voter: ServerId| {
-            let disk = &self.members[&voter].disk;
-            self.committed.len() <= disk.durable && disk.log[..self.committed.len()].last() == self.committed.last()
+        let disks = |voter| self.members.values().filter(move |it| it.options.me == voter).map(|it| &it.disk);
+        let has_all = |voter| {
+            disks(voter).any(|disk| {
+                self.committed.len() <= disk.durable && disk.log[..self.committed.len()].last() == self.committed.last()
+            })
         };
         assert!(self.configuration().ensemble().is_quorum(has_all), "what is committed is not durable on a quorum");
         for (id, peer) in self.peers().filter(|(_, peer)| peer.accepts_proposals()) {
             let epoch = peer.epochs().current;
-            let may_acknowledge = |voter: ServerId| self.members[&voter].disk.accepted <= epoch;
+            let is_fenced = |voter, disk: &Disk| {
+                peer.credentials()
+                    .zip(disk.credentials.as_ref())
+                    .is_some_and(|(leaders, own)| leaders.roster.excludes(voter, own.incarnation))
+            };
+            let may_acknowledge = |voter| disks(voter).any(|disk| disk.accepted <= epoch && !is_fenced(voter, disk));
             let is_replaced = self.established.last() != Some(&epoch);
             assert!(
                 !is_replaced || !peer.membership().is_quorum(may_acknowledge),

@@ -52,8 +52,22 @@ impl Peer {
         self.duplicates
     }
 
+    /// The election port has found that the process at `rival` uses the id of the one at `incumbent`. It may be a clone.
+    pub fn found_duplicate(
+        &mut self,
+        now: Duration,
+        id: ServerId,
+        [incumbent, rival]: [SocketAddr; 2],
+        out: &mut Vec<Action>,
+    ) {
+        self.report_duplicate(id, Some(incumbent), rival);
+        if let Some(incarnation) = self.credentials.as_ref().and_then(|own| own.roster.appointed(id)) {
+            self.sight(now, Sighting { incarnation, ..Sighting::new(id, None, rival) }, out);
+        }
+    }
+
     /// Reports that the process at `rival` uses the id of the one at `incumbent`, or else that of this server.
-    pub fn report_duplicate(&mut self, id: ServerId, incumbent: Option<SocketAddr>, rival: SocketAddr) {
+    fn report_duplicate(&mut self, id: ServerId, incumbent: Option<SocketAddr>, rival: SocketAddr) {
         Probe::DuplicateReported.hit();
         self.duplicates += 1;
         let own = self.membership.server(id).map_or(String::new(), |spec| format!("{} ", spec.addresses[0].quorum));
@@ -98,24 +112,22 @@ impl Peer {
         }
     }
 
-    /// Takes the credentials in a vote. The leader is told of a process that `is_looking`, because it knows whether the id is in use.
-    pub(super) fn learn_credentials(
-        &mut self,
-        now: Duration,
-        (seen, is_looking): (Sighting, bool),
-        theirs: &Credentials,
-        out: &mut Vec<Action>,
-    ) {
+    /// Takes the roster in a vote.
+    pub(super) fn learn_roster(&mut self, now: Duration, theirs: &Credentials, out: &mut Vec<Action>) {
         self.change_credentials(out, |own| own.roster.merge(&theirs.roster));
+        self.review_admissions(now, out);
+    }
+
+    /// Tells the leader of a process that is looking for one, because the leader knows whether that id is in use.
+    pub(super) fn sight(&mut self, now: Duration, seen: Sighting, out: &mut Vec<Action>) {
         if let Role::Following(following) = &mut self.role
-            && is_looking
             && following.exchange.is_mutual
             && following.exchange.next_sighting <= now
         {
             following.exchange.next_sighting = now + self.options.tick / 2;
             out.push(Action::Send(following.link, Notice::Sighting(seen).to_message()));
         }
-        self.admit(now, out, |admission, context| is_looking.then(|| admission.sight(context, seen)));
+        self.admit(now, out, |admission, context| admission.sight(context, seen));
     }
 
     /// This learner has adopted its leader's epoch. A leader without credentials has admitted it without a record, so it makes one.

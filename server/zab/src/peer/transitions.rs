@@ -177,7 +177,10 @@ impl Peer {
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
         if let Some(credentials) = &annex.credentials {
-            self.learn_credentials(now, (seen, notification.state == PeerState::Looking), credentials, out);
+            self.learn_roster(now, credentials, out);
+            if notification.state == PeerState::Looking {
+                self.sight(now, seen, out);
+            }
         }
         let is_outsider = annex.credentials.is_some()
             && self.credentials.as_ref().is_some_and(|own| own.roster.excludes(from, seen.incarnation));

@@ -318,7 +318,7 @@ impl Client {
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,
-            timeout_ms: TIMEOUT.as_millis() as i32,
+            timeout_ms: self.settings.scaled(TIMEOUT).as_millis() as i32,
             session_id: self.session,
             password: Some(&self.password),
             read_only: Some(self.accepts_read_only),

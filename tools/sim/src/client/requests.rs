@@ -18,7 +18,7 @@ impl Client {
             return None;
         }
         let wish = match self.retires || self.is_quiet && !self.ephemerals.is_empty() {
-            true if now < self.sent_at + TIMEOUT / 3 => return None,
+            true if now < self.sent_at + self.settings.scaled(TIMEOUT) / 3 => return None,
             true => Purpose::Ping,
             false => self.wish(),
         };

@@ -11,6 +11,7 @@ use super::super::coverage::Probe;
 use super::super::settings::{Reconfig, pick};
 use super::super::start::FINE;
 use super::SimulatedMember;
+use corral_engine::history::layout::MEMBERSHIP_DIR;
 use corral_proto::{ServerId, Zxid};
 use corral_server::config::{self, Config, ConfigError, Defaults, Members};
 use corral_zab::server_spec::ServerSpec;
@@ -37,6 +38,8 @@ enum Layout {
 pub(in super::super) struct ConfigFiles {
     layout: Layout,
     arguments: Vec<String>,
+    /// The members that the operator has written last.
+    installed: Option<Configuration>,
     /// The newest line of the server.
     pub(in super::super) own: ServerSpec,
     /// The membership that is durable. `None` before the first start with these disks.
@@ -48,7 +51,14 @@ pub(in super::super) struct ConfigFiles {
 impl ConfigFiles {
     pub(super) fn new(id: ServerId) -> ConfigFiles {
         let own = ServerSpec::parse(&format!("host-{id}:2888:3888")).expect("the line is valid");
-        ConfigFiles { layout: Layout::Writable, arguments: Vec::new(), own, stored: None, storing: None }
+        ConfigFiles {
+            layout: Layout::Writable,
+            arguments: Vec::new(),
+            installed: None,
+            own,
+            stored: None,
+            storing: None,
+        }
     }
 
     /// The version of the active configuration on the disk.
@@ -61,6 +71,12 @@ impl ConfigFiles {
         self.stored.as_ref().map_or(Zxid::ZERO, |stored| stored.latest().version())
     }
 
+    /// The configuration on the disk, if `id` is its only voter.
+    fn with_sole_voter(&self, id: ServerId) -> Option<Configuration> {
+        let mut known = self.storing.iter().chain(&self.stored);
+        known.find(|it| it.ensemble().voters().eq([id])).map(|it| Configuration::clone(it.committed()))
+    }
+
     /// Checks what a start has found, and makes it the model.
     fn compare(&mut self, found: &Members) {
         let storing = self.storing.take();
@@ -71,9 +87,15 @@ impl ConfigFiles {
             // The activation of the pending configuration may be stored along with the next one.
             let is_kept =
                 known.iter().any(|known| known.committed() == found.committed()) && known.iter().any(has_pending);
+            // Until the first change, a file with other members counts as an edit. That of a joiner has other members, too.
+            let is_edit = stored.configurations().all(|it| it.version().counter() == 0)
+                && self
+                    .installed
+                    .as_ref()
+                    .is_some_and(|it| found.latest().has_same_members(it) && !stored.committed().has_same_members(it));
             let versions = |it: &Membership| (it.version(), it.pending().map(|next| next.version()));
             assert!(
-                is_kept,
+                is_kept || is_edit,
                 "membership: a restart finds {:?} after {:?} was stored",
                 versions(found),
                 versions(&stored)
@@ -97,6 +119,7 @@ impl SimulatedMember {
             let own = with_role(&self.config.own, !may_vote || self.random.random());
             lines.push(format!("server.{}={own}", self.id));
         }
+        self.config.installed = Configuration::parse(&lines.join("\n")).ok();
         let has_client_port = members.servers().get(&self.id).is_none_or(|own| own.client.is_some());
         use Layout::*;
         self.config.layout = pick(&mut self.random, &[Writable, Writable, ReadOnly, SometimesReadOnly, CommandLine]);
@@ -135,6 +158,12 @@ impl SimulatedMember {
             if !keeps_files {
                 self.install(rules, current);
             }
+            self.retire_old_list();
+        } else if let Some(alone) = self.config.with_sole_voter(self.id)
+            && self.read_config().is_err_and(|error| error.to_string().contains("as the only voter"))
+        {
+            Probe::SoleVoterRefusedToStart.hit();
+            self.install(rules, &alone);
         }
         let is_read_only = match self.config.layout {
             Layout::SometimesReadOnly => self.random.random_ratio(1, 3),
@@ -146,6 +175,16 @@ impl SimulatedMember {
             self.read_config().unwrap_or_else(|error| panic!("membership: server {} cannot start: {error}", self.id));
         self.config.compare(config.members.as_ref().expect("membership: a member restarts as a standalone server"));
         config
+    }
+
+    /// Starts a server without data as far as its member list is concerned. If it refuses, the operator deletes the list.
+    fn retire_old_list(&self) {
+        let list = self.data_dir.join(MEMBERSHIP_DIR);
+        if self.read_config().is_ok_and(|config| config::retire_foreign_members(&self.sim_disk, &config).is_err()) {
+            fs::remove_dir_all(&list).expect(FINE);
+        }
+        self.sim_disk.settle();
+        assert!(!list.exists(), "membership: the list of server {} outlives its history", self.id);
     }
 
     fn read_config(&self) -> Result<Config, ConfigError> {

@@ -8,6 +8,7 @@ use super::SimulatedMember;
 use corral_engine::Tree;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::known_end::KnownEnd;
+use corral_engine::history::layout::MEMBERSHIP_DIR;
 use corral_engine::snapshot;
 use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::txnlog::format::FIRST_BATCH;
@@ -66,9 +67,15 @@ impl SimulatedMember {
 
     /// Empties its data directory and that of its log. That always succeeds.
     fn wipe(&mut self) -> bool {
+        // An operator who deletes only the data, or converts it, leaves the member list behind.
+        let (list, aside) = (self.data_dir.join(MEMBERSHIP_DIR), self.data_dir.with_extension("list"));
+        let keeps_list = self.lives.is_multiple_of(2) && fs::rename(&list, &aside).is_ok();
         for dir in [&self.data_dir, &self.log_home] {
             fs::remove_dir_all(dir).expect(FINE);
             fs::create_dir(dir).expect(FINE);
+        }
+        if keeps_list {
+            fs::rename(aside, list).expect(FINE);
         }
         self.sim_disk.settle();
         self.entries.clear();

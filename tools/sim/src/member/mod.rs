@@ -11,6 +11,7 @@ mod config_files;
 mod damage;
 mod model;
 mod process;
+mod twins;
 
 pub(super) use damage::WrongTree;
 pub(super) use model::Replacement;
@@ -65,8 +66,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// `tickTime`: short, so that a run has many ticks.
-pub(super) const TICK: Duration = Duration::from_millis(50);
 /// Number of snapshots to keep.
 pub(super) const KEEP: usize = 2;
 /// The size of the log's memory chunks. Those of production would hide all that small bounds let through.
@@ -80,6 +79,10 @@ const REAPING: ReaperOptions =
 /// A member of the ensemble.
 pub(super) struct SimulatedMember {
     pub(super) id: ServerId,
+    /// Its place among the hosts. Two hosts may have one id (`twins`).
+    pub(super) index: usize,
+    /// The operator has stopped it for good.
+    pub(super) is_decommissioned: bool,
     /// Its disks, or the only one.
     data_dir: PathBuf,
     log_home: PathBuf,
@@ -168,6 +171,8 @@ impl SimulatedMember {
         sim_disk.set_physical(physical);
         SimulatedMember {
             id: ServerId(index as i64 + 1),
+            index,
+            is_decommissioned: false,
             data_dir,
             log_home,
             sim_disk,
@@ -184,7 +189,7 @@ impl SimulatedMember {
             wrong_tree: None,
             settings,
             repeat_max: Duration::from_millis([400, 6000][random.random_range(0..2)]),
-            read_only_after: [None, Some(Duration::ZERO), Some(TICK)][random.random_range(0..3)],
+            read_only_after: [None, Some(Duration::ZERO), Some(settings.tick())][random.random_range(0..3)],
             is_lost: false,
             is_incomplete: false,
             repaired_before: None,
@@ -205,7 +210,7 @@ impl SimulatedMember {
 
     /// The process that runs now, or the last one.
     pub(super) fn life_id(&self) -> LifeId {
-        LifeId { member: self.id.0 as usize - 1, number: self.lives }
+        LifeId { member: self.index, number: self.lives }
     }
 
     /// Sets by how many milliseconds its wall clock is wrong.
@@ -345,12 +350,15 @@ impl SimulatedMember {
             rate_limit: 0,
         };
         let options = MemberOptions {
-            tick: TICK,
+            tick: self.settings.tick(),
             log: log_options.clone(),
             snapshots: snapshots.clone(),
             snapshot_after: (snapshot_after, 0),
             snapshots_follow_size: false,
-            scrub: ScrubOptions { every: Some([2, 20][self.random.random_range(0..2)] * TICK), deletes: true },
+            scrub: ScrubOptions {
+                every: Some([2, 20][self.random.random_range(0..2)] * self.settings.tick()),
+                deletes: true,
+            },
             snapshot_size_factor,
             slow_sync: Duration::MAX,
             piece_max: PIECE_MAX,
@@ -360,12 +368,12 @@ impl SimulatedMember {
         let voter = Voter::new(exchange.clone(), options, replica, log, history, epochs);
         let mut voter = voter.unwrap_or_else(|error| panic!("R5: {error}"));
         voter.found_damage(damage);
-        voter.identify(fingerprint((self.life_id().member, self.lives)));
+        voter.identify(fingerprint((self.index, self.lives)));
         let mut voter = Some(voter);
         let worker = |core: usize| WorkerOptions {
             core: core as u16,
             seed: 1,
-            timeouts_ms: (100, 5000),
+            timeouts_ms: (100, 40_000),
             outstanding_max: 1000,
             throttled_after: None,
             bounds,
@@ -373,7 +381,8 @@ impl SimulatedMember {
             access: access.clone(),
             login: None,
         };
-        let machines = (0..cores).map(|core| Machine::new(exchange.clone(), worker(core), voter.take(), TICK));
+        let machines =
+            (0..cores).map(|core| Machine::new(exchange.clone(), worker(core), voter.take(), self.settings.tick()));
         let mut machines: Vec<_> = machines.collect();
         if is_contended {
             machines.iter_mut().for_each(|machine| machine.clients.worker.set_slice_limits(SliceLimits::MIN));
@@ -440,19 +449,23 @@ impl SimulatedMember {
         let is_strict = self.lives % 2 == 1;
         let peer = PeerOptions {
             is_standalone: reconfig.is_none() && membership.ensemble().is_alone(self.id),
-            init_limit: 8,
-            connect_limit: 8,
+            init_limit: self.settings.init_limit(),
+            connect_limit: self.settings.init_limit(),
             sync_limit: self.settings.sync_limit,
-            election_timeouts,
+            election_timeouts: if self.settings.has_production_timeouts {
+                ElectionTimeouts::default()
+            } else {
+                election_timeouts
+            },
             // Every second life of a member synchronizes one learner at a time, and gives up early without a quorum.
-            epoch_wait: is_strict.then_some(2 * TICK),
+            epoch_wait: is_strict.then_some(2 * self.settings.tick()),
             sync_limits: if is_strict { SyncLimits { snapshots: 1, transactions: 1 } } else { SyncLimits::default() },
             is_lost,
             newcomer: self.newcomer.unwrap_or_default(),
             epoch_max: self.settings.epoch_max,
             reconfig,
             has_observer_masters: self.settings.has_observer_masters,
-            ..PeerOptions::new(self.id, TICK)
+            ..PeerOptions::new(self.id, self.settings.tick())
         };
         ReplicaOptions {
             peer,
@@ -473,7 +486,7 @@ impl SimulatedMember {
                 keeper_extensions: self.settings.has_keeper_extensions,
                 ..SequencerOptions::default()
             },
-            reaping: REAPING,
+            reaping: ReaperOptions { every: self.settings.scaled(REAPING.every), ..REAPING },
             throttle: None,
             cores,
         }

@@ -16,7 +16,7 @@ use std::ops::ControlFlow;
 
 impl World {
     pub(super) fn client(&mut self, index: usize) {
-        let at = self.now + Duration::from_micros(self.random.random_range(100..8_000));
+        let at = self.now + self.plan.settings.scaled(Duration::from_micros(self.random.random_range(100..8_000)));
         self.at(at, Event::Client(index));
         if self.now >= self.quiet_until {
             self.client_acts(index);
@@ -58,7 +58,8 @@ impl World {
             }
             (_, Some(id)) => {
                 let (timeout, moves) = self.client_failover;
-                let tired = client.waits() && self.now.saturating_sub(*last_received) > timeout;
+                let tired =
+                    client.waits() && self.now.saturating_sub(*last_received) > self.plan.settings.scaled(timeout);
                 if tired || self.random.random_ratio(1, moves) {
                     client.disconnected();
                     *conn = None;

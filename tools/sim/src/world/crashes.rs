@@ -77,7 +77,11 @@ impl World {
     /// Arms the first crash of a chain.
     pub(super) fn arm(&mut self, crashes: Vec<Crash>, lasts: Duration) {
         if !crashes.is_empty() && self.crashes.armed.len() < ARMED_MAX {
-            self.crashes.armed.push(Chain { crashes, lasts, expires: self.now + TRIGGER_TIMEOUT });
+            self.crashes.armed.push(Chain {
+                crashes,
+                lasts,
+                expires: self.now + self.plan.settings.scaled(TRIGGER_TIMEOUT),
+            });
         }
     }
 
@@ -207,7 +211,7 @@ impl World {
         });
         let late = match restart {
             Restart::Random | Restart::Last(_) => self.now + lasts,
-            _ => self.now + Duration::from_millis(pick(&mut self.random, &HEAD_STARTS)),
+            _ => self.now + self.plan.settings.scaled(Duration::from_millis(pick(&mut self.random, &HEAD_STARTS))),
         };
         self.disturb(late);
         if matches!(restart, Restart::LeaderLast | Restart::FollowersLast) && self.random.random() {

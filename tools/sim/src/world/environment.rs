@@ -56,7 +56,7 @@ impl World {
             let entry = self.members[index].entries.get(position).copied();
             let Some((zxid, _)) = entry.filter(|(zxid, _)| *zxid <= upto) else { break };
             let (configurations, members) = (&self.configurations, &self.members);
-            let has = |voter: ServerId| members[voter.0 as usize - 1].counts_for(zxid);
+            let has = |voter: ServerId| members.iter().any(|it| it.id == voter && it.counts_for(zxid));
             self.history.delivers(position, entry.expect("checked above"), || configurations.is_quorum_for(zxid, has));
             self.members[index].applied += 1;
         }
@@ -100,8 +100,9 @@ impl World {
         let member = &mut self.members[index];
         member.applied = member.count_upto(tree.last_applied());
         let (configurations, members) = (&self.configurations, &self.members);
-        let on_quorum =
-            |zxid| configurations.is_quorum_for(zxid, |voter| members[voter.0 as usize - 1].counts_for(zxid));
+        let on_quorum = |zxid| {
+            configurations.is_quorum_for(zxid, |voter| members.iter().any(|it| it.id == voter && it.counts_for(zxid)))
+        };
         let member = &members[index];
         let served = &member.entries[..member.applied];
         match replica.state() {
@@ -265,7 +266,19 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
                 (learner.unwrap_or(self.index()), TransferSource::Tree(zxid, None))
             }
-            TransferRequest::Log(log_range) => (log_range.sid.0 as usize - 1, TransferSource::Log(log_range)),
+            TransferRequest::Log(log_range) => {
+                let is_linked = |it: &&SimulatedMember| {
+                    let mut wires = self.world.network.wires.borrow_mut();
+                    it.id == log_range.sid
+                        && wires.link_to_leader(it.life_id()).is_some_and(|wire| {
+                            wire.end(Side::Called) == self.process.id
+                                && wire.sync_order().is_some() == log_range.continues
+                        })
+                };
+                let learner =
+                    self.world.members.iter().find(is_linked).map_or(log_range.sid.0 as usize - 1, |it| it.index);
+                (learner, TransferSource::Log(log_range))
+            }
         };
         self.begin_transfer(learner, source, pieces, wanted);
         Ok(())

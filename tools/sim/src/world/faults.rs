@@ -17,6 +17,10 @@ impl World {
         let Fault { number, kind, lasts, .. } = self.plan.faults[index].clone();
         self.counts.faults += 1;
         self.trace(None, || format!("fault {number}: {kind}, for {} ms", lasts.as_millis()));
+        self.inject(kind, lasts);
+    }
+
+    pub(super) fn inject(&mut self, kind: Kind, lasts: Duration) {
         let until = self.now + lasts;
         match kind {
             // Under overload, a ping may wait for a long time behind the client's own writes.
@@ -41,6 +45,12 @@ impl World {
             Kind::Partition(sides) => self.network.divide(sides, until),
             Kind::OneWay(from, to) if from != to => self.network.block(from, to, until),
             Kind::OneWay(..) => {}
+            Kind::Firewall(firewall) => {
+                self.network.add_firewall(firewall, until);
+                let mut wires = self.network.wires.borrow().ids();
+                wires.retain(|wire| self.network.firewall(self.now, *wire).is_some_and(|it| it.refuses));
+                wires.into_iter().for_each(|wire| self.break_wire(wire));
+            }
             Kind::BrokenConnection(which) => {
                 let ids = self.network.wires.borrow().ids();
                 if !ids.is_empty() {
@@ -66,7 +76,7 @@ impl World {
             Kind::LostHistory(member, loss) => {
                 if self.can_lose_history(member, loss == Loss::EmptyDisk) {
                     // Nobody replaces a disk within `syncLimit`. Until then, a leader may still count on the member.
-                    let back = if loss == Loss::EmptyDisk { until + Duration::from_secs(2) } else { until };
+                    let back = if loss == Loss::EmptyDisk { until + 40 * self.plan.settings.tick() } else { until };
                     self.members[member].in_repair_until = back;
                     self.die(member, true, back);
                     if self.members[member].lose_history(loss) {
@@ -180,9 +190,17 @@ impl World {
     }
 
     pub(super) fn end_faults(&mut self) {
+        self.stop_faults();
+        // The clients send no more requests, and all requests in flight must be answered.
+        self.clients.iter_mut().for_each(|(client, ..)| client.retires = true);
+    }
+
+    /// Ends all faults, while the clients go on.
+    pub(super) fn stop_faults(&mut self) {
         self.trace(None, || "all faults end".to_owned());
         self.grow();
-        self.is_peace = true;
+        let was_peace = std::mem::replace(&mut self.is_peace, true);
+        self.operator = Operator::default();
         self.crashes.disarm();
         self.quiet_until = Duration::ZERO;
         self.client_failover = (CLIENT_TIMEOUT, 4000);
@@ -205,16 +223,16 @@ impl World {
             self.resume(index);
             self.at(self.now, Event::Start(index));
         }
-        if self.plan.settings.reconfig.is_some() {
+        if self.plan.settings.reconfig.is_some() && !was_peace {
             self.at(self.now, Event::Inspection);
         }
-        // The clients send no more requests, and all requests in flight must be answered.
-        self.clients.iter_mut().for_each(|(client, ..)| client.retires = true);
     }
 
     /// The members of the current configuration. The other servers need not serve.
-    fn current_members(&self) -> impl Iterator<Item = &SimulatedMember> {
-        self.members.iter().filter(|member| self.configurations.current().servers().contains_key(&member.id))
+    pub(super) fn current_members(&self) -> impl Iterator<Item = &SimulatedMember> {
+        self.members.iter().filter(|member| {
+            !member.is_decommissioned && self.configurations.current().servers().contains_key(&member.id)
+        })
     }
 
     /// True if every member serves everything that was committed.
@@ -246,7 +264,9 @@ impl World {
 
     pub(super) fn check_end(&mut self) {
         let current = self.configurations.current().clone();
-        for member in self.members.iter().filter(|member| current.servers().contains_key(&member.id)) {
+        for member in
+            self.members.iter().filter(|member| !member.is_decommissioned && current.servers().contains_key(&member.id))
+        {
             let life = member.life.as_ref().expect("it serves");
             let last = self.history.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
             let tree = life.process.exchange.tree.read();

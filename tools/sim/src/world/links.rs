@@ -44,8 +44,13 @@ impl World {
         let wires = self.network.wires.clone();
         let looked_up = wires.borrow().get(wire).map(|it| (it.end(Side::Dialer), it.end(Side::Called).member, it.port));
         let Some((from, to, port)) = looked_up else { return };
-        if !self.passes_both_ways(from.member, to) || self.members[to].is_dark {
-            return self.at(self.now + CALL_AGAIN * (1 << tries.min(8)), Event::Call(wire, numbers, tries + 1));
+        let firewall = self.network.firewall(self.now, wire);
+        if !self.passes_both_ways(from.member, to) || firewall.is_some_and(|it| !it.refuses) || self.members[to].is_dark
+        {
+            return self.at(
+                self.now + self.plan.settings.scaled(CALL_AGAIN) * (1 << tries.min(8)),
+                Event::Call(wire, numbers, tries + 1),
+            );
         }
         let process = self.members[to].life.as_mut().map(|life| &mut life.process);
         let answers = process.filter(|process| {
@@ -53,7 +58,7 @@ impl World {
                 PeerPort::Election => process.votes.as_ref().map(|votes| votes.members.own.addresses[0].election.port),
                 PeerPort::Quorum | PeerPort::Observer => process.learner_port,
             };
-            listener.is_some_and(|number| numbers.contains(&number))
+            firewall.is_none() && listener.is_some_and(|number| numbers.contains(&number))
         });
         let result = match answers {
             Some(process) => {
@@ -92,15 +97,19 @@ impl World {
         let wires = self.network.wires.clone();
         let ends = wires.borrow().get(id).map(|wire| (wire.end(side), wire.end(side.other()), wire.is_deserted(side)));
         let Some((to, from, is_deserted)) = ends else { return };
-        if !self.network.passes(self.now, from.member, to.member) || (is_deserted && self.members[to.member].is_dark) {
+        let is_dropped = self.network.firewall(self.now, id).is_some_and(|it| !it.refuses);
+        if !self.network.passes(self.now, from.member, to.member)
+            || is_dropped
+            || (is_deserted && self.members[to.member].is_dark)
+        {
             let stuck = wires.borrow_mut().wait(id, side, self.now);
             let is_for_votes =
                 matches!(wires.borrow().get(id).and_then(|it| it.purpose(side.other())), Some(Purpose::Votes(_)));
-            if is_for_votes && stuck > CONNECT_TIMEOUT {
+            if is_for_votes && stuck > self.plan.settings.scaled(CONNECT_TIMEOUT) {
                 wires.borrow_mut().time_out(id, side.other());
                 self.happens(id, side.other(), false, true);
             }
-            let at = self.within(20_000);
+            let at = self.within(self.plan.settings.tick().as_micros() as u64 * 2 / 5);
             return self.at(at, Event::Wire(id, side));
         }
         if is_deserted {

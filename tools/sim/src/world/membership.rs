@@ -9,7 +9,7 @@ use super::super::votes::VoteCommand;
 use super::*;
 use corral_engine::StorageError;
 use corral_proto::{Txn, TxnEntry};
-use corral_zab::Membership;
+use corral_zab::{Membership, Peer};
 
 impl World {
     /// A server stores a membership, as `PeerSockets::store_membership` does in production. A crash may interrupt that.
@@ -52,8 +52,7 @@ impl World {
         });
         let (members, version) = (&self.members, membership.version());
         let knows = |id: ServerId| {
-            let member = &members[id.0 as usize - 1];
-            member.is_lost || member.config.latest_version() == version
+            members.iter().any(|it| it.id == id && (it.is_lost || it.config.latest_version() == version))
         };
         if self.configurations.note_active(membership.committed(), knows) {
             let is_logged = members[index].entries.iter().any(|(zxid, _)| *zxid == version);
@@ -110,10 +109,19 @@ impl World {
     /// not promised a later epoch must be no quorum in that leader's own view.
     pub(super) fn check_deposed(&self, epoch: u32) {
         let peers = || self.members.iter().filter_map(|member| Some((member, member.life.as_ref()?.replica().peer())));
+        // A member that has stored the transfer of an id completes no quorum with the old holder.
+        let is_fenced = |peer: &Peer| {
+            let (id, own) =
+                (peer.options().me, peer.credentials().expect("every member has credentials").incarnation());
+            peers().filter_map(|(_, other)| other.credentials()).any(|other| other.roster().excludes(id, own))
+        };
         for (rival, peer) in peers().filter(|(_, peer)| peer.accepts_proposals() && !peer.options().is_standalone) {
             let own = peer.epochs().current;
-            let may_follow =
-                |id| peers().any(|(member, it)| member.id == id && !member.is_lost && it.epochs().accepted <= own);
+            let may_follow = |id| {
+                peers().any(|(member, it)| {
+                    member.id == id && !member.is_lost && it.epochs().accepted <= own && !is_fenced(it)
+                })
+            };
             assert!(
                 own > epoch || !peer.membership().ensemble().is_quorum(may_follow),
                 "two leaders: epoch {epoch} is established, but server {} can still commit in epoch {own}",

@@ -12,6 +12,7 @@
 //! - `sessions`: what clients may expect of their sessions.
 //! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones. `shutdown`: graceful stops.
 //! - `operator`: asks for changes of the members. `membership`: checks what the servers make of them.
+//! - `drills`: lasting outages, replaced and cloned hosts, and edited files.
 //! - `script`: leads three members to a given synchronization.
 //!
 //! **Invariant**: the same plan gives the same events.
@@ -20,6 +21,7 @@
 
 mod clients;
 mod crashes;
+mod drills;
 mod environment;
 mod faults;
 mod links;
@@ -41,7 +43,7 @@ use super::client::{Client, TIMEOUT};
 use super::configurations::Configurations;
 use super::history::History;
 use super::journal;
-use super::member::{Life, SimulatedMember, TICK};
+use super::member::{Life, SimulatedMember};
 use super::network::{LifeId, Network, Purpose, Side, WireId};
 use super::plan::Plan;
 use corral_engine::Tree;
@@ -302,7 +304,7 @@ impl World {
             peaks: resources::Peaks::default(),
             committed_at: Vec::new(),
             quiet_until: Duration::ZERO,
-            live_sessions: LiveSessions::default(),
+            live_sessions: LiveSessions::new(&settings),
             stalled: Vec::new(),
             client_failover: (settings.client_timeout, settings.client_moves),
         };
@@ -330,6 +332,7 @@ impl World {
         while self.counts.steps < self.plan.size.steps {
             self.step();
         }
+        self.plan.settings.drill.into_iter().for_each(|drill| self.drill(drill));
         self.finish()
     }
 
@@ -337,11 +340,15 @@ impl World {
     fn finish(&mut self) -> Counts {
         self.end_faults();
         self.settle();
-        let by = self.now + REPAIR;
+        let by = self.now + self.plan.settings.scaled(REPAIR);
         while self.has_damaged_files() {
-            assert!(self.now < by, "repair: a file is still damaged after {} s", REPAIR.as_secs());
+            assert!(
+                self.now < by,
+                "repair: a file is still damaged after {} s",
+                self.plan.settings.scaled(REPAIR).as_secs()
+            );
             // To read all files after every step would take long.
-            let next = self.now + TICK;
+            let next = self.now + self.plan.settings.tick();
             while self.now < next {
                 self.step();
             }
@@ -349,12 +356,13 @@ impl World {
         self.settle();
         self.check_end();
         // The clients send nothing but pings now, and their sessions must live. This takes many steps, so not all runs do it.
+        let timeout = self.plan.settings.scaled(TIMEOUT);
         let idles = self.plan.seed.is_multiple_of(4) && self.plan.size.steps > 0;
-        let until = self.now + if idles { 3 * TIMEOUT } else { Duration::ZERO };
+        let until = self.now + if idles { 3 * timeout } else { Duration::ZERO };
         while self.now < until {
             // An idle ensemble must keep its links once the last fault has no effect any more. That takes up to 1.5 s, because a
             // log tries again only a second after its disk was full.
-            self.is_undisturbed |= self.now + TIMEOUT / 2 >= until && self.plan.settings.epoch_max == u32::MAX;
+            self.is_undisturbed |= self.now + timeout / 2 >= until && self.plan.settings.epoch_max == u32::MAX;
             self.step();
         }
         self.counts.time = self.now;
@@ -373,7 +381,7 @@ impl World {
         let mut until = |world: &mut World, most: Duration, what: &str, is_done: &dyn Fn(&World) -> bool| {
             while !is_done(world) {
                 sending_time = sending_time.max(world.sending_time());
-                let most = most + 3 * sending_time;
+                let most = world.plan.settings.scaled(most) + 3 * sending_time;
                 assert!(world.now < began + most, "liveness: {what} {} ms after the last fault", most.as_millis());
                 world.step();
             }
@@ -559,7 +567,7 @@ impl World {
 
     fn start(&mut self, index: usize) {
         let SimulatedMember { life, held_until, in_repair_until, .. } = &self.members[index];
-        if life.is_some() || self.now < *held_until.max(in_repair_until) {
+        if life.is_some() || self.members[index].is_decommissioned || self.now < *held_until.max(in_repair_until) {
             return;
         }
         let current = self.configurations.current().clone();

@@ -54,7 +54,7 @@ impl World {
                 told.version()
             );
         }
-        if client.phase != Phase::Open || client.planned() > 0 || self.is_peace {
+        if client.phase != Phase::Open || client.planned() > 0 || client.retires {
             return;
         }
         let Some(change) = self.operator.due.pop_front() else { return };
@@ -71,7 +71,7 @@ impl World {
     /// Restarts each stranded server with the current configuration. A server is stranded if it has missed a change, and no voter
     /// that it knows can tell it, because they have moved or are stranded, too. Members that have a leader do not call it.
     pub(super) fn help_stranded_servers(&mut self) {
-        self.at(self.now + INSPECTION, Event::Inspection);
+        self.at(self.now + self.plan.settings.scaled(INSPECTION), Event::Inspection);
         let current = self.configurations.current().clone();
         let is_current = |member: &SimulatedMember| member.config.version() == current.version();
         if !self.members.iter().any(|member| member.leads() && is_current(member)) {

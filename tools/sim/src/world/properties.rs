@@ -54,7 +54,7 @@ impl World {
             == Some(PeerState::Observing);
         let hops = if observes && self.plan.settings.has_observer_masters { 2 } else { 1 };
         assert!(
-            behind <= TICK * hops * (self.plan.settings.sync_limit + slack),
+            behind <= self.plan.settings.tick() * hops * (self.plan.settings.sync_limit + slack),
             "staleness: server {} serves without {}, which was committed {} ms ago",
             member.id,
             self.history.committed[member.applied].0,

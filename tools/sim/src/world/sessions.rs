@@ -6,17 +6,12 @@
 //! **Not here**: ephemeral nodes (`client`, `faults`).
 
 use super::super::client::TIMEOUT;
-use super::super::member::TICK;
 use super::super::network::LifeId;
+use super::super::settings::Settings;
 use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-
-/// A client that was heard later than this before its session ends may have been too late.
-const LATE: Duration = TICK.saturating_mul(3);
-/// The clocks of the members run at different speeds.
-const LEAST: Duration = TIMEOUT.saturating_mul(9).checked_div(10).expect("10 is not 0");
 
 /// When a server received something from the client of a session, and which server it was.
 struct Activity {
@@ -28,14 +23,24 @@ struct Activity {
 }
 
 /// The sessions from whose clients a server has received something.
-#[derive(Default)]
 pub(super) struct LiveSessions {
+    timeout: Duration,
+    tick: Duration,
     activity: BTreeMap<SessionId, Activity>,
     /// Everything works since then.
     calm_since: Duration,
 }
 
 impl LiveSessions {
+    pub(super) fn new(settings: &Settings) -> LiveSessions {
+        LiveSessions {
+            timeout: settings.scaled(TIMEOUT),
+            tick: settings.tick(),
+            activity: BTreeMap::new(),
+            calm_since: Duration::ZERO,
+        }
+    }
+
     /// Something does not work until then.
     pub(super) fn disturbed(&mut self, until: Duration) {
         self.calm_since = self.calm_since.max(until);
@@ -57,7 +62,7 @@ impl LiveSessions {
             return;
         }
         activity.times.push_back((now, server));
-        while activity.times.front().is_some_and(|(at, _)| *at + TIMEOUT < now) {
+        while activity.times.front().is_some_and(|(at, _)| *at + self.timeout < now) {
             activity.times.pop_front();
         }
     }
@@ -77,12 +82,14 @@ impl LiveSessions {
     /// Checks the sessions that are gone from the tree of a leader. `follows` says whether a server knows this leader.
     pub(super) fn check(&mut self, now: Duration, leader: LifeId, tree: &Tree, follows: impl Fn(&LifeId) -> bool) {
         let calm_since = self.calm_since;
+        // A client that was heard in the last three ticks may have been too late, and the clocks run at different speeds.
+        let timely = 3 * self.tick..self.timeout * 9 / 10;
         self.activity.retain(|session, activity| {
             let lives = tree.last_applied() < activity.since || tree.sessions().contains_key(session);
             let now = activity.closing_since.unwrap_or(now);
             let was_in_time = |(at, server): &(Duration, LifeId)| {
                 let ago = now.saturating_sub(*at);
-                (LATE..LEAST).contains(&ago) && (*server == leader || calm_since < *at && follows(server))
+                timely.contains(&ago) && (*server == leader || calm_since < *at && follows(server))
             };
             let in_time = activity.times.iter().find(|contact| !lives && was_in_time(contact));
             assert!(

@@ -24,7 +24,10 @@ struct Calls<'a> {
 impl Calls<'_> {
     fn open(&mut self, to: ServerId, port: PeerPort, numbers: Vec<u16>) -> Attempt<Pipe> {
         let world = &mut *self.world;
-        let (wire, pipe) = world.network.dial(self.id, to.0 as usize - 1, port, &mut world.random);
+        // The worst case for two hosts with one name: it leads to the one that the caller can reach.
+        let mut hosts = world.members.iter().filter(|it| it.id == to && !it.is_decommissioned).map(|it| it.index);
+        let host = hosts.find(|host| world.network.passes(world.now, self.id.member, *host));
+        let (wire, pipe) = world.network.dial(self.id, host.unwrap_or(to.0 as usize - 1), port, &mut world.random);
         world.transmit(Event::Call(wire, numbers, 0));
         let remote = pipe.remote();
         Attempt::Opening(pipe, remote)

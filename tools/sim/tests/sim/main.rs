@@ -55,6 +55,14 @@ fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
     assert!(counts.extended_answers > 50 * seeds, "only {} replies in {seeds} seeds", counts.extended_answers);
 }
 
+#[test]
+fn ensembles_with_production_timeouts_survive_random_faults() {
+    let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", 4));
+    let run = |seed| simulate(default_plan(seed).with_production_timeouts(), scratch.path(), false);
+    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+    assert!(counts.time > Duration::from_secs(20 * seeds) && counts.faults > seeds, "{counts:?}");
+}
+
 /// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log, which
 /// the simulator must refuse. A unit test in `world/faults.rs` reaches that decision without depending on a seed.
 #[test]

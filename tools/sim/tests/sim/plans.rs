@@ -6,7 +6,7 @@ use corral_sim::DEFAULT_STEPS;
 use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
 use corral_sim::change::{Change, Who};
 use corral_sim::plan::{Fault, Kind, Loss, Plan, Size};
-use corral_sim::settings::{Reconfig, Settings};
+use corral_sim::settings::{Drill, Reconfig, Settings};
 use std::time::Duration;
 
 pub(crate) const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps: DEFAULT_STEPS };
@@ -63,6 +63,19 @@ fn with_changes(seed: u64, changes: &[Change], round: impl Fn(usize) -> Vec<(Kin
     Plan { settings: Settings { reconfig, ..Settings::PLAIN }, ..plan }
 }
 
+/// A plan with three voters, an observer and two spare servers, in which nothing happens but a drill.
+pub(crate) fn with_drill(seed: u64, drill: Drill) -> Plan {
+    let reconfig = Some(Reconfig { spares: 2, is_standalone_enabled: false, keeps_redundancy: true });
+    let size = Size { observers: 1, clients: 2, steps: 1000, ..SIZE };
+    Plan {
+        seed,
+        size,
+        grows: false,
+        settings: Settings { reconfig, drill: Some(drill), ..Settings::PLAIN },
+        faults: Vec::new(),
+    }
+}
+
 /// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would make
 /// this test slow, so these get only the kinds of faults that they need.
 pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
@@ -86,6 +99,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
                 reconfig: None,
                 has_observer_masters: false,
                 has_local_sessions: false,
+                drill: None,
                 ..Plan::new(seed, SIZE).settings
             };
             let settings = Settings { client_moves: 3 + seed as u32 % 20, ..plain };
@@ -241,6 +255,19 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
                 let restart = [Restart::LeaderLast, Restart::Random][seed as usize % 2];
                 vec![(Kind::Aimed(vec![crash(step, restart)]), 60)]
             })
+        }
+        Mutation::AnyServerMayUseAnId => with_drill(seed, Drill::Predecessor),
+        Mutation::DuplicatesEvictEachOther | Mutation::ClonesKeepTheIncarnation => with_drill(seed, Drill::Clone),
+        Mutation::FailedCandidatesKeepWinning
+        | Mutation::PromotedObserversDoNotVote
+        | Mutation::PendingAddressesAreNotDialed => with_drill(seed, Drill::Outage),
+        Mutation::StoredListsOutrankEdits | Mutation::EditsNeedOnlyAQuorum => with_drill(seed, Drill::Edit),
+        Mutation::ForeignListsAreUsed => {
+            let round =
+                |count| vec![(if count == 3 { Kind::Death(0) } else { Kind::LostHistory(0, Loss::EmptyDisk) }, 5)];
+            let faults = in_rounds(seed, SIZE, 100, round).faults.split_off(2);
+            let plan = with_drill(seed, Drill::Outage);
+            Plan { faults, size: Size { steps: 16_000, ..plan.size }, ..plan }
         }
         Mutation::LeadersWithoutADiskStay => without_a_disk(seed),
         Mutation::LostVotesAreNotSentAgain => after_an_outage(seed),

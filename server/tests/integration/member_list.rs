@@ -1,0 +1,103 @@
+//! Which member list counts when the configuration and the data directory disagree.
+//!
+//! **Not here**: how the files are written (`membership_files.rs`).
+
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::membership::{NO_CHANGE, PARTICIPANT, remove};
+use corral_testkit::{connect, create, dump, eventually, metric};
+use std::process::Command;
+
+const CORRAL: Implementation = Implementation::Corral;
+const MISMATCH: &str = "zk_member_list_mismatch";
+
+/// Writes the voters 1 to `count` into the configuration of a stopped server, as a chart generates it.
+fn generate(ensemble: &Ensemble, id: usize, count: usize) {
+    ensemble.unset(id, &["server.", "dynamicConfigFile"]);
+    (1..=count).for_each(|other| ensemble.set_for_member(id, &ensemble.line(other, PARTICIPANT)));
+}
+
+/// Stops all servers, and starts the first `count` with generated files.
+fn restart_all(ensemble: &mut Ensemble, count: usize) {
+    ensemble.running().into_iter().for_each(|id| ensemble.kill(id));
+    for id in 1..=count {
+        generate(ensemble, id, count);
+        ensemble.start(id, &CORRAL);
+    }
+    ensemble.await_all();
+}
+
+fn assert_refused(ensemble: &mut Ensemble, id: usize, why: &str) {
+    ensemble.start(id, &CORRAL);
+    assert!(!eventually("the server exits", || ensemble.try_wait(id)).success());
+    assert!(ensemble.log_text(id).lines().last().unwrap().contains(why));
+}
+
+fn revert(ensemble: &mut Ensemble, id: usize) {
+    ensemble.kill(id);
+    assert!(Command::new(&ensemble.corral).arg(ensemble.config(id)).arg("--revert").output().unwrap().status.success());
+}
+
+/// Regression: five servers showed a mode and three voted, or three ran and five voted.
+#[test]
+fn an_edit_takes_effect_when_all_members_restart() {
+    let mut ensemble = Ensemble::reconfigurable(5);
+    for (round, count) in [1, 3, 5, 3].into_iter().enumerate() {
+        restart_all(&mut ensemble, count);
+        let lines = ensemble.participants(&Vec::from_iter(1..=count)).replace(',', "\n");
+        create(&mut connect(&[ensemble.address(1)]), &format!("/round-{round}"), b"").unwrap();
+        for id in 1..=count {
+            assert_eq!((ensemble.configuration(id).members(), metric(ensemble.address(id), MISMATCH)), (&*lines, 0.0));
+        }
+    }
+    assert_eq!(dump(ensemble.address(3)).keys().filter(|path| path.starts_with("/round")).count(), 4);
+}
+
+#[test]
+fn an_edit_that_is_not_in_force_is_a_metric() {
+    let mut ensemble = Ensemble::reconfigurable(5);
+    restart_all(&mut ensemble, 3);
+    for is_reconfigured in [false, true] {
+        let active = if is_reconfigured { ensemble.reconfigure(1, NO_CHANGE) } else { ensemble.configuration(1) };
+        ensemble.kill(1);
+        generate(&ensemble, 1, 5);
+        ensemble.start(1, &CORRAL);
+        ensemble.assert_configuration(&active);
+        assert_eq!([1, 2].map(|id| metric(ensemble.address(id), MISMATCH)), [1.0, 0.0]);
+    }
+}
+
+#[test]
+fn a_server_does_not_lead_alone_if_its_configuration_lists_others() {
+    let mut ensemble = Ensemble::reconfigurable(2);
+    restart_all(&mut ensemble, 2);
+    ensemble.reconfigure(1, remove("2"));
+    ensemble.kill(1);
+    generate(&ensemble, 1, 2);
+    assert_refused(&mut ensemble, 1, "as the only voter, but the configuration lists several");
+}
+
+/// Regression: the server preferred the old list, and ran standalone beside the ensemble's leader.
+#[test]
+fn a_list_does_not_outlive_a_revert() {
+    let mut ensemble = Ensemble::reconfigurable(3);
+    restart_all(&mut ensemble, 1);
+    create(&mut connect(&[ensemble.address(1)]), "/first", b"").unwrap();
+    revert(&mut ensemble, 1);
+    (1..=3).for_each(|id| ensemble.unset(id, &["reconfigEnabled", "standaloneEnabled"]));
+    restart_all(&mut ensemble, 3);
+    assert!(dump(ensemble.address(3)).contains_key("/first"));
+    assert_eq!(["membership", "membership.retired-1"].map(|name| ensemble.dir(1).join(name).exists()), [false, true]);
+}
+
+/// With the file from before it grew, the first server would elect itself.
+#[test]
+fn a_reconfigured_list_is_not_retired_in_favour_of_other_members() {
+    let mut ensemble = Ensemble::reconfigurable(2);
+    ensemble.grow(&[&CORRAL; 2], 2);
+    revert(&mut ensemble, 1);
+    generate(&ensemble, 1, 1);
+    assert_refused(&mut ensemble, 1, "this member list was stored with other data");
+    generate(&ensemble, 1, 2);
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
+}

@@ -1,0 +1,59 @@
+//! Rolling upgrades from the last release, and downgrades to it. `.ci/full upgrade` builds that release and runs these tests.
+
+use corral_testkit::built;
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::load::Load;
+use corral_testkit::membership::NO_CHANGE;
+use std::path::PathBuf;
+
+const CORRAL: Implementation = Implementation::Corral;
+
+fn released() -> PathBuf {
+    std::env::var_os("CORRAL_RELEASED_SERVER").expect("CORRAL_RELEASED_SERVER names the released corral-server").into()
+}
+
+#[test]
+#[ignore = "needs the released server; part of `.ci/full upgrade`"]
+fn members_are_upgraded_and_downgraded_under_load() {
+    let mut ensemble = Ensemble::reconfigurable(3);
+    ensemble.corral = released();
+    ensemble.grow(&[&CORRAL; 3], 3);
+    let load = Load::start(&ensemble, &[1, 2, 3]);
+    // The leader comes first, and then last.
+    for first in [0, 1] {
+        for program in [built("corral-server"), released()] {
+            ensemble.corral = program;
+            let leader = ensemble.leader();
+            for id in (0..3).map(|step| (leader - 1 + first + step) % 3 + 1) {
+                ensemble.kill(id);
+                load.await_more(20);
+                ensemble.start(id, &CORRAL);
+                ensemble.await_all();
+                ensemble.reconfigure(id, NO_CHANGE);
+            }
+        }
+    }
+    load.finish(&ensemble);
+}
+
+/// The released leader keeps no roster, so nobody but the new server 1 can record that it has taken the id.
+#[test]
+#[ignore = "needs the released server; part of `.ci/full upgrade`"]
+fn a_disk_is_replaced_under_a_released_leader() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.corral = released();
+    ensemble.start(3, &CORRAL);
+    ensemble.corral = built("corral-server");
+    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    ensemble.await_all();
+    ensemble.restart(2, &CORRAL);
+    let load = Load::start(&ensemble, &[2]);
+    ensemble.kill(1);
+    ensemble.wipe(1);
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
+    assert_eq!(ensemble.leader(), 3);
+    ensemble.kill(3);
+    load.await_more(20);
+    load.finish(&ensemble);
+}

@@ -1,0 +1,44 @@
+//! A second host for the id of a member: its replacement, or its clone.
+//!
+//! **Invariant**: the server that the operator wants has the index of its id. The other one is the last member.
+//!
+//! **Not here**: when this happens (`world/drills.rs`).
+
+use super::super::start::{FINE, copy};
+use super::SimulatedMember;
+use corral_zab::election::Newcomer;
+use std::fs;
+
+/// The lives of the new host are counted from this far on, so that the two hosts assign different session ids.
+const LIVES_APART: u64 = 1000;
+
+impl SimulatedMember {
+    fn take_id_of(&mut self, other: &SimulatedMember) {
+        assert!(self.life.is_none() && other.life.is_none(), "both hosts are down");
+        (self.id, self.lives, self.config.own) = (other.id, other.lives + LIVES_APART, other.config.own.clone());
+    }
+
+    /// This new host replaces `old`, with empty disks. The two exchange their places, so afterwards `self` is the old host.
+    pub(in super::super) fn take_place_of(&mut self, old: &mut SimulatedMember) {
+        self.take_id_of(old);
+        self.newcomer = Some(Newcomer::Unknown);
+        std::mem::swap(&mut self.index, &mut old.index);
+        std::mem::swap(self, old);
+    }
+
+    /// Gives this new host copies of the disks of `original`.
+    pub(in super::super) fn become_clone_of(&mut self, original: &SimulatedMember) {
+        self.take_id_of(original);
+        self.log_home = self.data_dir.with_file_name(original.log_home.file_name().expect("it has a name"));
+        fs::create_dir_all(&self.log_home).expect(FINE);
+        copy(&original.data_dir, &self.data_dir);
+        copy(&original.log_home, &self.log_home);
+        self.sim_disk.set_physical(original.physical);
+        self.sim_disk.settle();
+        (self.entries, self.durable, self.epochs) = (original.entries.clone(), original.durable, original.epochs);
+        (self.physical, self.newcomer, self.config.stored) = (original.physical, None, original.config.stored.clone());
+        if let (Some(rules), Some(stored)) = (self.settings.reconfig, &original.config.stored) {
+            self.install(rules, stored.committed());
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The drill of a run ([`Drill`]): what operators do to whole hosts and files, and outages that last. It follows the plan's faults.
+//!
+//! **Invariant**: a drill begins when all members serve, so each check knows which servers can be relied on.
+//!
+//! **Not here**: the faults themselves (`faults`), and the safety checks, which run after every step as always.
+
+use super::super::change::{Who, with_role};
+use super::super::coverage::Probe;
+use super::super::plan::{Firewall, Kind};
+use super::super::settings::{Drill, pick};
+use super::*;
+use corral_zab::Peer;
+use rand::seq::{IndexedRandom, SliceRandom};
+
+/// A healthy quorum has a leader within this many `initLimit`s for each server that is cut off, and as many again.
+const INIT_LIMITS: u32 = 3;
+/// A clone is reported within this many `initLimit`s.
+const DETECTION: u32 = 3;
+
+impl World {
+    pub(super) fn drill(&mut self, drill: Drill) {
+        self.stop_faults();
+        let is_ready = |world: &World| {
+            world.current_members().all(|it| it.serves() && !it.is_lost) && world.pending_changes().next().is_none()
+        };
+        if !self.wait_for(self.plan.settings.scaled(MEMBERS), is_ready) {
+            return;
+        }
+        self.trace(None, || format!("the drill {drill:?} begins"));
+        self.disturb(Duration::MAX);
+        match drill {
+            Drill::Outage => self.outage(),
+            Drill::Predecessor | Drill::Clone => self.duplicate_a_voter(drill == Drill::Clone),
+            Drill::Edit => self.edit_the_voters(),
+        }
+    }
+
+    /// Returns false if `is_done` has not become true in this time.
+    fn wait_for(&mut self, most: Duration, is_done: impl Fn(&World) -> bool) -> bool {
+        let by = self.now + most;
+        while !is_done(self) && self.now < by {
+            self.step();
+        }
+        is_done(self)
+    }
+
+    fn run_for_ticks(&mut self, choices: &[u32]) {
+        let time = self.plan.settings.tick() * pick(&mut self.random, choices);
+        let until = self.within(20_000) + time;
+        self.wait_for(until - self.now, |_| false);
+    }
+
+    fn peer(&self, index: usize) -> Option<&Peer> {
+        Some(self.members[index].life.as_ref()?.replica().peer())
+    }
+
+    /// The changes that a server has stored, and that may still become active.
+    fn pending_changes(&self) -> impl Iterator<Item = &Configuration> {
+        let pending = self.members.iter().filter_map(|member| member.config.stored.as_ref()?.pending());
+        pending.map(|next| &**next).filter(|next| next.version() > self.configurations.current().version())
+    }
+
+    /// Cuts off as many servers as a quorum can spare, perhaps during a change. The others must elect a leader.
+    fn outage(&mut self) {
+        if self.plan.settings.reconfig.is_some() {
+            let changes = [Change::Promote, Change::Promote, Change::MoveAll, Change::Replace(Who::Leader)];
+            let (change, before) = (pick(&mut self.random, &changes), self.configurations.changes());
+            let waits_for_activation = self.random.random::<bool>();
+            self.plan_change(change, None);
+            self.wait_for(2 * self.plan.settings.tick(), |world| {
+                world.configurations.changes() > before || !waits_for_activation && world.pending_changes().count() > 1
+            });
+        }
+        let mut order: Vec<usize> = (0..self.members.len()).collect();
+        order.shuffle(&mut self.random);
+        let mut cut_off = BTreeSet::new();
+        for index in order {
+            cut_off.insert(index);
+            if !self.has_healthy_quorum(&cut_off) {
+                cut_off.remove(&index);
+            }
+        }
+        let limit = self.plan.settings.init_time() * INIT_LIMITS * (cut_off.len() as u32 + 1) + 3 * self.sending_time();
+        for index in 0..self.members.len() {
+            if cut_off.contains(&index) {
+                self.cut_off(index, limit);
+            }
+            if self.members[index].leads() || self.random.random() {
+                let (power, back) = (self.random.random(), self.within(20_000));
+                self.die(index, power, back);
+            }
+        }
+        let has_leader = self.wait_for(limit, |world| world.members.iter().any(SimulatedMember::leads));
+        Probe::LeaderElectedDuringOutage.hit_if(has_leader && !cut_off.is_empty());
+        assert!(
+            has_leader || !self.has_healthy_quorum(&cut_off),
+            "liveness: a healthy quorum has no leader after {} ms",
+            limit.as_millis()
+        );
+    }
+
+    fn cut_off(&mut self, index: usize, lasts: Duration) {
+        let others = (0..self.members.len()).filter(|other| *other != index);
+        let kinds = match self.random.random_range(0..8) {
+            0..3 => {
+                self.members[index].held_until = self.now + lasts;
+                vec![Kind::PowerLoss(index)]
+            }
+            3 => others.map(|other| Kind::OneWay(other, index)).collect(),
+            _ => vec![Kind::Firewall(Firewall::draw(index, self.members.len(), &mut self.random))],
+        };
+        kinds.into_iter().for_each(|kind| self.inject_in_drill(kind, lasts));
+    }
+
+    fn inject_in_drill(&mut self, kind: Kind, lasts: Duration) {
+        self.trace(None, || format!("{kind}, for {} ms", lasts.as_millis()));
+        self.inject(kind, lasts);
+    }
+
+    /// True if the servers outside `cut_off` are a quorum of every configuration that may be active, as far as they can tell.
+    fn has_healthy_quorum(&self, cut_off: &BTreeSet<usize>) -> bool {
+        let current = self.configurations.current();
+        let is_healthy = |id: ServerId| {
+            let SimulatedMember { config, is_lost, newcomer, .. } = &self.members[id.0 as usize - 1];
+            // A server that has missed the move of its own ports cannot be reached.
+            let is_reachable = config.latest_version() >= current.version()
+                || current.servers().get(&id).is_none_or(|line| line.addresses == config.own.addresses);
+            !cut_off.contains(&(id.0 as usize - 1)) && is_reachable && !is_lost && newcomer.is_none()
+        };
+        let voters = self.members.iter().filter(|it| current.ensemble().is_voter(it.id) && is_healthy(it.id));
+        let known = self.configurations.after(voters.map(|it| it.config.version()).max().unwrap_or_default());
+        self.pending_changes().chain([&**current, &**known]).all(|it| it.ensemble().is_quorum(is_healthy))
+    }
+
+    /// Runs two hosts with the id of one voter through partitions and crashes, until the operator stops the wrong one.
+    fn duplicate_a_voter(&mut self, is_clone: bool) {
+        let current = self.configurations.current().clone();
+        let voters: Vec<usize> = current.ensemble().voters().map(|id| id.0 as usize - 1).collect();
+        if voters.len() < 3 || current.is_hierarchical() {
+            return;
+        }
+        let (index, twin) = (pick(&mut self.random, &voters), self.members.len());
+        self.die(index, true, self.now);
+        let mut new = SimulatedMember::new(twin, Path::new(&self.dir), self.plan.settings, self.random.random());
+        match is_clone {
+            true => new.become_clone_of(&self.members[index]),
+            false => new.take_place_of(&mut self.members[index]),
+        }
+        self.members.push(new);
+        self.trace(Some(twin), || format!("is another host of server {}", index + 1));
+        // Until a clone is detected, nothing tells it from its original.
+        let may_be_partitioned = !is_clone || self.await_detection(index, twin);
+        self.run_for_ticks(&[0, 0, 4]);
+        self.release(twin, self.now);
+        for _ in 0..if may_be_partitioned { 4 } else { 0 } {
+            let mut sides: Vec<bool> = (0..twin).map(|_| self.random.random()).collect();
+            sides.push(!sides[index]);
+            let lasts = self.plan.settings.tick() * pick(&mut self.random, &[2, 8, 16]);
+            self.inject_in_drill(Kind::Partition(sides), lasts);
+            let victim = self.random.random_range(0..=twin);
+            let kind = pick(&mut self.random, &[Kind::Death, Kind::PowerLoss, Kind::Pause])(victim);
+            self.inject_in_drill(kind, lasts / 4);
+            self.run_for_ticks(&[1, 4, 10]);
+        }
+        Probe::PredecessorReturned.hit_if(!is_clone);
+        self.decommission(twin);
+    }
+
+    /// Starts a clone beside its original, which must keep its role. Returns false if the ensemble was not stable enough to tell.
+    fn await_detection(&mut self, index: usize, twin: usize) -> bool {
+        let limit = self.plan.settings.init_time() * DETECTION;
+        if self.plan.settings.epoch_max != u32::MAX
+            || !self.wait_for(limit, |world| world.current_members().all(|it| it.serves() || it.index == twin))
+        {
+            self.decommission(twin);
+            return false;
+        }
+        self.quiet_until = Duration::MAX;
+        let reports =
+            |world: &World| (0..twin).filter_map(|index| world.peer(index)).map(Peer::duplicates).sum::<u64>();
+        let round = |world: &World| world.peer(index).map(|peer| peer.election().round());
+        self.run_for_ticks(&[4]);
+        let before = (reports(self), round(self));
+        self.release(twin, self.now);
+        let is_reported = self.wait_for(limit, |world| reports(world) > before.0);
+        self.run_for_ticks(&[2]);
+        assert!(round(self) == before.1, "duplicates: the clone of server {} has evicted its original", index + 1);
+        assert!(is_reported, "duplicates: nobody reports the clone of server {}", index + 1);
+        self.quiet_until = Duration::ZERO;
+        true
+    }
+
+    fn decommission(&mut self, index: usize) {
+        self.members[index].is_decommissioned = true;
+        self.die(index, false, self.now);
+    }
+
+    /// Gives the servers files with other voters. Some restart with them first, cut off from the rest, and then all do.
+    fn edit_the_voters(&mut self) {
+        let Some(rules) = self.plan.settings.reconfig.filter(|_| self.configurations.changes() == 0) else { return };
+        let count = self.random.random_range(2..=self.members.len());
+        let lines =
+            self.members.choose_multiple(&mut self.random, count).map(|it| (it.id, with_role(&it.config.own, false)));
+        let edit = Configuration::new(lines.collect(), BTreeMap::new(), BTreeMap::new()).expect("it has voters");
+        let (old, is_listed) = (self.configurations.current().ensemble(), |id| edit.ensemble().is_voter(id));
+        if old.is_quorum(|id| !is_listed(id)) || old == edit.ensemble() {
+            return;
+        }
+        self.trace(None, || format!("the operator edits the files: {}", edit.lines().join(" ")));
+        self.configurations.note_edit(edit.clone());
+        let first: Vec<bool> =
+            self.members.iter().map(|it| is_listed(it.id) && self.random.random_ratio(2, 3)).collect();
+        self.inject_in_drill(Kind::Partition(first.clone()), self.plan.settings.tick() * 8);
+        for restarts in [first, vec![true; self.members.len()]] {
+            for index in (0..self.members.len()).filter(|index| restarts[*index]) {
+                let back = self.within(100_000);
+                self.die(index, true, back);
+                match is_listed(self.members[index].id) {
+                    true => self.members[index].install(rules, &edit),
+                    false => self.decommission(index),
+                }
+            }
+            self.run_for_ticks(&[2, 8]);
+        }
+        let limit = self.plan.settings.scaled(LEADER) + 3 * self.sending_time();
+        let is_active = self.wait_for(limit, |world| world.configurations.current().has_same_members(&edit));
+        assert!(
+            Probe::EditActivated.hit_if(is_active),
+            "membership: the edited voters are not active after a restart of all"
+        );
+    }
+}
