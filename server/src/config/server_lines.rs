@@ -170,7 +170,7 @@ pub(super) fn members(
         Arc::new(committed.with_version(stored.version)),
         stored.pending.clone().filter(|_| has_pending),
     );
-    let membership = if stored.is_edited { membership.edited() } else { membership };
+    let membership = if stored.is_edited { membership.edited() } else { membership }.replacing(stored.replaces);
     Ok(Some(Members {
         rewritable_file: stored.rewritable_file.clone(),
         ..Members::new(me, membership, own.spec.clone())

@@ -32,6 +32,8 @@ pub(super) struct StoredMembers {
     pub(super) is_from_data_dir: bool,
     /// See [`Membership::edited`].
     pub(super) is_edited: bool,
+    /// See [`Membership::replacing`].
+    pub(super) replaces: Zxid,
     /// The pending configuration.
     pub(super) pending: Option<Arc<Configuration>>,
     /// All settings with the configured members, whichever members count.
@@ -58,6 +60,7 @@ pub(super) fn with_stored_members(
         version,
         is_from_data_dir: false,
         is_edited: false,
+        replaces: Zxid::ZERO,
         pending: None,
         own_line: None,
         rewritable_file: file.filter(|_| !is_overridden).map(|file| (file.to_owned(), version)),
@@ -100,7 +103,9 @@ pub(super) fn with_stored_members(
         let own = own_line.iter().chain(&first_line).filter_map(|line| ServerSpec::parse(&line.value));
         let advice = "to use the configured ones";
         match source {
-Source::Edited | Source::Growing => {}
+Source::Edited => {}
+// The stored line may lack the client port.
+Source::Growing => stored.own_line = settings.iter().rfind(|it| server_line(it).map(|(id, _)| id) == me).cloned(),
 Source::Conflict => return Err(conflict(&dir, "a reconfiguration has left this server as the only voter, but the configuration lists several", advice)),
 // A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a copy, but
 // is one that has fallen behind.
@@ -117,7 +122,8 @@ Source::Stored => warnings.push(format!("the members are those in {}, and not th
             (stored.version, stored.is_from_data_dir) = (kept.version(), true);
         }
     }
-    stored.own_line = own_line.filter(|_| stored.version > Zxid::ZERO && own_version >= Some(stored.version));
+    stored.own_line =
+        stored.own_line.or(own_line.filter(|_| stored.version > Zxid::ZERO && own_version >= Some(stored.version)));
     Ok((settings, stored))
 }
 
@@ -133,7 +139,7 @@ impl StoredMembers {
         let source = choose(me, configured, kept, is_reconfigurable);
         match source {
             Source::Edited => {
-                self.version = Zxid::ZERO;
+                (self.version, self.replaces) = (Zxid::ZERO, kept.version());
                 self.pending = kept.pending().filter(|pending| is_same_list(configured, pending)).cloned();
                 self.is_edited = is_reconfigurable
                     && !has_same_voters(configured, kept.committed())

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: how the files are written (`membership_files.rs`).
 
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{Ensemble, Implementation, TICK};
 use corral_testkit::membership::{NO_CHANGE, PARTICIPANT, remove};
 use corral_testkit::{connect, create, dump, eventually, metric};
 use std::process::Command;
@@ -50,6 +50,22 @@ fn an_edit_takes_effect_when_all_members_restart() {
         }
     }
     assert_eq!(dump(ensemble.address(3)).keys().filter(|path| path.starts_with("/round")).count(), 4);
+}
+
+/// Regression: server 3 adopted the older list from the kept volumes of 4 and 5, and led them without the write.
+#[test]
+fn an_edited_server_does_not_go_back_to_an_older_list() {
+    let mut ensemble = Ensemble::reconfigurable(5);
+    [5, 3].into_iter().for_each(|count| restart_all(&mut ensemble, count));
+    ensemble.kill(3);
+    create(&mut connect(&[ensemble.address(ensemble.leader())]), "/without-3", b"").unwrap();
+    [1, 2].into_iter().for_each(|id| ensemble.kill(id));
+    (1..=5).for_each(|id| generate(&ensemble, id, 5));
+    (3..=5).for_each(|id| ensemble.start(id, &CORRAL));
+    ensemble.await_log(3, "a leader needs all of 1, 2, 3, 4, 5");
+    ensemble.assert_nobody_serves_for(TICK * 6);
+    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    assert!(dump(ensemble.address(5)).contains_key("/without-3"));
 }
 
 #[test]

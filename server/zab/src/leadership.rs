@@ -453,7 +453,7 @@ impl Leadership {
                         info.sid
                     ));
                 }
-                if self.is_reconfigurable && Zxid(info.config_version) > self.membership.version() {
+                if self.is_reconfigurable && Zxid(info.config_version) > self.membership.version_floor() {
                     Probe::NewerConfigurationRefused.hit();
                     return Err(format!("server {} has the newer configuration {:x}", info.sid, info.config_version));
                 }
@@ -585,7 +585,8 @@ impl Leadership {
         let mut newest = *promised.values().max().expect("it has the leader's own");
         if self.is_reconfigurable {
             // Versions are zxids and must grow, also if an older history was restored under this configuration.
-            newest = newest.max(self.membership.latest().version().epoch().min(EPOCH_MAX - 1));
+            let version = self.membership.latest().version().max(self.membership.version_floor());
+            newest = newest.max(version.epoch().min(EPOCH_MAX - 1));
         }
         let epoch = if mutation::is_on(Mutation::EpochsAreUsedAgain) { newest.max(1) } else { newest + 1 };
         out.push(LeaderAction::Promise(epoch));

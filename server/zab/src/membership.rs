@@ -40,6 +40,8 @@ pub struct Membership {
     pending: Option<Arc<Configuration>>,
     /// See [`Membership::edited`].
     is_edited: bool,
+    /// See [`Membership::replacing`].
+    replaces: Zxid,
 }
 
 impl Membership {
@@ -49,6 +51,7 @@ impl Membership {
             pending: pending.filter(|pending| pending.version() > committed.version()),
             committed,
             is_edited: false,
+            replaces: Zxid::ZERO,
         }
     }
 
@@ -56,6 +59,17 @@ impl Membership {
     /// that is missing may still run with the old voters, or be the only one with a write that they have committed.
     pub fn edited(self) -> Membership {
         Membership { is_edited: self.version() == Zxid::ZERO, ..self }
+    }
+
+    /// Marks a configuration without a version as an edit of this `version`. The member must not go back behind that one, whose quorums
+    /// may have committed writes.
+    pub fn replacing(self, version: Zxid) -> Membership {
+        Membership { replaces: version, ..self }
+    }
+
+    /// The newest version that this member knows to have been active. It adopts no older one, and follows no leader that has one.
+    pub fn version_floor(&self) -> Zxid {
+        self.version().max(self.replaces)
     }
 
     /// Returns true for an [edit](Membership::edited) that no leader has established yet.
@@ -101,7 +115,11 @@ impl Membership {
 
     /// This membership with another pending configuration, or none.
     pub fn with_pending(&self, pending: Option<Arc<Configuration>>) -> Membership {
-        Membership { is_edited: self.is_edited, ..Membership::new(self.committed.clone(), pending) }
+        Membership {
+            is_edited: self.is_edited,
+            replaces: self.replaces,
+            ..Membership::new(self.committed.clone(), pending)
+        }
     }
 
     /// This membership once `next` is known to be committed. An older configuration changes nothing.

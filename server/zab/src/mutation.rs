@@ -42,7 +42,6 @@ pub enum Mutation {
     EveryChangeClosesTheLinks,
     ChangesEndWithTheirEpoch,
     AnyServerMayUseAnId,
-    IdsAreTransferredInOnePhase,
     DuplicatesEvictEachOther,
     ClonesKeepTheIncarnation,
     FailedCandidatesKeepWinning,

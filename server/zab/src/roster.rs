@@ -52,8 +52,8 @@ struct Holder {
     generation: u64,
     incarnation: Incarnation,
     is_confirmed: bool,
-    /// The newest committed transaction when a server without data last took the id. It identifies predecessors that have no
-    /// incarnation: their history ends earlier.
+    /// The newest committed transaction when another server last took the id. A history that ends earlier is that of a
+    /// predecessor, or of a holder that has not been synchronized yet.
     replaced_at: Zxid,
 }
 
@@ -101,7 +101,7 @@ impl Roster {
         last > Zxid::ZERO && self.0.get(&id).is_some_and(|holder| last < holder.replaced_at)
     }
 
-    /// Gives `id` to `incarnation`, unconfirmed. `replaced_at` is given if that server has no data.
+    /// Gives `id` to `incarnation`, unconfirmed. `replaced_at` is given if that server may lack what was acknowledged under the id.
     pub(crate) fn appoint(&mut self, id: ServerId, incarnation: Incarnation, replaced_at: Option<Zxid>) {
         let newest = self.0.values().map(|holder| holder.generation).max().unwrap_or(0);
         let replaced_at = replaced_at.or(self.0.get(&id).map(|holder| holder.replaced_at)).unwrap_or_default();

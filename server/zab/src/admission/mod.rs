@@ -68,6 +68,13 @@ impl Context<'_> {
         &self.own.credentials.roster
     }
 
+    /// Takes the roster of server `id` if it is a voter. Any other may be left over from an earlier ensemble.
+    fn merge(&mut self, id: ServerId, theirs: &Credentials) {
+        if self.membership.is_voter(id) {
+            self.own.credentials.roster.merge(&theirs.roster);
+        }
+    }
+
     /// Returns true if every quorum in which `id` may take part has another voter for which `has` is true. An id that is a quorum by
     /// itself cannot be fenced.
     fn fences(&self, id: ServerId, has: impl Fn(ServerId) -> bool) -> bool {
@@ -94,6 +101,8 @@ struct Applicant {
     /// `None` for ZooKeeper and earlier releases.
     claim: Option<Claim>,
     state: State,
+    /// It has waited for another process with its id, which may only be frozen.
+    was_rival: bool,
     /// The roster that it was sent last.
     sent: Option<Roster>,
     /// Without a claim, until it is recorded: the end of its history, and that of the leader's when it connected.
@@ -105,11 +114,6 @@ struct Applicant {
 impl Applicant {
     fn sighting(&self) -> Sighting {
         Sighting::new(self.id, self.claim.as_ref().map(|claim| &claim.credentials), self.address)
-    }
-
-    /// Returns true unless it has an incarnation that does not hold its id.
-    fn may_count(&self, roster: &Roster) -> bool {
-        self.claim.as_ref().is_none_or(|claim| roster.is_holder(self.id, claim.credentials.incarnation))
     }
 }
 
@@ -148,9 +152,18 @@ impl Admission {
     pub(crate) fn apply(&mut self, context: &mut Context<'_>, link: LinkId, id: ServerId, first: Message) {
         let Some(address) = self.addresses.remove(&link) else { return };
         let claim = Claim::of(&first);
-        claim.iter().for_each(|claim| context.own.credentials.roster.merge(&claim.credentials.roster));
+        claim.iter().for_each(|claim| context.merge(id, &claim.credentials));
         let state = State::Waiting(first, Some(context.now + context.tick));
-        let new = Applicant { id, address, claim, state, sent: None, unrecorded: None, contested_from: None };
+        let new = Applicant {
+            id,
+            address,
+            claim,
+            state,
+            was_rival: false,
+            sent: None,
+            unrecorded: None,
+            contested_from: None,
+        };
         self.applicants.retain(|older, old| {
             // A clone of a running VM has the same process number, and servers behind NAT have the same address.
             let is_same = old.sighting().process == new.sighting().process && old.address.ip() == address.ip();
@@ -163,8 +176,8 @@ impl Admission {
 
     /// The learner on `link` has stored these credentials.
     pub(crate) fn update(&mut self, context: &mut Context<'_>, link: LinkId, credentials: Credentials) {
-        if let Some(claim) = self.applicants.get_mut(&link).and_then(|applicant| applicant.claim.as_mut()) {
-            context.own.credentials.roster.merge(&credentials.roster);
+        if let Some(Applicant { id, claim: Some(claim), .. }) = self.applicants.get_mut(&link) {
+            context.merge(*id, &credentials);
             claim.credentials = credentials;
         }
     }
@@ -235,8 +248,12 @@ impl Admission {
     /// Makes all decisions that are due. Call this after every change, and with every round of pings.
     pub(crate) fn review(&mut self, context: &mut Context<'_>) {
         let incumbents = self.incumbents(context);
-        let rivals = self.applicants.iter().filter(|(link, it)| incumbents.get(&it.id) != Some(link));
-        for rival in rivals.map(|(_, it)| it.sighting()).collect::<Vec<_>>() {
+        let rivals = self.applicants.iter_mut().filter(|(link, it)| incumbents.get(&it.id) != Some(link));
+        let rivals = rivals.map(|(_, it)| {
+            it.was_rival = true;
+            it.sighting()
+        });
+        for rival in rivals.collect::<Vec<_>>() {
             self.contest(context, incumbents.get(&rival.id).copied(), rival);
         }
         // Only a quorum knows the holders.
@@ -291,7 +308,11 @@ impl Admission {
                 Probe::IdTransferred.hit();
                 tracing::info!("server {id} has the new incarnation {incarnation}; its predecessor no longer counts");
             }
-            let replaced_at = context.leadership.last_committed().filter(|_| last == Zxid::ZERO);
+            let committed = context.leadership.last_committed();
+            let replaced_at = match last {
+                Zxid::ZERO => committed,
+                _ => (!is_vacant).then(|| committed.unwrap_or(context.leadership.committed())),
+            };
             context.own.credentials.roster.appoint(id, incarnation, replaced_at);
         }
         if is_immediate || self.is_fenced(context, incumbents, id) {
@@ -333,7 +354,6 @@ impl Admission {
     fn is_fenced(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, id: ServerId) -> bool {
         let knows = |roster: &Roster| roster.agrees_on(context.roster(), id);
         context.fences(id, |voter| self.witness(context, incumbents, voter).is_some_and(knows))
-            || mutation::is_on(Mutation::IdsAreTransferredInOnePhase)
     }
 
     fn forget_former_holders(&mut self, context: &mut Context<'_>) {
@@ -346,17 +366,35 @@ impl Admission {
         }
     }
 
+    /// Returns true if the server with this `claim` may count as `id`. Until a new holder has been synchronized, it lacks what its
+    /// predecessor has acknowledged. So it helps to establish an epoch only if the other voters prove that the leader has that.
+    fn may_count(
+        &self,
+        context: &Context<'_>,
+        incumbents: &BTreeMap<ServerId, LinkId>,
+        id: ServerId,
+        claim: &Claim,
+    ) -> bool {
+        let (roster, (epoch, last)) = (context.roster(), claim.history);
+        // Elections have a rule of their own for a server that was never synchronized.
+        let is_behind = epoch > 0 && roster.is_predecessor(id, last.max(Zxid::new(epoch, 0)));
+        roster.is_holder(id, claim.credentials.incarnation)
+            && (!is_behind || context.leadership.is_established() || self.can_fence(context, incumbents, id))
+    }
+
     /// Admits the incumbent on `link` if it waits and may be admitted.
     fn admit(&mut self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, link: LinkId) {
         let applicant @ Applicant { id, address, state: State::Waiting(first, warn_at), .. } = &self.applicants[&link]
         else {
             return;
         };
-        let (id, roster) = (*id, context.roster());
+        let id = *id;
         let counts = |it: &&Applicant| it.id != id && it.state == State::Admitted && context.membership.is_voter(it.id);
         let quorum = || self.applicants.values().filter(counts).chain([applicant]);
-        let unconfirmed = match roster.is_holder(context.me, context.own.credentials.incarnation) {
-            true => quorum().find(|it| !it.may_count(roster)).map(|it| it.id),
+        let unconfirmed = match self.may_count(context, incumbents, context.me, context.own) {
+            true => quorum()
+                .find(|it| it.claim.as_ref().is_some_and(|claim| !self.may_count(context, incumbents, it.id, claim)))
+                .map(|it| it.id),
             false => Some(context.me),
         };
         // A first appointment is confirmed at once, but the voters that are present should store it, too.
@@ -365,6 +403,9 @@ impl Admission {
             let incarnation = applicant.sighting().incarnation;
             if self.counted.insert(id, incarnation).is_some_and(|former| former != incarnation) {
                 context.decisions.push(Decision::Forget(id));
+            }
+            if applicant.was_rival && applicant.claim.is_some() {
+                context.decisions.push(Decision::Send(link, Notice::Renew));
             }
             context.decisions.push(Decision::Admit(link, first.clone()));
             State::Admitted

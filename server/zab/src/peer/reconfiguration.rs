@@ -104,8 +104,11 @@ impl Peer {
         text: Option<&str>,
         out: &mut Vec<Action>,
     ) {
-        let is_newer =
-            |text: &&str| Configuration::version_in(text).is_some_and(|version| version > self.membership.version());
+        let is_newer = |text: &&str| {
+            Configuration::version_in(text).is_some_and(|version| {
+                version > self.membership.version() && version >= self.membership.version_floor()
+            })
+        };
         let is_open = matches!(self.role, Role::Looking) || self.leadership().is_some_and(|it| !it.is_established());
         let is_open = is_open && !mutation::is_on(Mutation::ConfigurationsInVotesAreIgnored);
         let Some(text) = text.filter(|_| is_open && self.options.reconfig.is_some()).filter(is_newer) else { return };

@@ -11,6 +11,7 @@ use crate::action::{Action, PeerPort, Transition};
 use crate::admission::{Sighting, UNKNOWN_ADDRESS};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
+use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::leadership::{Leadership, LinkId};
@@ -177,7 +178,12 @@ impl Peer {
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
         if let Some(credentials) = &annex.credentials {
-            self.learn_roster(now, credentials, out);
+            // A server that is no voter may be left over from an earlier ensemble. But a newer configuration needs its roster.
+            if self.membership.is_voter(from)
+                || notification.config.and_then(Configuration::version_in) > Some(self.membership.version())
+            {
+                self.learn_roster(now, credentials, out);
+            }
             if notification.state == PeerState::Looking {
                 self.sight(now, seen, out);
             }
@@ -334,7 +340,7 @@ impl Peer {
             _ => learner,
         };
         out.push(Action::Transition(Transition::Connected(link)));
-        let version = self.options.reconfig.map(|_| self.membership.version());
+        let version = self.options.reconfig.map(|_| self.membership.version_floor());
         let first = learner.first_packet(me, version.unwrap_or_default());
         out.push(Action::Send(link, self.claim().map_or(first.clone(), |claim| claim.attach(first))));
         let mut following = Following::new(learner, link, port, &self.options, now);

@@ -74,9 +74,16 @@ impl World {
         self.at(self.now + self.plan.settings.scaled(INSPECTION), Event::Inspection);
         let current = self.configurations.current().clone();
         let is_current = |member: &SimulatedMember| member.config.version() == current.version();
-        if !self.members.iter().any(|member| member.leads() && is_current(member)) {
-            return;
-        }
+        let has_leader = self.members.iter().any(|member| member.leads() && is_current(member));
+        // Members that look for a leader do call it, unless it has missed the move of its own port.
+        let is_called = |SimulatedMember { id, config, .. }: &SimulatedMember| {
+            let has_moved = current
+                .servers()
+                .get(id)
+                .is_some_and(|line| line.election_endpoints() != config.own.election_endpoints());
+            !has_leader && (!has_moved || config.latest_version() >= current.version())
+        };
+        let is_called: Vec<bool> = self.members.iter().map(is_called).collect();
         let mut is_informed: Vec<bool> = self.members.iter().map(is_current).collect();
         for _ in 0..self.members.len() {
             for (index, member) in self.members.iter().enumerate() {
@@ -92,7 +99,7 @@ impl World {
                     });
             }
         }
-        for index in (0..self.members.len()).filter(|index| !is_informed[*index]) {
+        for index in (0..self.members.len()).filter(|index| !is_informed[*index] && !is_called[*index]) {
             Probe::StrandedServerRestarted.hit();
             self.trace(Some(index), || "is stranded, so the operator gives it the current configuration".to_owned());
             let SimulatedMember { life, config, .. } = &mut self.members[index];
