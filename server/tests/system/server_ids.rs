@@ -48,11 +48,15 @@ fn a_server_whose_line_has_moved_to_another_host_stops() {
     assert!(dump(ensemble.address(4)).contains_key("/before"));
 }
 
-/// No line changes, as with a pod or behind NAT, so the old server cannot know that it must stop.
+/// The members are static, so the old server cannot know that it must stop.
 #[test]
 fn a_replaced_server_gives_no_quorum_to_the_member_that_it_reaches() {
-    let mut ensemble = three_and_a_twin(3, own_wildcard);
+    let mut ensemble = three_and_a_twin(3, |id| own_wildcard(id) + "\ninitLimit=12");
     ensemble.kill(3);
+    for id in [1, 2] {
+        ensemble.set_for_member(id, &format!("server.3={}:2888:3888", ensemble.address(4).ip()));
+        ensemble.restart(id, &CORRAL);
+    }
     let leader = ensemble.leader();
     ensemble.start(4, &CORRAL);
     ensemble.await_all();
