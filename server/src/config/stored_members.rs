@@ -103,18 +103,30 @@ pub(super) fn with_stored_members(
         let own = own_line.iter().chain(&first_line).filter_map(|line| ServerSpec::parse(&line.value));
         let advice = "to use the configured ones";
         match source {
-Source::Edited => {}
-// The stored line may lack the client port.
-Source::Growing => stored.own_line = settings.iter().rfind(|it| server_line(it).map(|(id, _)| id) == me).cloned(),
-Source::Conflict => return Err(conflict(&dir, "a reconfiguration has left this server as the only voter, but the configuration lists several", advice)),
-// A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a copy, but
-// is one that has fallen behind.
-Source::Stored if version == Zxid::ZERO && is_another_ensemble(&settings, kept.committed(), own) => {
-return Err(conflict(&dir, "the data belongs to an ensemble with other members than the configured ones", advice));
-}
-Source::Stored if configured.is_some_and(|it| is_same_list(&it, kept.committed())) => {}
-Source::Stored => warnings.push(format!("the members are those in {}, and not the configured ones; delete {} {advice}, after all members have stopped", path.display(), dir.display())),
-}
+            Source::Edited => {}
+            // The stored line may lack the client port.
+            Source::Growing => {
+                stored.own_line = settings.iter().rfind(|it| server_line(it).map(|(id, _)| id) == me).cloned();
+            }
+            Source::Conflict => {
+                let wrong = "a reconfiguration has left this server as the only voter, but the configuration lists \
+                             several";
+                return Err(conflict(&dir, wrong, advice));
+            }
+            // A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a
+            // copy, but is one that has fallen behind.
+            Source::Stored if version == Zxid::ZERO && is_another_ensemble(&settings, kept.committed(), own) => {
+                let wrong = "the data belongs to an ensemble with other members than the configured ones";
+                return Err(conflict(&dir, wrong, advice));
+            }
+            Source::Stored if configured.is_some_and(|it| is_same_list(&it, kept.committed())) => {}
+            Source::Stored => warnings.push(format!(
+                "the members are those in {}, and not the configured ones; delete {} {advice}, after all members \
+                 have stopped",
+                path.display(),
+                dir.display()
+            )),
+        }
         let kept_members = member_settings(&path, &kept.committed().to_string())?;
         if source != Source::Edited && (kept.version() > version || by_key(&settings) != by_key(&kept_members)) {
             settings.retain(|setting| !is_member(setting));

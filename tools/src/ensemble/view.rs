@@ -94,7 +94,12 @@ impl Counts {
 
     /// A line for the operator if the configuration of this member is not in force.
     pub(super) fn mismatch(&self, name: &str) -> Option<String> {
-        self.is_member_list_stale.then(|| format!("member {name} is configured with other members than the ensemble has; compare its server lines with /zookeeper/config"))
+        self.is_member_list_stale.then(|| {
+            format!(
+                "member {name} is configured with other members than the ensemble has; compare its server lines \
+                 with /zookeeper/config"
+            )
+        })
     }
 
     /// False if the leader does not say which members are synchronized.
