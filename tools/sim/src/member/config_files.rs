@@ -88,7 +88,7 @@ impl ConfigFiles {
             let is_kept =
                 known.iter().any(|known| known.committed() == found.committed()) && known.iter().any(has_pending);
             // Until the first change, a file with other members counts as an edit. That of a joiner has other members, too.
-            let is_edit = stored.configurations().all(|it| it.version().counter() == 0)
+            let is_edit = known.iter().any(|known| known.configurations().all(|it| it.version().counter() == 0))
                 && self
                     .installed
                     .as_ref()
