@@ -151,10 +151,12 @@ impl StoredMembers {
         let source = choose(me, configured, kept, is_reconfigurable);
         match source {
             Source::Edited => {
-                (self.version, self.replaces) = (Zxid::ZERO, kept.version());
                 self.pending = kept.pending().filter(|pending| is_same_list(configured, pending)).cloned();
+                // A pending list that this edit discards may be active on other members.
+                let replaced = if self.pending.is_some() { kept.committed() } else { kept.latest() };
+                (self.version, self.replaces) = (Zxid::ZERO, replaced.version());
                 self.is_edited = is_reconfigurable
-                    && !has_same_voters(configured, kept.committed())
+                    && !(has_same_voters(configured, kept.committed()) && has_same_voters(configured, replaced))
                     && !mutation::is_on(Mutation::EditsNeedOnlyAQuorum);
             }
             Source::Growing => {

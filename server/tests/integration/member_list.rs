@@ -5,6 +5,7 @@
 use corral_testkit::ensemble::{Ensemble, Implementation, TICK};
 use corral_testkit::membership::{NO_CHANGE, PARTICIPANT, remove};
 use corral_testkit::{connect, create, dump, eventually, metric};
+use std::fs;
 use std::process::Command;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -66,6 +67,37 @@ fn an_edited_server_does_not_go_back_to_an_older_list() {
     ensemble.assert_nobody_serves_for(TICK * 6);
     [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
     assert!(dump(ensemble.address(5)).contains_key("/without-3"));
+}
+
+/// Regression: one of them won every election, and refused server 1 because it knew of a newer version.
+#[test]
+fn servers_without_a_stored_list_can_lead_an_edit() {
+    let mut ensemble = Ensemble::reconfigurable(4);
+    restart_all(&mut ensemble, 3);
+    ensemble.kill(1);
+    create(&mut connect(&[ensemble.address(ensemble.leader())]), "/without-1", b"").unwrap();
+    for id in [2, 3] {
+        ensemble.kill(id);
+        fs::remove_dir_all(ensemble.dir(id).join("membership")).unwrap();
+    }
+    restart_all(&mut ensemble, 4);
+    assert!(dump(ensemble.address(1)).contains_key("/without-1"));
+}
+
+/// Regression: server 3 dropped the list that the others had activated, and led the dropped servers beside them.
+#[test]
+fn a_second_edit_does_not_go_back_behind_a_pending_list() {
+    let mut ensemble = Ensemble::reconfigurable(5);
+    [5, 3].into_iter().for_each(|count| restart_all(&mut ensemble, count));
+    (1..=3).for_each(|id| ensemble.kill(id));
+    // This is its state if it stops between `NEWLEADER` and `UPTODATE`.
+    let list = |id| ensemble.dir(id).join("membership/zoo.cfg.dynamic");
+    fs::rename(list(3), list(3).with_added_extension("next")).unwrap();
+    fs::copy(list(4), list(3)).unwrap();
+    generate(&ensemble, 3, 4);
+    (3..=5).for_each(|id| ensemble.start(id, &CORRAL));
+    ensemble.await_log(3, "a leader needs all of 1, 2, 3, 4");
+    ensemble.assert_nobody_serves_for(TICK * 6);
 }
 
 #[test]

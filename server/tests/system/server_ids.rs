@@ -94,6 +94,26 @@ fn a_clone_is_reported_and_does_not_disturb_its_original() {
     }
 }
 
+/// Regression: the copy took over with the incarnation of its original, so both counted when that one was resumed.
+#[test]
+fn a_paused_server_no_longer_counts_once_its_copy_has_taken_over() {
+    let mut ensemble = three_and_a_twin(3, |id| own_wildcard(id) + "\nsyncLimit=20");
+    ensemble.kill(3);
+    let leader = ensemble.leader();
+    let other = 3 - leader;
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
+    ensemble.pause(3);
+    assert!(external("cp").arg("-aT").args([ensemble.dir(3), ensemble.dir(4)]).status().unwrap().success());
+    ensemble.start(4, &CORRAL);
+    ensemble.await_serving(4);
+    create(&mut connect(&[ensemble.address(4)]), "/copy", b"").unwrap();
+    assert!(dump(ensemble.address(other)).contains_key("/copy"));
+    ensemble.network().partition(&[leader, 4], &[other, 3]);
+    ensemble.resume(3);
+    ensemble.await_log(3, "another server has taken over as server 3");
+}
+
 /// Regression: the first leader published its wildcard, and each member showed its own replacement after a restart.
 #[test]
 fn members_with_wildcard_lines_publish_one_text_with_real_hosts() {

@@ -5,7 +5,7 @@
 
 use crate::membership::Membership;
 use crate::roster::Credentials;
-use corral_proto::ServerId;
+use corral_proto::{ServerId, Zxid};
 use std::fmt;
 
 /// The annex of a vote. It is empty if the sender has appended nothing.
@@ -16,6 +16,8 @@ pub struct VoteAnnex {
     pub credentials: Option<Credentials>,
     /// The observers that the sender's pending configuration makes voters. Nothing else tells them, because they get no proposals.
     pub promoted: Vec<ServerId>,
+    /// The version that the sender's edited configuration replaces, and whether the edit needs all voters.
+    pub(crate) edit: Option<(Zxid, bool)>,
 }
 
 impl VoteAnnex {
@@ -24,12 +26,18 @@ impl VoteAnnex {
         let text = str::from_utf8(bytes).unwrap_or_default();
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         let ids = value("promoted").unwrap_or_default().split(' ').filter_map(|id| id.parse().ok().map(ServerId));
-        VoteAnnex { credentials: value("credentials").and_then(Credentials::parse), promoted: ids.collect() }
+        let edit = value("edit").and_then(|edit| {
+            let (version, needs_all) = edit.split_once(' ')?;
+            Some((Zxid(i64::from_str_radix(version, 16).ok()?), needs_all == "1"))
+        });
+        VoteAnnex { credentials: value("credentials").and_then(Credentials::parse), promoted: ids.collect(), edit }
     }
 
     /// Takes what votes must say about the sender's membership.
     pub fn set_membership(&mut self, membership: &Membership) {
         self.promoted = membership.voters().filter(|voter| membership.is_observer(*voter)).collect();
+        self.edit = Some((membership.version_floor(), membership.is_edited()))
+            .filter(|(floor, _)| *floor > membership.version());
     }
 }
 
@@ -37,6 +45,9 @@ impl fmt::Display for VoteAnnex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.promoted.is_empty() {
             writeln!(f, "promoted={}", self.promoted.iter().map(ServerId::to_string).collect::<Vec<_>>().join(" "))?;
+        }
+        if let Some((version, needs_all)) = self.edit {
+            writeln!(f, "edit={:x} {}", version.0, u8::from(needs_all))?;
         }
         self.credentials.iter().try_for_each(|credentials| writeln!(f, "credentials={credentials}"))
     }

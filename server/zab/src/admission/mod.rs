@@ -321,7 +321,8 @@ impl Admission {
     }
 
     /// The roster of `voter`, if it is connected and may witness a transfer. A server that was replaced itself may not. Nor may one
-    /// that is ahead of a new leader: it and the old holder may be the only ones that have a committed write.
+    /// that is ahead of a new leader: it and the old holder may be the only ones that have a committed write. Nor may one that has
+    /// lost writes itself, because it proves nothing about that leader's history.
     fn witness<'a>(
         &'a self,
         context: &'a Context<'_>,
@@ -329,20 +330,31 @@ impl Admission {
         voter: ServerId,
     ) -> Option<&'a Roster> {
         let (roster, is_established) = (context.roster(), context.leadership.is_established());
+        let is_sound =
+            |claim: &Claim| claim.has_history_of(voter, roster) || self.has_newest_of_all(context, incumbents);
         if voter == context.me {
-            return (is_established || !context.own.credentials.is_displaced(voter)).then_some(roster);
+            let may_witness = !context.own.credentials.is_displaced(voter) && is_sound(context.own);
+            return (is_established || may_witness).then_some(roster);
         }
         let applicant = &self.applicants[incumbents.get(&voter)?];
         // A server without credentials stores no roster, and must not keep an ensemble from replacing a disk.
-        let Some(Claim { credentials, history, .. }) = &applicant.claim else { return Some(roster) };
+        let Some(claim @ Claim { credentials, history, .. }) = &applicant.claim else { return Some(roster) };
         let is_displaced = credentials.was_holder && roster.excludes(voter, credentials.incarnation);
         let may_witness = match is_established {
             true => !is_displaced || applicant.state == State::Admitted,
             false => {
-                !is_displaced && (*history <= context.own.history || !context.membership.ensemble().may_lead(voter))
+                !is_displaced
+                    && (*history <= context.own.history && is_sound(claim)
+                        || !context.membership.ensemble().may_lead(voter))
             }
         };
         may_witness.then_some(&credentials.roster)
+    }
+
+    /// Returns true if all voters are connected, and none is ahead of this leader. Waiting would then bring no write back.
+    fn has_newest_of_all(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> bool {
+        let is_behind = |link| self.applicants[link].claim.as_ref().is_none_or(|it| it.history <= context.own.history);
+        context.membership.ensemble().voters().all(|id| id == context.me || incumbents.get(&id).is_some_and(is_behind))
     }
 
     /// Returns true if enough voters are connected to fence the old holder of `id`.
@@ -375,9 +387,9 @@ impl Admission {
         id: ServerId,
         claim: &Claim,
     ) -> bool {
-        let (roster, (epoch, last)) = (context.roster(), claim.history);
+        let roster = context.roster();
         // Elections have a rule of their own for a server that was never synchronized.
-        let is_behind = epoch > 0 && roster.is_predecessor(id, last.max(Zxid::new(epoch, 0)));
+        let is_behind = claim.history.0 > 0 && !claim.has_history_of(id, roster);
         roster.is_holder(id, claim.credentials.incarnation)
             && (!is_behind || context.leadership.is_established() || self.can_fence(context, incumbents, id))
     }
@@ -421,3 +433,6 @@ impl Admission {
         self.applicants.entry(link).and_modify(|applicant| applicant.state = state);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,7 +4,7 @@
 //! heartbeat.
 
 use crate::message::Message;
-use crate::roster::{Credentials, Incarnation, hex};
+use crate::roster::{Credentials, Incarnation, Roster, hex};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
@@ -25,6 +25,13 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
+    /// Returns true if this server has everything that was acknowledged under `id`, as far as `roster` shows.
+    pub(super) fn has_history_of(&self, id: ServerId, roster: &Roster) -> bool {
+        let (epoch, last) = self.history;
+        let is_successor = roster.excludes(id, self.credentials.incarnation) && roster.excludes(id, Incarnation::NONE);
+        self.is_declared_new || epoch > 0 && !is_successor && !roster.is_predecessor(id, last.max(Zxid::new(epoch, 0)))
+    }
+
     pub(crate) fn attach(&self, message: Message) -> Message {
         let history = format!("{:x} {:x} {}", self.history.0, self.history.1.0, u8::from(self.is_declared_new));
         message.with_field(CREDENTIALS, &self.credentials.to_string()).with_field(HISTORY, &history)

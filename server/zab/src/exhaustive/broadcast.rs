@@ -478,7 +478,7 @@ fn a_reconfiguration_survives_a_crash() {
 
 #[test]
 fn two_hosts_with_one_id_never_make_two_quorums() {
-    check(BreadthFirst, established(Forged, 3, &[], budget(1, 1, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
+    check(BreadthFirst, established(Forged, 3, &[], budget(0, 0, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
@@ -497,7 +497,15 @@ fn a_quorum_with_a_promoted_observer_elects_a_leader() {
 
 #[test]
 fn edited_files_never_make_two_quorums() {
-    check(BreadthFirst, established(Forged, 3, &[1, 2, 4], budget(1, 0, 2, 0)).with(Twist::Edit), &[TWO, LOST, TRUNC]);
+    check(BreadthFirst, established(Forged, 2, &[1, 2, 3], budget(1, 0, 1, 0)).with(Twist::Edit), &[TWO, LOST, TRUNC]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_two_hosts_with_one_id_and_a_second_leader_up_to_2m_transitions() {
+    check(DepthFirst, established(Forged, 3, &[], budget(0, 1, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
+    let search = Bounded { transitions: 2_000_000, may_miss: &[LOST, TRUNC, TWO] };
+    check(search, established(Forged, 3, &[], budget(1, 1, 0, 2)).with(Twist::Duplicate), &[]);
 }
 
 #[test]

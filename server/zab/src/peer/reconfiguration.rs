@@ -133,6 +133,28 @@ impl Peer {
         }
     }
 
+    /// Adopts what a voter with the same edited members knows of the list that they replace. This member may have stored an older one
+    /// or none, and that voter could not follow it otherwise.
+    pub(super) fn learn_edit(
+        &mut self,
+        now: Duration,
+        text: Option<&str>,
+        (replaced, needs_all): (Zxid, bool),
+        out: &mut Vec<Action>,
+    ) {
+        let own = &self.membership;
+        let is_open =
+            matches!(self.role, Role::Looking) && self.options.reconfig.is_some() && own.version() == Zxid::ZERO;
+        let is_same =
+            |text| Configuration::parse(text).is_ok_and(|theirs| **theirs.ensemble() == **own.committed().ensemble());
+        if is_open && replaced > own.version_floor() && text.is_some_and(is_same) {
+            let pending = own.pending().filter(|pending| pending.version() > replaced).cloned();
+            let next = own.with_pending(pending).replacing(replaced);
+            self.store_membership(if needs_all { next.edited() } else { next }, out);
+            self.start_election(now, "the members are an edit of a newer list", out);
+        }
+    }
+
     /// Replaces the wildcard in this member's own line by the host under which another member knows it. If this member is elected, its
     /// lines become the first version, and nobody can dial a wildcard.
     pub(super) fn learn_own_host(&mut self, text: Option<&str>, out: &mut Vec<Action>) {

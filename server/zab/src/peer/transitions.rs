@@ -11,7 +11,6 @@ use crate::action::{Action, PeerPort, Transition};
 use crate::admission::{Sighting, UNKNOWN_ADDRESS};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
-use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::leadership::{Leadership, LinkId};
@@ -177,11 +176,11 @@ impl Peer {
         out: &mut Vec<Action>,
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
+        let (is_voter, version) = (self.membership.is_voter(from), self.membership.version());
+        self.learn_configuration(now, from, notification.config, out);
         if let Some(credentials) = &annex.credentials {
-            // A server that is no voter may be left over from an earlier ensemble. But a newer configuration needs its roster.
-            if self.membership.is_voter(from)
-                || notification.config.and_then(Configuration::version_in) > Some(self.membership.version())
-            {
+            // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs its roster.
+            if is_voter || self.membership.version() > version {
                 self.learn_roster(now, credentials, out);
             }
             if notification.state == PeerState::Looking {
@@ -190,7 +189,9 @@ impl Peer {
         }
         let is_outsider = annex.credentials.is_some()
             && self.credentials.as_ref().is_some_and(|own| own.roster.excludes(from, seen.incarnation));
-        self.learn_configuration(now, from, notification.config, out);
+        if let Some(edit) = annex.edit.filter(|_| is_voter && !is_outsider) {
+            self.learn_edit(now, notification.config, edit, out);
+        }
         self.learn_own_host(notification.config, out);
         if let Role::Leading(leading) = &self.role
             && notification.state == PeerState::Looking

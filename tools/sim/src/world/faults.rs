@@ -300,6 +300,7 @@ mod tests {
     use crate::plan::Size;
     use crate::settings::{Reconfig, Settings};
 
+    #[track_caller]
     fn run_until(world: &mut World, is_done: impl Fn(&World) -> bool) {
         while !is_done(world) {
             assert!(world.now < Duration::from_secs(10), "the reconfiguration makes no progress");

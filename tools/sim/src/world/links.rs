@@ -178,6 +178,7 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let (mut world, slow_until) = (World::new(plan, scratch.path()), Duration::from_secs(600));
         world.network.slow_down(slow_until);
+        world.is_undisturbed = false;
         while !matches!(arrivals(&world)[..], [_, .., (last, ..)] if last > world.now + LEADER) {
             assert!(world.now < slow_until, "no message was delayed past the deadline");
             world.step();

@@ -223,8 +223,8 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Mutation::ProposalsOvertakeAChange => with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]),
         // A process is killed between a rename and the sync of its directory, and its successor loses power.
         Mutation::MembershipIsNotSyncedAtStartup => {
-            let loss = crash(Step::Elected, Restart::Random);
-            let kill = Crash { trigger: Trigger::During(Operation::Membership), skip: 6, power: false, ..loss };
+            let (loss, skip) = (crash(Step::Elected, Restart::Random), seed as u32 % 20);
+            let kill = Crash { trigger: Trigger::During(Operation::Membership), skip, power: false, ..loss };
             let (kind, lasts) = (Kind::Aimed(vec![kill, loss]), Duration::from_millis(5));
             let faults = vec![Fault { number: 0, at: Duration::ZERO, kind, lasts }];
             Plan { faults, ..with_changes(seed, &[Change::Nothing], |_| Vec::new()) }
