@@ -12,9 +12,10 @@
 //! - [`config`], `image`: the configuration, and its translation from the variables of ZooKeeper's container images;
 //! - `admin`: metrics, four-letter words and the admin server's pages;
 //! - `machine`: the order in which a core does all of this in one event-loop iteration;
+//! - `progress`, `conversion`: the import and export of Apache ZooKeeper's data, with progress messages;
 //! - [`process`]: threads, sockets, directories, startup.
 //!
-//! All modules except `process` are free of clocks, sockets and threads, and access files only through the
+//! All modules up to `machine` are free of clocks, sockets and threads, and access files only through the
 //! engine. The clippy configuration enforces this.
 
 #[doc(hidden)]
@@ -56,5 +57,10 @@ pub mod admin;
 
 #[doc(hidden)]
 pub mod machine;
+
+mod progress;
+
+#[doc(hidden)]
+pub mod conversion;
 
 pub mod process;

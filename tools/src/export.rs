@@ -1,6 +1,6 @@
 //! `corral-tool export`: writes the data of a stopped Corral server into a new `dataDir` for an Apache server.
 //!
-//! **Not here**: the conversion itself ([`corral_server::process::conversion::export`]).
+//! **Not here**: the conversion itself ([`corral_server::conversion::export`]).
 
 use crate::backup::base::Base;
 use crate::failure::Failure;
@@ -9,10 +9,10 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{replace_file, sync_dir};
 use corral_engine::history::History;
-use corral_server::process::conversion::apache::directory::LEVEL;
-use corral_server::process::conversion::export::{Export, members_reminder};
-use corral_server::process::conversion::new_dir::NewDir;
-use corral_server::process::conversion::summary;
+use corral_server::conversion::apache::directory::LEVEL;
+use corral_server::conversion::export::{Export, members_reminder};
+use corral_server::conversion::new_dir::NewDir;
+use corral_server::conversion::summary;
 use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::PathBuf;

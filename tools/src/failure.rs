@@ -4,7 +4,7 @@
 //! (`| head`), that is not a failure.
 
 use corral_engine::StorageError;
-use corral_server::process::conversion::error::ConversionError;
+use corral_server::conversion::error::ConversionError;
 use std::fmt;
 use std::io;
 

@@ -1,11 +1,11 @@
 //! `corral-tool import`: turns the data of a stopped Apache server into that of a new Corral server.
 //!
-//! **Not here**: the conversion itself ([`corral_server::process::conversion::import`]).
+//! **Not here**: the conversion itself ([`corral_server::conversion::import`]).
 
 use crate::failure::Failure;
 use crate::log::repair::refuse_inside;
-use corral_server::process::conversion::import::{self, Source, Target};
-use corral_server::process::conversion::log_writer::SEGMENT_BYTES;
+use corral_server::conversion::import::{self, Source, Target};
+use corral_server::conversion::log_writer::SEGMENT_BYTES;
 use std::io::Write;
 use std::path::PathBuf;
 

@@ -30,4 +30,4 @@ pub mod snapshot;
 
 pub mod notices;
 
-pub use corral_server::process::conversion::{apache, new_dir};
+pub use corral_server::conversion::{apache, new_dir};

@@ -10,7 +10,6 @@
 //! |---|---|
 //! | `host` | threads, CPU affinity, file descriptors, name resolution, and the log on stderr |
 //! | `auth` | loads certificates and SASL settings |
-//! | `conversion` | imports Apache ZooKeeper's data, and exports data for it |
 //! | `shared` | the state that all threads share, and the queues between them |
 //! | `storage` | opens and monitors the data directories, and runs snapshots and scrubbing |
 //! | `peers` | connections to other members: handshakes, votes, and transfers to learners |
@@ -54,8 +53,9 @@ mod host;
 
 mod auth;
 
+// Its former path.
 #[doc(hidden)]
-pub mod conversion;
+pub use crate::conversion;
 
 mod shared;
 

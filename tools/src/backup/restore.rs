@@ -16,7 +16,7 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::history::{from_backup, identity};
 use corral_engine::txnlog::recover_after;
 use corral_proto::Zxid;
-use corral_server::process::conversion::summary;
+use corral_server::conversion::summary;
 use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};

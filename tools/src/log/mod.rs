@@ -24,7 +24,7 @@ pub mod transaction;
 pub mod verify;
 pub mod walk;
 
-pub use corral_server::process::conversion::log_writer as writer;
+pub use corral_server::conversion::log_writer as writer;
 
 use crate::failure::Failure;
 use clap::Subcommand;

@@ -1,5 +1,5 @@
 //! What the server needs from the operating system apart from its disks and connections: threads, CPU affinity, file descriptors,
-//! name resolution, the environment, stderr, and a clock for progress messages.
+//! name resolution, the environment and stderr.
 
 pub(super) mod dedicated;
 mod log_writer;
@@ -7,7 +7,6 @@ pub mod logging;
 pub mod manuals;
 pub(super) mod moving_port;
 pub(super) mod pinning;
-pub(super) mod progress;
 pub(super) mod resolver;
 pub mod usage;
 

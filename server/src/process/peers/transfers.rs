@@ -14,8 +14,8 @@
 #![expect(clippy::disallowed_methods, reason = "this is where the threads wait")]
 
 use crate::machine::StreamPiece;
-use crate::process::host::progress::ProgressTimer;
 use crate::process::shared::Shared;
+use crate::progress::ProgressTimer;
 use crate::transfer::{SnapshotEncoder, TransferError, read_log_range};
 use corral_proto::peer::Packet;
 use corral_proto::{Jute, Zxid};

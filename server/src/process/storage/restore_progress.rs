@@ -2,7 +2,7 @@
 //!
 //! **Not here**: the restore itself ([`corral_engine::history::restore`]).
 
-use crate::process::host::progress::ProgressTimer;
+use crate::progress::ProgressTimer;
 use corral_engine::history::restore::Progress;
 use corral_engine::snapshot;
 use corral_engine::snapshot::reader::ReadProgress;

@@ -5,7 +5,7 @@
 use super::restore_progress;
 use super::store::{layout, lock, refusal, volumes};
 use crate::config::Config;
-use crate::process::conversion::in_place;
+use crate::conversion::in_place;
 use corral_engine::StorageError;
 
 /// Converts the data of the server with this configuration. Returns a line for the operator. It is safe to call this again, also

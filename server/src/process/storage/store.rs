@@ -7,8 +7,8 @@
 //! (`super::directory_monitor`).
 
 use crate::config::{Choice, Config, Members, retire_foreign_members};
-use crate::process::conversion::error::ConversionError;
-use crate::process::conversion::in_place::{self, Volumes};
+use crate::conversion::error::ConversionError;
+use crate::conversion::in_place::{self, Volumes};
 use crate::process::host::spawn;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{self, RealFiles};

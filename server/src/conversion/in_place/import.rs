@@ -11,11 +11,11 @@ use super::volumes::{
     self, IMPORTED, Volumes, fence, is_dir, metadata, move_entries, names, numbered, path_of, remove,
 };
 use crate::config::Config;
-use crate::process::conversion::apache::directory::{Directory, LEVEL, log_zxid};
-use crate::process::conversion::apache::{log, snapshot};
-use crate::process::conversion::error::ConversionError;
-use crate::process::conversion::import::{Target, import_with_log};
-use crate::process::conversion::summary;
+use crate::conversion::apache::directory::{Directory, LEVEL, log_zxid};
+use crate::conversion::apache::{log, snapshot};
+use crate::conversion::error::ConversionError;
+use crate::conversion::import::{Target, import_with_log};
+use crate::conversion::summary;
 use corral_engine::StorageError;
 use corral_engine::disk::filesystem::volume_bytes;
 use corral_engine::history::layout::LOG_DIR;

@@ -12,9 +12,9 @@ use super::late_writes;
 use super::volumes::{
     self, IMPORTED, Volumes, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename, unfence,
 };
-use crate::process::conversion::error::ConversionError;
-use crate::process::conversion::export::{Export, members_reminder};
-use crate::process::conversion::summary;
+use crate::conversion::error::ConversionError;
+use crate::conversion::export::{Export, members_reminder};
+use crate::conversion::summary;
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};

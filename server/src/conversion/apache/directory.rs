@@ -3,7 +3,7 @@
 //! Apache keeps its files in a directory `version-2` below `dataDir` and `dataLogDir`. A copy may lack that
 //! level, so a directory that holds the files itself works, too.
 
-use crate::process::conversion::error::ConversionError;
+use crate::conversion::error::ConversionError;
 use corral_engine::StorageError;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};

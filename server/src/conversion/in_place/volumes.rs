@@ -2,8 +2,8 @@
 //!
 //! **Invariant**: each step is durable when it returns, and can be repeated after a crash.
 
-use crate::process::conversion::apache::directory::{LEVEL, log_zxid, snapshot_zxid};
-use crate::process::conversion::error::ConversionError;
+use crate::conversion::apache::directory::{LEVEL, log_zxid, snapshot_zxid};
+use crate::conversion::error::ConversionError;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{replace_file, sync_dir};
@@ -27,15 +27,15 @@ Do not delete this file. The directory version-2.imported-N lacks every write si
 
 /// `dataDir` and `dataLogDir`.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::process) struct Volumes<'a> {
-    pub(in crate::process) data: &'a Path,
+pub(crate) struct Volumes<'a> {
+    pub(crate) data: &'a Path,
     /// `None` if the log is in `dataDir`.
-    pub(in crate::process) log: Option<&'a Path>,
+    pub(crate) log: Option<&'a Path>,
 }
 
 impl<'a> Volumes<'a> {
     /// Each directory once, `dataDir` first.
-    pub(in crate::process) fn each(self) -> impl DoubleEndedIterator<Item = &'a Path> {
+    pub(crate) fn each(self) -> impl DoubleEndedIterator<Item = &'a Path> {
         [self.data].into_iter().chain(self.log)
     }
 
@@ -45,7 +45,7 @@ impl<'a> Volumes<'a> {
     }
 
     /// Returns true if a Corral server has stored anything here.
-    pub(in crate::process) fn has_corral_data(self) -> Result<bool, StorageError> {
+    pub(crate) fn has_corral_data(self) -> Result<bool, StorageError> {
         for dir in self.each() {
             for name in [identity::FILE, LOG_DIR, SNAPSHOT_DIR] {
                 if metadata(&dir.join(name))?.is_some() {

@@ -11,11 +11,11 @@
 //! wrote it, or the user accepts the loss with `--without-log`.
 
 use super::{Source, Target, finish, newest};
-use crate::process::conversion::apache;
-use crate::process::conversion::apache::directory::{Directory, snapshot_zxid};
-use crate::process::conversion::apache::snapshot::{self, Image};
-use crate::process::conversion::error::ConversionError;
-use crate::process::conversion::new_dir::NewServer;
+use crate::conversion::apache;
+use crate::conversion::apache::directory::{Directory, snapshot_zxid};
+use crate::conversion::apache::snapshot::{self, Image};
+use crate::conversion::error::ConversionError;
+use crate::conversion::new_dir::NewServer;
 use corral_engine::{StorageError, Tree};
 use corral_proto::{TreeDigest, Zxid};
 use std::fs::File;

@@ -5,9 +5,9 @@
 //! start looks for later ones in the logs that were modified after that file.
 
 use super::volumes::{IMPORTED, Volumes, is_dir, metadata, path_of};
-use crate::process::conversion::apache::directory::logs_in;
-use crate::process::conversion::apache::log::{Progress, replay};
-use crate::process::conversion::error::ConversionError;
+use crate::conversion::apache::directory::logs_in;
+use crate::conversion::apache::log::{Progress, replay};
+use crate::conversion::error::ConversionError;
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::replace_file;

@@ -13,7 +13,7 @@ pub mod directory;
 pub mod log;
 pub mod snapshot;
 
-use crate::process::conversion::error::ConversionError;
+use crate::conversion::error::ConversionError;
 use corral_engine::StorageError;
 use std::time::Duration;
 

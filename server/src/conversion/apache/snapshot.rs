@@ -5,7 +5,7 @@
 
 use super::PROGRESS_INTERVAL;
 use super::directory::Directory;
-use crate::process::host::progress::ProgressTimer;
+use crate::progress::ProgressTimer;
 use crate::transfer::{SnapshotDecoder, SnapshotEncoder};
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::sync_dir;

@@ -8,11 +8,13 @@
 //!
 //! **Invariant**: the contents of the source's files are only read.
 
+#![expect(clippy::disallowed_methods, reason = "a conversion works on real files, and no simulation runs it")]
+
 pub mod apache;
 pub mod error;
 pub mod export;
 pub mod import;
-pub(super) mod in_place;
+pub(crate) mod in_place;
 pub mod log_writer;
 pub mod new_dir;
 

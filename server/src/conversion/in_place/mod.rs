@@ -20,7 +20,7 @@ mod late_writes;
 mod revert;
 mod volumes;
 
-pub(in crate::process) use volumes::Volumes;
+pub(crate) use volumes::Volumes;
 
 use super::error::ConversionError;
 use crate::config::Config;
@@ -30,7 +30,7 @@ use corral_engine::history::restore::Progress;
 ///
 /// # Errors
 /// The data cannot be imported, or both servers have data here. ZooKeeper's files are unchanged then.
-pub(in crate::process) fn take_over(volumes: Volumes<'_>, config: &Config) -> Result<(), ConversionError> {
+pub(crate) fn take_over(volumes: Volumes<'_>, config: &Config) -> Result<(), ConversionError> {
     recover(volumes)?;
     if volumes.has_apache_data()? {
         return import::run(volumes, config);
@@ -47,7 +47,7 @@ pub(in crate::process) fn take_over(volumes: Volumes<'_>, config: &Config) -> Re
 }
 
 /// Puts up the fences that an operator has removed, or that the configuration asks for. Corral has opened its data.
-pub(in crate::process) fn keep_fences(volumes: Volumes<'_>, config: &Config) {
+pub(crate) fn keep_fences(volumes: Volumes<'_>, config: &Config) {
     let is_wanted = config.fences_data_dir || matches!(volumes.imported(), Ok(Some(_)));
     // A server must start on a full disk.
     if is_wanted && let Err(error) = volumes.fence() {
@@ -59,10 +59,7 @@ pub(in crate::process) fn keep_fences(volumes: Volumes<'_>, config: &Config) {
 ///
 /// # Errors
 /// Corral's data is incomplete or cannot be converted, or both servers have data here.
-pub(in crate::process) fn give_back(
-    volumes: Volumes<'_>,
-    progress: impl FnMut(Progress<'_>),
-) -> Result<String, ConversionError> {
+pub(crate) fn give_back(volumes: Volumes<'_>, progress: impl FnMut(Progress<'_>)) -> Result<String, ConversionError> {
     recover(volumes)?;
     let data = volumes.data.display();
     if volumes.has_corral_data()? {

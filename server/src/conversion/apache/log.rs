@@ -7,8 +7,8 @@
 //! The files do not refer to each other, so a missing file shows only as a gap between zxids.
 
 use super::{PROGRESS_INTERVAL, failure};
-use crate::process::conversion::error::ConversionError;
-use crate::process::host::progress::ProgressTimer;
+use crate::conversion::error::ConversionError;
+use crate::progress::ProgressTimer;
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::sync_dir;
