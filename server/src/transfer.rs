@@ -8,7 +8,7 @@
 //!
 //! Both sides skip nodes that were created after the walk began. The transaction that creates such a node
 //! follows anyway. The node's access control list may also be missing in the stream, because the table of
-//! lists comes before the nodes.
+//! lists comes before the nodes. An older node whose list is missing has [`AclList::UNKNOWN`] until the replay sets it.
 //!
 //! **Invariants**: memory is bounded by the number of nodes on the path from the root to the current one, with their
 //! siblings. A received snapshot is used only when it is complete.
@@ -93,8 +93,9 @@ impl SnapshotEncoder {
     pub fn new(tree: &Tree, start: Zxid, out: &mut Vec<u8>) -> SnapshotEncoder {
         SnapshotRecord::Sessions(tree.sessions().len() as u32).encode(out);
         tree.sessions().iter().for_each(|(id, timeout_ms)| SnapshotRecord::Session(*id, *timeout_ms).encode(out));
-        let lists = tree.acl_lists().filter(|list| AclList::OPEN.encoded() != &list[..]);
-        let acls: BTreeMap<Vec<u8>, i64> = lists.map(|list| list.to_vec()).zip(1..).collect();
+        let lists = tree.acl_lists().map(|list| &list[..]).filter(|list| *list != AclList::OPEN.encoded());
+        let acls: BTreeMap<Vec<u8>, i64> =
+            lists.chain([AclList::UNKNOWN.encoded()]).map(<[u8]>::to_vec).zip(1..).collect();
         SnapshotRecord::Acls(acls.len() as u32).encode(out);
         for (list, number) in &acls {
             SnapshotRecord::Acl(*number, AclList::from_encoded(list).expect("the tree's own list")).encode(out);
@@ -133,7 +134,10 @@ impl SnapshotEncoder {
             return;
         }
         // If the list was set after the table was sent, the transaction that sets it follows.
-        let acl = self.acls.get(image.acl.encoded()).copied().unwrap_or(OPEN_ACL);
+        let acl = match image.acl.encoded() {
+            list if list == AclList::OPEN.encoded() => OPEN_ACL,
+            list => self.acls.get(list).copied().unwrap_or_else(|| self.acls[AclList::UNKNOWN.encoded()]),
+        };
         let written = if path == "/" { "" } else { &path };
         SnapshotRecord::Node { path: written, data: image.data, acl, stat: image.stat }.encode(out);
         if tree.num_children(id) > 0 {
@@ -275,7 +279,8 @@ pub fn restore_node(
 ) -> Result<(), String> {
     let acl = match acls.get(&acl) {
         Some(list) => AclList::from_encoded(list).expect("checked when it was received"),
-        None => AclList::OPEN,
+        None if acl == OPEN_ACL => AclList::OPEN,
+        None => AclList::UNKNOWN,
     };
     let path = if path.is_empty() { "/" } else { path };
     builder.node(path, &NodeImage { data, acl, stat }).map_err(|why| format!("{path:?}: {why}"))

@@ -209,8 +209,24 @@ impl History {
         let restored = restore::restore(&snapshots, &log, seed, progress)?;
         // Preserve each corrupt file for analysis, as a hard link named `damaged-…`.
         restored.damage().iter().for_each(|damage| scrub::keep(&*self.files, damage));
+        self.check_whole(&restored)?;
         self.check_end(&restored)?;
         Ok(restored)
+    }
+
+    /// Checks that the restored tree is a state that existed, or that a leader can still complete it.
+    fn check_whole(&self, Restored { tree, snapshot, .. }: &Restored) -> Result<(), StorageError> {
+        let (layout, Some((file, _))) = (&self.layout, snapshot.clone()) else { return Ok(()) };
+        if !matches!(Epochs::peek(&layout.data_dir, &layout.log_home), Ok(Some(promised)) if promised.is_incomplete) {
+            return tree.is_whole().map_err(|why| StorageError::Corrupt { file, offset: 0, why });
+        }
+        if layout.member.is_some() {
+            return Ok(());
+        }
+        let why = "this member stopped before it had synchronized with its leader, so its snapshot may hold only parts of \
+                   transactions. Nothing was changed. Use the data of another member; to serve this data anyway, delete epochs \
+                   in dataDir and dataLogDir";
+        Err(StorageError::Refused { path: layout.data_dir.clone(), why: why.to_owned() })
     }
 
     /// Checks that the restored history reaches the last known end of the log.

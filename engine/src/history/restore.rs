@@ -103,7 +103,7 @@ pub fn restore(
     })?;
     Probe::TornTail.hit_if(recovered.torn.is_some());
     Probe::CoveredCorruptionSkipped.hit_if(!recovered.covered.is_empty());
-    if let Err(why) = tree.is_whole() {
+    if let Err(why) = tree.has_reached_fuzzy_end() {
         let file = snapshot.map_or_else(|| log.to_owned(), |(path, _)| path);
         return Err(StorageError::Corrupt { file, offset: 0, why });
     }

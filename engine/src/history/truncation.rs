@@ -29,9 +29,11 @@ use crate::history::adoption;
 use crate::history::restore::is_before;
 use crate::mutation::{self, Mutation};
 use crate::snapshot::format::Compression;
+use crate::snapshot::reader::SnapshotItem;
 use crate::snapshot::writer::SnapshotOptions;
 use crate::snapshot::{self, reader};
-use crate::tree::Tree;
+use crate::tree::image::NodeImage;
+use crate::tree::{CONFIG, Tree};
 use crate::txnlog::format::FIRST_BATCH;
 use crate::txnlog::recovery::follow;
 use crate::txnlog::segment_factory::SegmentFactory;
@@ -154,8 +156,18 @@ fn judge_snapshots(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>),
             dropped.push(path);
             continue;
         }
-        match reader::read(&path, |_| Ok(())) {
-            Ok(summary) if summary.footer.end <= upto.max(start) => return Ok((start, dropped)),
+        // The range of a leader's snapshot may not be recorded yet, but its nodes show later writes.
+        let mut newest = Zxid::ZERO;
+        let read = reader::read(&path, |item| {
+            if let SnapshotItem::Node(path, NodeImage { stat, .. }) = item
+                && path != CONFIG
+            {
+                newest = newest.max(stat.mzxid).max(stat.pzxid);
+            }
+            Ok(())
+        });
+        match read {
+            Ok(summary) if summary.footer.end.max(newest) <= upto.max(start) => return Ok((start, dropped)),
             // Delete a damaged snapshot too. Another version of the program might be able to read it, and would
             // bring dropped transactions back.
             Ok(_) | Err(StorageError::Corrupt { .. }) => dropped.push(path),

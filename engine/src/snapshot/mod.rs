@@ -2,6 +2,7 @@
 //!
 //! - [`mod@format`]: the bytes of a snapshot file: a header, blocks with chained checksums, and a footer with
 //!   the range of zxids.
+//! - [`fuzzy_range`]: the end of that range for a snapshot that came from another server.
 //! - [`schedule`]: decides when to take the next snapshot.
 //! - [`writer`]: walks the tree while it is in use and writes to a temporary name.
 //! - [`reader`]: checks a file and builds a tree from it.
@@ -13,6 +14,7 @@
 //! may be deleted ([`crate::history::restore`]).
 
 pub mod format;
+pub mod fuzzy_range;
 pub mod reader;
 pub mod schedule;
 pub mod writer;

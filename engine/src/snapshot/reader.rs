@@ -4,6 +4,7 @@
 //! is the last block and nothing follows it; every error names the file and an offset.
 
 use super::format::{BlockHeader, Compression, Footer, Header, Kind, NodeRecord, get_record};
+use super::fuzzy_range;
 use crate::error::StorageError;
 use crate::tree::Tree;
 use crate::tree::image::{Builder, NodeImage};
@@ -67,9 +68,8 @@ pub fn read(
     path: &Path,
     mut each: impl FnMut(SnapshotItem<'_>) -> Result<(), String>,
 ) -> Result<Summary, StorageError> {
-    let file = File::open(path).map_err(StorageError::io("open the snapshot", path))?;
-    let size = file.metadata().map_err(StorageError::io("read the size of the snapshot", path))?.len();
-    let mut source = Source { reader: BufReader::with_capacity(1 << 20, file), path: path.to_owned(), at: 0, size };
+    let mut source = Source::open(path)?;
+    let size = source.size;
     let (header, crc) = source.header()?;
     let corrupt = |offset: u64, why: String| StorageError::Corrupt { file: path.to_owned(), offset, why };
     std::thread::scope(|scope| {
@@ -82,6 +82,7 @@ pub fn read(
         loop {
             let block = checked.recv().expect("the last message is an error or the footer")?;
             if let Some(footer) = state.take(&block, &mut each).map_err(|why| corrupt(block.begins, why))? {
+                let footer = fuzzy_range::widen(path, &header, footer)?;
                 return Ok(Summary { header, footer, blocks: state.blocks, file_bytes: size });
             }
             let done = ReadProgress { bytes: block.ends, of: size, nodes: state.nodes };
@@ -100,6 +101,11 @@ pub fn check(path: &Path, size: u64, reader: impl Read) -> Result<(), StorageErr
     let (header, mut crc) = source.header()?;
     while source.block(header.compression, &mut crc)?.kind != Kind::Footer {}
     Ok(())
+}
+
+/// Reads only the header of the snapshot at `path`.
+pub(super) fn header(path: &Path) -> Result<Header, StorageError> {
+    Ok(Source::open(path)?.header()?.0)
 }
 
 fn text(why: impl ToString) -> String {
@@ -207,6 +213,14 @@ struct Source<R> {
     path: PathBuf,
     at: u64,
     size: u64,
+}
+
+impl Source<BufReader<File>> {
+    fn open(path: &Path) -> Result<Self, StorageError> {
+        let file = File::open(path).map_err(StorageError::io("open the snapshot", path))?;
+        let size = file.metadata().map_err(StorageError::io("read the size of the snapshot", path))?.len();
+        Ok(Source { reader: BufReader::new(file), path: path.to_owned(), at: 0, size })
+    }
 }
 
 impl<R: Read> Source<R> {

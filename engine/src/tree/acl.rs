@@ -76,6 +76,11 @@ impl AclTable {
         &self.lists[id.slot()].as_ref().expect("has users").encoded
     }
 
+    /// The number of `acl`, if a node has it.
+    pub(super) fn find(&self, acl: AclList<'_>) -> Option<AclId> {
+        self.ids.get(acl.encoded()).copied()
+    }
+
     /// All lists, encoded.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<[u8]>> {
         self.ids.keys()

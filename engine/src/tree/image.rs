@@ -18,7 +18,7 @@
 //!
 //! **Not here**: files and checksums ([`crate::snapshot`]), the log.
 
-use super::{NodeId, SessionId, Tree, Zxid, path};
+use super::{CONFIG, NodeId, SessionId, Tree, Zxid, path};
 use corral_proto::{AclList, StatPersisted, TreeDigest};
 
 pub use super::node::NodeImage;
@@ -53,11 +53,45 @@ impl Tree {
         stats.map(|stat| stat.mzxid.max(stat.pzxid)).max().unwrap_or(Zxid::ZERO)
     }
 
+    /// The same without `/zookeeper/config`, which each member writes without a transaction. An image holds a part of this one.
+    pub fn newest_write(&self) -> Zxid {
+        let config = self.find(CONFIG);
+        let stats =
+            self.nodes.ids_within(0, u32::MAX).filter(|id| Some(*id) != config).map(|id| self.nodes.persisted(id));
+        stats.map(|stat| stat.mzxid.max(stat.pzxid)).max().unwrap_or(Zxid::ZERO)
+    }
+
+    /// The end of the image's fuzzy range, as far as its footer and the replay so far have shown it. The other evidence is the
+    /// image's [`Tree::newest_write`].
+    pub fn exact_from(&self) -> Zxid {
+        self.fuzzy_until.max(self.last_repeated)
+    }
+
     /// Checks that the replay has completed a fuzzy image. Only then may the tree be served.
     ///
     /// # Errors
     /// A description of the missing part.
     pub fn is_whole(&self) -> Result<(), String> {
+        self.has_reached_fuzzy_end()?;
+        match self.acls.find(AclList::UNKNOWN).and_then(|acl| self.first_path(|id| self.nodes.rare(id).acl == acl)) {
+            Some(path) => {
+                Err(format!("the snapshot lacks the ACL of the node {path:?}, and no later transaction sets it"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn first_path(&self, matches: impl Fn(NodeId) -> bool) -> Option<String> {
+        self.nodes.ids_within(0, u32::MAX).find(|id| matches(*id)).map(|id| self.path(id))
+    }
+
+    /// Returns true if [`Tree::is_whole`] would fail. It takes constant time.
+    pub fn is_partial(&self) -> bool {
+        self.last_applied < self.fuzzy_until || self.placeholders > 0 || self.acls.find(AclList::UNKNOWN).is_some()
+    }
+
+    /// The part of [`Tree::is_whole`] that also holds while a learner still waits for the transactions after its leader's snapshot.
+    pub(crate) fn has_reached_fuzzy_end(&self) -> Result<(), String> {
         if self.last_applied < self.fuzzy_until {
             return Err(format!(
                 "the snapshot holds parts of transactions up to {}, but the log ends at {}",
@@ -65,7 +99,8 @@ impl Tree {
             ));
         }
         if self.placeholders > 0 {
-            return Err(format!("{} nodes have children but were never created", self.placeholders));
+            let path = self.first_path(|id| self.nodes.rare(id).placeholder).unwrap_or_default();
+            return Err(format!("{} nodes have children but were never created, such as {path:?}", self.placeholders));
         }
         Ok(())
     }
@@ -73,7 +108,7 @@ impl Tree {
     fn child_or_placeholder(&mut self, parent: NodeId, path: &str) -> NodeId {
         self.find(path).unwrap_or_else(|| {
             let stat = StatPersisted::new(Zxid::ZERO, 0, SessionId::NONE);
-            let id = self.insert(parent, path, &NodeImage { data: None, acl: AclList::OPEN, stat });
+            let id = self.insert(parent, path, &NodeImage { data: None, acl: AclList::UNKNOWN, stat });
             self.nodes.update(id, path, |node| node.placeholder = true);
             self.placeholders += 1;
             id

@@ -100,6 +100,10 @@ pub struct Tree {
     last_applied: Zxid,
     /// The tree was restored from a fuzzy image, which may hold parts of transactions up to this one.
     fuzzy_until: Zxid,
+    /// The last transaction whose deletion or ACL change the tree had already. Neither leaves a zxid in its node.
+    last_repeated: Zxid,
+    /// Like `last_applied`, but never the beginning of an epoch.
+    last_txn: Zxid,
     /// Digest of the tree at `fuzzy_until`, if the image has one.
     at_fuzzy_end: Option<TreeDigest>,
     /// See [`Tree::set_tentative`].
@@ -124,6 +128,8 @@ impl Tree {
             sessions: BTreeMap::new(),
             last_applied: Zxid::ZERO,
             fuzzy_until: Zxid::ZERO,
+            last_repeated: Zxid::ZERO,
+            last_txn: Zxid::ZERO,
             at_fuzzy_end: None,
             is_tentative: false,
             placeholders: 0,
@@ -154,6 +160,11 @@ impl Tree {
     /// Zxid of the last transaction that was applied.
     pub fn last_applied(&self) -> Zxid {
         self.last_applied
+    }
+
+    /// The last transaction that [`Tree::apply`] was given. Zero if there was none.
+    pub fn last_txn(&self) -> Zxid {
+        self.last_txn
     }
 
     /// Begins an epoch. `beginning` is the epoch with counter 0. That is not a transaction, so it only raises
@@ -396,6 +407,7 @@ impl Tree {
         };
         // Only now, so that the name of a snapshot never points into the middle of a multi (ZOOKEEPER-3127).
         let before = std::mem::replace(&mut self.last_applied, header.zxid);
+        self.last_txn = header.zxid;
         if before < self.fuzzy_until && header.zxid >= self.fuzzy_until {
             self.find_quotas();
         }
@@ -443,7 +455,7 @@ impl Tree {
             Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
                 self.set_data(header, path, *data, *version, changes)
             }
-            Txn::SetAcl { path, acl, version } => self.set_acl(path, *acl, *version),
+            Txn::SetAcl { path, acl, version } => self.set_acl(header, path, *acl, *version),
             Txn::CreateSession { timeout_ms } => {
                 self.sessions.insert(header.session, *timeout_ms);
                 Applied::Done
@@ -492,6 +504,9 @@ impl Tree {
 
     fn delete(&mut self, header: &TxnHeader, path: &str, changes: &mut Option<&mut Vec<Change>>) -> Applied {
         let existing = self.find(path);
+        if existing.is_none() {
+            self.last_repeated = header.zxid;
+        }
         let Some((parent_path, parent)) = self.parent(path, existing) else { return Applied::Nothing };
         // Do this even if the node is gone already: otherwise the parent would keep an older pzxid
         // (ZOOKEEPER-3125).
@@ -527,8 +542,11 @@ impl Tree {
         Applied::Stat(self.stat(id))
     }
 
-    fn set_acl(&mut self, path: &str, acl: AclList<'_>, version: i32) -> Applied {
+    fn set_acl(&mut self, header: &TxnHeader, path: &str, acl: AclList<'_>, version: i32) -> Applied {
         let Some(id) = self.find(path) else { return Applied::Nothing };
+        if self.nodes.persisted(id).aversion >= version {
+            self.last_repeated = header.zxid;
+        }
         self.change_acl(id, acl);
         self.acl_changes += 1;
         self.nodes.update(id, path, |node| node.aversion = version);

@@ -56,6 +56,10 @@ impl Export {
                 data_dir.display()
             )));
         }
+        restored
+            .tree
+            .is_whole()
+            .map_err(|why| ConversionError::Failed(format!("{}: {why}; export another member", data_dir.display())))?;
         Ok(Export {
             tree: restored.tree,
             promised,
@@ -103,16 +107,16 @@ impl Export {
             self.write(dir)?;
             return begin_log(log_dir, self.tree.last_applied())?.finish();
         }
+        let exact_from = self.tree.exact_from();
         // Free the restored tree first, so that only one tree is in memory at a time.
         self.tree = Tree::new(0);
         if let Some(path) = &self.snapshot {
             self.tree = reader::load(path, 0, |_| ())?.0;
         }
-        // A leader's snapshot does not record how far it is fuzzy, but its nodes show that.
-        let (start, newest) = (self.tree.last_applied(), snapshot::newest(&self.tree));
+        let (start, exact_from) = (self.tree.last_applied(), exact_from.max(self.tree.newest_write()));
         let mut base = start;
         recover_after(&self.log, start, |record| {
-            if base < newest || self.tree.is_whole().is_err() {
+            if base < exact_from || self.tree.is_partial() {
                 self.tree.apply(&record.entry, None);
                 base = record.entry.header.zxid;
             }

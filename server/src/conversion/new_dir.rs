@@ -14,6 +14,7 @@ use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_engine::snapshot::format::Compression;
+use corral_engine::snapshot::fuzzy_range;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::Applied;
 use corral_engine::txnlog::chain::BatchRef;
@@ -179,6 +180,7 @@ impl NewServer {
             replace_file(&RealFiles, data, "myid", id.as_bytes())?;
         }
         log.finish()?;
+        fuzzy_range::record(&RealFiles, &data.join(SNAPSHOT_DIR), tree.exact_from())?;
         let log_dir = &dirs[dirs.len() - 1].path;
         let final_path = log_dir.join(LOG_DIR);
         let named = RealFiles.rename(&log_dir.join(UNFINISHED_LOG), &final_path);

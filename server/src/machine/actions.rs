@@ -312,7 +312,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 direct.replica.verify(&mut exchange.tree.write(), direct.log, now.uptime, link, (upto, digest));
             }
             Action::Truncate(upto) => self.truncate(upto, now, environment)?,
-            Action::Serve => self.serve(environment),
+            Action::Serve => self.serve(environment)?,
             Action::Append(..) | Action::Commit(_) | Action::Deliver(..) | Action::Transition(_) => {
                 unreachable!("the replica carries out {action:?}")
             }
@@ -327,7 +327,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    fn serve(&mut self, environment: &mut dyn CoreEnvironment<D, S>) {
+    fn serve(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         // The epoch was stored before, which may have taken long. Sessions get their full timeout from here on.
         let now = environment.now().uptime;
         self.replica.serve(&mut self.exchange.tree.write(), now);
@@ -335,11 +335,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.timeline.clear();
         if self.replica.state().is_none() {
             // Its tree has turned out to be wrong, or its role has ended.
-            return;
+            return Ok(());
         }
-        if let Err(error) = self.peers().epochs.set_incomplete(false) {
-            tracing::warn!("after a restart without a quorum, this server will serve no read-only clients: {error}");
-        }
+        self.complete_snapshot()?;
         let epochs = self.replica.epochs();
         // The tree may be at the beginning of an epoch, which says nothing about the transactions before it. The log does.
         if let Some(last) =
@@ -353,6 +351,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         tracing::info!("serving in epoch {}, from {}", epochs.current, epochs.last);
         environment.observe(TurnEvent::Serves(&self.replica, &self.exchange.tree.read()));
+        Ok(())
     }
 
     /// Queues a stream on a link. Another thread makes its pieces.

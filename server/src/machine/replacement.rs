@@ -18,6 +18,7 @@ use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, truncation};
+use corral_engine::snapshot::fuzzy_range;
 use corral_engine::txnlog::{Recovered, recover_after};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
@@ -248,6 +249,31 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.open_log(&recovered, environment)?;
         self.replica.loaded();
         environment.observe(TurnEvent::Loaded(link, zxid));
+        Ok(())
+    }
+
+    /// This member is about to serve, so it has applied everything of which a leader's snapshot may hold parts.
+    pub(super) fn complete_snapshot(&mut self) -> Result<(), String> {
+        if !self.peers().epochs.is_incomplete() {
+            return Ok(());
+        }
+        let (tree, snapshots) = (self.exchange.tree.read(), &self.options.snapshots);
+        let is_reached = match self.replica.follows() || tree.newest_write() <= tree.last_applied() {
+            true => tree.is_whole(),
+            false => Err("it holds parts of transactions that the log lacks".to_owned()),
+        };
+        is_reached.map_err(|why| {
+            format!(
+                "{}: the leader's snapshot cannot be served: {why}. Repair the data on the other members, and restart this server",
+                snapshots.dir.display()
+            )
+        })?;
+        let end = tree.last_txn().min(self.replica.durable_upto());
+        drop(tree);
+        let recorded = fuzzy_range::record(&*snapshots.files, &snapshots.dir, end);
+        if let Err(error) = recorded.and_then(|()| self.peers().epochs.set_incomplete(false)) {
+            tracing::warn!("{error}; this server cannot be backed up or reverted until it has been restarted");
+        }
         Ok(())
     }
 

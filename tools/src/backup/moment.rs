@@ -11,9 +11,11 @@
 //!
 //! **Invariant**: the backup is only read.
 
-use super::base::Base;
+use super::base::{self, Base};
 use crate::failure::Failure;
 use crate::time::format_ms;
+use corral_engine::snapshot::format::Footer;
+use corral_engine::snapshot::fuzzy_range;
 use corral_engine::snapshot::reader::load;
 use corral_engine::txnlog::{LiveLogReader, recover_after, segment};
 use corral_engine::{StorageError, Tree};
@@ -166,13 +168,10 @@ impl Scan {
         }
         let (tree, first, taken_ms) = match base.snapshot()? {
             Some(path) => {
+                let Footer { start, end, .. } = base::check(&path)?;
+                // An empty range may be that of a leader's snapshot, whose real end earlier releases did not record.
+                let first = if start == end { fuzzy_range::derive(&path, &base.log())? } else { end };
                 let (tree, summary) = load(&path, 0, |_| ())?;
-                // A leader's snapshot is fuzzy, but the learner that has stored it did not know how far. The stats show that. A
-                // snapshot that was imported without its log may have later zxids than the log ever reaches.
-                let first = match tree.newest_zxid() {
-                    newest if newest > summary.footer.end && newest <= last(base)? => newest,
-                    _ => summary.footer.end,
-                };
                 (tree, first, Some(summary.header.wall_ms))
             }
             None => (Tree::new(0), Zxid::ZERO, None),

@@ -71,10 +71,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     done?;
     server.tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
     if let Some(difference) = server.tree.difference() {
-        notes(&format!(
-            "{difference}: some data was corrupted before or after it was copied, or the backup begins with a leader's \
-             snapshot that has later changes; try a later transaction"
-        ));
+        notes(&format!("{difference}: some data was corrupted before or after it was copied"));
     }
     // A standalone server would keep showing the old members, and clients that follow that node would move to them.
     if !server.tree.config().0.is_empty() {

@@ -16,6 +16,7 @@ use crate::new_dir::NewDir;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::StoredHistory;
+use corral_engine::snapshot::fuzzy_range;
 use corral_engine::txnlog::{LiveLogReader, LogRecord, Stop};
 use corral_engine::{Damage, StorageError, snapshot};
 use corral_proto::Zxid;
@@ -155,6 +156,10 @@ impl Source {
         notes: &mut dyn FnMut(&str),
     ) -> Result<Option<(Zxid, Zxid, Option<String>)>, Failure> {
         [base.snapshots(), base.log()].iter().try_for_each(|dir| make_dir(&RealFiles, dir))?;
+        match copy_file(&self.files.snapshots.join(fuzzy_range::FILE), &base.snapshots().join(fuzzy_range::FILE)) {
+            Err(error) if !is_gone(&error) => return Err(error.into()),
+            _ => {}
+        }
         let (mut start, mut end) = (Zxid::ZERO, Zxid::ZERO);
         for (zxid, path) in snapshot::list(&self.files.snapshots)? {
             let copy = base.snapshots().join(snapshot::file_name(zxid));

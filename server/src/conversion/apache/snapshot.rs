@@ -52,7 +52,7 @@ pub fn read(path: &Path, start: Zxid) -> Result<Image, StorageError> {
 pub fn read_alone(path: &Path, named: Option<Zxid>) -> Result<Image, StorageError> {
     const ALL: Zxid = Zxid(i64::MAX);
     let image = parse(path, ALL, |digest| named.max(digest).unwrap_or_default())?;
-    match newest(&image.tree) {
+    match image.tree.newest_write() {
         newest if newest > image.tree.last_applied() => parse(path, ALL, |_| newest),
         _ => Ok(image),
     }
@@ -70,19 +70,6 @@ pub fn is_exported(dir: &Directory) -> Result<bool, StorageError> {
     read.map_err(StorageError::io("read", path))?;
     let epoch = header.strip_prefix(&HEADER[..8]).and_then(|number| number.strip_prefix(COMPLETE));
     Ok(epoch == Some(&dir.epochs.accepted.unwrap_or_default().to_be_bytes()))
-}
-
-/// The newest transaction that any node shows.
-pub fn newest(tree: &Tree) -> Zxid {
-    let mut newest = Zxid::ZERO;
-    tree.walk(0, usize::MAX, |path, image| {
-        // Each server writes the nodes below /zookeeper by itself.
-        if !path.starts_with("/zookeeper/") {
-            newest = newest.max(image.stat.mzxid).max(image.stat.pzxid);
-        }
-        true
-    });
-    newest
 }
 
 /// Reads a snapshot without the nodes that were created after `start`. `last` gets the transaction of the digest, and returns

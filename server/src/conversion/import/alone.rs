@@ -117,6 +117,12 @@ pub(super) fn import_newest(
 }
 
 fn start(to: Target<'_>, image: Image) -> Result<NewServer, ConversionError> {
+    let refuse = |why| {
+        ConversionError::Failed(format!(
+            "{why}. Nothing was imported: import another snapshot, or this one with its log"
+        ))
+    };
+    image.tree.is_whole().map_err(refuse)?;
     let mut server = to.create(image.tree)?;
     server.open_missing_sessions()?;
     Ok(server)

@@ -22,7 +22,7 @@ use super::summary;
 use corral_engine::history::restore::is_before;
 use corral_engine::tree::{Applied, NodeId};
 use corral_engine::{StorageError, Tree};
-use corral_proto::{TreeDigest, Txn, Zxid};
+use corral_proto::{Txn, Zxid};
 use std::path::Path;
 
 /// The directories of the new server. They must be empty or not exist yet.
@@ -89,17 +89,17 @@ pub(super) fn import_with_log(
     let mut progress = Progress { last: start, digest, gap: None };
     let mut server = to.create(image.tree)?;
     let mut beginning = source.snapshots.is_empty().then(Beginning::default);
-    // A member's last transactions may be uncommitted, so its snapshot is of the first state that a digest proves exact.
+    // A member's last transactions may be uncommitted, so its snapshot has only those that ZooKeeper's snapshot has parts of.
     let (is_member, walked) = (source.epochs.of(start).is_some(), image.digest.map(|(zxid, _)| zxid));
-    let snapshot_if_exact = |server: &mut NewServer, digest: Option<TreeDigest>| {
-        let tree = &server.tree;
-        let is_exact = digest == Some(tree.digest()) && Some(tree.last_applied()) >= walked && tree.is_whole().is_ok();
-        if is_member && is_exact { server.ensure_snapshot() } else { Ok(()) }
+    let committed = walked.unwrap_or_default().max(server.tree.newest_write());
+    let snapshot_if_due = |server: &mut NewServer| {
+        let is_due = is_member && server.tree.last_applied() >= committed && !server.tree.is_partial();
+        if is_due { server.ensure_snapshot() } else { Ok(()) }
     };
-    snapshot_if_exact(&mut server, digest)?;
+    snapshot_if_due(&mut server)?;
     log::replay(&source.logs, &mut progress, notes, |entry| {
         let applied = server.apply(entry)?;
-        snapshot_if_exact(&mut server, entry.digest)?;
+        snapshot_if_due(&mut server)?;
         beginning.iter_mut().for_each(|beginning| beginning.add(&entry.txn, &applied));
         Ok(())
     })?;
@@ -227,7 +227,7 @@ fn is_below_root(txn: &Txn<'_>) -> bool {
 /// Checks that the log has completed the tree. `walked` is the last transaction that the snapshot may hold parts
 /// of, if the snapshot says so.
 fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>) -> Result<(), String> {
-    let newest = walked.unwrap_or_default().max(snapshot::newest(tree));
+    let newest = walked.unwrap_or_default().max(tree.newest_write());
     let last = progress.last;
     if newest > last {
         return Err(format!(

@@ -1,0 +1,59 @@
+//! The end of the fuzzy range of a snapshot that was stored before that end was known.
+//!
+//! A leader's snapshot may hold parts of any transaction that was applied while it was sent, and the protocol does not say which. The
+//! learner must store it at once, so the footer has an empty range. When the learner first serves, it records the real end in a file
+//! beside the snapshot, and [`super::reader`] puts that into the footer for every reader. An import does the same.
+//!
+//! **Invariants**: a history has one record, which names its snapshot by the zxid and the time in the header; the log is durable up
+//! to the recorded end. Without a valid record, as in earlier releases, [`derive()`] finds the end from the log.
+
+use super::format::{Footer, Header};
+use super::reader;
+use crate::disk::files::Files;
+use crate::disk::note::Note;
+use crate::error::StorageError;
+use crate::txnlog::recover_after;
+use corral_proto::Zxid;
+use std::path::Path;
+
+/// The name of the record in the directory of the snapshots.
+pub const FILE: &str = "fuzzy-range";
+
+fn key(header: &Header) -> String {
+    format!("{:016x}-{}", header.start.0, header.wall_ms)
+}
+
+/// Records that the newest snapshot in `dir` may hold parts of the transactions up to `end`.
+///
+/// # Errors
+/// When a file cannot be read or written.
+pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageError> {
+    match super::list(dir)?.first().filter(|(start, _)| *start < end) {
+        Some((_, path)) => Note::write(files, dir, FILE, &format!("{}={:016x}\n", key(&reader::header(path)?), end.0)),
+        None => Ok(()),
+    }
+}
+
+/// Widens the range in the footer of the snapshot at `path` to the recorded one.
+pub(super) fn widen(path: &Path, header: &Header, footer: Footer) -> Result<Footer, StorageError> {
+    let parse = |digits: &str| i64::from_str_radix(digits, 16).ok().map(Zxid);
+    let end = match Note::read(path.parent().unwrap_or(path), FILE) {
+        Ok(Some(note)) => note.optional(&key(header), parse)?,
+        Ok(None) | Err(StorageError::Corrupt { .. }) => None,
+        Err(error) => return Err(error),
+    };
+    // The digest in such a footer is that of the fuzzy image.
+    Ok(end.filter(|end| *end > footer.end).map_or(footer, |end| Footer { end, digest: None, ..footer }))
+}
+
+/// Finds the end of a snapshot's fuzzy range by replaying the whole log over it.
+///
+/// # Errors
+/// When a file is corrupt or cannot be read.
+pub fn derive(snapshot: &Path, log: &Path) -> Result<Zxid, StorageError> {
+    let (mut tree, _) = reader::load(snapshot, 0, |_| ())?;
+    let newest = tree.newest_write();
+    recover_after(log, tree.last_applied(), |record| _ = tree.apply(&record.entry, None))?;
+    // A snapshot that an early release has imported without its log may have later zxids than any log reaches.
+    Ok(if newest > tree.last_applied() { tree.exact_from() } else { newest.max(tree.exact_from()) })
+}
