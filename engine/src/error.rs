@@ -37,11 +37,24 @@ fn way_out(file: &Path) -> &'static str {
     if is_log { ", salvage the readable transactions with `corral-tool log repair`" } else { "" }
 }
 
+/// What to do about the errors of a rename, whose usual texts name no cause.
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::CrossesDevices => {
+            "; it is in a lower layer of an overlay file system, or on another mount. Copy the data to a volume"
+        }
+        io::ErrorKind::ResourceBusy => {
+            "; if it is a mount point, mount the volume at dataDir or dataLogDir instead, with this directory in it"
+        }
+        _ => "",
+    }
+}
+
 /// Why the storage engine cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// A system call failed, so the file or directory cannot be used now.
-    #[error("cannot {op} {}: {source}", path.display())]
+    #[error("cannot {op} {}: {source}{}", path.display(), remedy(source))]
     Io {
         /// The operation that failed, as a verb phrase that follows "cannot".
         op: &'static str,

@@ -54,7 +54,8 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     let export = Export::read(from, &files, |_| (), notes)?;
     let target = NewDir::create(to)?;
     let unfinished = to.join("version-2.new");
-    export.write(&unfinished)?;
+    let (exported, is_member) = (summary(&export.tree), export.is_member());
+    if is_member { export.write_with_log(&unfinished, &unfinished) } else { export.write(&unfinished) }?;
     let id = from.join("myid");
     match fs::read(&id) {
         Ok(id) => replace_file(&RealFiles, to, "myid", &id)?,
@@ -65,7 +66,13 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     RealFiles.rename(&unfinished, &final_path).map_err(StorageError::io("rename the data to", &final_path))?;
     sync_dir(&RealFiles, to)?;
     target.keep();
-    writeln!(out, "{}: {}", to.display(), summary(&export.tree))?;
+    writeln!(out, "{}: {exported}", to.display())?;
+    if is_member {
+        writeln!(
+            out,
+            "The last transactions are in {LEVEL}/log.*. If ZooKeeper has a dataLogDir, move that file to {LEVEL} there"
+        )?;
+    }
     if let Some(reminder) = members_reminder(from) {
         writeln!(out, "{reminder}")?;
     }

@@ -4,7 +4,7 @@
 //! format ([`Export::write`]), or a snapshot and a log ([`Export::write_with_log`]).
 //!
 //! **Invariants**: the server's files are only read. The Apache server starts with the same nodes, access control
-//! lists, sessions, epochs and last transaction, and checks the digest of the tree.
+//! lists, sessions, epochs and last transaction.
 
 use super::apache::log::LogWriter;
 use super::apache::snapshot;
@@ -17,7 +17,7 @@ use corral_engine::history::restore::{self, Progress};
 use corral_engine::snapshot::reader;
 use corral_engine::txnlog::recover_after;
 use corral_engine::{StorageError, Tree};
-use corral_proto::{ErrorCode, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use std::path::{Path, PathBuf};
 
 /// The complete state of a stopped server.
@@ -25,6 +25,8 @@ use std::path::{Path, PathBuf};
 pub struct Export {
     /// Its tree.
     pub tree: Tree,
+    /// ZooKeeper expects the ephemeral nodes in the transaction that closes a session (`closeSessionTxn.enabled`).
+    pub(super) lists_ephemerals: bool,
     promised: Option<Promised>,
     /// The snapshot from which the tree was restored, and the directory of the log.
     snapshot: Option<PathBuf>,
@@ -62,10 +64,16 @@ impl Export {
             .map_err(|why| ConversionError::Failed(format!("{}: {why}; export another member", data_dir.display())))?;
         Ok(Export {
             tree: restored.tree,
+            lists_ephemerals: true,
             promised,
             snapshot: restored.snapshot.map(|(path, _)| path),
             log: files.log.clone(),
         })
+    }
+
+    /// Returns true for a member of an ensemble, whose last transactions may be uncommitted.
+    pub fn is_member(&self) -> bool {
+        self.promised.is_some()
     }
 
     /// Creates the directory `dir` with what ZooKeeper keeps in `version-2`, durably.
@@ -126,7 +134,13 @@ impl Export {
         let mut written = Ok(());
         recover_after(&self.log, start, |record| {
             if written.is_ok() && record.entry.header.zxid > base {
-                written = log.append(record.bytes);
+                written = match record.entry.txn {
+                    // ZooKeeper would read the list as a digest.
+                    Txn::CloseSession { .. } if !self.lists_ephemerals => log.append(
+                        &TxnEntry { txn: Txn::CloseSession { paths: None }, digest: None, ..record.entry }.to_vec(),
+                    ),
+                    _ => log.append(record.bytes),
+                };
             }
         })?;
         written.and_then(|()| log.finish())

@@ -248,7 +248,9 @@ pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Resul
     // Only a stream to a learner ends with a signature.
     out.truncate(out.len() - SnapshotRecord::Signature.encoded_len());
     sum.add(&out);
-    out.extend(sum.end(tree.last_applied(), tree.digest()));
+    // What may follow depends on `digest.enabled` and `serializeLastProcessedZxid.enabled`, which are often Java properties that
+    // cannot be seen from here. Every release reads a file that ends here, with any settings.
+    out.extend(sum.seal());
     put(&mut out)?;
     files.sync(&file).map_err(io)?;
     sync_dir(files, dir)?;

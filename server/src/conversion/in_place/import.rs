@@ -8,7 +8,8 @@
 
 use super::late_writes;
 use super::volumes::{
-    self, IMPORTED, Volumes, fence, is_dir, metadata, move_entries, names, numbered, path_of, remove,
+    self, IMPORTED, Volumes, check_rename, fence, is_dir, is_mount_point, metadata, move_entries, names, numbered,
+    path_of, remove,
 };
 use crate::config::Config;
 use crate::conversion::apache::directory::{Directory, LEVEL, log_zxid};
@@ -20,7 +21,6 @@ use corral_engine::StorageError;
 use corral_engine::disk::filesystem::volume_bytes;
 use corral_engine::history::layout::LOG_DIR;
 use corral_proto::Zxid;
-use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -48,8 +48,11 @@ pub(super) fn run(volumes: Volumes<'_>, config: &Config) -> Result<(), Conversio
 /// Publishes the staged data of a committed import, and discards that of any other.
 pub(super) fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
     let Some(number) = numbered(volumes.data, STAGED)? else { return Ok(()) };
-    let (staged, has_original) = (|dir| path_of(dir, STAGED, number), volumes::has_apache_data(volumes.data)?);
+    let staged = |dir| path_of(dir, STAGED, number);
     let is_committed = is_dir(&path_of(volumes.data, IMPORTED, number))?;
+    // A young server has only a log, and no snapshot yet. After the commit point, its `dataLogDir` may not be fenced yet.
+    let has_original = volumes::has_apache_data(volumes.data)?
+        || !is_committed && is_dir(&volumes.data.join(LEVEL))? && volumes.has_apache_data()?;
     match (is_committed, has_original) {
         (false, true) => return Ok(volumes.each().rev().try_for_each(|dir| remove(&staged(dir)))?),
         (false, false) => {
@@ -103,6 +106,7 @@ fn stage(volumes: Volumes<'_>, number: u32, config: &Config) -> Result<String, C
         return Err(refuse(&source.path, why));
     }
     late_writes::record(&data, number, tree.last_applied())?;
+    volumes.each().try_for_each(|dir| check_rename(&dir.join(LEVEL), &path_of(dir, STAGED, number)))?;
     // A process in another container cannot be seen, but its writes can.
     if listing(volumes)? != before {
         return Err(refuse(&source.path, "the files changed during the import; stop the ZooKeeper server first"));
@@ -121,7 +125,8 @@ fn open(volumes: Volumes<'_>, config: &Config) -> Result<Directory, ConversionEr
             );
             return Err(refuse(dir, &why));
         }
-        if !is_plain_directory(&dir.join(LEVEL)) {
+        // The target of a symbolic link would stay in use.
+        if dir.join(LEVEL).is_symlink() || is_mount_point(&dir.join(LEVEL)) {
             let why = "this is a symbolic link or a mount point, which cannot be fenced; mount or name the directory \
                        above it, or import a copy with `corral-tool import`";
             return Err(refuse(&dir.join(LEVEL), why));
@@ -167,12 +172,6 @@ fn open(volumes: Volumes<'_>, config: &Config) -> Result<Directory, ConversionEr
         );
     }
     Ok(source)
-}
-
-/// Returns false for a symbolic link, whose target would stay in use, and for a mount point, which cannot be renamed.
-fn is_plain_directory(dir: &Path) -> bool {
-    let found = statx(CWD, dir, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::TYPE);
-    !dir.is_symlink() && !found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// The size and the modification time of each of ZooKeeper's files.

@@ -59,11 +59,15 @@ pub(crate) fn keep_fences(volumes: Volumes<'_>, config: &Config) {
 ///
 /// # Errors
 /// Corral's data is incomplete or cannot be converted, or both servers have data here.
-pub(crate) fn give_back(volumes: Volumes<'_>, progress: impl FnMut(Progress<'_>)) -> Result<String, ConversionError> {
+pub(crate) fn give_back(
+    volumes: Volumes<'_>,
+    config: &Config,
+    progress: impl FnMut(Progress<'_>),
+) -> Result<String, ConversionError> {
     recover(volumes)?;
     let data = volumes.data.display();
     if volumes.has_corral_data()? {
-        revert::run(volumes, progress)
+        revert::run(volumes, config, progress)
     } else if volumes.has_apache_data()? {
         Ok(format!("{data}: the data is in ZooKeeper's format, and ZooKeeper can start here"))
     } else {

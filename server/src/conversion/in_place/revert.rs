@@ -1,6 +1,7 @@
 //! Converts Corral's data back into ZooKeeper's format, in the directories that hold it.
 //!
-//! 1. The data is exported into `version-2.export` in each directory. Corral could still start.
+//! 1. The data is exported into `version-2.export` in each directory. The renames of steps 3 and 4 are tested. Corral could
+//!    still start.
 //! 2. The one in `dataDir` is renamed to `version-2.export-N`. This is the commit point.
 //! 3. Corral's files move into `corral.reverted-N` in each directory.
 //! 4. The fences come down, the one in `dataDir` last: the exported directories take their places.
@@ -10,8 +11,11 @@
 
 use super::late_writes;
 use super::volumes::{
-    self, IMPORTED, Volumes, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename, unfence,
+    self, IMPORTED, Volumes, check_rename, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename,
+    unfence,
 };
+use crate::config::Config;
+use crate::conversion::apache::directory::LEVEL;
 use crate::conversion::error::ConversionError;
 use crate::conversion::export::{Export, members_reminder};
 use crate::conversion::summary;
@@ -46,14 +50,21 @@ const HISTORY: [&str; 8] = [
 ];
 
 /// Converts Corral's data. ZooKeeper has none here. Returns a line for the operator.
-pub(super) fn run(volumes: Volumes<'_>, progress: impl FnMut(Progress<'_>)) -> Result<String, ConversionError> {
+pub(super) fn run(
+    volumes: Volumes<'_>,
+    config: &Config,
+    progress: impl FnMut(Progress<'_>),
+) -> Result<String, ConversionError> {
     let files = History::read(volumes.data, Some(volumes.log_home())).map_err(|error| explain(error.into()))?;
-    let export = Export::read(volumes.data, &files, progress, &mut |note| tracing::warn!("{note}")).map_err(explain)?;
+    let mut export =
+        Export::read(volumes.data, &files, progress, &mut |note| tracing::warn!("{note}")).map_err(explain)?;
+    let setting = config.settings.iter().rfind(|setting| setting.key == "closeSessionTxn.enabled");
+    export.lists_ephemerals = setting.is_none_or(|setting| setting.value.eq_ignore_ascii_case("true"));
     volumes.check_space(export.tree.snapshot_bytes(), export.log_bytes()?)?;
     let (staged, number, converted) =
         (volumes.data.join(STAGED), volumes.free_number(REVERTED)?, summary(&export.tree));
     let written = export.write_with_log(&staged, &volumes.log_home().join(STAGED));
-    written.and_then(|()| volumes.each().try_for_each(inherit_ownership)).inspect_err(|_| _ = discard(volumes))?;
+    written.and_then(|()| volumes.each().try_for_each(prepare)).inspect_err(|_| _ = discard(volumes))?;
     // Directories that were never imported have no fence yet.
     volumes.fence()?;
     volumes.each().try_for_each(|dir| make_dir(&RealFiles, &path_of(dir, REVERTED, number)))?;
@@ -91,8 +102,19 @@ pub(super) fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
     Ok(unfence(volumes.data, &path_of(volumes.data, COMMITTED, number))?)
 }
 
+/// Makes sure that no step after the commit point can fail for good in this directory, and that ZooKeeper can use the result.
+fn prepare(home: &Path) -> Result<(), StorageError> {
+    HISTORY.iter().chain([&LEVEL]).try_for_each(|name| check_rename(&home.join(name), &home.join(STAGED)))?;
+    inherit_ownership(home)
+}
+
 fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
-    volumes.each().try_for_each(|dir| remove(&dir.join(STAGED)))
+    // A `dataDir` that is not mounted hides the commit point, and the staged log may be the only one.
+    let has_original = |dir: &Path| [LOG_DIR, SNAPSHOT_DIR, LEVEL].iter().any(|name| dir.join(name).is_dir());
+    match has_original(volumes.data) {
+        true => volumes.each().try_for_each(|dir| remove(&dir.join(STAGED))),
+        false => Ok(()),
+    }
 }
 
 /// Gives the exported files in `home` the owner and the permissions of ZooKeeper's earlier directory, or else of Corral's. The

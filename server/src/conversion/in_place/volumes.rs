@@ -9,6 +9,7 @@ use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{replace_file, sync_dir};
 use corral_engine::history::identity;
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use rustix::io::Errno;
 use std::fs::{self, Metadata};
 use std::io::ErrorKind;
@@ -174,6 +175,22 @@ fn exchange(one: &Path, other: &Path) -> Result<bool, StorageError> {
 
 pub(super) fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     RealFiles.rename(from, to).map_err(StorageError::io("rename", from))
+}
+
+/// Checks that `path` can be renamed, if it exists, without changing anything. `occupied` is a directory beside it that has entries.
+/// Nothing can replace such a directory, but the kernel reports all other obstacles of a rename first.
+pub(super) fn check_rename(path: &Path, occupied: &Path) -> Result<(), StorageError> {
+    assert!(!names(occupied)?.is_empty(), "a rename would replace the empty {}", occupied.display());
+    let tried = if is_mount_point(path) { Err(Errno::BUSY.into()) } else { RealFiles.rename(path, occupied) };
+    tried.or_else(|error| match Errno::from_io_error(&error) {
+        Some(Errno::NOTEMPTY | Errno::EXIST | Errno::ISDIR | Errno::NOENT) => Ok(()),
+        _ => Err(StorageError::io("rename", path)(error)),
+    })
+}
+
+pub(super) fn is_mount_point(path: &Path) -> bool {
+    let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::TYPE);
+    found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// Moves the entries with these names from one directory to another.

@@ -17,6 +17,6 @@ pub fn revert(config: &Config) -> Result<String, StorageError> {
     let layout = layout(config);
     let volumes = volumes(&layout);
     let _locks = volumes.each().map(|dir| lock(dir, &layout.log_home)).collect::<Result<Vec<_>, _>>()?;
-    in_place::give_back(volumes, restore_progress::logger(layout.log_dir()))
+    in_place::give_back(volumes, config, restore_progress::logger(layout.log_dir()))
         .map_err(|error| refusal(error, &config.data_dir))
 }
