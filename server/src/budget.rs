@@ -84,6 +84,12 @@ impl Bounds {
         tree + tree / 4 + own + learners * learner + cores * core + connections * connection
     }
 
+    /// The least bytes of disk space with which a server that purges never blocks writes for good. It has two snapshots for a moment,
+    /// and the rest of the third is a margin for the growth of the tree.
+    pub fn volume_min(snapshot: u64, segment: u64) -> u64 {
+        3 * snapshot + 8 * segment
+    }
+
     /// The most bytes that the log takes on the disk, with `retained` snapshots and at most `interval` bytes of log between two of
     /// them. Beside the retained intervals there are the one in progress, one of files that wait for reuse, and one by which
     /// learners can exceed `learner_log` before the next snapshot checks that.

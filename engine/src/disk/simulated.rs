@@ -67,6 +67,8 @@ struct State {
     is_read_only: bool,
     /// Free bytes for new files.
     room: u64,
+    /// The most bytes that all files may take, if there is a limit.
+    capacity: Option<u64>,
     /// Number of file operations so far.
     calls: u64,
     /// Bytes written to files so far.
@@ -76,7 +78,7 @@ struct State {
 /// A file or a directory.
 struct Node {
     /// Keeps the inode number from being reused.
-    _handle: File,
+    handle: File,
     inode: u64,
     is_dir: bool,
     durable: Vec<u8>,
@@ -166,6 +168,13 @@ impl Node {
 }
 
 impl State {
+    /// The part of the capacity that no file takes.
+    fn unused(&self) -> u64 {
+        let files = self.nodes.iter().filter(|node| !node.is_dir).filter_map(|node| node.handle.metadata().ok());
+        let used = files.filter(|file| file.nlink() > 0).map(|file| file.len());
+        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(used.sum()))
+    }
+
     fn step(&mut self) -> io::Result<()> {
         self.calls += 1;
         if self.is_read_only {
@@ -227,7 +236,7 @@ impl State {
         let handle = File::open(path).expect("it was just created");
         let data = handle.metadata().expect("it is open");
         let (inode, is_dir) = (data.ino(), data.is_dir());
-        self.nodes.push(Node { _handle: handle, inode, is_dir, durable, pending: Vec::new(), names });
+        self.nodes.push(Node { handle: handle, inode, is_dir, durable, pending: Vec::new(), names });
         inode
     }
 
@@ -304,6 +313,7 @@ impl SimulatedDisk {
             fault: None,
             is_read_only: false,
             room: u64::MAX,
+            capacity: None,
             calls: 0,
             written: 0,
         })));
@@ -358,6 +368,11 @@ impl SimulatedDisk {
     /// Sets the free space for new files. It does not shrink when files are written.
     pub fn set_room(&self, room: u64) {
         self.0.lock().room = room;
+    }
+
+    /// Limits the bytes that all files may take.
+    pub fn set_capacity(&self, capacity: Option<u64>) {
+        self.0.lock().capacity = capacity;
     }
 
     /// Returns true if there is no free space.
@@ -504,6 +519,10 @@ impl Files for SimulatedDisk {
     fn write(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
         let state = &mut *self.0.lock();
         state.step()?;
+        if state.capacity.is_some() && (at + bytes.len() as u64).saturating_sub(file.metadata()?.len()) > state.unused()
+        {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         file.write_all_at(bytes, at)?;
         state.written += bytes.len() as u64;
         state.node(file).pending.push(Change::Write(at as usize, bytes.to_vec()));
@@ -632,7 +651,8 @@ impl Files for SimulatedDisk {
     }
 
     fn room(&self, _: &Path) -> io::Result<u64> {
-        Ok(self.0.lock().room)
+        let state = self.0.lock();
+        Ok(state.room.min(state.unused()))
     }
 }
 

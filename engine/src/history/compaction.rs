@@ -14,17 +14,20 @@ use crate::disk::replace_file::sync_dir;
 use crate::disk::round_up;
 use crate::error::StorageError;
 use crate::txnlog::compacted::{CHUNK, Header, SegmentFile, SegmentStream};
+use crate::txnlog::format::{FIRST_BATCH, SegmentHeader};
 use crate::txnlog::segment::{SEGMENT_BYTES_MAX, parse_name};
 use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
 
 /// The new file is synced after this many bytes, so that the log's writes never wait behind a large flush.
 const SYNC_BYTES: u32 = 1 << 20;
+/// The directory beside the segments that has an empty file for each one that does not shrink.
+const INCOMPRESSIBLE: &str = "incompressible";
 
 /// Compacts the segment at `path`, to which nothing is written any more. Returns the bytes that this saves. It does nothing if the
-/// segment is compacted already, is gone, has another hard link, or would not shrink by a quarter.
+/// segment is compacted already, is gone, has another hard link, or would not shrink by a quarter, which it remembers.
 ///
 /// # Errors
 /// A system call failed, or `series` was cancelled. The segment is intact then.
@@ -50,12 +53,19 @@ fn replace(files: &dyn Files, path: &Path, unnamed: &Path, series: &mut Series) 
     if segment.is_compacted() || before.nlink() > 1 || before.len() > SEGMENT_BYTES_MAX {
         return Ok(None);
     }
+    let marker = marker(path, &segment)?;
+    if marker.exists() {
+        return Ok(None);
+    }
     // A closed segment may not have been truncated to the end in its name yet.
     let end = parse_name(path).and_then(|(_, end)| end).unwrap_or(u32::MAX);
     let header = Header { len: end.min(before.len() as u32) };
     let (stored, checksum) = write(files, ColdFile::open(path, series)?, header, unnamed, &before)?;
     let stored = round_up(stored as usize) as u64;
     if stored > u64::from(header.len) / 4 * 3 {
+        // A marker that is lost only costs another attempt.
+        let _ = files.make_dir(&path.with_file_name(INCOMPRESSIBLE));
+        let _ = files.create(&marker, false);
         return Ok(None);
     }
     if read_back(ColdFile::open(unnamed, series)?)? != (header.len.into(), checksum) {
@@ -68,6 +78,14 @@ fn replace(files: &dyn Files, path: &Path, unnamed: &Path, series: &mut Series) 
     }
     files.rename(unnamed, path)?;
     Ok(Some(u64::from(header.len) - stored))
+}
+
+/// The marker of a segment that does not shrink. Its name has the salt, because numbers are used again after a leader's snapshot.
+fn marker(path: &Path, segment: &SegmentFile) -> io::Result<PathBuf> {
+    let mut header = [0; FIRST_BATCH as usize];
+    let len = segment.file().read_at(&mut header, 0)?;
+    let (number, salt) = (parse_name(path).unwrap_or_default().0, SegmentHeader::salt_as_it_is(&header[..len]));
+    Ok(path.with_file_name(INCOMPRESSIBLE).join(format!("{number:010}-{salt:016x}")))
 }
 
 /// Writes the compacted file and syncs it. Returns its size, and the checksum of the segment's bytes.

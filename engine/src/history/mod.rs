@@ -33,10 +33,12 @@ pub mod identity;
 pub mod known_end;
 pub mod layout;
 pub mod log_location;
+pub mod purge;
 pub mod restore;
 pub mod retention;
 pub mod scrub;
 pub mod set_aside;
+pub mod superseded;
 pub mod truncation;
 
 pub use layout::DataLayout;

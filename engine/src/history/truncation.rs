@@ -80,6 +80,19 @@ impl TruncatedBatch {
 /// [`StorageError::Refused`] when what would remain does not restore to `upto`; nothing was changed then.
 /// [`StorageError::Io`] and [`StorageError::Newer`] as for a restore.
 pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Truncated, StorageError> {
+    truncate_preserving(snapshots, options, upto, || Ok(()))
+}
+
+/// Like [`truncate`], but calls `preserve` before it deletes a snapshot or the log before `upto`.
+///
+/// # Errors
+/// As for [`truncate`], and those of `preserve`.
+pub fn truncate_preserving(
+    snapshots: &Path,
+    options: &LogOptions,
+    upto: Zxid,
+    preserve: impl FnOnce() -> Result<(), StorageError>,
+) -> Result<Truncated, StorageError> {
     // An earlier attempt may have met a full disk after it had made a snapshot the whole history ([`start_over`]). The next
     // start would complete that, and delete everything that was logged since.
     adoption::finish(&*options.files, snapshots, &options.dir)?;
@@ -116,6 +129,11 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
     if drops_anything && !reaches(end, upto, beyond > 0) && !mutation::is_on(Mutation::TruncationNeedsNoProof) {
         return Err(refuse(snapshots.to_owned(), format!("the remaining data would end with transaction {end}")));
     }
+    // A damaged part of the log that the snapshot covers may have the last kept transactions.
+    let cut = cut.filter(|cut| !cut.last().is_some_and(|last| is_before(last, base)));
+    if !dropped.is_empty() || beyond > 0 && cut.is_none() {
+        preserve()?;
+    }
     // An earlier attempt may have ended before its deletions were durable.
     sync_dir(&*options.files, snapshots)?;
     for path in &dropped {
@@ -126,9 +144,8 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
     }
     if beyond > 0 {
         match cut {
-            // A damaged part of the log that the snapshot covers may have the last kept transactions.
-            Some(cut) if !cut.last().is_some_and(|last| is_before(last, base)) => go_on(options, &recovered, cut)?,
-            _ => start_over(snapshots, options, base)?,
+            Some(cut) => go_on(options, &recovered, cut)?,
+            None => start_over(snapshots, options, base)?,
         }
     } else {
         // The same holds for the batch that has cut off the rest.

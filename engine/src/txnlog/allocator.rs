@@ -14,7 +14,7 @@
 use super::format::FIRST_BATCH;
 use super::preparation::{STEP, Share};
 use super::segment::{SEGMENT_BYTES_MAX, Segment};
-use super::segment_factory::SegmentFactory;
+use super::segment_factory::{Reserve, SegmentFactory};
 use crate::coverage::Probe;
 use crate::disk::{removal, round_up};
 use crate::error::StorageError;
@@ -37,6 +37,10 @@ enum Job {
     Used(Share),
     /// The log waits for a segment of at least this size in bytes.
     Awaited(u64),
+    LeaveFree {
+        reserve: Reserve,
+        drops_spares: bool,
+    },
     Release {
         recycle: Vec<PathBuf>,
         delete: Vec<PathBuf>,
@@ -90,6 +94,10 @@ impl SegmentMaker {
                 made => made,
             },
             Job::Awaited(size) => factory.end_early(size),
+            Job::LeaveFree { reserve, drops_spares } => {
+                factory.leave_free(reserve, drops_spares);
+                None
+            }
             Job::Release { recycle, delete } => {
                 factory.release(recycle, delete);
                 None
@@ -336,6 +344,10 @@ impl SegmentAllocator {
     /// Hands over segments that are not needed any more, to be reused (`recycle`) or deleted (`delete`).
     pub fn release(&self, recycle: Vec<PathBuf>, delete: Vec<PathBuf>) {
         self.send(Job::Release { recycle, delete });
+    }
+
+    pub(super) fn leave_free(&self, reserve: Reserve, drops_spares: bool) {
+        self.send(Job::LeaveFree { reserve, drops_spares });
     }
 
     /// Takes the next segment if it is ready and has room for `room` bytes of batches, and orders the one after

@@ -53,6 +53,17 @@ impl Header {
         (header.encode() == bytes && u64::from(header.len) <= SEGMENT_BYTES_MAX).then_some(header)
     }
 
+    /// The same, but corrects one flipped bit, which would otherwise make all chunks unreadable.
+    fn parse_or_correct(bytes: [u8; HEADER_LEN]) -> Option<Header> {
+        let flip = |bit: usize| {
+            let mut bytes = bytes;
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            Header::parse(&bytes)
+        };
+        let is_plain = u32_at(&bytes, 8) == 1;
+        Header::parse(&bytes).or_else(|| (0..8 * HEADER_LEN).take_while(|_| !is_plain).find_map(flip))
+    }
+
     pub(crate) fn chunks(self) -> usize {
         (self.len as usize).div_ceil(CHUNK)
     }
@@ -91,7 +102,7 @@ pub(crate) struct SegmentFile {
 impl SegmentFile {
     pub(crate) fn new(file: File) -> io::Result<SegmentFile> {
         let mut bytes = [0; HEADER_LEN];
-        let header = read_fully(&file, &mut bytes, 0)?.then(|| Header::parse(&bytes)).flatten();
+        let header = read_fully(&file, &mut bytes, 0)?.then(|| Header::parse_or_correct(bytes)).flatten();
         Ok(SegmentFile { file, header, cached: None })
     }
 
@@ -126,20 +137,29 @@ impl SegmentFile {
         Ok(())
     }
 
+    /// The frame of a chunk. Its end is taken from the frame if the next entry of the index is wrong, so that costs only one chunk.
+    fn packed(&self, chunk: usize) -> io::Result<Vec<u8>> {
+        let mut entries = [0; 2 * ENTRY];
+        if read_fully(&self.file, &mut entries, (HEADER_LEN + chunk * ENTRY) as u64)? {
+            let (at, indexed) = extent(&entries);
+            let rest = self.file.metadata()?.len().saturating_sub(at) as usize;
+            for len in [indexed, PACKED_MAX] {
+                let mut packed = vec![0; len.min(rest)];
+                if read_fully(&self.file, &mut packed, at)?
+                    && let Ok(len) = zstd::zstd_safe::find_frame_compressed_size(&packed)
+                {
+                    packed.truncate(len);
+                    return Ok(packed);
+                }
+            }
+        }
+        Ok(Vec::new())
+    }
+
     fn chunk(&mut self, header: Header, chunk: usize) -> io::Result<&[u8]> {
         let bytes = match self.cached.take() {
             Some((cached, bytes)) if cached == chunk => bytes,
-            _ => {
-                let (mut entries, mut packed) = ([0; 2 * ENTRY], Vec::new());
-                if read_fully(&self.file, &mut entries, (HEADER_LEN + chunk * ENTRY) as u64)? {
-                    let (at, len) = extent(&entries);
-                    packed.resize(len, 0);
-                    if !read_fully(&self.file, &mut packed, at)? {
-                        packed.clear();
-                    }
-                }
-                header.unpack(chunk, &packed)
-            }
+            _ => header.unpack(chunk, &self.packed(chunk)?),
         };
         Ok(&self.cached.insert((chunk, bytes)).1)
     }

@@ -209,6 +209,21 @@ impl BatchHeader {
         })
     }
 
+    /// A salt with which `bytes` are a valid header, if they look like that of a batch that directly follows another one at `at`. It
+    /// need not be the segment's salt, but gives the same checksums. It is found by running the CRC backwards.
+    pub(super) fn implied_salt(bytes: &[u8], at: Position) -> Option<u64> {
+        const POLYNOMIAL: u32 = 0x82f6_3b78;
+        let header =
+            bytes.get(..BatchHeader::LEN).filter(|it| u32_at(it, 0) == BATCH_MAGIC && u64_at(it, 32) == at.to_u64())?;
+        let undo_bit = |state: u32, _| if state >> 31 == 1 { (state ^ POLYNOMIAL) << 1 | 1 } else { state << 1 };
+        let covered = [&[0; 4], &at.offset.to_be_bytes(), &header[8..]].concat();
+        let state = covered
+            .iter()
+            .rev()
+            .fold(!u32_at(header, 4), |state, byte| (0..8).fold(state, undo_bit) ^ u32::from(*byte));
+        Some((state ^ !crc32c::crc32c(&[0; 4])).swap_bytes().into())
+    }
+
     /// Returns true if a batch after transaction `last` was begun with these bytes, even if one field of its header is
     /// damaged.
     pub fn is_begun(bytes: &[u8], salt: u64, offset: u32, last: Zxid) -> bool {

@@ -86,6 +86,11 @@ impl FullSegments {
         self.all().map(|full| full.extent)
     }
 
+    /// The last transaction and the size of each segment.
+    pub(super) fn sizes(&self) -> Vec<(Zxid, u64)> {
+        self.all().map(|full| (full.last, full.extent.bytes)).collect()
+    }
+
     /// The numbers of all segments.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u32> {
         self.all().map(|full| full.number)

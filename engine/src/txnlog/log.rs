@@ -27,7 +27,7 @@ use super::options::LogOptions;
 use super::reach::Reach;
 use super::recovery::{Extent, Recovered};
 use super::segment::{Segment, file_name};
-use super::segment_factory::SegmentFactory;
+use super::segment_factory::{Reserve, SegmentFactory};
 use crate::disk::device::Device;
 use crate::disk::durability::Durability;
 use crate::disk::{Completion, Disk, LogIo, LogSync, Write};
@@ -113,6 +113,7 @@ pub struct Log<D: Disk> {
     /// The last error of the writes that had no room, until all of them are done.
     refusal: Option<AllocationFailure>,
     next_token: u64,
+    replayed: u64,
     /// When a batch began to wait for a segment.
     waiting: Option<Duration>,
     renewal: Renewal,
@@ -227,6 +228,7 @@ impl<D: Disk> Log<D> {
             in_flight: VecDeque::new(),
             refusal: None,
             next_token: 0,
+            replayed: recovered.records,
             waiting: None,
             renewal: Renewal::None,
             full: FullSegments::of(recovered),
@@ -484,6 +486,21 @@ impl<D: Disk> Log<D> {
     /// The segment at `path` is damaged and stays where it is, so learners are sent nothing from before its end.
     pub fn leave(&mut self, path: &Path) {
         self.full.last_in(path).into_iter().for_each(|last| self.reach.begin_after(last));
+    }
+
+    /// The last transaction and the size in bytes of each full segment, oldest first.
+    pub fn segment_sizes(&self) -> Vec<(Zxid, u64)> {
+        self.full.sizes()
+    }
+
+    /// The number of transactions that recovery has replayed after the snapshot.
+    pub fn replayed(&self) -> u64 {
+        self.replayed
+    }
+
+    /// Makes new segments leave this much space free from now on. With `drops_spares`, also deletes the files that wait for reuse.
+    pub fn leave_free(&mut self, reserve: Reserve, drops_spares: bool) {
+        self.supply.leave_free(reserve, drops_spares);
     }
 
     /// Bytes of the full segments that hold a transaction after `after`.

@@ -11,7 +11,7 @@
 //!
 //! **Not here**: the order of the batches, and the end of the log ([`super::recovery`]).
 
-use super::compacted::SegmentFile;
+use super::compacted::{CHUNK, SegmentFile};
 use super::format::{Batch, BatchHeader, FIRST_BATCH, Position, RECORD_HEAD, SegmentHeader, batch_crc};
 use super::segment::{self, SEGMENT_BYTES_MAX};
 use crate::disk::BlockSize;
@@ -200,7 +200,7 @@ impl OpenSegment {
     }
 
     /// Opens a segment that may be damaged, for tools that examine it. Also returns what is wrong with the
-    /// header, if anything. The salt is taken as it stands: if it is wrong, no batch is valid.
+    /// header, if anything. The salt of a plain segment is taken as it stands: if it is wrong, no batch is valid.
     ///
     /// # Errors
     /// [`StorageError::Io`] when a system call fails; [`StorageError::Newer`] when a newer version wrote the
@@ -251,8 +251,29 @@ impl OpenSegment {
             }
         };
         let len = len.min(end.unwrap_or(SEGMENT_BYTES_MAX)).min(SEGMENT_BYTES_MAX);
-        let file = Mutex::new(Some(file));
-        Ok((OpenSegment { path, file, header, closed: end.is_some(), len }, wrong))
+        let (is_compacted, file) = (file.is_compacted(), Mutex::new(Some(file)));
+        let mut segment = OpenSegment { path, file, header, closed: end.is_some(), len };
+        if is_compacted && SegmentHeader::parse(&block).is_err() {
+            segment.infer_header()?;
+        }
+        Ok((segment, wrong))
+    }
+
+    /// Infers the salt and the block size from the batches after a corrupt first chunk, which had the header.
+    fn infer_header(&mut self) -> Result<(), StorageError> {
+        let (mut salt, mut offsets) = (None, FIRST_BATCH);
+        self.blocks(CHUNK as u32, u64::MAX, BlockSize::MIN, |at, block| {
+            if let Some(implied) = BatchHeader::implied_salt(block, self.position(at))
+                && *salt.get_or_insert(implied) == implied
+            {
+                offsets |= at;
+            }
+            ControlFlow::<()>::Continue(())
+        })?;
+        if let Some((salt, block)) = salt.zip(BlockSize::new(1 << offsets.trailing_zeros())) {
+            self.header = SegmentHeader { salt, block, ..self.header };
+        }
+        Ok(())
     }
 
     /// Path of the file.

@@ -107,6 +107,27 @@ pub(crate) fn make_empty(files: &dyn Files, dir: &Path) -> Result<(), StorageErr
     replace_file(files, dir, &closed_name(header.number, FIRST_BATCH), &header.encode())
 }
 
+/// Space that segments must leave to the next snapshot. A log that took it could never be purged again.
+#[derive(Clone, Debug, Default)]
+pub struct Reserve {
+    /// Its size in bytes.
+    pub bytes: u64,
+    /// The directory of the snapshots.
+    pub dir: PathBuf,
+}
+
+impl Reserve {
+    /// Returns true if `free` bytes cover the part that a snapshot in progress has not used yet.
+    fn fits(&self, free: u64) -> bool {
+        let used = || {
+            let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+            let unfinished = entries.filter(|entry| entry.path().extension().is_some_and(|end| end == "new"));
+            unfinished.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum::<u64>()
+        };
+        free >= self.bytes || free + used() >= self.bytes
+    }
+}
+
 /// Creates and deletes the segments in one directory.
 pub struct SegmentFactory {
     dir: PathBuf,
@@ -133,6 +154,7 @@ pub struct SegmentFactory {
     /// Allows the first segment to be smaller than ordered if the disk is nearly full. A server that cannot
     /// start cannot free disk space either.
     may_be_small: bool,
+    reserve: Reserve,
 }
 
 impl SegmentFactory {
@@ -164,6 +186,7 @@ impl SegmentFactory {
             late_chores: 0,
             shrinking: None,
             may_be_small: true,
+            reserve: Reserve::default(),
         }
     }
 
@@ -233,6 +256,13 @@ impl SegmentFactory {
         self.late_chores = self.chores.len();
         self.chores.extend(delete.into_iter().map(Chore::Delete));
         self.chores.extend(recycle.into_iter().map(Chore::Recycle));
+    }
+
+    pub(super) fn leave_free(&mut self, reserve: Reserve, drops_spares: bool) {
+        self.reserve = reserve;
+        if drops_spares {
+            self.spares_max = 0;
+        }
     }
 
     fn retry_deferred(&mut self) {
@@ -476,7 +506,9 @@ impl SegmentFactory {
         let size = size.max(len.min(self.size));
         // Without enough room, write nothing: filling the disk again and again would take the last space from other
         // programs.
-        if size > len && self.files.room(&self.dir)? < size - len {
+        if size > len
+            && !self.files.room(&self.dir)?.checked_sub(size - len).is_some_and(|left| self.reserve.fits(left))
+        {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let file = match spare {

@@ -4,6 +4,7 @@
 //! **Not here**: when a job is due ([`super::maintenance`]); the threads that do them ([`crate::process`]).
 
 use corral_engine::history::known_end::KnownEnd;
+use corral_engine::history::purge::{PurgeOrder, Purged};
 use corral_engine::history::restore::Progress;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::history::scrub::ScrubOrder;
@@ -25,6 +26,8 @@ pub enum Job {
     },
     /// Write down how far the log has reached. It has no result, and may fail without consequences.
     NoteEnd(SnapshotDir, KnownEnd),
+    /// Delete the snapshots that are not retained. It never runs beside a snapshot.
+    Purge(SnapshotDir, PurgeOrder),
     /// Check the files of the history.
     Scrub(ScrubOrder),
     /// Compact these segments of the log.
@@ -35,6 +38,8 @@ pub enum Job {
 pub enum JobEvent {
     /// A snapshot has ended.
     Snapshot(SnapshotOutcome),
+    /// A purge has ended.
+    Purged(Result<Purged, StorageError>),
     /// A check has come further.
     Scrub(ScrubEvent),
     /// A compaction has ended early, because the disk lacks the free space for a compacted segment.

@@ -5,7 +5,6 @@
 //! ([`super::scrubbing`]); log retention ([`super::retention`]); the threads that do the work ([`super::jobs`]).
 
 use super::jobs::{Job, JobEvent};
-use super::retention::Retention;
 use super::{CoreEnvironment, Member};
 use crate::coverage::Probe;
 use crate::replica::Now;
@@ -18,6 +17,7 @@ use corral_engine::txnlog::reach::REACH_MAX;
 use corral_engine::{StorageError, snapshot};
 use corral_proto::Zxid;
 use std::io::{Read, Write};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Ticks between two notes of the log's end: 90 s by default.
@@ -29,7 +29,7 @@ const REACH_DEFAULT: u64 = 256 << 20;
 
 /// What the member knows about its snapshots, and what it did last.
 pub(super) struct Maintenance {
-    schedule: Schedule,
+    pub(super) schedule: Schedule,
     /// The newest snapshot, by the transaction in its name, and its size in bytes.
     pub(super) newest: Option<Zxid>,
     pub(super) newest_bytes: Option<u64>,
@@ -39,6 +39,8 @@ pub(super) struct Maintenance {
     noted: (Zxid, Duration),
     /// The first segment that was not given to a compaction yet, and the earliest time of the next one.
     uncompacted: (u32, Duration),
+    /// Segments of a superseded history, for the next compaction.
+    pub(super) superseded: Vec<PathBuf>,
     /// What the schedule knows of the log.
     counted: LogCounters,
     /// How long the snapshots took, and how many failed.
@@ -55,6 +57,7 @@ impl Maintenance {
             uncompressed_bytes: 0,
             noted: (Zxid::ZERO, Duration::ZERO),
             uncompacted: (0, Duration::ZERO),
+            superseded: Vec::new(),
             counted: LogCounters::default(),
             snapshots: Histogram::default(),
             failures: 0,
@@ -81,16 +84,16 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     pub(super) fn begin_maintenance(&mut self) -> Result<(), String> {
         let snapshots = snapshot::list(&self.options.snapshots.dir).map_err(|error| error.to_string())?;
         let newest = snapshots.first().cloned();
-        self.retention = Retention::new(snapshots);
+        (self.retention, self.disk_space) = Default::default();
         let start = newest.as_ref().map(|(start, _)| *start);
-        // Bytes logged before the restart count too. Otherwise the log of a server that restarts often would
+        // What was logged before the restart counts, too. Otherwise the log of a server that restarts often would
         // grow without bound.
-        let bytes = self.log().bytes_after(start.unwrap_or(Zxid::ZERO));
+        let (records, bytes) = (self.log().replayed(), self.log().bytes_after(start.unwrap_or(Zxid::ZERO)));
         let maintenance = &mut self.maintenance;
         maintenance.newest = start;
         maintenance.newest_bytes = newest.and_then(|(_, path)| Some(path.metadata().ok()?.len()));
         maintenance.schedule.restart();
-        maintenance.schedule.logged(0, bytes);
+        maintenance.schedule.logged(records, bytes);
         maintenance.counted = LogCounters::default();
         maintenance.uncompacted = (0, Duration::ZERO);
         self.note_snapshot_size();
@@ -104,6 +107,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if self.options.snapshots_follow_size {
             self.maintenance.schedule.wait_for_log(bytes);
         }
+    }
+
+    /// The expected size in bytes of the next snapshot, with a margin. What the tree has gained since the last one may not compress.
+    pub(super) fn next_snapshot_bytes(&self) -> u64 {
+        let gained = self.exchange.tree.read().snapshot_bytes().saturating_sub(self.maintenance.uncompressed_bytes);
+        (self.maintenance.newest_bytes.unwrap_or(0) + gained) / 8 * 9
     }
 
     /// Takes a snapshot in the next turn, or after the one that is running.
@@ -122,10 +131,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             match event {
                 JobEvent::Scrub(event) => self.scrub_event(event, now.uptime),
                 JobEvent::Snapshot(outcome) => self.snapshot_ended(outcome, now.uptime),
+                JobEvent::Purged(purged) => self.purged(purged, now, environment),
                 JobEvent::CompactionLackedSpace => self.maintenance.uncompacted = (0, now.uptime + COMPACTION_RETRY),
             }
         }
-        self.release_log(now.uptime, environment);
+        self.release_log(now.uptime);
+        self.check_space(now.uptime, environment);
         if let Some(order) = self.scrub_order(now.uptime)
             && environment.begin(Job::Scrub(order))
         {
@@ -135,12 +146,13 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.maintenance.schedule.hasten(now.uptime);
         }
         let serves = self.replica.state().is_some();
-        if serves && self.maintenance.schedule.is_due(now.uptime) {
+        if serves && !self.disk_space.is_busy && self.maintenance.schedule.is_due(now.uptime) {
             let (applied, damaged) = (self.exchange.tree.read().last_applied(), self.scrubbing.damaged_snapshots());
             let dir = self.history.snapshots().clone();
             if environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, damaged }) {
                 self.maintenance.schedule.restart();
                 self.scrubbing.snapshot_begins(applied);
+                self.disk_space.is_busy = true;
             }
         }
         self.note_end(now.uptime, environment);
@@ -153,13 +165,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if environment.can_compact()
             && now >= not_before
             && let Some((segments, next)) = self.log().finished_segments(from)
-            && environment.begin(Job::Compact(segments))
+            && environment.begin(Job::Compact([segments, std::mem::take(&mut self.maintenance.superseded)].concat()))
         {
             self.maintenance.uncompacted.0 = next;
         }
     }
 
-    fn snapshot_ended(&mut self, outcome: SnapshotOutcome, now: Duration) {
+    pub(super) fn snapshot_ended(&mut self, outcome: SnapshotOutcome, now: Duration) {
+        self.disk_space.snapshot_ended(&outcome);
         let maintenance = &mut self.maintenance;
         match outcome {
             SnapshotOutcome::Taken { start, took, bytes, release_log_upto } => {

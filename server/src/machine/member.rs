@@ -11,6 +11,7 @@
 use super::admission::Admission;
 use super::alarm::Alarm;
 use super::deferred::bytes_of;
+use super::disk_space::DiskSpace;
 use super::exchange::ReplicaRequest;
 use super::exchange::{CoreExchange, RequestBatch};
 use super::links::Links;
@@ -90,6 +91,7 @@ pub struct Member<D: Disk, S> {
     pub(super) timeline: Timeline,
     pub(super) admission: Admission,
     pub(super) retention: Retention,
+    pub(super) disk_space: DiskSpace,
     pub(super) peers: Option<Peers<S>>,
     pub(super) maintenance: Maintenance,
     pub(super) scrubbing: Scrubbing,
@@ -139,6 +141,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             maintenance: Maintenance::new(Schedule::new(count, bytes, options.seed)),
             scrubbing: Scrubbing::new(options.scrub, options.seed),
             retention: Retention::default(),
+            disk_space: DiskSpace::default(),
             options,
             replica,
             log: Some(log),

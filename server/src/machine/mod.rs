@@ -24,6 +24,7 @@ mod alarm;
 mod clients;
 // The leader's queue of requests that a learner has forwarded and that wait for admission.
 mod deferred;
+mod disk_space;
 mod durability;
 mod exchange;
 mod jobs;

@@ -16,15 +16,17 @@ use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
+use corral_engine::history::purge::{PurgeOrder, purge};
 use corral_engine::history::restore::restore;
-use corral_engine::history::{adoption, truncation};
+use corral_engine::history::{DataLayout, adoption, superseded, truncation};
 use corral_engine::snapshot::fuzzy_range;
-use corral_engine::txnlog::{Recovered, recover_after};
+use corral_engine::txnlog::{LogOptions, Recovered, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
 use corral_zab::LinkId;
 use corral_zab::message::MemberEpochs;
 use std::io::{Read, Write};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The pauses before work is tried again for which the disk had no room. Each is twice as long as the one before.
@@ -60,6 +62,13 @@ pub(super) fn with_room<D: Disk, S, R>(
     }
 }
 
+/// Preserves the history under another name. Returns the new paths of the segments.
+fn preserve(log: &LogOptions, layout: &DataLayout, segments: &[PathBuf]) -> Result<Vec<PathBuf>, StorageError> {
+    let dir = superseded::keep(&*log.files, layout, segments)?;
+    tracing::info!("the log so far is kept as {}, because autopurge.purgeInterval is 0", dir.display());
+    Ok(segment::list(&dir)?.into_iter().map(|(_, path)| path).collect())
+}
+
 /// An error as a line for the operator.
 fn error_message(error: StorageError) -> String {
     error.to_string()
@@ -78,6 +87,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if upto < self.replica.epochs().last {
             self.keep_standalone_data()?;
         }
+        let preserved = self.segments_to_preserve(environment);
         self.close_log(environment)?;
         let snapshots = self.options.snapshots.dir.clone();
         let newest = snapshot::list(&snapshots).map_err(error_message)?.first().map_or(Zxid::ZERO, |(start, _)| *start);
@@ -92,8 +102,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 aside.display()
             );
         }
-        let options = &self.options.log;
-        let cut = aside(environment, || match truncation::truncate(&snapshots, options, upto) {
+        let (options, layout) = (&self.options.log, self.history.layout());
+        let preserve = || preserved.iter().try_for_each(|segments| preserve(options, layout, segments).map(drop));
+        let cut = aside(environment, || match truncation::truncate_preserving(&snapshots, options, upto, preserve) {
             Err(refused @ StorageError::Refused { .. }) => Ok(Err(refused)),
             cut => cut.map(Ok),
         })?;
@@ -216,6 +227,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         self.replica.snapshot_arrived(now, &tree);
         self.store_membership(now, environment)?;
+        let preserved = self.segments_to_preserve(environment);
+        let order = environment.retained_snapshots().map(|keep| PurgeOrder {
+            lacked_space: true,
+            segments: Vec::new(),
+            ..self.purge_order(keep)
+        });
         self.close_log(environment)?;
         if !knows || self.replica.peer().has_diverged() {
             let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;
@@ -235,6 +252,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                  `corral-tool log`",
                 aside.display()
             );
+        } else if let Some(segments) = preserved {
+            let (options, layout) = (&self.options.log, self.history.layout());
+            self.maintenance.superseded.extend(aside(environment, || preserve(options, layout, &segments))?);
         } else if last.counter() > 0 {
             tracing::info!("the leader's snapshot replaces the local data, which ended at {last}");
         }
@@ -244,7 +264,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let log = self.options.log.dir.clone();
         let (snapshots, tree) = (&self.options.snapshots, &self.exchange.tree);
         let recovered = aside(environment, || {
-            adoption::adopt(snapshots, &log, tree, now.wall_ms).and_then(|()| recover_after(&log, zxid, |_| ()))
+            let adopted = adoption::adopt(snapshots, &log, tree, now.wall_ms);
+            if let (Err(StorageError::Full { .. }), Some(order)) = (&adopted, &order) {
+                // The next attempt has the space of an old snapshot, if there is one.
+                let _ = purge(snapshots, order);
+            }
+            adopted.and_then(|()| recover_after(&log, zxid, |_| ()))
         })?;
         self.open_log(&recovered, environment)?;
         self.replica.loaded();
@@ -275,6 +300,13 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             tracing::warn!("{error}; this server cannot be backed up or reverted until it has been restarted");
         }
         Ok(())
+    }
+
+    /// The segments that must outlive a replacement of the history. `None` if this server purges, or has no history.
+    fn segments_to_preserve(&self, environment: &dyn CoreEnvironment<D, S>) -> Option<Vec<PathBuf>> {
+        let segments = Vec::from_iter(self.log().durable_parts().into_iter().map(|part| part.path));
+        let has_history = !segments.is_empty() || self.maintenance.newest.is_some();
+        (has_history && environment.retained_snapshots().is_none()).then_some(segments)
     }
 
     /// Closes the log before the history on the disk is truncated or replaced.

@@ -10,23 +10,19 @@
 //! **Not here**: which snapshots are retained ([`corral_engine::history::retention`]), and when one is taken
 //! ([`super::maintenance`]).
 
-use super::{CoreEnvironment, Member};
+use super::Member;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::disk::Disk;
-use corral_engine::history::retention::retain;
 use corral_engine::txnlog::Released;
 use corral_proto::Zxid;
 use corral_zab::leadership::Leadership;
 use std::io::{Read, Write};
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// How far the log may be released, and how far it was.
 #[derive(Default)]
 pub(super) struct Retention {
-    /// The snapshots that were found when the log was opened, newest first, until [`Retention::covered`] is derived from them.
-    found: Vec<(Zxid, PathBuf)>,
     /// Every retained snapshot holds all transactions up to this one.
     covered: Zxid,
     released: Zxid,
@@ -37,9 +33,11 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    /// Begins with a log that was just opened beside these snapshots, of which the newest was read.
-    pub(super) fn new(found: Vec<(Zxid, PathBuf)>) -> Retention {
-        Retention { found, ..Retention::default() }
+    /// After a purge, all retained snapshots hold everything up to `covered`.
+    pub(super) fn purged(&mut self, covered: Option<Zxid>) {
+        if let Some(covered) = covered.filter(|covered| *covered > self.covered) {
+            (self.covered, self.is_unchecked) = (covered, true);
+        }
     }
 
     /// A snapshot was taken, and all retained ones hold everything up to `covered`.
@@ -65,15 +63,10 @@ fn objection(held: u64, most: u64, free: u64) -> Option<String> {
 
 impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Releases the log that neither a restart nor a learner needs, and drops learners that need too much of it.
-    pub(super) fn release_log(&mut self, now: Duration, environment: &dyn CoreEnvironment<D, S>) {
+    pub(super) fn release_log(&mut self, now: Duration) {
         let retention = &mut self.retention;
-        let is_settled = retention.found.is_empty() && retention.released >= retention.covered;
-        if is_settled || !self.scrubbing.damaged_snapshots().is_empty() {
+        if retention.released >= retention.covered || !self.scrubbing.damaged_snapshots().is_empty() {
             return;
-        }
-        let found = std::mem::take(&mut retention.found);
-        if let Some(keep) = environment.retained_snapshots().filter(|_| !found.is_empty()) {
-            retention.covered = retain(&found, &[], keep).1.unwrap_or(Zxid::ZERO);
         }
         let covered = retention.covered;
         let is_full = std::mem::take(&mut retention.is_short_of_space) || self.log().shortage().is_some();
@@ -93,7 +86,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if Probe::LogKeptForLearner.hit_if(upto < covered) && upto <= self.retention.released || upto == Zxid::ZERO {
             return;
         }
-        Probe::LogReleasedAtStartup.hit_if(!found.is_empty());
+        Probe::LogReleasedAtStartup.hit_if(self.log().counters().records == 0);
         self.retention.released = upto;
         // Files that are kept for reuse would take the space that a snapshot lacks.
         self.open_log_mut().release(upto, if is_full { Released::Deleted } else { Released::Reused });

@@ -19,6 +19,7 @@ use super::server::{Opened, Server};
 use super::storage::last_end;
 use super::storage::restore_progress;
 use super::storage::store::Store;
+use super::storage::volume_size;
 use crate::admin::environment::{environment, log_storage, user_name};
 use crate::admin::report::ServerFacts;
 use crate::config::processors::listed;
@@ -26,6 +27,7 @@ use crate::config::{Config, check_not_replaced};
 use crate::requests::audit::log_server;
 use corral_engine::StorageError;
 use corral_engine::history::restore::{Progress, Restored};
+use corral_engine::history::superseded;
 use corral_net::tls::TlsError;
 use rand::{Rng, SeedableRng};
 use rustix::thread::sched_getaffinity;
@@ -104,6 +106,11 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
              earlier use of the file",
             file.display()
         );
+    }
+    if config.snapshots.retain.is_some() {
+        // A member that has lost its history may need its earlier ones.
+        snapshot.iter().for_each(|_| superseded::purge(store.history.layout()));
+        volume_size::check(store.history.layout(), store.segment_bytes);
     }
     let described = Described::new(&config, &store);
     let size = TreeSize::new(tree, recovered);

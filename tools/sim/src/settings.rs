@@ -24,6 +24,8 @@ pub struct Settings {
     pub sync_limit: u32,
     /// The size of a log segment in bytes.
     pub segment_bytes: u64,
+    /// The size in bytes of each member's volume, which nobody enlarges. `None` is unlimited.
+    pub volume_bytes: Option<u64>,
     /// The most transactions between two snapshots.
     pub snapshot_after: u64,
     /// The number of committed transactions that a member keeps in memory for learners.
@@ -106,6 +108,7 @@ impl Settings {
         bounds: Bounds::PRODUCTION,
         sync_limit: 4,
         segment_bytes: 16 << 10,
+        volume_bytes: None,
         snapshot_after: 300,
         committed_log: 500,
         snapshot_size_factor: Some(0.0),

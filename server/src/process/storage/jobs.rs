@@ -11,6 +11,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::compaction::compact;
+use corral_engine::history::purge::purge;
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
 use corral_engine::history::scrub::{ScrubOrder, check};
 use corral_engine::snapshot::writer::SnapshotOptions;
@@ -92,6 +93,7 @@ fn snapshot(shared: &Shared, options: &SnapshotOptions, job: Job, run: &Run<'_, 
             };
             Some(JobEvent::Snapshot(taken))
         }
+        Job::Purge(dir, order) => Some(JobEvent::Purged(dir.check().and_then(|()| purge(options, &order)))),
         Job::NoteEnd(dir, note) => {
             if let Err(error) = dir.write_note(&RealFiles, note) {
                 tracing::warn!(

@@ -8,3 +8,4 @@ pub(super) mod newcomer;
 pub(super) mod restore_progress;
 pub(super) mod revert;
 pub mod store;
+pub(super) mod volume_size;

@@ -6,13 +6,13 @@
 //! **Not here**: whether the log and snapshots are complete ([`corral_engine::history`]); whether the directories stay in place
 //! (`super::directory_monitor`).
 
+use super::volume_size;
 use crate::config::{Choice, Config, Members, retire_foreign_members};
 use crate::conversion::error::ConversionError;
 use crate::conversion::in_place::{self, Volumes};
 use crate::process::host::spawn;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{self, RealFiles};
-use corral_engine::disk::filesystem::volume_bytes;
 use corral_engine::disk::removal;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::disk::trial::{MODES, Trial};
@@ -76,7 +76,7 @@ impl Store {
         let chosen = chosen.map_err(|why| StorageError::Refused { path: log_dir.clone(), why })?;
         chosen.report(config, log_home);
         let mode = chosen.mode;
-        let volume = volume_bytes(&log_dir);
+        let volume = volume_size::for_defaults(history.layout());
         Ok(Store {
             history,
             mode,

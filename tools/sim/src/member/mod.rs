@@ -169,6 +169,7 @@ impl SimulatedMember {
         let sim_disk = SimulatedDisk::new(&dir, random.random());
         let physical = [BlockSize::MIN, BlockSize::MAX][random.random_range(0..2)];
         sim_disk.set_physical(physical);
+        sim_disk.set_capacity(settings.volume_bytes);
         SimulatedMember {
             id: ServerId(index as i64 + 1),
             index,

@@ -14,6 +14,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::metered::Scope;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::History;
+use corral_engine::history::purge::purge;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_proto::peer::{PacketKind, Vote};
@@ -373,6 +374,12 @@ impl Jobs for SimulatedEnvironment<'_> {
                 let _ = dir.write_note(&self.world.members[self.index()].sim_disk, note);
                 self.elsewhere += self.file_calls() - before;
             }
+            Job::Purge(_, order) => {
+                let before = self.file_calls();
+                self.process.job_events.push_back(JobEvent::Purged(purge(&self.process.snapshots, &order)));
+                self.elsewhere += self.file_calls() - before;
+                self.world.prompt(self.process.id);
+            }
             Job::Scrub(order) => self.scrub(order),
             Job::Compact(_) => unreachable!("simulated members purge their logs"),
         }
@@ -414,7 +421,9 @@ impl Jobs for SimulatedEnvironment<'_> {
         Ok(())
     }
 
-    fn wait_for_room(&mut self, _: &StorageError, pause: Duration) -> bool {
+    fn wait_for_room(&mut self, error: &StorageError, pause: Duration) -> bool {
+        let is_for_good = self.world.plan.settings.volume_bytes.is_some() && pause > Duration::from_secs(4);
+        assert!(!is_for_good, "disk: server {} waits for space for good: {error}", self.index() + 1);
         // Somebody makes room meanwhile.
         self.world.members[self.index()].sim_disk.set_room(u64::MAX);
         self.world.now += pause;

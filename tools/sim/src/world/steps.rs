@@ -231,7 +231,10 @@ impl World {
             }
             SnapshotOutcome::BrokenOff => "postpones a snapshot, because its tree is tentative".to_owned(),
             SnapshotOutcome::Failed(error) => {
-                assert!(sim_disk.is_full(), "the disk has no fault: {error}");
+                assert!(
+                    sim_disk.is_full() || self.plan.settings.volume_bytes.is_some(),
+                    "the disk has no fault: {error}"
+                );
                 "has no room for a snapshot".to_owned()
             }
         };

@@ -1,0 +1,154 @@
+//! Purges old snapshots according to the free space, and says how much of the log may go with them.
+//!
+//! The volumes should always have space for the next snapshot and the next segments. If they have less, fewer snapshots are
+//! retained than configured, as far as that helps, down to one. Purging writes nothing, so it works on a full volume.
+//!
+//! **Invariant**: nothing is given up before the newest snapshot has been read back intact.
+//!
+//! **Not here**: when this runs, early snapshots, and the release of the log (the server).
+
+use super::retention::retain;
+use crate::disk::removal;
+use crate::error::StorageError;
+use crate::snapshot::writer::SnapshotOptions;
+use crate::snapshot::{self, reader};
+use crate::txnlog::segment;
+use corral_proto::Zxid;
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// What a purge must know about its server.
+#[derive(Clone, Debug, Default)]
+pub struct PurgeOrder {
+    /// `autopurge.snapRetainCount`.
+    pub keep: usize,
+    /// The newest snapshot that the server has written or read. Later ones replace nothing.
+    pub newest: Zxid,
+    /// Snapshots that are known to be corrupt.
+    pub damaged: Vec<PathBuf>,
+    /// The expected size of the next snapshot in bytes.
+    pub snapshot_bytes: u64,
+    /// The last snapshot has failed for lack of space, so it needs more than is free.
+    pub lacked_space: bool,
+    /// The directory of the log.
+    pub log_dir: PathBuf,
+    /// The last transaction and the size of each full segment.
+    pub segments: Vec<(Zxid, u64)>,
+    /// Segments with lower numbers have been released.
+    pub first_segment: u32,
+    /// The free bytes that the log should have.
+    pub log_bytes: u64,
+}
+
+/// The result of a purge.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Purged {
+    /// The retained snapshots do not need the log up to this zxid.
+    pub release_log_upto: Option<Zxid>,
+    /// The bytes that the purge and that release free.
+    pub freed: u64,
+    /// How far the log can grow afterwards before space is short.
+    pub headroom: u64,
+    /// The log must delete its unused files instead of keeping them for reuse.
+    pub needs_spares: bool,
+    /// The log and the snapshots are on one volume.
+    pub is_shared: bool,
+}
+
+/// Bytes on the volume of the snapshots, and on that of the log.
+#[derive(Clone, Copy, Debug)]
+struct Space {
+    snapshots: u64,
+    log: u64,
+}
+
+/// The free space after a purge, less what is needed: for the snapshots, and for the log.
+fn balance(free: Space, freed: Space, needed: Space, is_shared: bool) -> [i128; 2] {
+    let snapshots = i128::from(freed.snapshots) - i128::from(needed.snapshots);
+    let log = i128::from(free.log) + i128::from(freed.log) - i128::from(needed.log);
+    if is_shared { [0, log + snapshots] } else { [i128::from(free.snapshots) + snapshots, log] }
+}
+
+/// The largest number of snapshots, up to `most`, with which the least space is missing.
+fn affordable(most: usize, balance: impl Fn(usize) -> [i128; 2]) -> usize {
+    (1..=most).max_by_key(|keep| balance(*keep).iter().map(|bytes| bytes.min(&0)).sum::<i128>()).unwrap_or(most)
+}
+
+/// Deletes the snapshots in `options.dir` that are not retained.
+///
+/// # Errors
+/// [`StorageError::Corrupt`] for the newest snapshot; nothing was deleted then. [`StorageError::Io`].
+pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, StorageError> {
+    let room = |dir: &Path| options.files.room(dir).map_err(StorageError::io("read the free space of", dir));
+    let device = |dir: &Path| fs::metadata(dir).map(|dir| dir.dev()).ok();
+    let (is_shared, spare) = (device(&options.dir) == device(&order.log_dir), spare_bytes(order));
+    let free = Space { snapshots: room(&options.dir)?, log: room(&order.log_dir)?.saturating_add(spare) };
+    let failed_with = if order.lacked_space { free.snapshots.saturating_add(1) } else { 0 };
+    let needed = Space { snapshots: order.snapshot_bytes.max(failed_with), log: order.log_bytes };
+    let mut snapshots = snapshot::list(&options.dir)?;
+    snapshots.retain(|(start, path)| *start <= order.newest && !order.damaged.contains(path));
+    let sizes: Vec<u64> = snapshots.iter().map(|(_, path)| fs::metadata(path).map_or(0, |file| file.len())).collect();
+    let freed = |keep: usize| {
+        let upto = snapshots.get(keep - 1).map(|(start, _)| *start).filter(|_| order.damaged.is_empty());
+        let covered = order.segments.iter().filter(|(last, _)| Some(*last) <= upto);
+        Space { snapshots: sizes.iter().skip(keep).sum(), log: covered.map(|(_, bytes)| bytes).sum() }
+    };
+    let most = order.keep.min(snapshots.len() + 1);
+    let keep = affordable(most, |keep| balance(free, freed(keep), needed, is_shared));
+    let ((old, release_log_upto), freed) = (retain(&snapshots, &[], keep), freed(keep));
+    if keep < most || !old.is_empty() {
+        let newest = &snapshots[0].1;
+        reader::check(newest, sizes[0], File::open(newest).map_err(StorageError::io("open the snapshot", newest))?)?;
+    }
+    if keep < most {
+        tracing::warn!(
+            "disk space is short, so only {keep} of {} snapshots and the log after them are retained; {} has {} MiB free. Enlarge \
+             the volume",
+            order.keep,
+            if free.log < needed.log { &order.log_dir } else { &options.dir }.display(),
+            if free.log < needed.log { free.log } else { free.snapshots } >> 20
+        );
+    }
+    let [for_snapshots, for_log] = balance(free, Space { snapshots: 0, log: 0 }, needed, is_shared);
+    for (_, path) in old.iter().rev() {
+        // An unlink needs no space, while the rename of an incremental deletion may.
+        let deleted = match for_snapshots.min(for_log) < 0 {
+            true => options.files.remove(path),
+            false => removal::remove(&*options.files, path),
+        };
+        deleted.map_err(StorageError::io("delete the snapshot", path))?;
+    }
+    let headroom = balance(free, freed, needed, is_shared)[1].clamp(0, u64::MAX.into()) as u64;
+    let needs_spares = is_shared && headroom < spare + freed.log;
+    Ok(Purged { release_log_upto, freed: freed.snapshots + freed.log, headroom, needs_spares, is_shared })
+}
+
+/// The bytes of the log's files that wait for their reuse or deletion.
+fn spare_bytes(order: &PurgeOrder) -> u64 {
+    let is_spare = |entry: &fs::DirEntry| match segment::parse_name(&entry.path()) {
+        Some((number, _)) => number < order.first_segment,
+        None => entry.file_name().as_encoded_bytes().starts_with(b"spare-"),
+    };
+    let entries = fs::read_dir(&order.log_dir).into_iter().flatten().flatten();
+    entries.filter(is_spare).filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many of three snapshots stay. Each has 100 bytes and `log` bytes of log, and the log needs 20 bytes.
+    fn kept((snapshots, free_for_log): (u64, u64), log: u64, is_shared: bool) -> usize {
+        let (free, needed) = (Space { snapshots, log: free_for_log }, Space { snapshots: 100, log: 20 });
+        let freed = |keep| Space { snapshots: (3 - keep as u64) * 100, log: (3 - keep as u64) * log };
+        affordable(3, |keep| balance(free, freed(keep), needed, is_shared))
+    }
+
+    #[test]
+    fn no_more_snapshots_are_given_up_than_the_space_requires() {
+        assert_eq!([u64::MAX, 120, 119, 10, 9].map(|free| kept((free, free), 10, true)), [3, 3, 2, 2, 1]);
+        assert_eq!([(100, 20), (99, 20), (100, 10), (100, 0)].map(|free| kept(free, 10, false)), [3, 2, 2, 1]);
+        assert_eq!(kept((100, 0), 0, false), 3, "deleting snapshots would not help the log");
+    }
+}

@@ -1,0 +1,51 @@
+//! How much of a volume is available to a server, and whether that is enough. Other programs may use most of a volume.
+
+use crate::budget::Bounds;
+use corral_engine::disk::filesystem::{free_bytes, volume_bytes};
+use corral_engine::history::DataLayout;
+use corral_engine::snapshot;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// Defaults are not scaled to less space than this, because a volume that is full at startup may be freed later.
+const SCALED_MIN: u64 = 64 << 20;
+
+fn is_same_volume(one: &Path, other: &Path) -> bool {
+    fs::metadata(one).map(|dir| dir.dev()).ok() == fs::metadata(other).map(|dir| dir.dev()).ok()
+}
+
+/// The free bytes on the volume of `dir`, and those that the log and the snapshots take there. `None` if that is unknown.
+fn available(layout: &DataLayout, dir: &Path) -> Option<u64> {
+    let own = [layout.snapshot_dir(), layout.log_dir()].into_iter().filter(|own| is_same_volume(own, dir));
+    let files = own.flat_map(fs::read_dir).flatten().filter_map(|entry| entry.ok()?.metadata().ok());
+    Some(free_bytes(dir).ok()?? + files.map(|file| file.len()).sum::<u64>())
+}
+
+/// The size in bytes to which the defaults of `preAllocSize` and `snapSizeLimitInKb` are scaled.
+pub(super) fn for_defaults(layout: &DataLayout) -> Option<u64> {
+    let dir = layout.log_dir();
+    Some(available(layout, &dir)?.max(SCALED_MIN).min(volume_bytes(&dir)?))
+}
+
+/// Warns if a volume is so small that purging may not keep writes going.
+pub(crate) fn check(layout: &DataLayout, segment_bytes: u64) {
+    let (snapshots, log) = (layout.snapshot_dir(), layout.log_dir());
+    let newest =
+        snapshot::list(&snapshots).ok().and_then(|all| all.first()?.1.metadata().ok()).map_or(0, |file| file.len());
+    let needs = match is_same_volume(&snapshots, &log) {
+        true => vec![(&log, Bounds::volume_min(newest, segment_bytes))],
+        false => vec![(&snapshots, Bounds::volume_min(newest, 0)), (&log, Bounds::volume_min(0, segment_bytes))],
+    };
+    for (dir, needed) in needs {
+        if let Some(available) = available(layout, dir).filter(|available| *available < needed) {
+            tracing::warn!(
+                "{}: this server needs {} MiB on this volume, but only {} MiB are free or its own, so writes may block. Enlarge the \
+                 volume, or lower preAllocSize",
+                dir.display(),
+                needed.div_ceil(1 << 20),
+                available >> 20
+            );
+        }
+    }
+}
