@@ -90,6 +90,9 @@ impl Frames {
         let (used, flow) = split(&self.kept, self.limit, &mut each)?;
         if used == self.kept.len() {
             self.kept = Vec::new();
+        } else if used > self.kept.len() / 2 {
+            // The beginning of the next frame must not keep the buffer of a large one.
+            self.kept = self.kept[used..].to_vec();
         } else {
             self.kept.drain(..used);
         }

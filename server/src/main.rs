@@ -8,6 +8,7 @@
 #![expect(clippy::disallowed_methods, reason = "the entry point of the process: one thread waits for signals")]
 
 use clap::{CommandFactory, Parser};
+use corral_engine::disk::durability::Durability;
 use corral_server::config::{self, Defaults};
 use corral_server::process::container::{self, Launch};
 use corral_server::process::logging::{Logger, LoggingOptions, warn_of_settings};
@@ -114,6 +115,10 @@ fn main() -> ExitCode {
         logger.end();
         return ExitCode::SUCCESS;
     }
+    // systemd sets this for a service. Someone who tries the server by hand needs no such warning.
+    if launch.environment.contains_key("NOTIFY_SOCKET") {
+        warn_of_settings(&path_warnings(&config));
+    }
     launch.prepare(&mut config);
     let data_dir = config.data_dir.clone();
     let (mut server, banner) = match start(config) {
@@ -153,12 +158,26 @@ fn main() -> ExitCode {
     }
 }
 
+/// A line for each data directory that may not survive a restart.
+fn path_warnings(config: &config::Config) -> Vec<String> {
+    let mut warnings = Vec::from_iter(
+        config::unsafe_data_paths(&config.settings).iter().map(|(what, remedy)| format!("{what}; {remedy}")),
+    );
+    let in_memory = |dir: &PathBuf| {
+        let why = Durability::of(dir.ancestors().find(|above| above.exists())?).volatile?;
+        Some(format!("{}: {why}, so the data does not survive a power loss", dir.display()))
+    };
+    warnings.extend([&config.data_dir, &config.log_dir].into_iter().find_map(in_memory));
+    warnings
+}
+
 /// Prints each problem of the configuration, and whether a server would start with it.
 fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &Defaults) -> ExitCode {
     let (errors, warnings) = config::check_in(&launch.environment, file, settings, defaults);
     launch.warnings.iter().chain(&warnings).for_each(|warning| println!("warning: {}", launch.attribute(warning)));
     errors.iter().for_each(|error| println!("error: {}", launch.attribute(&error.to_string())));
     let is_good = match config::load_in(&launch.environment, file, settings, defaults)
+        .inspect(|(config, _)| path_warnings(config).iter().for_each(|warning| println!("warning: {warning}")))
         .map(|(config, _)| security::check(&config))
     {
         Ok(Ok(summary)) => {

@@ -159,7 +159,8 @@ impl WriteMode {
         block: Option<BlockSize>,
         trial: impl FnOnce() -> Option<Trial>,
     ) -> Result<WriteMode, String> {
-        let ring = ring::supported();
+        // A seccomp filter may kill a process that tries io_uring.
+        let ring = if io == Some(LogIo::Pwrite) { Ok(()) } else { ring::supported() };
         let direct = match direct::test(dir, BlockSize::MAX) {
             Err(error) if !direct::is_unsupported(&error) && matches!(io, None | Some(LogIo::UringDirect)) => {
                 return Err(format!("cannot determine whether O_DIRECT works in {}: {error}", dir.display()));

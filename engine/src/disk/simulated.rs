@@ -236,7 +236,7 @@ impl State {
         let handle = File::open(path).expect("it was just created");
         let data = handle.metadata().expect("it is open");
         let (inode, is_dir) = (data.ino(), data.is_dir());
-        self.nodes.push(Node { handle: handle, inode, is_dir, durable, pending: Vec::new(), names });
+        self.nodes.push(Node { handle, inode, is_dir, durable, pending: Vec::new(), names });
         inode
     }
 

@@ -444,7 +444,11 @@ pub fn check_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     let probe = dir.join(".corral-write-probe");
     match files.create(&probe, false).and_then(|_| files.remove(&probe)) {
         Err(error) if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
-            let why = format!("cannot write to the directory: {error}");
+            let hint = match error.kind() {
+                io::ErrorKind::ReadOnlyFilesystem => "; if a systemd unit protects it, add it to ReadWritePaths",
+                _ => "",
+            };
+            let why = format!("cannot write to the directory: {error}{hint}");
             Err(StorageError::Refused { path: dir.to_owned(), why })
         }
         _ => Ok(()),

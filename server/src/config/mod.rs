@@ -17,6 +17,7 @@
 
 mod access;
 pub mod client;
+mod data_paths;
 mod effective;
 mod file;
 mod foreign_members;
@@ -44,6 +45,7 @@ pub mod text;
 mod tls;
 mod unknown_keys;
 
+pub use data_paths::unsafe_data_paths;
 pub use file::{Origin, Setting, parse};
 pub use foreign_members::retire_foreign_members;
 pub use host::HostConfig;

@@ -45,6 +45,7 @@ impl Clients {
         let core = usize::from(options.core);
         let [request_batch, session_batch] = [(); 2].map(|()| RequestBatch::new(options.bounds.request_batch));
         let (mut worker, stages) = (Worker::new(options), Stages::default());
+        worker.share_read_budgets(exchange.read_budgets.clone());
         // The worker of `core-0` gets its changes without a wake-up, so a filter would save nothing.
         if let Some(filter) = exchange.watch_filter.clone().filter(|_| core != 0) {
             worker.publish_watches_to(FilterEntries::new(filter, core));

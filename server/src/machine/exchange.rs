@@ -17,6 +17,7 @@
 use crate::budget::{Budget, BudgetState};
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::{self, WatchFilter};
+use crate::clients::worker::ReadBudgets;
 use crate::mutation::{self, Mutation};
 use crate::requests::WriteRequest;
 use crate::requests::identity::Identities;
@@ -65,6 +66,7 @@ pub struct CoreExchange {
     /// Set while the replica waits for some core to take its deliveries.
     pub(super) apply_waits: AtomicBool,
     pub(super) queues: Vec<CoreQueues>,
+    pub(super) read_budgets: ReadBudgets,
     /// The paths that the cores other than `core-0` watch. Without a filter, a core with watches gets all changes.
     pub(super) watch_filter: Option<Arc<WatchFilter>>,
 }
@@ -91,6 +93,7 @@ impl CoreExchange {
             durable: AtomicI64::new(tree.last_applied().0),
             lease_end: AtomicI64::new(i64::MAX),
             tree: RwLock::new(tree),
+            read_budgets: ReadBudgets::default(),
             inbox: ArrayQueue::new(REQUEST_BATCHES * cores),
             session_inbox: ArrayQueue::new(REQUEST_BATCHES * cores),
             inbox_waits: AtomicBool::new(false),

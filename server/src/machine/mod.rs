@@ -283,6 +283,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
             self.with_tree(now, |worker, tree, port| worker.retry(tree, port, now.uptime));
         }
+        self.clients.worker.review_large_reads(now.uptime);
         // The disk takes longest, so its batch goes out before the replies and before the next time slice of *long work*, such as
         // a huge getChildren reply.
         let has_long_work = self.clients.worker.has_long_work();
@@ -319,6 +320,6 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     /// The time of the next turn if no event comes first, measured from the server's start.
     pub fn deadline(&self) -> Duration {
         let member = self.member.as_ref().and_then(Member::deadline);
-        member.into_iter().fold(self.next_activity_report, Duration::min)
+        member.into_iter().chain(self.clients.worker.deadline()).fold(self.next_activity_report, Duration::min)
     }
 }

@@ -11,10 +11,9 @@ use super::clients::tls_acceptor::TlsAcceptor;
 use super::core::environment::{MemberStartup, StartupState};
 use super::core::event_loop::Core;
 use super::host::pinning::Pinning;
-use super::host::spawn;
+use super::host::{descriptors_max, open_descriptors, spawn};
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
-use super::shared::arrivals::conns_max;
 use super::shared::login_threads::Logins;
 use super::shared::reports::{Reports, Wanted};
 use super::shared::side_activity::SideActivity;
@@ -155,7 +154,7 @@ impl Server {
             reading: None,
         };
         let shared = Arc::new(Shared {
-            conns_max: conns_max(&config),
+            unused_descriptors: (descriptors_max().saturating_sub(open_descriptors()) / 2).into(),
             config,
             pinning,
             started: wake_ups.started,
@@ -244,6 +243,7 @@ impl Server {
         for (index, acceptor) in acceptors.into_iter().enumerate() {
             server.threads.push(acceptor.start(index, server.shared.clone())?);
         }
+        server.shared.count_descriptors();
         Ok(server)
     }
 

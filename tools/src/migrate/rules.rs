@@ -136,6 +136,11 @@ fn of_settings(
         let action = "add admin.serverAddress=0.0.0.0 to zoo.cfg if other hosts need access";
         found.push(Finding::new(Weight::Note, what, action));
     }
+    found.extend(
+        config::unsafe_data_paths(&settings)
+            .into_iter()
+            .map(|(what, action)| Finding::new(Weight::Change, what, action)),
+    );
     let id = server.id.or_else(|| likely_id(&settings, local.is_some()));
     let read = |path: &Path| match id {
         Some(id) if path.ends_with("myid") => Ok(id.to_string()),

@@ -14,7 +14,7 @@ pub(super) const STEP: usize = 1024;
 impl Worker {
     /// Removes a connection that is gone.
     pub fn close(&mut self, slot: u32) {
-        let conn = match self.watches.close(slot, STEP) {
+        let mut conn = match self.watches.close(slot, STEP) {
             true => self.conns.remove(slot as usize),
             false => {
                 self.closed_with_watches.push(slot);
@@ -33,6 +33,8 @@ impl Worker {
         }
         self.long_lists.close(slot);
         self.long_reads.close(slot);
+        self.large_reads.close(slot);
+        self.spare_buffers.may_keep(&mut conn.kept, 0);
     }
 
     /// Removes some watches of closed connections: a step for each connection.

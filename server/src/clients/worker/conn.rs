@@ -300,6 +300,10 @@ pub(super) struct Conn {
     pub(super) held: Budget,
     /// Length of the frame of which only a part has arrived. 0 if there is none.
     pub(super) receiving: usize,
+    /// The rest of that frame is not read yet ([`super::large_reads`]).
+    pub(super) waits_for_share: bool,
+    /// The bytes of its empty buffers that count as spare buffers of the core.
+    pub(super) kept: usize,
     /// The session was active since the last report.
     pub(super) is_active: bool,
     pub(super) dirty: bool,
@@ -375,6 +379,25 @@ impl Conn {
         !was_active && self.session.is_some_and(|(_, timeout_ms)| silence.as_millis() * 2 > timeout_ms.max(0) as u128)
     }
 
+    /// The capacity of its queues in bytes, if all are empty.
+    pub(super) fn idle_bytes(&self) -> Option<usize> {
+        fn bytes<T>(queue: &VecDeque<T>) -> usize {
+            queue.capacity() * size_of::<T>()
+        }
+        let requests = bytes(&self.waiting) + bytes(&self.audited) + bytes(&self.extended_writes);
+        (self.waiting.is_empty() && self.out.rest().is_empty())
+            .then(|| requests + self.out.capacity() + self.frames.capacity())
+    }
+
+    /// Frees the unused capacity of its queues.
+    pub(super) fn shrink(&mut self) {
+        self.out.shrink();
+        self.frames.shrink();
+        self.waiting.shrink_to_fit();
+        self.audited.shrink_to_fit();
+        self.extended_writes.shrink_to_fit();
+    }
+
     /// Memory held for the client, with its upper bounds.
     pub(super) fn held_for_client(&self) -> [BudgetState; 2] {
         [self.held.of("requests"), self.events.of("events")]
@@ -406,6 +429,8 @@ impl Conn {
             frames: ByteQueue::default(),
             held: Budget::new(bounds.requests),
             receiving: 0,
+            waits_for_share: false,
+            kept: 0,
             is_active: false,
             dirty: false,
             counters: ConnCounters::default(),

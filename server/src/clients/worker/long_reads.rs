@@ -10,6 +10,7 @@
 use super::Worker;
 use super::conn::Phase;
 use super::ephemerals::EphemeralScan;
+use super::large_reads::{LARGE, Share};
 use super::multi_read::MultiRead;
 use super::reads::View;
 use corral_engine::Tree;
@@ -27,6 +28,14 @@ pub(super) enum Query {
 }
 
 impl Query {
+    /// About the size of its result so far.
+    fn bytes(&self) -> usize {
+        match self {
+            Query::Multi(multi) => multi.payload(),
+            Query::Ephemerals(scan) => scan.encoded_len(),
+        }
+    }
+
     fn op(&self) -> OpCode {
         match self {
             Query::Multi(multi) => multi.op(),
@@ -38,6 +47,8 @@ impl Query {
 struct LongRead {
     slot: u32,
     query: Query,
+    /// Its share of the budget for replies, once it is large.
+    share: Option<Share>,
     /// How its last slice ended, and the zxid of the tree at that time.
     outcome: Option<(Result<Progress, ErrorCode>, Zxid)>,
 }
@@ -53,9 +64,18 @@ impl LongReads {
         self.queue.is_empty()
     }
 
+    /// Returns true if there is a read, and it does not wait for its share.
+    pub(super) fn can_continue(&self) -> bool {
+        self.queue.front().is_some_and(|read| read.share.as_ref().is_none_or(Share::is_granted))
+    }
+
+    pub(super) fn has_share(&self) -> bool {
+        self.queue.front().is_some_and(|read| read.share.is_some())
+    }
+
     /// Queues the request of a connection.
     pub(super) fn push(&mut self, slot: u32, query: Query) {
-        self.queue.push_back(LongRead { slot, query, outcome: None });
+        self.queue.push_back(LongRead { slot, query, share: None, outcome: None });
     }
 
     /// Drops the request of a connection that is gone.
@@ -76,7 +96,8 @@ impl LongReads {
 impl Worker {
     /// Executes one slice of the first long read, if there is one.
     pub(super) fn continue_long_read(&mut self, tree: &Tree) {
-        let Some(read) = self.long_reads.queue.front_mut() else { return };
+        let can_continue = self.long_reads.can_continue();
+        let Some(read) = self.long_reads.queue.front_mut().filter(|_| can_continue) else { return };
         let conn = &self.conns[read.slot as usize];
         let progress = match conn.phase {
             Phase::Open(session) => {
@@ -93,13 +114,18 @@ impl Worker {
             _ => Ok(Progress::Lost),
         };
         read.outcome = (progress != Ok(Progress::Partial)).then(|| (progress, tree.last_applied()));
+        if read.outcome.is_none() && read.query.bytes() > LARGE {
+            read.share.get_or_insert_with(|| self.large_reads.request_reply());
+        }
     }
 
     /// Encodes the reply to a read that [`Worker::run_long_work_slice`] has completed. Call it after releasing the tree's lock,
     /// and before the next [`Worker::deliver`].
     pub fn finish_long_read(&mut self, now: Duration) {
         let finished = self.long_reads.queue.pop_front_if(|read| read.outcome.is_some());
-        let Some(LongRead { slot, query, outcome: Some((progress, zxid)) }) = finished else { return };
+        let Some(LongRead { slot, query, share, outcome: Some((progress, zxid)) }) = finished else { return };
+        self.large_reads.answered(slot);
+        share.into_iter().for_each(|share| self.large_reads.sends(slot, share, query.bytes()));
         let Some((xid, since)) = self.end_aside(slot) else { return };
         let header = ReplyHeader { xid, zxid, error: 0 };
         match progress {

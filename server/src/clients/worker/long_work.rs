@@ -18,7 +18,7 @@ use std::time::Duration;
 impl Worker {
     /// Returns true if [`Worker::run_long_work_slice`] has work.
     pub fn has_long_work(&self) -> bool {
-        !self.long_lists.is_idle() || !self.long_reads.is_empty() || !self.closed_with_watches.is_empty()
+        !self.long_lists.is_idle() || self.long_reads.can_continue() || !self.closed_with_watches.is_empty()
     }
 
     /// Takes one step of it. Call [`Worker::finish_long_read`] afterwards. Requests that waited for it continue with the next

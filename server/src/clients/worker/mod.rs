@@ -30,6 +30,7 @@ mod figures;
 mod handshake;
 mod incoming;
 mod keeper;
+mod large_reads;
 mod login;
 mod long_lists;
 mod long_reads;
@@ -45,6 +46,7 @@ mod timeouts;
 pub use conn::{ConnCounters, Latencies, UnsentReplies};
 pub use figures::{WorkerCounters, WorkerFigures};
 pub use keeper::is_multi_read;
+pub use large_reads::ReadBudgets;
 pub use login::{LoginOptions, LoginStep, LoginStepDone};
 pub use queue::ByteQueue;
 pub use reads::{View, answer_plain_read};
@@ -66,6 +68,7 @@ use corral_proto::response::Response;
 use corral_proto::{ErrorCode, JuteError, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
 use extended_writes::{ExtendedWrite, is_extended_write};
 use incoming::Incoming;
+use large_reads::LargeReads;
 use long_lists::LongLists;
 use long_reads::LongReads;
 use queue::SpareBuffers;
@@ -130,6 +133,7 @@ pub struct Worker {
     watches: Watches,
     long_lists: LongLists,
     long_reads: LongReads,
+    large_reads: LargeReads,
     slice: SliceLimits,
     /// The work of the reads since the worker last asked whether it should yield ([`slices`]).
     read_work: usize,
@@ -181,6 +185,7 @@ impl Worker {
             watches,
             long_lists: LongLists::new(),
             long_reads: LongReads::default(),
+            large_reads: LargeReads::default(),
             slice: SliceLimits::PRODUCTION,
             read_work: 0,
             closed_with_watches: Vec::new(),
@@ -225,7 +230,8 @@ impl Worker {
     /// too many requests wait, nor during a shutdown.
     pub fn wants_more(&self, slot: u32) -> bool {
         let conn = &self.conns[slot as usize];
-        let full = conn.waiting.len() >= HELD_MAX || conn.held.is_full() || conn.has_unread_replies();
+        let full =
+            conn.waiting.len() >= HELD_MAX || conn.held.is_full() || conn.has_unread_replies() || conn.waits_for_share;
         matches!(conn.phase, Phase::New | Phase::Open(_)) && !full && !self.is_crowded(conn) && !self.is_shutting_down
     }
 
@@ -244,7 +250,10 @@ impl Worker {
         slot: u32,
         frame: &[u8],
     ) -> ControlFlow<()> {
-        self.unanswered.large.release(std::mem::take(&mut self.conns[slot as usize].receiving));
+        if let received @ 1.. = std::mem::take(&mut self.conns[slot as usize].receiving) {
+            self.unanswered.large.release(received);
+            self.large_reads.received(slot);
+        }
         self.counters.received_bytes += 4 + frame.len() as u64;
         match self.conns[slot as usize].phase {
             Phase::New => {
@@ -591,7 +600,7 @@ impl Worker {
     /// Returns true if the client waits for replies. One that does not read those it has got does not.
     pub fn owes_replies(&self, slot: u32) -> bool {
         let conn = &self.conns[slot as usize];
-        !conn.waiting.is_empty() && !conn.has_unread_replies()
+        (!conn.waiting.is_empty() || conn.waits_for_share) && !conn.has_unread_replies()
     }
 
     /// Returns false while the worker waits for the connection's handshake.
@@ -617,7 +626,11 @@ impl Worker {
     /// Memory held for the clients, each part with its upper bound.
     pub fn held(&self) -> impl Iterator<Item = BudgetState> {
         let of = |(_, conn): (usize, &Conn)| conn.held_for_client();
-        self.conns.iter().flat_map(of).chain([self.sent_bytes.of("writes"), self.spare_buffers.held()])
+        self.conns.iter().flat_map(of).chain([
+            self.sent_bytes.of("writes"),
+            self.spare_buffers.held(),
+            self.large_reads.held(),
+        ])
     }
 
     /// The details of one connection for `cons`: its session and timeout in ms, its counters, and its

@@ -315,6 +315,11 @@ impl MultiRead {
         }
     }
 
+    /// The bytes of data and names in the results so far.
+    pub(super) fn payload(&self) -> usize {
+        self.payload
+    }
+
     /// The number of reads.
     pub(super) fn read_count(&self) -> usize {
         self.reads.len()

@@ -77,6 +77,9 @@ impl Worker {
         if !conn.has_unread_replies() && self.long_lists.release(slot) {
             conn.out.shrink();
         }
+        if conn.idle_bytes().is_some_and(|bytes| !self.spare_buffers.may_keep(&mut conn.kept, bytes)) {
+            conn.shrink();
+        }
         // No more bytes of events can be unread than bytes in all.
         let unread = conn.out.rest().len() + self.long_lists.events_of(slot).map_or(0, |events| events.rest().len());
         let read = conn.events.held().saturating_sub(unread);
@@ -91,8 +94,13 @@ impl Worker {
         self.conns[slot as usize].unsent.take()
     }
 
-    /// Frees the large buffers that no connection uses. Call it now and then.
+    /// Frees the buffers that no connection uses. Call it now and then.
     pub fn free_spare_buffers(&mut self) {
         self.spare_buffers.free();
+        for (_, conn) in &mut self.conns {
+            if std::mem::take(&mut conn.kept) > 0 && conn.idle_bytes().is_some() {
+                conn.shrink();
+            }
+        }
     }
 }

@@ -15,6 +15,8 @@ pub struct ByteQueue {
     gone: usize,
 }
 
+/// Every idle connection may keep this many bytes, so that a ping allocates nothing.
+const SMALL: usize = 512;
 /// A buffer with more bytes than this is large.
 const KEEP: usize = 64 << 10;
 /// Larger buffers are not shared. A client that does not read a short reply would keep one in memory.
@@ -57,6 +59,10 @@ impl ByteQueue {
         &self.bytes[self.gone..]
     }
 
+    pub(super) fn capacity(&self) -> usize {
+        self.bytes.capacity()
+    }
+
     /// Removes the first `n` bytes.
     pub fn advance(&mut self, n: usize) {
         self.gone += n;
@@ -88,12 +94,14 @@ pub(super) struct SpareBuffers {
     /// The last one was used last, so it is most likely in the processor's cache.
     buffers: Vec<Vec<u8>>,
     held: Budget,
+    /// The bytes of smaller buffers that idle connections have kept. They count against the same bound.
+    kept: usize,
 }
 
 impl SpareBuffers {
     /// Keeps at most `max` bytes.
     pub(super) fn new(max: usize) -> SpareBuffers {
-        SpareBuffers { buffers: Vec::new(), held: Budget::new(max) }
+        SpareBuffers { buffers: Vec::new(), held: Budget::new(max), kept: 0 }
     }
 
     /// Gives a buffer to a queue that becomes large with `more` bytes, if there is one.
@@ -110,18 +118,28 @@ impl SpareBuffers {
 
     /// Takes the large buffer of a queue that is empty. Frees it if it is too large, or if there is no room.
     pub(super) fn take_from(&mut self, queue: &mut ByteQueue) {
-        let room = SHARED_MAX.min(self.held.max() - self.held.held());
+        let room = SHARED_MAX.min(self.held.max() - self.held.held() - self.kept);
         if let Some(bytes) = queue.take_large_buffer().filter(|bytes| bytes.capacity() <= room) {
             self.held.hold(bytes.capacity());
             self.buffers.push(bytes);
         }
     }
 
+    /// An idle connection that had `kept` bytes of buffers has `bytes` now. Returns false if it must free them.
+    pub(super) fn may_keep(&mut self, kept: &mut usize, bytes: usize) -> bool {
+        self.kept -= std::mem::take(kept);
+        if bytes > SMALL && self.kept + bytes <= (self.held.max() / 4).min(self.held.max() - self.held.held()) {
+            (*kept, self.kept) = (bytes, self.kept + bytes);
+        }
+        bytes <= SMALL.max(*kept)
+    }
+
+    /// Frees the large buffers, and forgets those of the connections.
     pub(super) fn free(&mut self) {
         *self = SpareBuffers::new(self.held.max());
     }
 
     pub(super) fn held(&self) -> BudgetState {
-        self.held.of("spare_buffers")
+        BudgetState { bytes: self.held.held() + self.kept, ..self.held.of("spare_buffers") }
     }
 }

@@ -312,7 +312,7 @@ impl Conns {
         if socket.fed
             && let Some(len) = socket.frames.incoming()
         {
-            worker.receives(slot, len);
+            if len > frame_max { worker.receives_oversized(slot, len) } else { worker.receives(slot, len) }
         }
         if socket.readable || !socket.fed {
             self.remember(worker, slot);

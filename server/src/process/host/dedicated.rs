@@ -1,6 +1,7 @@
 //! Tuning for a dedicated host: CPU pinning (`cpu.pin`), busy polling (`cpu.busyPollUs`) and memory locking (`memory.lock`).
 //!
-//! **Invariant**: a setting that the host does not permit causes one warning, and the server runs without it.
+//! **Invariants**: a setting that the host does not permit causes one warning, and the server runs without it. A setting that is
+//! off makes none of its system calls, because a seccomp filter may kill the process for them.
 
 use super::pinning::{running_on, set_of};
 use crate::config::HostConfig;
@@ -29,8 +30,8 @@ pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
     }
     granted.processors.iter().for_each(|processor| allowed.set(*processor));
     // This also takes the CPU quota of the control group into account.
-    let at_a_time = running_on(&allowed, available_parallelism).unwrap_or_else(|_| available_parallelism());
-    let at_a_time = at_a_time.map_or(1, usize::from);
+    let pinned = granted.processors.first().and_then(|_| running_on(&allowed, available_parallelism).ok());
+    let at_a_time = pinned.unwrap_or_else(available_parallelism).map_or(1, usize::from);
     if at_a_time < granted.processors.len() {
         tracing::warn!(
             "cpu.pin: the CPU quota (CPUQuota, --cpus) is {at_a_time} CPUs, and {threads} threads can exhaust it; \

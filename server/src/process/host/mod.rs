@@ -16,9 +16,6 @@ use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// File descriptors reserved for segments, snapshots, epochs and links to other members. Without a descriptor
-/// for its next segment, the log makes every write wait. If the limit is low, half of it is reserved.
-pub(super) const KEPT_DESCRIPTORS: u64 = 128;
 /// How long a closed connection is drained. With unread bytes, the kernel would send a reset, and the client
 /// could lose the last reply.
 pub(super) const DRAIN: Duration = Duration::from_secs(1);

@@ -6,8 +6,7 @@
 
 use super::placement::{self, CoreLoad};
 use super::{CoreHandle, Shared};
-use crate::config::Config;
-use crate::process::host::{KEPT_DESCRIPTORS, descriptors_max};
+use crate::process::host::{descriptors_max, open_descriptors};
 use crate::requests::identity::Identities;
 use corral_net::tls::Stream;
 use mio::net::TcpStream;
@@ -36,11 +35,9 @@ impl Arrival {
 impl Shared {
     /// Returns true if the server must refuse a new connection, because it has too many.
     pub(crate) fn is_full(&self, remote: SocketAddr) -> bool {
-        let handshaking = self.tls.as_ref().map_or(0, |tls| tls.figures.in_progress.load(Ordering::Relaxed));
-        let is_full =
-            (self.cores.iter().map(CoreHandle::assigned).sum::<usize>() + handshaking) as u64 >= self.conns_max.0;
+        let (max, by) = self.conns_max();
+        let is_full = self.open_conns() >= max;
         if is_full {
-            let (max, by) = self.conns_max;
             tracing::warn!("Too many connections - max is {max} ({by}); {remote} is refused");
         }
         is_full
@@ -86,10 +83,32 @@ impl CoreHandle {
     }
 }
 
-/// Computes [`Shared::conns_max`].
-pub(crate) fn conns_max(config: &Config) -> (u64, &'static str) {
-    let descriptors = descriptors_max();
-    let by_descriptors = (descriptors - KEPT_DESCRIPTORS.min(descriptors / 2), "the limit of open files");
-    let configured = config.max_cnxns.map(|max| (max.into(), "maxCnxns"));
-    configured.into_iter().fold(by_descriptors, Ord::min)
+/// File descriptors that are opened after startup: for segments, snapshots, epochs, HTTP connections and handshakes. Without a
+/// descriptor for its next segment, the log makes every write wait.
+const RESERVED: u64 = 128;
+/// And for each core thread, which may accept a connection that it refuses, or move its listeners.
+const RESERVED_PER_CORE: u64 = 3;
+/// And for each member: its link, its election connections, a transfer and its pending handshakes.
+const RESERVED_PER_MEMBER: u64 = 24;
+
+impl Shared {
+    /// The most client connections, and what sets that limit. If there are few descriptors, clients get half of the unused ones.
+    fn conns_max(&self) -> (u64, &'static str) {
+        let members = self.facts().members.as_ref().map_or(0, |members| members.all.len());
+        let reserved = RESERVED + RESERVED_PER_CORE * self.cores.len() as u64 + RESERVED_PER_MEMBER * members as u64;
+        let unused = self.unused_descriptors.load(Ordering::Relaxed);
+        let configured = self.config.max_cnxns.map(|max| (max.into(), "maxCnxns"));
+        configured.into_iter().fold((unused - reserved.min(unused / 2), "the limit of open files"), Ord::min)
+    }
+
+    fn open_conns(&self) -> u64 {
+        let handshaking = self.tls.as_ref().map_or(0, |tls| tls.figures.in_progress.load(Ordering::Relaxed));
+        (self.cores.iter().map(CoreHandle::assigned).sum::<usize>() + handshaking) as u64
+    }
+
+    /// Measures how many descriptors the server needs by itself. Call it when all threads have started.
+    pub(crate) fn count_descriptors(&self) {
+        let own = open_descriptors().saturating_sub(self.open_conns());
+        self.unused_descriptors.store(descriptors_max().saturating_sub(own), Ordering::Relaxed);
+    }
 }

@@ -58,8 +58,8 @@ pub(super) struct Shared {
     pub(super) cores: Vec<CoreHandle>,
     /// The connections from each address.
     pub(super) clients: Mutex<BTreeMap<IpAddr, usize>>,
-    /// Upper bound for client connections, and the name of the setting or limit that it comes from.
-    pub(super) conns_max: (u64, &'static str),
+    /// The file descriptors that are left after startup. Until then, half of those that were left before it.
+    pub(super) unused_descriptors: AtomicU64,
     pub(super) stopping: AtomicBool,
     /// Why a thread other than a core's had to stop the server.
     pub(super) failure: Mutex<Option<String>>,

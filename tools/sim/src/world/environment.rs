@@ -378,7 +378,7 @@ impl Jobs for SimulatedEnvironment<'_> {
                 let before = self.file_calls();
                 self.process.job_events.push_back(JobEvent::Purged(purge(&self.process.snapshots, &order)));
                 self.elsewhere += self.file_calls() - before;
-                self.world.prompt(self.process.id);
+                self.world.at(self.world.now, Event::Prompt(self.process.id));
             }
             Job::Scrub(order) => self.scrub(order),
             Job::Compact(_) => unreachable!("simulated members purge their logs"),

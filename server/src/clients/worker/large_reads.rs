@@ -1,0 +1,175 @@
+//! Bounds the memory of large multiRead and getEphemerals requests over all cores, with backpressure.
+//!
+//! A connection takes a [`Share`] of one budget before it receives a request above `jute.maxbuffer`, and of another before its reply
+//! grows beyond [`LARGE`]. Shares are granted in the order in which they were requested.
+//!
+//! **Invariants**: whoever has a share for a reply waits for no other, so there is no deadlock; a client that is slow to send or to
+//! read loses its share after [`GRACE`] and counts as a busy connection, so it cannot block the others.
+//!
+//! **Not here**: executing the reads ([`super::long_reads`]).
+
+use super::Worker;
+use super::conn::PendingRequest;
+use crate::budget::BudgetState;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A reply with more bytes than this needs a share.
+pub(super) const LARGE: usize = 1 << 20;
+/// The size of each budget in bytes. The last share that is granted may exceed it.
+const BYTES_MAX: usize = 16 << 20;
+const GRACE: Duration = Duration::from_secs(2);
+/// How often a worker that waits for a share checks whether other cores have returned theirs.
+const POLL: Duration = Duration::from_millis(1);
+
+/// The sizes of the shares of one budget, by their place in the queue.
+type Queue = Arc<Mutex<BTreeMap<u64, usize>>>;
+
+/// The two budgets. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct ReadBudgets {
+    requests: Queue,
+    replies: Queue,
+}
+
+/// A part of a budget, or a place in the queue for one, until it is dropped.
+pub(super) struct Share {
+    queue: Queue,
+    place: u64,
+    bytes: usize,
+}
+
+impl Share {
+    fn request(queue: &Queue, bytes: usize) -> Share {
+        let mut shares = queue.lock();
+        let place = shares.last_key_value().map_or(0, |(last, _)| last + 1);
+        shares.insert(place, bytes);
+        Share { queue: queue.clone(), place, bytes }
+    }
+
+    pub(super) fn is_granted(&self) -> bool {
+        let shares = self.queue.lock();
+        shares.range(..self.place).try_fold(BYTES_MAX - 1, |left, (_, bytes)| left.checked_sub(*bytes)).is_some()
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.queue.lock().remove(&self.place);
+    }
+}
+
+/// What a connection does with its share.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Use {
+    /// It is not read until the share is granted.
+    Waiting,
+    Receiving,
+    /// The request has arrived, and is not answered yet.
+    Executing,
+    Sending,
+}
+
+struct Holder {
+    slot: u32,
+    share: Share,
+    usage: Use,
+    /// Since when the server has been waiting for the client.
+    since: Option<Duration>,
+}
+
+/// The shares of one worker's connections.
+#[derive(Default)]
+pub(super) struct LargeReads {
+    budgets: ReadBudgets,
+    holders: Vec<Holder>,
+    next_check: Option<Duration>,
+}
+
+impl LargeReads {
+    /// Asks for a share with which a reply of unknown size may be built.
+    pub(super) fn request_reply(&self) -> Share {
+        Share::request(&self.budgets.replies, BYTES_MAX)
+    }
+
+    /// The reply has these `bytes`, which its connection holds until they are sent.
+    pub(super) fn sends(&mut self, slot: u32, mut share: Share, bytes: usize) {
+        share.bytes = bytes;
+        share.queue.lock().insert(share.place, bytes);
+        self.holders.push(Holder { slot, share, usage: Use::Sending, since: None });
+    }
+
+    /// A request of this connection has been answered, so its oldest share for one is free.
+    pub(super) fn answered(&mut self, slot: u32) {
+        let oldest = self.holders.iter().position(|it| it.slot == slot && it.usage == Use::Executing);
+        oldest.into_iter().for_each(|at| _ = self.holders.remove(at));
+    }
+
+    /// The frame that a connection was receiving is complete.
+    pub(super) fn received(&mut self, slot: u32) {
+        let own = self.holders.iter_mut().filter(|it| it.slot == slot && it.usage == Use::Receiving);
+        own.for_each(|it| it.usage = Use::Executing);
+    }
+
+    pub(super) fn close(&mut self, slot: u32) {
+        self.holders.retain(|it| it.slot != slot);
+    }
+
+    pub(super) fn held(&self) -> BudgetState {
+        let granted = self.holders.iter().filter(|it| it.usage != Use::Waiting);
+        BudgetState { what: "large_reads", bytes: granted.map(|it| it.share.bytes).sum(), max: 2 * BYTES_MAX }
+    }
+}
+
+impl Worker {
+    /// Uses these budgets instead of its own. Call it before the first request.
+    pub fn share_read_budgets(&mut self, budgets: ReadBudgets) {
+        self.large_reads.budgets = budgets;
+    }
+
+    /// Like [`Worker::receives`], for a frame above `jute.maxbuffer`. Its connection is not read until it has a share.
+    pub fn receives_oversized(&mut self, slot: u32, len: usize) {
+        let conn = &mut self.conns[slot as usize];
+        if conn.receiving == 0 {
+            conn.waits_for_share = true;
+            let share = Share::request(&self.large_reads.budgets.requests, len);
+            self.large_reads.holders.push(Holder { slot, share, usage: Use::Waiting, since: None });
+        }
+        self.receives(slot, len);
+    }
+
+    /// Returns the shares that are no longer needed, and resumes the connections whose shares are granted. Call it in every turn.
+    pub fn review_large_reads(&mut self, now: Duration) {
+        self.large_reads.holders.retain_mut(|holder| {
+            let conn = &mut self.conns[holder.slot as usize];
+            if holder.usage == Use::Waiting && holder.share.is_granted() {
+                (holder.usage, conn.waits_for_share) = (Use::Receiving, false);
+                self.dirty.push(holder.slot);
+                // Its pings could not be read meanwhile.
+                conn.counters.active_at = now;
+            }
+            let is_queued = matches!(conn.waiting.front(), Some(PendingRequest::Aside { .. }));
+            match holder.usage {
+                Use::Executing if conn.waiting.is_empty() => false,
+                Use::Sending if !conn.has_unread_replies() => {
+                    conn.out.shrink();
+                    false
+                }
+                Use::Waiting => true,
+                Use::Receiving | Use::Executing if is_queued => {
+                    holder.since = None;
+                    true
+                }
+                _ => now < *holder.since.get_or_insert(now) + GRACE,
+            }
+        });
+        self.large_reads.next_check = Some(now + POLL);
+    }
+
+    /// When [`Worker::review_large_reads`] must be called, even without an event.
+    pub fn deadline(&self) -> Option<Duration> {
+        self.large_reads.next_check.filter(|_| !self.large_reads.holders.is_empty() || self.long_reads.has_share())
+    }
+}
