@@ -363,6 +363,34 @@ mod tests {
         assert_eq!(dump(&arrived), dump(&tree));
     }
 
+    /// Regression: the node had the open ACL in between, and nothing showed that the deletion was in the snapshot.
+    #[test]
+    fn a_new_acl_and_a_deletion_during_the_transfer_end_its_fuzzy_range() {
+        let (mut tree, mut bytes) = (small(), Vec::new());
+        let mut departure = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes);
+        let acl = AclList::from_encoded(b"\0\0\0\x01\0\0\0\x01\0\0\0\x02ip\0\0\0\x03::1").unwrap();
+        let later = [(5, Txn::SetAcl { path: "/a", acl, version: 1 }), (6, Txn::Delete { path: "/b" })];
+        later.iter().for_each(|(zxid, txn)| apply(&mut tree, *zxid, *txn));
+        while departure.step(&tree, 1, 1 << 20, &mut bytes) {}
+        let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
+        arrival.take(&bytes).unwrap();
+        let mut arrived = arrival.finish();
+        assert!(arrived.is_whole().unwrap_err().contains("ACL of the node \"/a\""));
+        for (zxid, txn) in later {
+            apply(&mut arrived, zxid, txn);
+            assert_eq!((arrived.is_whole(), arrived.exact_from()), (Ok(()), Zxid(zxid)));
+        }
+    }
+
+    #[test]
+    fn an_acl_number_that_the_table_lacks_grants_nothing() {
+        let (mut image, stat) = (Builder::new(1), StatPersisted::new(Zxid(1), 0, SessionId::NONE));
+        restore_node(&mut image, &BTreeMap::new(), "/a", None, 77, stat).unwrap();
+        let tree = image.finish_fuzzy(Zxid(1));
+        assert_eq!(Vec::from_iter(tree.acl(tree.find("/a").unwrap()).iter().map(|entry| entry.perms)), [0]);
+        assert!(tree.is_partial());
+    }
+
     /// Regression: the digest of such a tree was remembered as that after its last whole transaction, if people compare
     /// digests after this one. So a correct member looked as if its tree were wrong.
     #[test]

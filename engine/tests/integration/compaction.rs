@@ -9,6 +9,7 @@ use corral_engine::disk::files::{RealFiles, real};
 use corral_engine::history::compaction::compact;
 use corral_engine::history::scrub::{Checked, check};
 use corral_engine::history::truncation::truncate;
+use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::{DurablePart, LiveLogReader, LogOptions, segment};
 use corral_proto::Zxid;
 use std::fs;
@@ -67,11 +68,23 @@ fn a_dense_segment_and_one_with_another_link_stay_as_they_are() {
     let dir = memory_dir();
     let (_, parts) = write(dir.path(), [50_000; 12].into_iter().chain([100; 200]));
     fs::hard_link(&parts[1].path, dir.path().join("copy")).unwrap();
-    let files = || fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path()).collect::<Vec<PathBuf>>();
+    let files = || {
+        fs::read_dir(dir.path())
+            .unwrap()
+            .map(|file| file.unwrap().path())
+            .filter(|path| path.is_file())
+            .collect::<Vec<PathBuf>>()
+    };
     let before = files();
     assert_eq!(compact_all(&parts[..2]), 0);
     assert!(parts[..2].iter().all(|part| part.path.metadata().unwrap().len() == SEGMENT_BYTES));
     assert_eq!(files(), before);
+    let mut again = series();
+    assert_eq!(
+        (compact(&RealFiles, &parts[0].path, &mut again).unwrap(), again.bytes()),
+        (0, 0),
+        "it is not read again"
+    );
 }
 
 #[test]
@@ -128,4 +141,19 @@ fn corruption_of_a_compacted_segment_is_never_a_shorter_log() {
         }
     }
     assert!(reported > offsets().count() * 3 / 2, "{reported}");
+}
+
+/// Regression: a flipped bit in the header or in the first chunk cost the whole segment, and one in the index two chunks.
+#[test]
+fn one_flipped_bit_costs_at_most_one_chunk() {
+    let dir = memory_dir();
+    let (_, parts) = write(dir.path(), [20; 160]);
+    compact_all(&parts);
+    let (path, intact) = (&parts[0].path, fs::read(&parts[0].path).unwrap());
+    for at in (0..200).chain((200..intact.len()).step_by(97)) {
+        fs::write(path, [&intact[..at], &[intact[at] ^ 1 << (at % 8)], &intact[at + 1..]].concat()).unwrap();
+        let (segment, _) = OpenSegment::open_unchecked(parts[0].number, path.clone()).unwrap();
+        let lost = (4096..SEGMENT_BYTES as u32).step_by(4096).filter(|at| segment.batch(*at).unwrap().is_err()).count();
+        assert!(lost <= 64 && segment.header().block.bytes() == 4096, "byte {at} costs {lost} batches");
+    }
 }

@@ -1,7 +1,9 @@
 //! A server with `autopurge.purgeInterval=0` keeps every write, in about the space that ZooKeeper needs for it.
 
+use corral_engine::snapshot;
 use corral_engine::txnlog::recover;
-use corral_testkit::{Server, create, eventually, get, segments, temp_dir};
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::{Server, connect, create, eventually, get, segments, set, temp_dir};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
@@ -34,4 +36,36 @@ fn single_writes_are_kept_in_less_than_twice_zookeepers_space() {
     assert!(recover(&dir.path().join("corral-log"), |_| ()).unwrap().records > WRITES, "the log is complete");
     let server = Server::start(dir.path(), &settings);
     assert_eq!(get(&mut server.client(), &format!("/n{}", WRITES - 1)).as_deref(), Some(&data[..]));
+}
+
+/// Regression: a member that received a snapshot deleted all its snapshots and segments.
+#[test]
+fn a_history_that_a_snapshot_replaces_is_kept_until_purging_is_turned_on() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set("autopurge.purgeInterval=0\ncommitLogCount=1\nsnapshotSizeFactor=-1");
+    ensemble.start_each(&[&Implementation::Corral; 3]);
+    create(&mut connect(&[ensemble.address(1)]), "/early", b"").unwrap();
+    ensemble.kill(1);
+    (0..3).for_each(|n| create(&mut connect(&[ensemble.address(2)]), &format!("/n{n}"), b"").unwrap());
+    ensemble.start(1, &Implementation::Corral);
+    create(&mut connect(&[ensemble.address(1)]), "/late", b"").unwrap();
+    let kept = ensemble.dir(1).join("corral-log.superseded-1");
+    assert_eq!(recover(&kept, |_| ()).unwrap().records, 2);
+    ensemble.set("autopurge.purgeInterval=1");
+    ensemble.restart(1, &Implementation::Corral);
+    assert!(!kept.exists());
+}
+
+/// Regression: each start began to count at zero.
+#[test]
+fn restarts_do_not_postpone_a_snapshot() {
+    let dir = temp_dir();
+    let start = || Server::start(dir.path(), &["autopurge.purgeInterval=0", "snapCount=100"]);
+    for _ in 0..3 {
+        let server = start();
+        let mut client = server.client();
+        (0..40).for_each(|_| set(&mut client, "/", b"").unwrap());
+    }
+    let _server = start();
+    eventually("there is a snapshot", || snapshot::list(&dir.path().join("corral-snapshots")).unwrap().pop());
 }

@@ -3,10 +3,11 @@
 
 #![expect(clippy::disallowed_methods, reason = "a test prints how long its clients took")]
 
+use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{PathWatch, Request, SetDataRequest};
 use corral_testkit::crowd::{Crowd, SPARE_DESCRIPTORS, raise_descriptor_limit};
 use corral_testkit::{
-    Server, command_with_ulimit, create, get, high_water_mib, processor_time, segments, set, temp_dir,
+    Server, WAIT_MAX, command_with_ulimit, create, get, high_water_mib, processor_time, segments, set, temp_dir,
 };
 use std::time::{Duration, Instant};
 
@@ -83,4 +84,18 @@ fn replay(count: usize) {
         set(&mut client, "/n0", &[7; 30_000]).unwrap();
         server.kill();
     }
+}
+
+/// Regression: 32 core threads needed more descriptors than were reserved.
+#[test]
+fn leaked_connections_do_not_stop_segments_or_snapshots_with_many_cores() {
+    let dir = temp_dir();
+    let settings = ["coreThreads=48", "maxClientCnxns=0", "preAllocSize=64", "snapCount=20"];
+    let server = Server::run(command_with_ulimit("-n 600", dir.path(), &settings));
+    let mut client = server.client();
+    let leak = |_| BlockingClient::connect(server.address, Session::new(WAIT_MAX), WAIT_MAX).ok();
+    let leaked = Vec::from_iter((0..600).map_while(leak));
+    (0..100).for_each(|_| set(&mut client, "/", &[7; 30_000]).unwrap());
+    let log = server.log_text();
+    assert!(leaked.len() > 100 && log.contains("the limit of open files") && !log.contains("ERROR"), "{log}");
 }

@@ -11,6 +11,7 @@ mod download;
 mod durability;
 mod elections;
 mod ensemble;
+mod fuzzy_snapshots;
 mod in_place;
 mod keeper;
 mod limits;

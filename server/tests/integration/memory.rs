@@ -5,11 +5,13 @@
 
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::jute::{StrList, put_string};
+use corral_proto::keeper::{Batch, FEATURE_FLAGS_PATH, ReadKind};
 use corral_proto::request::{AddWatchMode, PathWatch, Request, SetWatchesRequest};
 use corral_proto::response::Response;
-use corral_proto::{EventType, Zxid};
+use corral_proto::{EventType, OpCode, Zxid};
 use corral_testkit::crowd::raise_descriptor_limit;
-use corral_testkit::{Server, WAIT_MAX, create, create_many, eventually, get, temp_dir};
+use corral_testkit::raw::{RawClient, payload};
+use corral_testkit::{Server, WAIT_MAX, create, create_many, eventually, get, high_water_mib, keeper, temp_dir};
 use std::path::Path;
 
 /// Number of packets for as many paths as one client may watch again at once.
@@ -63,6 +65,46 @@ fn idle_connections(count: usize) {
     let each = bytes_each(&server, "idle connections", count, || crowd = connect(count));
     assert!(each <= 4096, "{each} bytes");
     drop((warm, crowd));
+}
+
+/// Regression: each kept the buffers of its largest reply and its longest pipeline, 80 kB.
+#[test]
+fn idle_connections_return_their_buffers() {
+    let dir = temp_dir();
+    let server = server(dir.path());
+    create(&mut server.client(), "/config", &[7; 60_000]).unwrap();
+    let mut crowd = Vec::from_iter((0..900).map(|_| client(&server)));
+    let each = bytes_each(&server, "connections that were busy", crowd.len(), || {
+        crowd.iter_mut().for_each(|it| _ = get(it, "/config"))
+    });
+    assert!(each * crowd.len() < 12 << 20, "{each} bytes");
+}
+
+/// Regression: each client had its whole request and its whole reply in memory at the same time.
+#[test]
+fn large_multi_reads_share_one_budget() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["coreThreads=4"]);
+    let path = format!("/{}", "p".repeat(100_000));
+    create(&mut server.client(), &path, &[7; 200_000]).unwrap();
+    let reads = Batch::encode(&[keeper::read(ReadKind::GetData, &path); 80]);
+    let request = [&1i32.to_be_bytes()[..], &OpCode::MultiRead.code().to_be_bytes(), &reads].concat();
+    let before = high_water_mib(server.pid());
+    std::thread::scope(|scope| {
+        for _ in 0..32 {
+            scope.spawn(|| {
+                let mut client = RawClient::with_session(server.address, WAIT_MAX);
+                client
+                    .send([payload(1, &Request::GetData(PathWatch { path: FEATURE_FLAGS_PATH, watch: false }))])
+                    .unwrap();
+                client.receive().unwrap();
+                client.send([request.clone()]).unwrap();
+                assert!(client.receive().unwrap().len() > 16_000_000);
+            });
+        }
+    });
+    let grown = high_water_mib(server.pid()) - before;
+    assert!(grown < 4 * 45 + 64, "{grown} MiB");
 }
 
 /// Sets `count` watches like a client that reconnects, in twelve packets.

@@ -124,3 +124,14 @@ fn the_configuration_can_be_checked_without_a_start() {
         assert!(line.starts_with("error: ") && line.contains(word), "{output}");
     }
 }
+
+/// Regression: the unit gave Kafka's sample `dataDir` a new, empty `/tmp` at each start, and nothing warned.
+#[test]
+fn a_data_directory_that_may_not_survive_a_restart_is_reported() {
+    let unit = include_str!("../../packaging/debian/corral-server.corral.service");
+    assert!(!unit.contains("\nPrivateTmp=") && !unit.contains("\nProtectHome=yes"));
+    for (dir, why) in [("/tmp/zookeeper", "is temporary"), ("./data", "is relative"), ("/dev/shm/zk", "is in memory")] {
+        let output = command(dir.as_ref(), &[]).arg("--check-config").output().unwrap();
+        assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains(why), "{output:?}");
+    }
+}

@@ -12,6 +12,7 @@ mod reconfig;
 mod reconfig_clients;
 mod reconfig_oracle;
 mod replacement;
+mod round_trips;
 mod sasl;
 mod status_page;
 mod swap;

@@ -1,8 +1,11 @@
 //! The import of ZooKeeper's directories and `--revert` lose nothing, whichever step a crash interrupts. strace kills the server.
 
+use corral_testkit::namespaces::isolate_mounts;
 use corral_testkit::volumes::Volumes;
-use corral_testkit::{command, create, dump, external};
+use corral_testkit::{command, create, dump, external, succeed};
+use std::fs;
 use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 
 /// The system calls that change a name. An architecture has only some of them.
 const STEPS: [&str; 8] = ["rename", "renameat", "renameat2", "mkdir", "mkdirat", "unlink", "unlinkat", "rmdir"];
@@ -67,4 +70,46 @@ fn a_revert_that_is_killed_at_any_step_loses_nothing() {
         assert_eq!(volumes.tree(), tree, "{step} {nth}");
         is_killed
     });
+}
+
+/// Regression: every later start refused the interrupted import, because `dataDir` had no file of ZooKeeper.
+#[test]
+fn an_import_without_a_snapshot_is_repeated_after_a_kill() {
+    let volumes = Volumes::of_zookeeper(true);
+    fs::remove_file(volumes.data.join("version-2/snapshot.0")).unwrap();
+    assert!(kill_at(&volumes, "renameat2", 1, true, &[]));
+    assert_eq!(volumes.tree(), Volumes::of_zookeeper(true).tree());
+}
+
+/// Regression: the rename failed after the commit point, and neither server could start.
+#[test]
+fn a_directory_that_cannot_be_renamed_stops_a_conversion_before_its_commit_point() {
+    isolate_mounts();
+    let overlay = |dir: &Path| {
+        let [upper, work] = ["upper", "work"].map(|name| dir.with_extension(name));
+        [&upper, &work].iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        let options = format!(
+            "lowerdir={},upperdir={},workdir={},redirect_dir=off",
+            dir.display(),
+            upper.display(),
+            work.display()
+        );
+        succeed(external("mount").args(["-t", "overlay", "overlay", "-o", &options]).arg(dir));
+    };
+    let volumes = Volumes::of_zookeeper(true);
+    overlay(&volumes.log);
+    volumes.refuses(&["lower layer"]);
+    assert!(volumes.has_zookeepers_files("version-2"));
+    succeed(external("umount").arg(&volumes.log));
+
+    let (tree, log) = (volumes.tree(), volumes.log.join("corral-log"));
+    let refuses = |mounted: &Path, why: &str| {
+        assert!(String::from_utf8_lossy(&volumes.revert().stderr).contains(why));
+        assert_eq!(volumes.tree(), tree);
+        succeed(external("umount").arg("--lazy").arg(mounted));
+    };
+    succeed(external("mount").arg("--bind").args([&log, &log]));
+    refuses(&log, "mount point");
+    overlay(&volumes.data);
+    refuses(&volumes.data, "lower layer");
 }

@@ -11,3 +11,4 @@ mod read_faults;
 mod read_only_config;
 mod server_ids;
 mod service;
+mod small_volumes;

@@ -102,3 +102,13 @@ fn systemd_accepts_the_unit() {
     let is_expected = |line: &str| line.contains("/usr/bin/corral-server is not executable");
     assert!(stderr.lines().all(is_expected), "{stderr}");
 }
+
+/// Regression: a seccomp filter killed the server for probing features that were off.
+#[test]
+fn a_feature_that_is_off_makes_none_of_its_system_calls() {
+    let dir = temp_dir();
+    let server = command(dir.path(), &["log.io=pwrite", "scrub.intervalSeconds=0", "snapCount=2"]);
+    let server =
+        Server::run(with_fault(&server, "sched_setaffinity,setpriority,mlockall,io_uring_setup", "signal=KILL"));
+    (0..10).for_each(|n| create(&mut server.client(), &format!("/n{n}"), b"").unwrap());
+}

@@ -20,6 +20,8 @@ pub fn java(class_path: &str) -> Command {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
+    /// 3.4.14, which cannot share an ensemble with Corral.
+    V3_4,
     /// 3.8.0, from Debian's package.
     V3_8,
     /// 3.9.5, or the release whose jars are in the directory `CORRAL_TEST_ZOOKEEPER_JARS`.
@@ -30,6 +32,7 @@ impl Release {
     /// The directory with the jars of this release.
     pub fn jars(self) -> PathBuf {
         match self {
+            Release::V3_4 => installed("zookeeper-3.4"),
             Release::V3_8 => installed(&format!("{DEBIAN_JARS}/zookeeper.jar")).with_file_name(""),
             Release::V3_9 => {
                 std::env::var_os("CORRAL_TEST_ZOOKEEPER_JARS").map_or_else(|| installed("zookeeper"), PathBuf::from)
@@ -41,6 +44,7 @@ impl Release {
     pub fn class_path(self) -> String {
         let jars = self.jars().display().to_string();
         match self {
+            Release::V3_4 => format!("{jars}/*"),
             // The directory has several SLF4J bindings. The first one is used, and one of them logs nothing.
             Release::V3_8 => format!("{jars}/slf4j-simple.jar:{jars}/zookeeper.jar:{jars}/*"),
             Release::V3_9 => {

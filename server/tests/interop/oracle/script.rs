@@ -367,7 +367,7 @@ impl Script {
 
     fn past_watches(&mut self) -> PastWatches {
         let (op, count) = match self.release {
-            Release::V3_8 => (OpCode::SetWatches, 3),
+            Release::V3_4 | Release::V3_8 => (OpCode::SetWatches, 3),
             Release::V3_9 => self.values.one_of(&[(OpCode::SetWatches, 3), (OpCode::SetWatches2, 5)]),
         };
         let list = |_| (0..self.values.random.random_range(0..3)).map(|_| self.values.text_path()).collect();

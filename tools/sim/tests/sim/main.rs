@@ -17,7 +17,7 @@ use corral_engine::disk::metered::Metered;
 use corral_sim::plan::Plan;
 use corral_sim::settings::KEEPER_SEEDS;
 use corral_sim::{Counts, enumeration, in_parallel, journal, simulate};
-use plans::{AT_ONCE, HAND_OVER, SIZE, after_an_outage, default_plan, without_a_disk};
+use plans::{AT_ONCE, HAND_OVER, SIZE, after_an_outage, default_plan, with_small_volumes, without_a_disk};
 use std::panic::catch_unwind;
 use std::path::Path;
 use std::thread::available_parallelism;
@@ -61,6 +61,18 @@ fn ensembles_with_production_timeouts_survive_random_faults() {
     let run = |seed| simulate(default_plan(seed).with_production_timeouts(), scratch.path(), false);
     let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
     assert!(counts.time > Duration::from_secs(20 * seeds) && counts.faults > seeds, "{counts:?}");
+}
+
+/// Every run ends with the check that all members serve and commit again.
+#[test]
+fn writes_never_block_for_good_on_the_smallest_volume() {
+    let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", 6));
+    let run = |seed| {
+        catch_unwind(|| simulate(with_small_volumes(seed), scratch.path(), false))
+            .unwrap_or_else(|_| panic!("seed {seed} fails"))
+    };
+    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+    assert!(counts.commits > 300 * seeds, "{counts:?}");
 }
 
 /// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log, which

@@ -55,6 +55,21 @@ fn in_rounds(seed: u64, size: Size, every_ms: u64, round: impl Fn(usize) -> Vec<
     Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: faults.collect() }
 }
 
+/// Each server has a volume of the least size that the manual states, and no snapshot is due by itself. Servers crash, lag, and are
+/// cut off.
+pub(crate) fn with_small_volumes(seed: u64) -> Plan {
+    let servers = if seed.is_multiple_of(4) { 1 } else { 3 };
+    let round = |count: usize| {
+        let member = (seed as usize + count) % servers;
+        let alone = Kind::Partition((0..servers).map(|other| other == member).collect());
+        let kinds = [Kind::Death(member), Kind::SlowDisk(member), alone, Kind::Blackout, Kind::Burst(16)];
+        vec![(kinds[(seed as usize / 4 + count) % kinds.len()].clone(), 20 + seed % 7 * 50)]
+    };
+    let volume_bytes = Some(Bounds::volume_min(16 << 10, Settings::PLAIN.segment_bytes));
+    let settings = Settings { volume_bytes, snapshot_after: 1_000_000, ..Settings::PLAIN };
+    Plan { settings, ..in_rounds(seed, Size { servers, steps: 16_000, ..SIZE }, 150, round) }.with_production_timeouts()
+}
+
 /// A plan in which the operator asks for `changes` in turn, each after the faults that `round` returns.
 fn with_changes(seed: u64, changes: &[Change], round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
     let reconfig = Some(Reconfig { spares: 3, is_standalone_enabled: false, keeps_redundancy: false });

@@ -1,0 +1,116 @@
+//! A real ZooKeeper writes, Corral imports its directories and reverts them, and ZooKeeper must serve exactly the committed writes.
+//!
+//! **Not here**: rolling swaps under load ([`super::swap`]).
+
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::zookeeper::Release;
+use corral_testkit::{connect, create, create_many, dump, is_logged, succeed, wait_until};
+use std::fs;
+use std::process::Command;
+
+const CORRAL: Implementation = Implementation::Corral;
+const WITHOUT_DIGESTS: &str = "digest.enabled=false\nsnapshot.compression.method=gz";
+const WITH_SHORT_RECORDS: &str = "serializeLastProcessedZxid.enabled=false\ncloseSessionTxn.enabled=false";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Role {
+    Standalone,
+    Member,
+    /// The leader stops with an uncommitted write, and Corral finds no quorum on its directories.
+    WithTail,
+}
+
+#[test]
+fn a_sample() {
+    round_trip(Release::V3_9, WITHOUT_DIGESTS, Role::WithTail, true, false);
+}
+
+#[test]
+#[ignore = "slow; `.ci/full convert` runs it"]
+fn with_3_4() {
+    matrix(Release::V3_4, &[""]);
+}
+
+#[test]
+#[ignore = "slow; `.ci/full convert` runs it"]
+fn with_3_8() {
+    matrix(Release::V3_8, &["", WITHOUT_DIGESTS]);
+}
+
+#[test]
+#[ignore = "slow; `.ci/full convert` runs it"]
+fn with_3_9() {
+    matrix(Release::V3_9, &["", WITHOUT_DIGESTS]);
+}
+
+#[test]
+#[ignore = "slow; `.ci/full convert` runs it"]
+fn with_short_records() {
+    round_trip(Release::V3_9, WITH_SHORT_RECORDS, Role::Member, false, true);
+}
+
+fn matrix(release: Release, settings: &[&str]) {
+    for settings in settings {
+        for role in [Role::Standalone, Role::Member, Role::WithTail] {
+            (0..4).for_each(|bits| round_trip(release, settings, role, bits & 1 == 1, bits & 2 == 2));
+        }
+    }
+}
+
+fn round_trip(release: Release, settings: &str, role: Role, has_log_dir: bool, has_snapshot: bool) {
+    println!("{release:?}, {settings:?}, {role:?}, dataLogDir: {has_log_dir}, snapshot: {has_snapshot}");
+    let (apache, mut ensemble) =
+        (Implementation::Apache(release), Ensemble::new(if role == Role::Standalone { 1 } else { 3 }, 0));
+    let all = 1..=ensemble.count();
+    let log_dirs =
+        Vec::from_iter(all.clone().map(|id| ensemble.dir(id).with_extension(if has_log_dir { "datalog" } else { "" })));
+    for id in all.clone() {
+        let (log_dir, count) = (log_dirs[id - 1].display(), if has_snapshot { 20 } else { 2000 });
+        ensemble.set_for_member(id, &format!("{settings}\ndataLogDir={log_dir}\nsnapCount={count}"));
+    }
+    ensemble.start_all(&apache);
+    let first = if role == Role::Standalone { 1 } else { ensemble.leader() };
+    let (address, others) = (ensemble.address(first), all.clone().filter(|id| *id != first));
+    let mut client = connect(&[address]);
+    (0..30).for_each(|n| create(&mut client, &format!("/n{n}"), b"value").unwrap());
+    let mut tree = dump(address);
+    others.clone().for_each(|id| assert_eq!(dump(ensemble.address(id)), tree));
+    std::thread::scope(|scope| {
+        if role == Role::WithTail {
+            others.clone().for_each(|id| ensemble.pause(id));
+            scope.spawn(|| create(&mut client, "/uncommitted", b"").unwrap_err());
+            wait_until("the leader logs the write", || is_logged(&log_dirs[first - 1], b"/uncommitted"));
+        }
+        all.clone().for_each(|id| ensemble.kill(id));
+    });
+    for file in fs::read_dir(ensemble.dir(first).join("version-2")).unwrap().flatten() {
+        if !has_snapshot && file.file_name().to_string_lossy().starts_with("snapshot.") {
+            fs::remove_file(file.path()).unwrap();
+        }
+    }
+    if role == Role::WithTail {
+        ensemble.start(first, &CORRAL);
+        ensemble.await_log(first, "restored in");
+    } else {
+        ensemble.start_all(&CORRAL);
+        assert_eq!(dump(address), tree);
+        let mut client = connect(&[address]);
+        create_many(&mut client, &["/ephemeral-1", "/ephemeral-2"].map(str::to_owned), 1);
+        create(&mut client, "/later", b"").unwrap();
+        client.close().unwrap();
+        tree = dump(address);
+    }
+    let converted = ensemble.running();
+    converted.iter().for_each(|id| ensemble.kill(*id));
+    converted
+        .iter()
+        .for_each(|id| _ = succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).arg("--revert")));
+    others.for_each(|id| ensemble.start(id, &apache));
+    ensemble.await_all();
+    ensemble.start(first, &apache);
+    ensemble.await_all();
+    for id in all {
+        assert_eq!(dump(ensemble.address(id)), tree, "server {id}");
+        assert!(!ensemble.log_text(id).contains("Digests are not matching"));
+    }
+}
