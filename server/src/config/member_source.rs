@@ -70,6 +70,10 @@ pub(super) fn choose(me: ServerId, configured: &Configuration, stored: &Membersh
     let is_behind = configured.version() > Zxid::ZERO && configured.version() < stored.version();
     let (old, new) = (stored.ensemble(), configured.ensemble());
     let has_several = new.voters().len() > 1;
+    // The pending list counts, too, because it may be active on other members.
+    let may_replace = |it: &Configuration| {
+        has_same_voters(configured, it) || has_several && !it.ensemble().is_quorum(|id| !new.is_voter(id))
+    };
     if is_behind || is_same_list(configured, stored.committed()) || mutation::is_on(Mutation::StoredListsOutrankEdits) {
         Source::Stored
     } else if is_reconfigured(stored) {
@@ -77,7 +81,7 @@ pub(super) fn choose(me: ServerId, configured: &Configuration, stored: &Membersh
         if is_alone && has_several { Source::Conflict } else { Source::Stored }
     } else if old.voters().eq([me]) && has_several {
         if is_reconfigurable { Source::Growing } else { Source::Edited }
-    } else if has_same_voters(configured, stored.committed()) || has_several && !old.is_quorum(|id| !new.is_voter(id)) {
+    } else if stored.configurations().all(|it| may_replace(it)) {
         Source::Edited
     } else {
         Source::Stored
@@ -122,5 +126,15 @@ mod tests {
         let list = |line| Configuration::parse(&format!("server.1={line}")).unwrap();
         let lines = ["0.0.0.0:1:2;3", "a:1:2", "b:1:2;3", "a:1:4;3", "a:1:2;4"];
         assert_eq!(lines.map(|line| is_same_list(&list("a:1:2;3"), &list(line))), [true, true, false, false, false]);
+    }
+
+    #[test]
+    fn an_edit_must_not_drop_a_quorum_of_the_pending_list() {
+        let stored = Membership::new(voters(5, Zxid::new(1, 0)).into(), Some(voters(3, Zxid::new(2, 0)).into()));
+        let edit = Configuration::parse(&voters(5, Zxid::ZERO).lines()[2..].join("\n")).unwrap();
+        assert_eq!(
+            [&stored.with_pending(None), &stored].map(|it| choose(ServerId(3), &edit, it, true)),
+            [Source::Edited, Source::Stored]
+        );
     }
 }

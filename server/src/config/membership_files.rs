@@ -179,7 +179,10 @@ impl MembershipFiles {
             self.replace(&self.dir.join(COMMITTED), committed.to_string().as_bytes(), None)?;
             self.stored = committed.version();
         }
-        self.store_pending(&self.dir.join(PENDING), pending.map(|pending| &**pending))?;
+        // An edit that discards a pending list must find that list again after a restart, because it must not go back behind it.
+        if pending.is_some() || members.membership.version_floor() == committed.version() {
+            self.store_pending(&self.dir.join(PENDING), pending.map(|pending| &**pending))?;
+        }
         if let Some((path, version)) = self.config_file.take() {
             match self.store_beside(&path, version, members) {
                 Ok(()) => self.config_file = Some((path, committed.version().max(version))),

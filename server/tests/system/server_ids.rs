@@ -1,6 +1,6 @@
 //! Two hosts with one server id: a replaced host that boots again, and a clone. Host 4 is the second one.
 
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{Ensemble, Implementation, TICK};
 use corral_testkit::membership::{OBSERVER, PARTICIPANT, add, remove};
 use corral_testkit::{connect, create, dump, eventually, external, metric, wait_until};
 use std::fs;
@@ -112,6 +112,25 @@ fn a_paused_server_no_longer_counts_once_its_copy_has_taken_over() {
     ensemble.network().partition(&[leader, 4], &[other, 3]);
     ensemble.resume(3);
     ensemble.await_log(3, "another server has taken over as server 3");
+}
+
+/// Regression: it deleted the pending list when it learned its host, and could go back behind that list after a restart.
+#[test]
+fn an_edited_server_with_a_wildcard_line_keeps_the_pending_list_that_it_discards() {
+    let mut ensemble = three_and_a_twin(3, |_| RECONFIGURABLE.to_owned());
+    let first = ensemble.configuration(3);
+    (1..=3).for_each(|id| ensemble.kill(id));
+    let pending = ensemble.dir(3).join("membership/zoo.cfg.dynamic.next");
+    fs::write(&pending, format!("{}\nversion=900000000", first.members())).unwrap();
+    ensemble.unset(3, &["server.", "dynamicConfigFile"]);
+    ensemble.set_for_member(
+        3,
+        &format!("{}\n{};2181", ensemble.participants(&[1, 2, 4]).replace(',', "\n"), own_wildcard(3)),
+    );
+    [3, 1].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    ensemble.await_log(3, "a leader needs all of");
+    ensemble.assert_nobody_serves_for(TICK * 4);
+    assert!(pending.exists());
 }
 
 /// Regression: the first leader published its wildcard, and each member showed its own replacement after a restart.

@@ -351,10 +351,20 @@ impl Admission {
         may_witness.then_some(&credentials.roster)
     }
 
-    /// Returns true if all voters are connected, and none is ahead of this leader. Waiting would then bring no write back.
+    /// Returns true if all voters are connected, and none is ahead of this leader. Waiting would then bring no write back. A host that
+    /// was replaced does not stand for its voter, because its successor may only be down.
     fn has_newest_of_all(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> bool {
-        let is_behind = |link| self.applicants[link].claim.as_ref().is_none_or(|it| it.history <= context.own.history);
-        context.membership.ensemble().voters().all(|id| id == context.me || incumbents.get(&id).is_some_and(is_behind))
+        context.membership.ensemble().voters().all(|id| {
+            let is_present = |claim: &Claim| {
+                let was_replaced =
+                    claim.credentials.was_holder && claim.history.0 > 0 && !claim.has_history_of(id, context.roster());
+                claim.history <= context.own.history && !was_replaced
+            };
+            match incumbents.get(&id) {
+                Some(link) => self.applicants[link].claim.as_ref().is_none_or(is_present),
+                None => id == context.me && is_present(context.own),
+            }
+        })
     }
 
     /// Returns true if enough voters are connected to fence the old holder of `id`.

@@ -45,19 +45,18 @@ fn after_a_write(current: &[i64], behind: &[i64]) -> Cluster {
 fn a_new_holder_gives_no_quorum_before_it_is_synchronized() {
     let cluster = &mut after_a_write(&[1, 3], &[2]);
     start(cluster, &[3, 2, RESTORED]);
-    // The learners get the roster, but not the history.
-    let has_promised = |cluster: &Cluster, id| cluster.members[&id].disk.accepted > 1;
+    let is_holder =
+        |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
     cluster.stabilize(
-        TICK * 3,
+        TICK * 40,
         |cluster, step| {
-            let (id, _) = cluster.parties(step);
-            id == ServerId(3) || !has_promised(cluster, id)
+            !is_holder(cluster) && (cluster.parties(step).0 != ServerId(2) || !matches!(step, Step::Flush(..)))
         },
         take,
     );
     crash(cluster, &[3, 2, RESTORED]);
-    let disk = &cluster.members[&ServerId(RESTORED)].disk;
-    assert!(disk.log.is_empty() && disk.credentials.as_ref().unwrap().was_holder);
+    assert!(is_holder(cluster));
+    assert_eq!([2, RESTORED].map(|id| cluster.members[&ServerId(id)].disk.log.len()), [0, 0]);
     start(cluster, &[2, RESTORED]);
     assert_eq!(serving(cluster), 0);
     start(cluster, &[3]);
@@ -73,4 +72,19 @@ fn a_server_that_has_lost_writes_does_not_witness_a_transfer() {
     assert_eq!(serving(cluster), 0);
     start(cluster, &[5]);
     assert_eq!(serving(cluster), 5);
+}
+
+#[test]
+fn a_replaced_host_does_not_stand_for_its_successor_when_all_ids_are_connected() {
+    let cluster = &mut after_a_write(&[1, 3], &[2]);
+    start(cluster, &[3, 2, RESTORED]);
+    assert_eq!(serving(cluster), 3);
+    crash(cluster, &[2]);
+    take(cluster, Step::Propose(ServerId(3)));
+    assert_eq!((serving(cluster), cluster.committed.len()), (2, 2));
+    crash(cluster, &[3, RESTORED]);
+    cluster.duplicate(ServerId(2), ServerId(8));
+    cluster.member(ServerId(8)).options.me = ServerId(3);
+    start(cluster, &[1, 2, 8]);
+    assert_eq!(serving(cluster), 0);
 }

@@ -510,6 +510,12 @@ fn larger_scope_two_hosts_with_one_id_and_a_second_leader_up_to_2m_transitions()
 
 #[test]
 #[ignore = "slow; run it in release mode"]
+fn larger_scope_edited_files_of_three_voters_up_to_5m_transitions() {
+    check(FIVE_MILLION, established(Forged, 3, &[1, 2, 4], budget(1, 0, 2, 0)).with(Twist::Edit), &[]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
 fn larger_scope_replacing_one_of_two_voters() {
     check(DepthFirst, established(Forged, 2, &[2, 3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
 }

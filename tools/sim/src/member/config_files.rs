@@ -89,10 +89,10 @@ impl ConfigFiles {
                 known.iter().any(|known| known.committed() == found.committed()) && known.iter().any(has_pending);
             // Until the first change, a file with other members counts as an edit. That of a joiner has other members, too.
             let is_edit = known.iter().any(|known| known.configurations().all(|it| it.version().counter() == 0))
-                && self
-                    .installed
-                    .as_ref()
-                    .is_some_and(|it| found.latest().has_same_members(it) && !stored.committed().has_same_members(it));
+                && self.installed.as_ref().is_some_and(|it| {
+                    found.latest().has_same_members(it)
+                        && known.iter().any(|known| !known.committed().has_same_members(it))
+                });
             let versions = |it: &Membership| (it.version(), it.pending().map(|next| next.version()));
             assert!(
                 is_kept || is_edit,
