@@ -163,6 +163,8 @@ pub struct Election {
     is_declared_new: bool,
     /// A quorum of newcomers waits for the other voters.
     is_held_back: bool,
+    /// The voters whose latest vote says that they would lead only with all voters, because of an edit.
+    need_all: BTreeSet<ServerId>,
     /// See [`Election::may_count`].
     may_count: bool,
     /// The voters that were heard since this member began to look for a leader.
@@ -193,6 +195,7 @@ impl Election {
             finish_at: None,
             is_declared_new: false,
             is_held_back: false,
+            need_all: BTreeSet::new(),
             may_count: true,
             seen_voters: BTreeSet::new(),
             gone: BTreeSet::new(),
@@ -214,6 +217,7 @@ impl Election {
     pub(crate) fn designate(&mut self, leader: ServerId, zxid: Zxid, epoch: i64, out: &mut Outbox) -> Elected {
         self.own = Vote { leader: self.me, zxid, epoch };
         self.promoted_by.clear();
+        self.need_all.clear();
         self.end(Vote { leader, zxid, epoch }, self.round, out)
     }
 
@@ -252,6 +256,11 @@ impl Election {
         self.may_count
     }
 
+    /// Notes whether `voter` would lead only with all voters.
+    pub(crate) fn set_needs_all(&mut self, voter: ServerId, needs_all: bool) {
+        _ = if needs_all { self.need_all.insert(voter) } else { self.need_all.remove(&voter) };
+    }
+
     /// Returns true if all other voters took part in the last election.
     pub fn was_complete(&self) -> bool {
         self.membership.ensemble().voters().all(|voter| voter == self.me || self.seen_voters.contains(&voter))
@@ -273,6 +282,8 @@ impl Election {
             || (vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO);
         !is_newcomer
             || is_first
+// No voter that is ahead of that leader would follow it.
+|| self.need_all.contains(&vote.leader)
             || self.is_declared_new
             || mutation::is_on(Mutation::WipedMembersCount)
             || self

@@ -204,6 +204,17 @@ fn a_member_without_data_does_not_rely_on_a_follower() {
     assert!(!newcomer.may_count());
 }
 
+/// Regression: the last of two new servers never counted, so the leader of an edit waited for it in every round.
+#[test]
+fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
+    let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+    let old = vote(2, Zxid::new(4, 7).0, 4);
+    deliver(&mut newcomer, 3, notification(Following, old, 1));
+    newcomer.set_needs_all(ServerId(2), true);
+    assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some() && newcomer.may_count());
+}
+
 /// Member 1 has a new disk. Member 3 has led since its vote of round 1, and member 2 was away then.
 #[test]
 fn a_member_without_data_does_not_rely_on_what_another_one_said_before_it_led() {

@@ -3,6 +3,7 @@
 use crate::PeerOptions;
 use crate::harness::{Cluster, Run, Step, TICK};
 use corral_proto::ServerId;
+use corral_proto::peer::PacketKind;
 
 /// The host that has the id of server 1, and its data from before the write.
 const RESTORED: i64 = 9;
@@ -45,15 +46,15 @@ fn after_a_write(current: &[i64], behind: &[i64]) -> Cluster {
 fn a_new_holder_gives_no_quorum_before_it_is_synchronized() {
     let cluster = &mut after_a_write(&[1, 3], &[2]);
     start(cluster, &[3, 2, RESTORED]);
+    let is_history = |cluster: &Cluster, step| match step {
+        Step::Deliver(link, end) => {
+            matches!(cluster.links[&link].ends[end as usize].inbox[0].kind, PacketKind::Diff | PacketKind::Snap)
+        }
+        _ => false,
+    };
     let is_holder =
         |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
-    cluster.stabilize(
-        TICK * 40,
-        |cluster, step| {
-            !is_holder(cluster) && (cluster.parties(step).0 != ServerId(2) || !matches!(step, Step::Flush(..)))
-        },
-        take,
-    );
+    cluster.stabilize(TICK * 40, |cluster, step| !is_holder(cluster) && !is_history(cluster, step), take);
     crash(cluster, &[3, 2, RESTORED]);
     assert!(is_holder(cluster));
     assert_eq!([2, RESTORED].map(|id| cluster.members[&ServerId(id)].disk.log.len()), [0, 0]);

@@ -213,6 +213,7 @@ impl Peer {
             return;
         }
         let mut votes = Outbox::new();
+        self.election.set_needs_all(from, is_voter && matches!(annex.edit, Some((_, true))));
         self.election.set_promoted_by(from, annex.promoted.contains(&self.options.me));
         let elected = self.election.on_notification(now, from, notification, &mut votes);
         notify(votes, out);
