@@ -168,11 +168,11 @@ impl Node {
 }
 
 impl State {
-    /// The part of the capacity that no file takes.
+    /// The free bytes: the part of the capacity that no file takes, unless a test has set fewer.
     fn unused(&self) -> u64 {
         let files = self.nodes.iter().filter(|node| !node.is_dir).filter_map(|node| node.handle.metadata().ok());
         let used = files.filter(|file| file.nlink() > 0).map(|file| file.len());
-        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(used.sum()))
+        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(used.sum())).min(self.room)
     }
 
     fn step(&mut self) -> io::Result<()> {
@@ -519,8 +519,8 @@ impl Files for SimulatedDisk {
     fn write(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
         let state = &mut *self.0.lock();
         state.step()?;
-        if state.capacity.is_some() && (at + bytes.len() as u64).saturating_sub(file.metadata()?.len()) > state.unused()
-        {
+        let growth = || file.metadata().map(|old| (at + bytes.len() as u64).saturating_sub(old.len()));
+        if state.capacity.is_some() && growth()? > state.unused() {
             return Err(io::ErrorKind::StorageFull.into());
         }
         file.write_all_at(bytes, at)?;
@@ -651,8 +651,7 @@ impl Files for SimulatedDisk {
     }
 
     fn room(&self, _: &Path) -> io::Result<u64> {
-        let state = self.0.lock();
-        Ok(state.room.min(state.unused()))
+        Ok(self.0.lock().unused())
     }
 }
 

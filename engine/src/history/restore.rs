@@ -219,3 +219,15 @@ impl TxnChunk {
         })
     }
 }
+
+/// Finds the end of a snapshot's fuzzy range by replaying the whole log over it.
+///
+/// # Errors
+/// When a file is corrupt or cannot be read.
+pub fn derive_fuzzy_end(snapshot: &Path, log: &Path) -> Result<Zxid, StorageError> {
+    let (mut tree, _) = reader::load(snapshot, 0, |_| ())?;
+    let newest = tree.newest_write();
+    recover_after(log, tree.last_applied(), |record| _ = tree.apply(&record.entry, None))?;
+    // A snapshot that an early release has imported without its log may have later zxids than any log reaches.
+    Ok(if newest > tree.last_applied() { tree.exact_from() } else { newest.max(tree.exact_from()) })
+}

@@ -5,15 +5,16 @@
 //! beside the snapshot, and [`super::reader`] puts that into the footer for every reader. An import does the same.
 //!
 //! **Invariants**: a history has one record, which names its snapshot by the zxid and the time in the header; the log is durable up
-//! to the recorded end. Without a valid record, as in earlier releases, [`derive()`] finds the end from the log.
+//! to the recorded end. Without a valid record, as in earlier releases, the end is
+//! [derived from the log](crate::history::restore::derive_fuzzy_end).
 
 use super::format::{Footer, Header};
-use super::reader;
 use crate::disk::files::Files;
 use crate::disk::note::Note;
 use crate::error::StorageError;
-use crate::txnlog::recover_after;
 use corral_proto::Zxid;
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 
 /// The name of the record in the directory of the snapshots.
@@ -29,7 +30,7 @@ fn key(header: &Header) -> String {
 /// When a file cannot be read or written.
 pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageError> {
     match super::list(dir)?.first().filter(|(start, _)| *start < end) {
-        Some((_, path)) => Note::write(files, dir, FILE, &format!("{}={:016x}\n", key(&reader::header(path)?), end.0)),
+        Some((_, path)) => Note::write(files, dir, FILE, &format!("{}={:016x}\n", key(&read_header(path)?), end.0)),
         None => Ok(()),
     }
 }
@@ -46,14 +47,8 @@ pub(super) fn widen(path: &Path, header: &Header, footer: Footer) -> Result<Foot
     Ok(end.filter(|end| *end > footer.end).map_or(footer, |end| Footer { end, digest: None, ..footer }))
 }
 
-/// Finds the end of a snapshot's fuzzy range by replaying the whole log over it.
-///
-/// # Errors
-/// When a file is corrupt or cannot be read.
-pub fn derive(snapshot: &Path, log: &Path) -> Result<Zxid, StorageError> {
-    let (mut tree, _) = reader::load(snapshot, 0, |_| ())?;
-    let newest = tree.newest_write();
-    recover_after(log, tree.last_applied(), |record| _ = tree.apply(&record.entry, None))?;
-    // A snapshot that an early release has imported without its log may have later zxids than any log reaches.
-    Ok(if newest > tree.last_applied() { tree.exact_from() } else { newest.max(tree.exact_from()) })
+fn read_header(path: &Path) -> Result<Header, StorageError> {
+    let mut bytes = [0; Header::LEN];
+    File::open(path).and_then(|mut file| file.read_exact(&mut bytes)).map_err(StorageError::io("read", path))?;
+    Ok(Header::parse(&bytes).map_err(|why| StorageError::Corrupt { file: path.to_owned(), offset: 0, why })?.0)
 }

@@ -68,8 +68,9 @@ pub fn read(
     path: &Path,
     mut each: impl FnMut(SnapshotItem<'_>) -> Result<(), String>,
 ) -> Result<Summary, StorageError> {
-    let mut source = Source::open(path)?;
-    let size = source.size;
+    let file = File::open(path).map_err(StorageError::io("open the snapshot", path))?;
+    let size = file.metadata().map_err(StorageError::io("read the size of the snapshot", path))?.len();
+    let mut source = Source { reader: BufReader::with_capacity(1 << 20, file), path: path.to_owned(), at: 0, size };
     let (header, crc) = source.header()?;
     let corrupt = |offset: u64, why: String| StorageError::Corrupt { file: path.to_owned(), offset, why };
     std::thread::scope(|scope| {
@@ -101,11 +102,6 @@ pub fn check(path: &Path, size: u64, reader: impl Read) -> Result<(), StorageErr
     let (header, mut crc) = source.header()?;
     while source.block(header.compression, &mut crc)?.kind != Kind::Footer {}
     Ok(())
-}
-
-/// Reads only the header of the snapshot at `path`.
-pub(super) fn header(path: &Path) -> Result<Header, StorageError> {
-    Ok(Source::open(path)?.header()?.0)
 }
 
 fn text(why: impl ToString) -> String {
@@ -213,14 +209,6 @@ struct Source<R> {
     path: PathBuf,
     at: u64,
     size: u64,
-}
-
-impl Source<BufReader<File>> {
-    fn open(path: &Path) -> Result<Self, StorageError> {
-        let file = File::open(path).map_err(StorageError::io("open the snapshot", path))?;
-        let size = file.metadata().map_err(StorageError::io("read the size of the snapshot", path))?.len();
-        Ok(Source { reader: BufReader::new(file), path: path.to_owned(), at: 0, size })
-    }
 }
 
 impl<R: Read> Source<R> {

@@ -513,6 +513,7 @@ mod tests {
             Ok(Job::Used(used)) => format!("{used:?}"),
             Ok(Job::Awaited(size)) => format!("{size} bytes are awaited"),
             Ok(Job::Release { recycle, delete }) => format!("release {} and {}", recycle.len(), delete.len()),
+            Ok(Job::LeaveFree { reserve, .. }) => format!("leave {} bytes", reserve.bytes),
             Err(_) => "nothing".to_owned(),
         }
     }

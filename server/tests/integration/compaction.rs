@@ -1,7 +1,8 @@
 //! A server with `autopurge.purgeInterval=0` keeps every write, in about the space that ZooKeeper needs for it.
 
 use corral_engine::snapshot;
-use corral_engine::txnlog::recover;
+use corral_engine::txnlog::{recover, recover_after};
+use corral_proto::Zxid;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::{Server, connect, create, eventually, get, segments, set, temp_dir};
 use rand::rngs::SmallRng;
@@ -50,7 +51,7 @@ fn a_history_that_a_snapshot_replaces_is_kept_until_purging_is_turned_on() {
     ensemble.start(1, &Implementation::Corral);
     create(&mut connect(&[ensemble.address(1)]), "/late", b"").unwrap();
     let kept = ensemble.dir(1).join("corral-log.superseded-1");
-    assert_eq!(recover(&kept, |_| ()).unwrap().records, 2);
+    assert_eq!(recover_after(&kept, Zxid::new(1, 0), |_| ()).unwrap().records, 2);
     ensemble.set("autopurge.purgeInterval=1");
     ensemble.restart(1, &Implementation::Corral);
     assert!(!kept.exists());

@@ -3,7 +3,7 @@
 use corral_engine::disk::files::real;
 use corral_engine::history::adoption::adopt;
 use corral_engine::history::epochs::Epochs;
-use corral_engine::history::restore::restore;
+use corral_engine::history::restore::{derive_fuzzy_end, restore};
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::snapshot::{self, fuzzy_range, reader};
 use corral_engine::tree::image::{Builder, NodeImage};
@@ -55,7 +55,7 @@ fn a_member_serves_only_once_the_acl_is_known_and_then_records_the_range() {
     assert_eq!(reader::read(&path, |_| Ok(())).unwrap().footer.end, set_at);
     // Earlier releases have no record.
     fs::remove_file(path.with_file_name(fuzzy_range::FILE)).unwrap();
-    assert_eq!(fuzzy_range::derive(&path, &dir.join("corral-log")).unwrap(), set_at);
+    assert_eq!(derive_fuzzy_end(&path, &dir.join("corral-log")).unwrap(), set_at);
 }
 
 #[test]

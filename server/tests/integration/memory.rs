@@ -18,10 +18,10 @@ use std::path::Path;
 const PACKETS: usize = 12;
 
 /// Starts a server with one core, so that one worker has all the connections, and raises the descriptor limit
-/// to the maximum.
+/// to the maximum. Small segments keep the buffers of their preallocation out of the measurements.
 fn server(dir: &Path) -> Server {
     raise_descriptor_limit();
-    Server::start(dir, &["maxClientCnxns=0", "maxSessionTimeout=600000", "coreThreads=1"])
+    Server::start(dir, &["maxClientCnxns=0", "maxSessionTimeout=600000", "coreThreads=1", "preAllocSize=128"])
 }
 
 fn client(server: &Server) -> BlockingClient {
@@ -72,7 +72,7 @@ fn idle_connections(count: usize) {
 fn idle_connections_return_their_buffers() {
     let dir = temp_dir();
     let server = server(dir.path());
-    create(&mut server.client(), "/config", &[7; 60_000]).unwrap();
+    create(&mut server.client(), "/config", &[7; 30_000]).unwrap();
     let mut crowd = Vec::from_iter((0..900).map(|_| client(&server)));
     let each = bytes_each(&server, "connections that were busy", crowd.len(), || {
         crowd.iter_mut().for_each(|it| _ = get(it, "/config"))

@@ -2,6 +2,7 @@
 //!
 //! **Not here**: all the ways in which a disk may lose unsynced writes (the engine's simulated disk).
 
+use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::{LogIo, LogSync, WriteMode, in_place};
 use corral_net::client::BlockingClient;
 use corral_testkit::ensemble::{Ensemble, Implementation, three_members};
@@ -68,6 +69,12 @@ fn value(client: &mut BlockingClient) -> u64 {
     value.split(' ').next().expect("a number and padding").parse().expect("a number")
 }
 
+/// Keeps the running server from freeing its log: it takes no snapshots in a directory that was replaced.
+fn prevent_snapshots(data_dir: &Path) {
+    let other = tempfile::tempdir_in(data_dir).unwrap().keep();
+    RealFiles.exchange(&other, &data_dir.join("corral-snapshots")).unwrap();
+}
+
 #[test]
 fn a_full_log_disk_delays_writes_and_loses_nothing() {
     let (image, data) = (Image::new("ext4", 64), temp_dir());
@@ -83,6 +90,7 @@ fn a_full_log_disk_delays_writes_and_loses_nothing() {
             scope.spawn(|| count_up(client, &acknowledged));
             let begun = acknowledged.load(Ordering::SeqCst);
             eventually("writes are acknowledged", || (acknowledged.load(Ordering::SeqCst) > begun + 100).then_some(()));
+            prevent_snapshots(data.path());
             let ballast = image.fill(1 << 20);
             eventually("the server warns that the disk is almost full", || {
                 server.log_text().contains("KiB of space left").then_some(())
@@ -145,7 +153,8 @@ fn a_leader_whose_log_disk_is_full_hands_over() {
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(100);
     let full = ensemble.leader();
-    let ballast = images[full - 1].fill(1 << 20);
+    prevent_snapshots(ensemble.dir(full));
+    images[full - 1].fill(1 << 20);
     await_handover(&ensemble, full, &writers);
     let log_text = ensemble.log_text(full);
     assert!(log_text.contains("its log disk is full") && log_text.contains("syncLimit"), "{log_text}");
@@ -154,7 +163,7 @@ fn a_leader_whose_log_disk_is_full_hands_over() {
     (1..=3).for_each(|id| ensemble.start(id, &Implementation::Corral));
     writers.await_more(200);
     assert_ne!(ensemble.leader(), full);
-    std::fs::remove_file(ballast).unwrap();
+    // It can take snapshots again, so it frees its log by itself.
     ensemble.await_serving(full);
     ensemble.check(&writers.finish());
 }

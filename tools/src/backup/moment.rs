@@ -14,8 +14,8 @@
 use super::base::{self, Base};
 use crate::failure::Failure;
 use crate::time::format_ms;
+use corral_engine::history::restore::derive_fuzzy_end;
 use corral_engine::snapshot::format::Footer;
-use corral_engine::snapshot::fuzzy_range;
 use corral_engine::snapshot::reader::load;
 use corral_engine::txnlog::{LiveLogReader, recover_after, segment};
 use corral_engine::{StorageError, Tree};
@@ -170,7 +170,7 @@ impl Scan {
             Some(path) => {
                 let Footer { start, end, .. } = base::check(&path)?;
                 // An empty range may be that of a leader's snapshot, whose real end earlier releases did not record.
-                let first = if start == end { fuzzy_range::derive(&path, &base.log())? } else { end };
+                let first = if start == end { derive_fuzzy_end(&path, &base.log())? } else { end };
                 let (tree, summary) = load(&path, 0, |_| ())?;
                 (tree, first, Some(summary.header.wall_ms))
             }

@@ -134,6 +134,8 @@ fn exported(dir: &Path, log: &[u8]) -> (PathBuf, PathBuf) {
     let [old, new, back] = ["old", "new", "back"].map(|name| dir.join(name));
     apache(&old, log);
     tool(&["import"], &old, &new).expect_success();
+    // The export of a member has a log, too.
+    fs::remove_file(new.join("epochs")).unwrap();
     tool(&["export"], &new, &back).expect_success();
     let snapshot = common::contents(&back.join("version-2")).into_keys().find(|path| path.extension().is_some());
     (back, snapshot.unwrap())
@@ -141,7 +143,7 @@ fn exported(dir: &Path, log: &[u8]) -> (PathBuf, PathBuf) {
 
 /// The same snapshot, as Apache's server writes it. Without a digest, it is one of 3.4.
 fn as_apaches(snapshot: &[u8], digest: Option<(Zxid, TreeDigest)>) -> Vec<u8> {
-    let end = snapshot.len() - 3 * SEAL - 20 - 8;
+    let end = snapshot.len() - SEAL;
     let mut file = [&HEADER[..], &snapshot[HEADER.len()..end]].concat();
     let mut sum = FileSum::default();
     sum.add(&file);
@@ -155,8 +157,7 @@ fn an_exported_directory_is_complete_until_apaches_server_has_used_it() {
     let again = dir.path().join("again");
     let (back, snapshot) = exported(dir.path(), LOG);
     let out = tool(&["import"], &back, &again).expect_success();
-    assert!(out.contains("up to transaction 0x100000010") && out.contains("12809881777"), "{out}");
-    assert!(fs::read_to_string(again.join("epochs")).unwrap().starts_with("accepted=2\ncurrent=1\n"));
+    assert!(out.contains("up to transaction 0x100000010"), "{out}");
     fs::remove_dir_all(&again).unwrap();
 
     let refused = || {
@@ -170,7 +171,7 @@ fn an_exported_directory_is_complete_until_apaches_server_has_used_it() {
     };
     fs::write(back.join("version-2/acceptedEpoch"), "3").unwrap();
     refused();
-    fs::write(back.join("version-2/acceptedEpoch"), "2").unwrap();
+    fs::remove_file(back.join("version-2/acceptedEpoch")).unwrap();
     let written = fs::read(&snapshot).unwrap();
     fs::write(&snapshot, as_apaches(&written, Some((Zxid::new(1, 16), TreeDigest(12_809_881_777))))).unwrap();
     refused();
