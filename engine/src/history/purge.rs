@@ -7,6 +7,8 @@
 //!
 //! **Not here**: when this runs, early snapshots, and the release of the log (the server).
 
+use super::adoption;
+use super::restore::restore;
 use super::retention::retain;
 use crate::disk::removal;
 use crate::error::StorageError;
@@ -54,6 +56,8 @@ pub struct Purged {
     pub needs_spares: bool,
     /// The log and the snapshots are on one volume.
     pub is_shared: bool,
+    /// There is space for a snapshot of the expected size.
+    pub fits_snapshot: bool,
 }
 
 /// Bytes on the volume of the snapshots, and on that of the log.
@@ -120,18 +124,46 @@ pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, St
         deleted.map_err(StorageError::io("delete the snapshot", path))?;
     }
     let headroom = balance(free, freed, needed, is_shared)[1].clamp(0, u64::MAX.into()) as u64;
+    let fits_snapshot = free.snapshots.saturating_add(freed.snapshots) >= order.snapshot_bytes;
     let needs_spares = is_shared && headroom < spare + freed.log;
-    Ok(Purged { release_log_upto, freed: freed.snapshots + freed.log, headroom, needs_spares, is_shared })
+    Ok(Purged {
+        release_log_upto,
+        freed: freed.snapshots + freed.log,
+        headroom,
+        needs_spares,
+        is_shared,
+        fits_snapshot,
+    })
+}
+
+/// Shrinks a closed history to one snapshot of its last state, to make space for a leader's snapshot. That needs the memory for a
+/// second tree. The caller must have recorded that the newest snapshot may hold uncommitted transactions.
+///
+/// # Errors
+/// As for [`restore`] and [`adoption::adopt`]. The history has all its transactions in any case.
+pub fn collapse(options: &SnapshotOptions, log: &Path, wall_ms: i64) -> Result<(), StorageError> {
+    for spare in fs::read_dir(log).into_iter().flatten().flatten().filter(is_spare) {
+        options.files.remove(&spare.path()).map_err(StorageError::io("delete", &spare.path()))?;
+    }
+    if adoption::is_unfinished(&options.dir) || segment::list(log)?.len() <= 1 {
+        return Ok(());
+    }
+    tracing::warn!("disk space is short, so the log in {} is replaced by a snapshot", log.display());
+    adoption::adopt(options, log, &restore(&options.dir, log, 0, |_| ())?.tree.into(), wall_ms)
+}
+
+fn is_spare(entry: &fs::DirEntry) -> bool {
+    entry.file_name().as_encoded_bytes().starts_with(b"spare-")
 }
 
 /// The bytes of the log's files that wait for their reuse or deletion.
 fn spare_bytes(order: &PurgeOrder) -> u64 {
-    let is_spare = |entry: &fs::DirEntry| match segment::parse_name(&entry.path()) {
+    let is_unused = |entry: &fs::DirEntry| match segment::parse_name(&entry.path()) {
         Some((number, _)) => number < order.first_segment,
-        None => entry.file_name().as_encoded_bytes().starts_with(b"spare-"),
+        None => is_spare(entry),
     };
     let entries = fs::read_dir(&order.log_dir).into_iter().flatten().flatten();
-    entries.filter(is_spare).filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
+    entries.filter(is_unused).filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
 }
 
 #[cfg(test)]

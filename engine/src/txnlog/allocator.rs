@@ -346,6 +346,11 @@ impl SegmentAllocator {
         self.send(Job::Release { recycle, delete });
     }
 
+    /// Retries a failed order with the next poll, because space is being freed.
+    pub(super) fn retry_soon(&mut self) {
+        self.shortage.iter_mut().for_each(|shortage| shortage.retry_at = Duration::ZERO);
+    }
+
     pub(super) fn leave_free(&self, reserve: Reserve, drops_spares: bool) {
         self.send(Job::LeaveFree { reserve, drops_spares });
     }

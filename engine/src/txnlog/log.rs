@@ -529,6 +529,7 @@ impl<D: Disk> Log<D> {
         }
         if files != Released::Kept && recycle.len() + delete.len() > 0 {
             self.supply.release(recycle, delete);
+            self.supply.retry_soon();
         }
     }
 

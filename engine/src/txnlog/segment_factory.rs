@@ -112,19 +112,23 @@ pub(crate) fn make_empty(files: &dyn Files, dir: &Path) -> Result<(), StorageErr
 pub struct Reserve {
     /// Its size in bytes.
     pub bytes: u64,
+    /// Fewer free bytes than this are known to be too few for a snapshot, so the log may have them.
+    pub useful_from: u64,
     /// The directory of the snapshots.
     pub dir: PathBuf,
 }
 
 impl Reserve {
-    /// Returns true if `free` bytes cover the part that a snapshot in progress has not used yet.
-    fn fits(&self, free: u64) -> bool {
+    /// Returns true if a segment may take `wanted` of the `free` bytes. A snapshot in progress has used a part of the reserve.
+    fn allows(&self, wanted: u64, free: u64) -> bool {
         let used = || {
             let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
             let unfinished = entries.filter(|entry| entry.path().extension().is_some_and(|end| end == "new"));
             unfinished.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum::<u64>()
         };
-        free >= self.bytes || free + used() >= self.bytes
+        free.checked_sub(wanted).is_some_and(|left| {
+            left >= self.bytes || !(self.useful_from..self.bytes + wanted).contains(&(free + used()))
+        })
     }
 }
 
@@ -506,9 +510,7 @@ impl SegmentFactory {
         let size = size.max(len.min(self.size));
         // Without enough room, write nothing: filling the disk again and again would take the last space from other
         // programs.
-        if size > len
-            && !self.files.room(&self.dir)?.checked_sub(size - len).is_some_and(|left| self.reserve.fits(left))
-        {
+        if size > len && !self.reserve.allows(size - len, self.files.room(&self.dir)?) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let file = match spare {

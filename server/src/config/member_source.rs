@@ -81,7 +81,7 @@ pub(super) fn choose(me: ServerId, configured: &Configuration, stored: &Membersh
         if is_alone && has_several { Source::Conflict } else { Source::Stored }
     } else if old.voters().eq([me]) && has_several {
         if is_reconfigurable { Source::Growing } else { Source::Edited }
-    } else if stored.configurations().all(|it| may_replace(it)) {
+    } else if stored.configurations().all(may_replace) {
         Source::Edited
     } else {
         Source::Stored

@@ -53,8 +53,8 @@ impl Export {
         let (promised, last) = (files.promised()?, restored.tree.last_applied());
         if files.is_given_up() || promised.is_some_and(|promised| promised.current < last.epoch()) {
             return Err(ConversionError::Failed(format!(
-                "{}: this member has not finished synchronizing with its leader; start it until it has, or export \
-                 another member",
+                "{}: this member has not finished synchronizing with its leader; start it until it has, export \
+                 another member, or start ZooKeeper with empty directories, so that its leader sends it the data",
                 data_dir.display()
             )));
         }

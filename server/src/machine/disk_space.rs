@@ -32,19 +32,36 @@ const RECHECK: Duration = Duration::from_millis(500);
 pub(super) struct DiskSpace {
     /// The number of segments that the log had begun at the last check, and its time. `None` if a check is due.
     checked: Option<(u64, Duration)>,
-    /// A snapshot or a purge is running.
-    pub(super) is_busy: bool,
-    /// Whether the last snapshot has failed, and whether for lack of space since the last check.
-    has_failed: bool,
+    pub(super) takes_snapshot: bool,
+    purges: bool,
+    /// Why the last snapshot has failed, if it has.
+    failure: Option<Failure>,
+    /// It has lacked space since the last purge.
     lacked_space: bool,
-    reserved: u64,
+    /// The last purge has left space for a snapshot.
+    had_space: bool,
+    /// [`Reserve::bytes`] and [`Reserve::useful_from`].
+    reserved: (u64, u64),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failure {
+    Space,
+    Other,
 }
 
 impl DiskSpace {
     pub(super) fn snapshot_ended(&mut self, outcome: &SnapshotOutcome) {
-        let has_failed = matches!(outcome, SnapshotOutcome::Failed(_));
-        let lacked_space = matches!(outcome, SnapshotOutcome::Failed(StorageError::Full { .. }));
-        *self = DiskSpace { checked: None, is_busy: false, has_failed, lacked_space, reserved: self.reserved };
+        self.failure = match outcome {
+            SnapshotOutcome::Failed(StorageError::Full { .. }) => Some(Failure::Space),
+            SnapshotOutcome::Failed(_) => Some(Failure::Other),
+            _ => None,
+        };
+        (self.checked, self.takes_snapshot, self.lacked_space) = (None, false, self.failure == Some(Failure::Space));
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        !self.takes_snapshot && !self.purges
     }
 }
 
@@ -54,23 +71,29 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let (log, space) = (self.log(), &self.disk_space);
         let (segments, is_short) = (log.counters().segments, log.shortage().is_some());
         let is_due = space.checked.is_none_or(|(before, at)| before != segments || is_short && now >= at + RECHECK);
-        if is_short && space.reserved > 0 && self.is_ahead_of_blocked_log() {
-            self.reserve(0, false);
+        // A snapshot waits until the log has all of its transactions, and here the log waits for that snapshot.
+        self.replica.set_waits_for_log(is_short && environment.retained_snapshots().is_some());
+        if self.is_ahead_of_blocked_log() {
+            self.reserve((0, 0), false);
+            if is_due && self.disk_space.takes_snapshot && self.replica.state().is_none() {
+                environment.cancel_snapshot();
+                self.snapshot_ended(SnapshotOutcome::BrokenOff, now);
+            }
         }
         if is_due
-            && !self.disk_space.is_busy
+            && self.disk_space.is_idle()
             && self.peers.as_ref().is_none_or(|peers| peers.arrival.is_none())
             && let Some(keep) = environment.retained_snapshots()
             && environment.begin(Job::Purge(self.history.snapshots().clone(), self.purge_order(keep)))
         {
             self.disk_space =
-                DiskSpace { checked: Some((segments, now)), is_busy: true, lacked_space: false, ..self.disk_space };
+                DiskSpace { checked: Some((segments, now)), purges: true, lacked_space: false, ..self.disk_space };
         }
     }
 
-    /// A former leader may have applied what only the others have logged. No snapshot completes before its own log has that, too.
-    fn is_ahead_of_blocked_log(&self) -> bool {
-        self.replica.state().is_none() && self.exchange.tree.read().last_txn() > self.replica.durable_upto()
+    /// A leader may have applied what only the others have logged. No snapshot completes before its own log has that, too.
+    pub(super) fn is_ahead_of_blocked_log(&self) -> bool {
+        self.log().is_full() && self.exchange.tree.read().last_txn() > self.replica.durable_upto()
     }
 
     pub(super) fn purge_order(&self, keep: usize) -> PurgeOrder {
@@ -94,11 +117,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) {
-        self.disk_space.is_busy = false;
-        let Purged { release_log_upto, freed, headroom, needs_spares, is_shared } = match purged {
+        self.disk_space.purges = false;
+        let Purged { release_log_upto, freed, headroom, needs_spares, is_shared, fits_snapshot } = match purged {
             Ok(purged) => purged,
             Err(error) => {
-                self.reserve(0, false);
+                self.reserve((0, 0), false);
                 return match error {
                     StorageError::Corrupt { file, offset, why } => {
                         self.found_damage(vec![Damage { file, offset, why }])
@@ -113,10 +136,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let coverable =
             log.bytes_after(self.maintenance.newest.unwrap_or_default()).saturating_sub(log.bytes_after(applied));
         let (is_short, is_full) = (log.shortage().is_some(), log.is_full());
-        let can_help = freed > 0 || coverable > 0 && !self.disk_space.has_failed;
-        // The additional segment is for the log of a restart, and for a former leader's backlog.
-        let bytes = self.next_snapshot_bytes() + self.options.log.segment_bytes;
-        self.reserve(if is_shared && (can_help || !is_short) { bytes } else { 0 }, needs_spares);
+        let (failure, snapshot_bytes) = (self.disk_space.failure, self.next_snapshot_bytes());
+        let can_help =
+            (freed > 0 || coverable > 0 && failure != Some(Failure::Other)) && !self.is_ahead_of_blocked_log();
+        // The additional segment is for the log of a restart, and for a leader's backlog.
+        let bytes =
+            if is_shared && (can_help || !is_short) { snapshot_bytes + self.options.log.segment_bytes } else { 0 };
+        self.reserve((bytes, if failure.is_some() { snapshot_bytes / 9 * 8 } else { 0 }), needs_spares);
+        if !std::mem::replace(&mut self.disk_space.had_space, fits_snapshot)
+            && fits_snapshot
+            && failure == Some(Failure::Space)
+        {
+            self.maintenance.schedule.request(now.uptime);
+        }
         if coverable <= headroom {
             return;
         }
@@ -134,10 +166,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    fn reserve(&mut self, bytes: u64, drops_spares: bool) {
-        if std::mem::replace(&mut self.disk_space.reserved, bytes) != bytes || drops_spares {
+    fn reserve(&mut self, reserved @ (bytes, useful_from): (u64, u64), drops_spares: bool) {
+        if std::mem::replace(&mut self.disk_space.reserved, reserved) != reserved || drops_spares {
             let dir = self.options.snapshots.dir.clone();
-            self.open_log_mut().leave_free(Reserve { bytes, dir }, drops_spares);
+            self.open_log_mut().leave_free(Reserve { bytes, useful_from, dir }, drops_spares);
         }
     }
 
@@ -150,20 +182,18 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let (applied, was_incomplete) = (tree.read().last_applied(), epochs.is_incomplete());
         let was_tentative = tree.read().is_tentative();
         let mut outcome = SnapshotOutcome::BrokenOff;
-        match epochs.set_incomplete(was_incomplete || applied > self.served) {
-            Ok(()) => {
-                tree.write().set_tentative(false);
-                let (keep, cancel) = (environment.retained_snapshots(), AtomicBool::new(false));
-                let _ = environment.work_aside(&mut || {
-                    outcome = take_snapshot(options, tree, |_| true, &damaged, keep, now.wall_ms, &cancel)
-                });
-                tree.write().set_tentative(was_tentative);
+        let (keep, is_uncommitted) = (environment.retained_snapshots(), applied > self.served);
+        tree.write().set_tentative(false);
+        let _ = environment.work_aside(&mut || {
+            outcome = match epochs.set_incomplete(was_incomplete || is_uncommitted) {
+                Ok(()) => take_snapshot(options, tree, |_| true, &damaged, keep, now.wall_ms, &AtomicBool::new(false)),
+                Err(error) => SnapshotOutcome::Failed(error),
+            };
+            if matches!(options.dir.join(snapshot::file_name(applied)).try_exists(), Ok(false)) {
+                let _ = epochs.set_incomplete(was_incomplete);
             }
-            Err(error) => outcome = SnapshotOutcome::Failed(error),
-        }
-        if matches!(options.dir.join(snapshot::file_name(applied)).try_exists(), Ok(false)) {
-            let _ = epochs.set_incomplete(was_incomplete);
-        }
+        });
+        tree.write().set_tentative(was_tentative);
         self.maintenance.schedule.restart();
         self.scrubbing.snapshot_begins(applied);
         self.snapshot_ended(outcome, now.uptime);

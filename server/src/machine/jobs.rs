@@ -74,6 +74,8 @@ pub trait Jobs {
     fn can_compact(&mut self) -> bool {
         false
     }
+    /// Cancels the running [`Job::Snapshot`], which then has no event.
+    fn cancel_snapshot(&mut self) {}
     /// Cancels all jobs, and waits until nobody else uses the files of the history.
     fn cancel_jobs(&mut self, history: &mut History);
     /// Does slow work that a member must wait for, such as writing a whole history. Until it is done the member takes

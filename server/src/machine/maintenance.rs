@@ -146,13 +146,17 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.maintenance.schedule.hasten(now.uptime);
         }
         let serves = self.replica.state().is_some();
-        if serves && !self.disk_space.is_busy && self.maintenance.schedule.is_due(now.uptime) {
+        if serves
+            && self.disk_space.is_idle()
+            && !self.is_ahead_of_blocked_log()
+            && self.maintenance.schedule.is_due(now.uptime)
+        {
             let (applied, damaged) = (self.exchange.tree.read().last_applied(), self.scrubbing.damaged_snapshots());
             let dir = self.history.snapshots().clone();
             if environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, damaged }) {
                 self.maintenance.schedule.restart();
                 self.scrubbing.snapshot_begins(applied);
-                self.disk_space.is_busy = true;
+                self.disk_space.takes_snapshot = true;
             }
         }
         self.note_end(now.uptime, environment);

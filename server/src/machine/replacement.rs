@@ -16,7 +16,7 @@ use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
-use corral_engine::history::purge::{PurgeOrder, purge};
+use corral_engine::history::purge::{PurgeOrder, collapse, purge};
 use corral_engine::history::restore::restore;
 use corral_engine::history::{DataLayout, adoption, superseded, truncation};
 use corral_engine::snapshot::fuzzy_range;
@@ -265,9 +265,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let (snapshots, tree) = (&self.options.snapshots, &self.exchange.tree);
         let recovered = aside(environment, || {
             let adopted = adoption::adopt(snapshots, &log, tree, now.wall_ms);
-            if let (Err(StorageError::Full { .. }), Some(order)) = (&adopted, &order) {
-                // The next attempt has the space of an old snapshot, if there is one.
-                let _ = purge(snapshots, order);
+            if let (Err(StorageError::Full { .. }), Some(order)) = (&adopted, &order)
+                && purge(snapshots, order).is_ok_and(|purged| purged.freed == 0)
+            {
+                // If this fails, too, the operator has to free space.
+                let _ = collapse(snapshots, &log, now.wall_ms);
             }
             adopted.and_then(|()| recover_after(&log, zxid, |_| ()))
         })?;

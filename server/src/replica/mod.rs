@@ -145,6 +145,7 @@ pub struct Replica {
     role: Role,
     /// True while clients are served. Read-only clients do not count.
     serving: bool,
+    waits_for_log: bool,
     read_only: ReadOnly,
     local_sessions: Sessions,
     proposals: VecDeque<Proposal>,
@@ -238,6 +239,7 @@ impl Replica {
             resynced_in_epoch: None,
             role: Role::Idle,
             serving: false,
+            waits_for_log: false,
             read_only: ReadOnly::Off,
             local_sessions: Sessions::new(options.peer.tick),
             proposals: VecDeque::new(),
@@ -298,7 +300,13 @@ impl Replica {
 
     /// Returns true if a committed transaction waits to be applied.
     pub fn has_committed(&self) -> bool {
-        self.serving && self.proposals.front().is_some_and(|proposal| proposal.zxid <= self.committed())
+        let is_due = |zxid| zxid <= self.committed() && (!self.waits_for_log || zxid <= self.durable_upto());
+        self.serving && self.proposals.front().is_some_and(|proposal| is_due(proposal.zxid))
+    }
+
+    /// Sets whether a leader, too, applies only what is in its own log.
+    pub(crate) fn set_waits_for_log(&mut self, waits: bool) {
+        self.waits_for_log = waits;
     }
 
     /// Applies committed transactions to the tree and creates the replies, until `count` were applied, or `bytes` in all. If

@@ -1,9 +1,12 @@
 //! A server that purges keeps taking writes on a volume that its usual retention would fill.
 
+use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::snapshot;
+use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
-use corral_testkit::{Server, create, get, set, temp_dir, wait_until};
+use corral_testkit::{Server, connect, create, get, set, temp_dir, wait_until};
+use std::fs;
 
 /// Regression: three snapshot intervals did not fit, and writes blocked for good.
 #[test]
@@ -37,4 +40,42 @@ fn a_full_snapshot_volume_is_purged_at_startup() {
     image.fill(0);
     let _server = Server::start(image.path(), &[&log_dir]);
     wait_until("the old ones are purged", || count() == 3);
+}
+
+/// Regression: the log took the freed space while the snapshot waited for its retry, and then no snapshot fitted.
+#[test]
+fn a_volume_that_was_full_for_a_while_recovers() {
+    isolate_mounts();
+    let image = Image::new("ext4", 64);
+    image.fill(32 << 20);
+    let server = Server::start(image.path(), &["snapSizeLimitInKb=1000000", "snapshot.compression=none"]);
+    let mut client = server.client();
+    (0..30).for_each(|n| create(&mut client, &format!("/n{n}"), &[0; 200_000]).unwrap());
+    let other = image.path().join("other");
+    fs::write(&other, vec![1; free_bytes(image.path()).unwrap().unwrap() as usize - (2 << 20)]).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| (0..=255).for_each(|n| set(&mut client, "/n0", &[n; 200_000]).unwrap()));
+        wait_until("two snapshots have failed", || server.metric("zk_snapshot_failures") >= 2.0);
+        fs::remove_file(other).unwrap();
+    });
+}
+
+/// Regression: the member's own log left no space for the leader's snapshot.
+#[test]
+fn a_returning_member_makes_space_for_its_leaders_snapshot() {
+    isolate_mounts();
+    let (image, mut ensemble) = (Image::new("ext4", 64), Ensemble::new(3, 0));
+    fs::write(image.path().join("myid"), "1").unwrap();
+    ensemble.set("snapSizeLimitInKb=1000000\nsnapshot.compression=none\ncommitLogCount=1\nsnapshotSizeFactor=-1");
+    ensemble.set_for_member(1, &format!("dataDir={}", image.path().display()));
+    ensemble.start_each(&[&Implementation::Corral; 3]);
+    let mut client = connect(&[ensemble.address(1)]);
+    (0..50).for_each(|n| set(&mut client, "/", &[n; 200_000]).unwrap());
+    ensemble.kill(1);
+    image.fill(5 << 20);
+    let mut client = connect(&[ensemble.address(3)]);
+    (0..40).for_each(|n| create(&mut client, &format!("/n{n}"), &[0; 200_000]).unwrap());
+    ensemble.start(1, &Implementation::Corral);
+    ensemble.await_all();
+    assert!(ensemble.log_text(1).contains("is replaced by a snapshot"));
 }

@@ -337,6 +337,7 @@ impl Election {
         self.settled.clear();
         self.seen_voters.clear();
         self.gone.clear();
+        self.need_all.clear();
         self.promoted_by.clear();
         self.begin();
         // A sole voter is a quorum, and no notification arrives that would end its election.

@@ -20,7 +20,9 @@ use std::time::Duration;
 pub(super) const LARGE: usize = 1 << 20;
 /// The size of each budget in bytes. The last share that is granted may exceed it.
 const BYTES_MAX: usize = 16 << 20;
+/// A share ends after this time, or after [`STALL`] without progress.
 const GRACE: Duration = Duration::from_secs(2);
+const STALL: Duration = Duration::from_millis(250);
 /// How often a worker that waits for a share checks whether other cores have returned theirs.
 const POLL: Duration = Duration::from_millis(1);
 
@@ -78,6 +80,8 @@ struct Holder {
     usage: Use,
     /// Since when the server has been waiting for the client.
     since: Option<Duration>,
+    /// The unsent bytes at the last progress, and its time.
+    progress: Option<(usize, Duration)>,
 }
 
 /// The shares of one worker's connections.
@@ -98,7 +102,7 @@ impl LargeReads {
     pub(super) fn sends(&mut self, slot: u32, mut share: Share, bytes: usize) {
         share.bytes = bytes;
         share.queue.lock().insert(share.place, bytes);
-        self.holders.push(Holder { slot, share, usage: Use::Sending, since: None });
+        self.holders.push(Holder { slot, share, usage: Use::Sending, since: None, progress: None });
     }
 
     /// A request of this connection has been answered, so its oldest share for one is free.
@@ -135,8 +139,9 @@ impl Worker {
         if conn.receiving == 0 {
             conn.waits_for_share = true;
             let share = Share::request(&self.large_reads.budgets.requests, len);
-            self.large_reads.holders.push(Holder { slot, share, usage: Use::Waiting, since: None });
+            self.large_reads.holders.push(Holder { slot, share, usage: Use::Waiting, since: None, progress: None });
         }
+        self.large_reads.holders.iter_mut().filter(|it| it.slot == slot).for_each(|it| it.progress = None);
         self.receives(slot, len);
     }
 
@@ -159,10 +164,15 @@ impl Worker {
                 }
                 Use::Waiting => true,
                 Use::Receiving | Use::Executing if is_queued => {
-                    holder.since = None;
+                    (holder.since, holder.progress) = (None, None);
                     true
                 }
-                _ => now < *holder.since.get_or_insert(now) + GRACE,
+                _ => {
+                    let unsent = conn.out.rest().len();
+                    holder.progress.take_if(|(before, _)| *before != unsent);
+                    now < holder.progress.get_or_insert((unsent, now)).1 + STALL
+                        && now < *holder.since.get_or_insert(now) + GRACE
+                }
             }
         });
         self.large_reads.next_check = Some(now + POLL);

@@ -2,7 +2,8 @@
 //!
 //! Such a reply reflects the tree at its last slice. The events of earlier changes are sent as usual, and so precede it (R3).
 //!
-//! **Invariants**: a worker executes one such request at a time, in the order of arrival; the requests behind it on its connection
+//! **Invariants**: a worker executes one such request at a time, in the order of arrival unless one waits for memory; the
+//! requests behind it on its connection
 //! wait; no delivery comes between its last slice and its reply.
 //!
 //! **Not here**: the slices ([`super::multi_read`], [`super::ephemerals`]), getChildren ([`super::long_lists`]).
@@ -53,7 +54,13 @@ struct LongRead {
     outcome: Option<(Result<Progress, ErrorCode>, Zxid)>,
 }
 
-/// The long reads of one worker. Only the first one has begun.
+impl LongRead {
+    fn can_continue(&self) -> bool {
+        self.share.as_ref().is_none_or(Share::is_granted)
+    }
+}
+
+/// The long reads of one worker. Only the first one has begun, and those directly behind it that have asked for a share.
 #[derive(Default)]
 pub(super) struct LongReads {
     queue: VecDeque<LongRead>,
@@ -64,13 +71,13 @@ impl LongReads {
         self.queue.is_empty()
     }
 
-    /// Returns true if there is a read, and it does not wait for its share.
+    /// Returns true if there is a read that does not wait for its share.
     pub(super) fn can_continue(&self) -> bool {
-        self.queue.front().is_some_and(|read| read.share.as_ref().is_none_or(Share::is_granted))
+        self.queue.iter().any(LongRead::can_continue)
     }
 
     pub(super) fn has_share(&self) -> bool {
-        self.queue.front().is_some_and(|read| read.share.is_some())
+        self.queue.iter().any(|read| read.share.is_some())
     }
 
     /// Queues the request of a connection.
@@ -85,10 +92,11 @@ impl LongReads {
 
     /// Takes note of a change of the tree.
     pub(super) fn note(&mut self, change: &Change) {
-        match self.queue.front_mut().map(|read| &mut read.query) {
-            Some(Query::Multi(multi)) => multi.note(change),
-            Some(Query::Ephemerals(scan)) => scan.note(change),
-            None => {}
+        for (_, read) in self.queue.iter_mut().enumerate().take_while(|(at, read)| *at == 0 || read.share.is_some()) {
+            match &mut read.query {
+                Query::Multi(multi) => multi.note(change),
+                Query::Ephemerals(scan) => scan.note(change),
+            }
         }
     }
 }
@@ -96,8 +104,10 @@ impl LongReads {
 impl Worker {
     /// Executes one slice of the first long read, if there is one.
     pub(super) fn continue_long_read(&mut self, tree: &Tree) {
-        let can_continue = self.long_reads.can_continue();
-        let Some(read) = self.long_reads.queue.front_mut().filter(|_| can_continue) else { return };
+        let queue = &mut self.long_reads.queue;
+        let Some(next) = queue.iter().position(LongRead::can_continue).and_then(|at| queue.remove(at)) else { return };
+        queue.push_front(next);
+        let read = &mut queue[0];
         let conn = &self.conns[read.slot as usize];
         let progress = match conn.phase {
             Phase::Open(session) => {

@@ -118,7 +118,7 @@ pub(super) fn import_with_log(
         )));
     }
     check(&server.tree, &progress, walked).map_err(|why| {
-        let other = match source.snapshots.is_empty() {
+        let other = match source.snapshots.is_empty() || server.tree.is_partial() {
             true => String::new(),
             false => format!(", or with --without-log only the newest snapshot, up to {start}"),
         };

@@ -56,6 +56,8 @@ pub(super) fn run(
     progress: impl FnMut(Progress<'_>),
 ) -> Result<String, ConversionError> {
     let files = History::read(volumes.data, Some(volumes.log_home())).map_err(|error| explain(error.into()))?;
+    // Directories that were never imported have no fence yet. ZooKeeper must not start empty after a failed revert.
+    volumes.fence()?;
     let mut export =
         Export::read(volumes.data, &files, progress, &mut |note| tracing::warn!("{note}")).map_err(explain)?;
     let setting = config.settings.iter().rfind(|setting| setting.key == "closeSessionTxn.enabled");
@@ -65,8 +67,7 @@ pub(super) fn run(
         (volumes.data.join(STAGED), volumes.free_number(REVERTED)?, summary(&export.tree));
     let written = export.write_with_log(&staged, &volumes.log_home().join(STAGED));
     written.and_then(|()| volumes.each().try_for_each(prepare)).inspect_err(|_| _ = discard(volumes))?;
-    // Directories that were never imported have no fence yet.
-    volumes.fence()?;
+
     volumes.each().try_for_each(|dir| make_dir(&RealFiles, &path_of(dir, REVERTED, number)))?;
     rename(&staged, &path_of(volumes.data, COMMITTED, number))?;
     recover(volumes)?;

@@ -365,6 +365,10 @@ impl Jobs for ThreadEnvironment {
         self.shared.config.snapshots.retain
     }
 
+    fn cancel_snapshot(&mut self) {
+        self.core_zero_io().jobs.interrupt_snapshot();
+    }
+
     fn cancel_jobs(&mut self, history: &mut History) {
         let core_zero_io = self.core_zero_io();
         core_zero_io.jobs.interrupt();

@@ -73,6 +73,10 @@ impl HistoryThreads {
         compacted.or_else(|| self.scrubber.result().map(JobEvent::Scrub))
     }
 
+    pub(crate) fn interrupt_snapshot(&mut self) {
+        self.snapshots.interrupt();
+    }
+
     /// Cancels all jobs, and waits until their threads use no files any more.
     pub(crate) fn interrupt(&mut self) {
         self.snapshots.interrupt();

@@ -71,10 +71,9 @@ impl ConfigFiles {
         self.stored.as_ref().map_or(Zxid::ZERO, |stored| stored.latest().version())
     }
 
-    /// The configuration on the disk, if `id` is its only voter.
-    fn with_sole_voter(&self, id: ServerId) -> Option<Configuration> {
-        let mut known = self.storing.iter().chain(&self.stored);
-        known.find(|it| it.ensemble().voters().eq([id])).map(|it| Configuration::clone(it.committed()))
+    /// Returns true if `id` is the only voter of the membership that it has stored, or was storing.
+    fn may_be_sole_voter(&self, id: ServerId) -> bool {
+        self.storing.iter().chain(&self.stored).any(|it| it.ensemble().voters().eq([id]))
     }
 
     /// Checks what a start has found, and makes it the model.
@@ -159,11 +158,13 @@ impl SimulatedMember {
                 self.install(rules, current);
             }
             self.retire_old_list();
-        } else if let Some(alone) = self.config.with_sole_voter(self.id)
+        } else if self.config.may_be_sole_voter(self.id)
             && self.read_config().is_err_and(|error| error.to_string().contains("as the only voter"))
         {
             Probe::SoleVoterRefusedToStart.hit();
-            self.install(rules, &alone);
+            // The operator copies the lines from the file that the message names.
+            let stored = fs::read_to_string(self.data_dir.join(MEMBERSHIP_DIR).join("zoo.cfg.dynamic")).expect(FINE);
+            self.install(rules, &Configuration::parse(&stored).expect(FINE));
         }
         let is_read_only = match self.config.layout {
             Layout::SometimesReadOnly => self.random.random_ratio(1, 3),

@@ -394,6 +394,10 @@ impl Jobs for SimulatedEnvironment<'_> {
         Some(KEEP)
     }
 
+    fn cancel_snapshot(&mut self) {
+        self.process.snapshot_job = None;
+    }
+
     fn cancel_jobs(&mut self, _: &mut History) {
         let _simulator = Scope::unmetered();
         self.changes_history = true;
@@ -414,6 +418,7 @@ impl Jobs for SimulatedEnvironment<'_> {
     }
 
     fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
+        self.changes_history = true;
         work();
         self.world.check_memory(self.process);
         let nodes = self.process.exchange.tree.read().len() as u64;
