@@ -282,8 +282,8 @@ impl Election {
             || (vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO);
         !is_newcomer
             || is_first
-// No voter that is ahead of that leader would follow it.
-|| self.need_all.contains(&vote.leader)
+            // No voter that is ahead of that leader would follow it.
+            || self.need_all.contains(&vote.leader)
             || self.is_declared_new
             || mutation::is_on(Mutation::WipedMembersCount)
             || self

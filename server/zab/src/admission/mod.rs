@@ -356,8 +356,10 @@ impl Admission {
     fn has_newest_of_all(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> bool {
         context.membership.ensemble().voters().all(|id| {
             let is_present = |claim: &Claim| {
-                let was_replaced =
-                    claim.credentials.was_holder && claim.history.0 > 0 && !claim.has_history_of(id, context.roster());
+                let was_replaced = claim.credentials.was_holder
+                    && !context.roster().is_holder(id, claim.credentials.incarnation)
+                    && claim.history.0 > 0
+                    && !claim.has_history_of(id, context.roster());
                 claim.history <= context.own.history && !was_replaced
             };
             match incumbents.get(&id) {
@@ -427,6 +429,13 @@ impl Admission {
                 context.decisions.push(Decision::Forget(id));
             }
             if applicant.was_rival && applicant.claim.is_some() {
+                // Its predecessor may be paused with an unread order to renew. A new appointment outranks that renewal.
+                let own = &mut context.own.credentials;
+                if context.is_leader && own.roster.is_holder(id, incarnation) {
+                    own.roster.appoint(id, incarnation, None);
+                    own.roster.confirm(id);
+                    context.decisions.push(Decision::Send(link, Notice::Credentials(own.clone())));
+                }
                 context.decisions.push(Decision::Send(link, Notice::Renew));
             }
             context.decisions.push(Decision::Admit(link, first.clone()));

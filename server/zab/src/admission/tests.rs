@@ -27,6 +27,12 @@ fn serving(cluster: &mut Cluster) -> usize {
     cluster.peers().filter(|(_, peer)| peer.serves()).count()
 }
 
+/// Returns true if a learner begins its synchronization with this step.
+fn is_history(cluster: &Cluster, step: Step) -> bool {
+    let Step::Deliver(link, end) = step else { return false };
+    matches!(cluster.links[&link].ends[end as usize].inbox[0].kind, PacketKind::Diff | PacketKind::Snap)
+}
+
 /// Stopped voters, of which only `current` have the last write. The highest id is among them.
 fn after_a_write(current: &[i64], behind: &[i64]) -> Cluster {
     let all = [current, behind].concat();
@@ -46,12 +52,6 @@ fn after_a_write(current: &[i64], behind: &[i64]) -> Cluster {
 fn a_new_holder_gives_no_quorum_before_it_is_synchronized() {
     let cluster = &mut after_a_write(&[1, 3], &[2]);
     start(cluster, &[3, 2, RESTORED]);
-    let is_history = |cluster: &Cluster, step| match step {
-        Step::Deliver(link, end) => {
-            matches!(cluster.links[&link].ends[end as usize].inbox[0].kind, PacketKind::Diff | PacketKind::Snap)
-        }
-        _ => false,
-    };
     let is_holder =
         |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
     cluster.stabilize(TICK * 40, |cluster, step| !is_holder(cluster) && !is_history(cluster, step), take);
@@ -88,4 +88,15 @@ fn a_replaced_host_does_not_stand_for_its_successor_when_all_ids_are_connected()
     cluster.member(ServerId(8)).options.me = ServerId(3);
     start(cluster, &[1, 2, 8]);
     assert_eq!(serving(cluster), 0);
+}
+
+#[test]
+fn two_restored_members_join_after_an_interrupted_synchronization() {
+    let cluster = &mut after_a_write(&[1, 3], &[2]);
+    cluster.duplicate(ServerId(2), ServerId(8));
+    start(cluster, &[3, 8, RESTORED]);
+    cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
+    crash(cluster, &[3, 8, RESTORED]);
+    start(cluster, &[3, 8, RESTORED]);
+    assert_eq!(serving(cluster), 3);
 }
