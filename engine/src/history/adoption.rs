@@ -38,6 +38,10 @@ fn staging_dir(snapshots: &Path) -> PathBuf {
 /// # Errors
 /// [`StorageError::Io`]. The history is then either the old one or the new one.
 pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms: i64) -> Result<(), StorageError> {
+    // The next start would complete an adoption that an error has interrupted, and delete everything that was logged since.
+    if is_unfinished(&options.dir) {
+        finish(&*options.files, &options.dir, log)?;
+    }
     // `finish` must not need room on a full disk, and here it has no segment to delete.
     if segment::list(log)?.is_empty() {
         make_empty(&*options.files, log)?;

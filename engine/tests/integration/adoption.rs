@@ -109,3 +109,14 @@ fn zookeeper_2872_a_crash_leaves_the_old_history_or_the_new_one() {
     assert_eq!(adoption::finish(&RealFiles, snapshots.path(), log.path()).unwrap(), Some(Zxid::new(7, 0)));
     check_theirs(snapshots.path(), log.path());
 }
+
+/// Regression: the earlier snapshot stayed staged, and replaced the whole history at the next start.
+#[test]
+fn an_adoption_after_an_interrupted_one_leaves_nothing_staged() {
+    let (snapshots, log) = own();
+    let staging = snapshots.path().join("adopted");
+    std::fs::create_dir(&staging).unwrap();
+    snapshot_of(&staging, &Tree::new(1).into());
+    adoption::adopt(&snapshots_in(snapshots.path()), log.path(), &theirs(), 0).unwrap();
+    assert_eq!(adoption::finish(&RealFiles, snapshots.path(), log.path()).unwrap(), None);
+}

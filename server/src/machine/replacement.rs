@@ -268,8 +268,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             if let (Err(StorageError::Full { .. }), Some(order)) = (&adopted, &order)
                 && purge(snapshots, order).is_ok_and(|purged| purged.freed == 0)
             {
-                // If this fails, too, the operator has to free space.
-                let _ = collapse(snapshots, &log, now.wall_ms);
+                collapse(snapshots, &log, now.wall_ms)?;
             }
             adopted.and_then(|()| recover_after(&log, zxid, |_| ()))
         })?;

@@ -108,8 +108,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if !is_due || mutation::is_on(Mutation::SlowLearnersPinTheLog) {
             return None;
         }
-        let held = Some(self.learner_log_bytes()).filter(|held| *held > 0)?;
-        let log = &self.options.log;
+        let (log, needed) = (&self.options.log, self.replica.peer().learner_master()?.needed_from()?);
+        // A segment keeps its size on the disk even if a large batch has left its end unused.
+        let segments = self
+            .log()
+            .segment_sizes()
+            .into_iter()
+            .filter(|(last, _)| *last > needed && *last <= self.retention.covered);
+        let held = segments.map(|(_, bytes)| bytes.max(log.segment_bytes)).sum();
         let free = if is_full { 0 } else { log.files.room(&log.dir).unwrap_or(0) };
         objection(held, self.options.bounds.learner_log(self.maintenance.newest_bytes.unwrap_or(0)), free)
     }
