@@ -165,6 +165,8 @@ pub struct Election {
     is_held_back: bool,
     /// The voters whose latest vote says that they would lead only with all voters, because of an edit.
     need_all: BTreeSet<ServerId>,
+    /// For a newcomer: the voters that had no more than this vote in this round, and have followed it since.
+    supporters: BTreeMap<ServerId, Vote>,
     /// See [`Election::may_count`].
     may_count: bool,
     /// The voters that were heard since this member began to look for a leader.
@@ -196,6 +198,7 @@ impl Election {
             is_declared_new: false,
             is_held_back: false,
             need_all: BTreeSet::new(),
+            supporters: BTreeMap::new(),
             may_count: true,
             seen_voters: BTreeSet::new(),
             gone: BTreeSet::new(),
@@ -296,7 +299,9 @@ impl Election {
     /// Returns true if `voter` has said that its history is not newer than the one in `vote`.
     fn has_no_more(&self, voter: ServerId, vote: Vote) -> bool {
         let mut received = [&self.ballots, &self.settled].into_iter().filter_map(|ballots| ballots.get(&voter));
-        voter == self.me || received.any(|ballot| ballot.has_no_more_than(vote))
+        voter == self.me
+            || self.supporters.get(&voter) == Some(&vote)
+            || received.any(|ballot| ballot.has_no_more_than(vote))
     }
 
     /// Returns true unless the winner is a newcomer and another member may have the data. An interrupted first synchronization
@@ -379,6 +384,13 @@ impl Election {
             // The voters tell an observer their result only when it asks.
             self.ask_again_soon(now);
         }
+        // The voter that ends the election first must not keep all newcomers from counting.
+        let follows = notification.state == PeerState::Following && notification.round == self.round;
+        match self.own.epoch == 0 && notification.vote.epoch > 0 && follows && self.has_no_more(from, notification.vote)
+        {
+            true => self.supporters.insert(from, notification.vote),
+            false => self.supporters.remove(&from),
+        };
         // A member's latest notification supersedes its earlier ones.
         let older = if is_looking { &mut self.settled } else { &mut self.ballots };
         older.remove(&from);
@@ -538,6 +550,7 @@ impl Election {
     }
 
     fn begin(&mut self) {
+        self.supporters.clear();
         self.ballots.clear();
         (self.finish_at, self.is_held_back) = (None, false);
         let abstains = !self.is_candidate && !self.is_lost() && self.membership.ensemble().is_voter(self.me);
@@ -565,6 +578,7 @@ impl Election {
         (self.vote, self.round, self.finish_at) = (vote, round.max(self.round), None);
         self.is_held_back = false;
         self.ballots.clear();
+        self.supporters.clear();
         self.settled.clear();
         self.broadcast(out);
         Elected { state: self.state, vote }

@@ -215,6 +215,18 @@ fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
     assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some() && newcomer.may_count());
 }
 
+/// Regression: an ensemble that needed a new server for its quorum lost this race in one round after the other.
+#[test]
+fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
+    let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+    let old = vote(2, Zxid::new(4, 7).0, 4);
+    [Looking, Following, Following]
+        .into_iter()
+        .for_each(|state| _ = deliver(&mut newcomer, 3, notification(state, old, 1)));
+    assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some() && newcomer.may_count());
+}
+
 /// Member 1 has a new disk. Member 3 has led since its vote of round 1, and member 2 was away then.
 #[test]
 fn a_member_without_data_does_not_rely_on_what_another_one_said_before_it_led() {

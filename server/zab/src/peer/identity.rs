@@ -115,6 +115,10 @@ impl Peer {
     /// Takes the roster in a vote.
     pub(super) fn learn_roster(&mut self, now: Duration, theirs: &Credentials, out: &mut Vec<Action>) {
         self.change_credentials(out, |own| own.roster.merge(&theirs.roster));
+        // A downgrade has made this server forget its earlier incarnation, which another member may still have.
+        if self.serves() {
+            self.record_own_admission(out);
+        }
         self.review_admissions(now, out);
     }
 

@@ -181,7 +181,8 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
                 6 => vec![(Kind::Death(3), 100), (Kind::SlowLink(3, 100_000), 60_000)],
                 _ => vec![(Kind::Burst(16), 0)],
             };
-            let settings = Settings { snapshot_after: 20, segment_bytes: 32 << 10, ..small(6 << 10) };
+            // The simulated segment maker takes a step per millisecond. With smaller segments it would have none left for deletions.
+            let settings = Settings { snapshot_after: 20, segment_bytes: 64 << 10, ..small(6 << 10) };
             Plan { settings, ..in_rounds(seed, Size { steps: 60_000, ..observed }, 40, round) }
         }
         Mutation::RecoveryKeepsTheOldTree => {
@@ -297,6 +298,7 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
             Vec::from_iter((count > 1).then_some((Kind::Blackout, 5)))
         })),
         "MultiReadInvalidated" => Some(plan_for(Mutation::SlicedReadsIgnoreChanges, seed)),
+        "LearnerLogLimit" => Some(plan_for(Mutation::SlowLearnersPinTheLog, seed)),
         "TruncationRefused" => Some(plan_for(Mutation::TruncationNeedsNoProof, seed)),
         // An observer catches up from the log of a leader whose disk lags behind the commits.
         "SyncPaused" => {
