@@ -500,12 +500,15 @@ fn edited_files_never_make_two_quorums() {
     check(BreadthFirst, established(Forged, 2, &[1, 2, 3], budget(1, 0, 1, 0)).with(Twist::Edit), &[TWO, LOST, TRUNC]);
 }
 
+/// One broken link frees one member. It could establish a second epoch only together with a host that must not count.
 #[test]
 #[ignore = "slow; run it in release mode"]
-fn larger_scope_two_hosts_with_one_id_and_a_second_leader_up_to_2m_transitions() {
-    check(DepthFirst, established(Forged, 3, &[], budget(0, 1, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
-    let search = Bounded { transitions: 2_000_000, may_miss: &[LOST, TRUNC, TWO] };
-    check(search, established(Forged, 3, &[], budget(1, 1, 0, 2)).with(Twist::Duplicate), &[]);
+fn larger_scope_two_hosts_with_one_id_and_a_second_leader() {
+    check(
+        DepthFirst,
+        established(Forged, 3, &[], budget(1, 1, 0, 1)).with(Twist::Duplicate),
+        &[ESTABLISHED, TWO, LOST, TRUNC],
+    );
 }
 
 #[test]
