@@ -305,7 +305,7 @@ impl Replica {
     }
 
     /// Sets whether a leader, too, applies only what is in its own log.
-    pub(crate) fn set_waits_for_log(&mut self, waits: bool) {
+    pub fn set_waits_for_log(&mut self, waits: bool) {
         self.waits_for_log = waits;
     }
 
