@@ -39,9 +39,7 @@ fn staging_dir(snapshots: &Path) -> PathBuf {
 /// [`StorageError::Io`]. The history is then either the old one or the new one.
 pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms: i64) -> Result<(), StorageError> {
     // The next start would complete an adoption that an error has interrupted, and delete everything that was logged since.
-    if is_unfinished(&options.dir) {
-        finish(&*options.files, &options.dir, log)?;
-    }
+    finish(&*options.files, &options.dir, log)?;
     // `finish` must not need room on a full disk, and here it has no segment to delete.
     if segment::list(log)?.is_empty() {
         make_empty(&*options.files, log)?;
@@ -75,7 +73,7 @@ pub fn is_unfinished(snapshots: &Path) -> bool {
 /// [`StorageError::Io`].
 pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<Zxid>, StorageError> {
     let room = staging_dir(snapshots);
-    if !room.is_dir() {
+    if !room.try_exists().map_err(StorageError::io("inspect", &room))? {
         return Ok(None);
     }
     for entry in fs::read_dir(&room).map_err(StorageError::io("list", &room))? {
