@@ -128,7 +128,9 @@ impl ReceivedVote {
     /// nothing about its history: it may have joined a leader with an older one.
     fn has_no_more_than(&self, vote: Vote) -> bool {
         match self.state {
-            PeerState::Looking => self.vote <= vote && self.vote.epoch != NO_CANDIDATE,
+            PeerState::Looking => {
+                (self.vote.epoch, self.vote.zxid) <= (vote.epoch, vote.zxid) && self.vote.epoch != NO_CANDIDATE
+            }
             PeerState::Leading => self.vote.leader == vote.leader,
             PeerState::Following | PeerState::Observing => false,
         }

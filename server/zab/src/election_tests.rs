@@ -568,3 +568,10 @@ fn after_all_faults_the_members_have_one_leader() {
         }
     }
 }
+
+/// Regression: a candidate that was passed over seemed to have more history than the winner, because it had the higher id.
+#[test]
+fn the_id_in_a_vote_says_nothing_about_the_history() {
+    let ballot = |zxid| ReceivedVote { state: Looking, vote: vote(5, zxid, 1), round: 1, version: VERSION };
+    assert_eq!([10, 11].map(|zxid| ballot(zxid).has_no_more_than(vote(4, 10, 1))), [true, false]);
+}

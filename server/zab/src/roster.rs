@@ -21,6 +21,7 @@ use std::fmt;
 
 /// The most ids in a roster. The oldest appointments are forgotten, and a leader repeats those of its learners.
 pub const IDS_MAX: usize = 256;
+const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
 
 /// Distinguishes the servers that have used one id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -46,15 +47,18 @@ impl fmt::Display for Incarnation {
     }
 }
 
+/// A `currentEpoch` and the last transaction, which is the order of histories in an election.
+pub(crate) type History = (u32, Zxid);
+
 /// The entry of one id. Of two entries the greater one wins, so the order of the fields matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Holder {
     generation: u64,
     incarnation: Incarnation,
     is_confirmed: bool,
-    /// The newest committed transaction when another server last took the id. A history that ends earlier is that of a
-    /// predecessor, or of a holder that has not been synchronized yet.
-    replaced_at: Zxid,
+    /// The leader's epoch and its newest transaction that may have been committed, when another server last took the id. An older
+    /// history is that of a predecessor, or of a holder that has not been synchronized yet.
+    replaced_at: History,
 }
 
 /// The holder of each id, as far as one member knows.
@@ -98,12 +102,37 @@ impl Roster {
 
     /// Returns true if a server whose history ends with `last` held `id` before it was replaced.
     pub(crate) fn is_predecessor(&self, id: ServerId, last: Zxid) -> bool {
-        last > Zxid::ZERO && self.0.get(&id).is_some_and(|holder| last < holder.replaced_at)
+        last > Zxid::ZERO && self.0.get(&id).is_some_and(|holder| last < holder.replaced_at.1)
+    }
+
+    /// Returns true if `history` has, and would defend in an election, what the former holders of `id` have acknowledged. The
+    /// transactions alone are not enough: an interrupted synchronization leaves them with an old epoch.
+    pub(crate) fn covers_predecessors(&self, id: ServerId, history: History) -> bool {
+        self.0.get(&id).is_none_or(|holder| history >= holder.replaced_at)
     }
 
     /// Gives `id` to `incarnation`, unconfirmed. `replaced_at` is given if that server may lack what was acknowledged under the id.
-    pub(crate) fn appoint(&mut self, id: ServerId, incarnation: Incarnation, replaced_at: Option<Zxid>) {
-        let newest = self.0.values().map(|holder| holder.generation).max().unwrap_or(0);
+    ///
+    /// `epoch` is that of the leader's history.
+    /// The appointment outranks all in this roster, and all that were made before `epoch`. A downgrade makes a server forget those,
+    /// while a member that was down still has them.
+    pub(crate) fn appoint(&mut self, id: ServerId, incarnation: Incarnation, replaced_at: Option<Zxid>, epoch: u32) {
+        self.appoint_after(
+            u64::from(epoch) * GENERATIONS_PER_EPOCH + GENERATIONS_PER_EPOCH / 2,
+            id,
+            incarnation,
+            replaced_at.map(|last| (epoch, last)),
+        );
+    }
+
+    /// Records that the leader of `epoch`, which has no roster, has admitted `incarnation`. The next leader's appointments outrank this.
+    pub(crate) fn record_admission(&mut self, id: ServerId, incarnation: Incarnation, epoch: u32) {
+        self.appoint_after(u64::from(epoch) * GENERATIONS_PER_EPOCH, id, incarnation, None);
+        self.confirm(id);
+    }
+
+    fn appoint_after(&mut self, generation: u64, id: ServerId, incarnation: Incarnation, replaced_at: Option<History>) {
+        let newest = self.0.values().map(|holder| holder.generation).fold(generation, u64::max);
         let replaced_at = replaced_at.or(self.0.get(&id).map(|holder| holder.replaced_at)).unwrap_or_default();
         self.insert(id, Holder { generation: newest.saturating_add(1), incarnation, is_confirmed: false, replaced_at });
     }
@@ -137,7 +166,8 @@ impl Credentials {
     /// The part that outlives the process, as one line.
     pub fn stored(&self) -> String {
         let entry = |(id, Holder { generation, incarnation, is_confirmed, replaced_at }): (&ServerId, &Holder)| {
-            format!(" {id}:{generation:x}:{incarnation}:{}:{:x}", u8::from(*is_confirmed), replaced_at.0)
+            let (epoch, Zxid(last)) = replaced_at;
+            format!(" {id}:{generation:x}:{incarnation}:{}:{last:x}:{epoch:x}", u8::from(*is_confirmed))
         };
         let entries: String = self.roster.0.iter().map(entry).collect();
         format!("{} {}{entries}", self.incarnation, u8::from(self.was_holder))
@@ -149,7 +179,8 @@ impl Credentials {
             let mut parts = word.split(':');
             let id = ServerId(parts.next()?.parse().ok()?);
             let (generation, incarnation) = (hex(parts.next()?)?, Incarnation::parse(parts.next()?)?);
-            let (is_confirmed, replaced_at) = (parts.next()? == "1", Zxid(hex(parts.next()?)? as i64));
+            let (is_confirmed, last) = (parts.next()? == "1", Zxid(hex(parts.next()?)? as i64));
+            let replaced_at = (hex(parts.next()?)?.try_into().ok()?, last);
             Some((id, Holder { generation, incarnation, is_confirmed, replaced_at }))
         };
         let mut words = text.split(' ');
@@ -203,14 +234,14 @@ mod tests {
 
     fn holder(random: u64) -> Credentials {
         let mut credentials = Credentials::new(random, None);
-        credentials.roster.appoint(ID, credentials.incarnation, Some(Zxid::new(2, 5)));
+        credentials.roster.appoint(ID, credentials.incarnation, Some(Zxid::new(2, 5)), 2);
         credentials.roster.confirm(ID);
         Credentials { was_holder: true, ..credentials }
     }
 
     #[test]
     fn the_stored_text_is_stable_and_survives_a_restart() {
-        let (before, stored) = (holder(0xab), "ab.0 1 3:1:ab.0:1:200000005");
+        let (before, stored) = (holder(0xab), "ab.0 1 3:28001:ab.0:1:200000005:2");
         assert_eq!(before.stored(), stored);
         assert_eq!(Credentials::parse(&before.to_string()).as_ref(), Some(&before));
         assert_eq!(Credentials::new(7, Some(stored)), Credentials { process: 7, ..before });
@@ -223,7 +254,7 @@ mod tests {
     fn a_renewal_displaces_a_clone_but_not_a_successor() {
         let (mut original, mut clone) = (holder(9), holder(9));
         let (mut leaders, successor) = (original.roster.clone(), Credentials::new(1, None).incarnation);
-        leaders.appoint(ID, successor, None);
+        leaders.appoint(ID, successor, None, 2);
         original.renew(ID);
         clone.roster.merge(&original.roster);
         assert!(clone.is_displaced(ID) && clone.roster.is_holder(ID, original.incarnation));
@@ -233,10 +264,28 @@ mod tests {
     }
 
     #[test]
+    fn a_later_epoch_outranks_appointments_that_a_server_never_saw() {
+        let (mut stale, [mut upgraded, mut next]) = (holder(9).roster, [Roster::default(), Roster::default()]);
+        let [second, third] = [8, 7].map(|random| Credentials::new(random, None).incarnation);
+        upgraded.record_admission(ID, second, 3);
+        stale.merge(&upgraded);
+        assert!(stale.is_holder(ID, second));
+        next.appoint(ID, third, None, 3);
+        stale.merge(&next);
+        assert_eq!(stale.appointed(ID), Some(third));
+    }
+
+    #[test]
+    fn the_transactions_of_an_interrupted_synchronization_do_not_cover_the_predecessor() {
+        let covers = |(epoch, counter)| holder(9).roster.covers_predecessors(ID, (epoch, Zxid::new(2, counter)));
+        assert_eq!([(1, 5), (2, 4), (2, 5), (3, 4)].map(covers), [false, false, true, true]);
+    }
+
+    #[test]
     fn full_rosters_converge() {
         let full = |first: i64| {
             let mut roster = Roster::default();
-            (first..first + 300).for_each(|id| roster.appoint(ServerId(id), holder(id as u64).incarnation, None));
+            (first..first + 300).for_each(|id| roster.appoint(ServerId(id), holder(id as u64).incarnation, None, 2));
             roster
         };
         let (mut one, mut other) = (full(0), full(100));

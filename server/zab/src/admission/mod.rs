@@ -281,7 +281,7 @@ impl Admission {
             if let Some((last, leaders)) = it.unrecorded.take()
                 && (last == Zxid::ZERO || roster.excludes(it.id, Incarnation::NONE))
             {
-                roster.appoint(it.id, Incarnation::NONE, leaders.filter(|_| last == Zxid::ZERO));
+                roster.appoint(it.id, Incarnation::NONE, leaders.filter(|_| last == Zxid::ZERO), context.own.history.0);
             }
         }
     }
@@ -309,11 +309,12 @@ impl Admission {
                 tracing::info!("server {id} has the new incarnation {incarnation}; its predecessor no longer counts");
             }
             let committed = context.leadership.last_committed();
-            let replaced_at = match last {
-                Zxid::ZERO => committed,
-                _ => (!is_vacant).then(|| committed.unwrap_or(context.leadership.committed())),
+            let replaced_at = match is_vacant {
+                true => committed.filter(|_| last == Zxid::ZERO),
+                false if context.leadership.is_established() => Some(committed.unwrap_or_default()),
+                false => Some(context.own.history.1),
             };
-            context.own.credentials.roster.appoint(id, incarnation, replaced_at);
+            context.own.credentials.roster.appoint(id, incarnation, replaced_at, context.own.history.0);
         }
         if is_immediate || self.is_fenced(context, incumbents, id) {
             context.own.credentials.roster.confirm(id);
@@ -356,8 +357,11 @@ impl Admission {
     fn has_newest_of_all(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> bool {
         context.membership.ensemble().voters().all(|id| {
             let is_present = |claim: &Claim| {
+                // Once it has the id back, its successor has acknowledged nothing beyond that transfer.
+                let is_covered = context.roster().is_holder(id, claim.credentials.incarnation)
+                    && context.roster().covers_predecessors(id, context.own.history);
                 let was_replaced = claim.credentials.was_holder
-                    && !context.roster().is_holder(id, claim.credentials.incarnation)
+                    && !is_covered
                     && claim.history.0 > 0
                     && !claim.has_history_of(id, context.roster());
                 claim.history <= context.own.history && !was_replaced
@@ -432,7 +436,7 @@ impl Admission {
                 // Its predecessor may be paused with an unread order to renew. A new appointment outranks that renewal.
                 let own = &mut context.own.credentials;
                 if context.is_leader && own.roster.is_holder(id, incarnation) {
-                    own.roster.appoint(id, incarnation, None);
+                    own.roster.appoint(id, incarnation, None, context.own.history.0);
                     own.roster.confirm(id);
                     context.decisions.push(Decision::Send(link, Notice::Credentials(own.clone())));
                 }

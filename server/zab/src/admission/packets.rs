@@ -27,9 +27,8 @@ pub(crate) struct Claim {
 impl Claim {
     /// Returns true if this server has everything that was acknowledged under `id`, as far as `roster` shows.
     pub(super) fn has_history_of(&self, id: ServerId, roster: &Roster) -> bool {
-        let (epoch, last) = self.history;
         let is_successor = roster.excludes(id, self.credentials.incarnation) && roster.excludes(id, Incarnation::NONE);
-        self.is_declared_new || epoch > 0 && !is_successor && !roster.is_predecessor(id, last.max(Zxid::new(epoch, 0)))
+        self.is_declared_new || self.history.0 > 0 && !is_successor && roster.covers_predecessors(id, self.history)
     }
 
     pub(crate) fn attach(&self, message: Message) -> Message {

@@ -4,6 +4,9 @@ use crate::PeerOptions;
 use crate::harness::{Cluster, Run, Step, TICK};
 use corral_proto::ServerId;
 use corral_proto::peer::PacketKind;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use std::cell::Cell;
 
 /// The host that has the id of server 1, and its data from before the write.
 const RESTORED: i64 = 9;
@@ -99,4 +102,80 @@ fn two_restored_members_join_after_an_interrupted_synchronization() {
     crash(cluster, &[3, 8, RESTORED]);
     start(cluster, &[3, 8, RESTORED]);
     assert_eq!(serving(cluster), 3);
+}
+
+#[test]
+fn a_replaced_host_that_has_its_id_back_does_not_stand_for_writes_that_it_never_received() {
+    let cluster = &mut after_a_write(&[1, 3], &[2]);
+    start(cluster, &[3, 2, RESTORED]);
+    assert_eq!(serving(cluster), 3);
+    crash(cluster, &[2]);
+    take(cluster, Step::Propose(ServerId(3)));
+    assert_eq!((serving(cluster), cluster.committed.len()), (2, 2));
+    crash(cluster, &[3, RESTORED]);
+    start(cluster, &[3, 2, 1]);
+    let is_holder = |cluster: &Cluster| {
+        let own = cluster.members[&ServerId(1)].disk.credentials.as_ref().unwrap();
+        own.roster.is_holder(ServerId(1), own.incarnation)
+            && own.roster.is_predecessor(ServerId(1), corral_proto::Zxid::new(2, 0))
+    };
+    cluster.stabilize(TICK * 40, |cluster, step| !is_holder(cluster) && !is_history(cluster, step), take);
+    crash(cluster, &[3, 2, 1]);
+    assert!(is_holder(cluster));
+    cluster.duplicate(ServerId(2), ServerId(8));
+    cluster.member(ServerId(8)).options.me = ServerId(3);
+    start(cluster, &[1, 2, 8]);
+    assert_eq!(serving(cluster), 0);
+}
+
+/// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and synchronizations.
+#[test]
+fn writes_are_never_lost_while_hosts_take_turns() {
+    let seeds = std::env::var("CORRAL_ZAB_SEEDS").map_or(40, |count| count.parse().unwrap());
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        let (mut random, voters) = (SmallRng::seed_from_u64(seed), if seed % 4 == 0 { 5 } else { 3 });
+        let cluster = &mut if voters == 5 { after_a_write(&[1, 4, 5], &[2, 3]) } else { after_a_write(&[1, 3], &[2]) };
+        if voters == 5 {
+            cluster.duplicate(ServerId(2), ServerId(8));
+            cluster.member(ServerId(8)).options.me = ServerId(5);
+        }
+        let empty = Cluster::new(&Vec::from_iter(1..=voters), &[], &[], cluster.members[&ServerId(1)].options);
+        if seed % 3 == 0 {
+            cluster.members.insert(ServerId(7), empty.members[&ServerId(1)].clone());
+            cluster.identify(ServerId(7));
+        }
+        let hosts: Vec<i64> = cluster.members.keys().map(|id| id.0).collect();
+        let switch = |cluster: &mut Cluster, host, is_up| match (cluster.peer(ServerId(host)).is_some(), is_up) {
+            (false, true) => start(cluster, &[host]),
+            (true, false) => crash(cluster, &[host]),
+            _ => {}
+        };
+        for _ in 0..30 {
+            for host in &hosts {
+                if seed % 2 == 0 || random.random_bool(0.4) {
+                    switch(cluster, *host, random.random_bool(0.65));
+                }
+            }
+            for _ in 0..2 {
+                let steps = Cell::new(random.random_range(0..voters * voters * 8));
+                let partition: u16 = if random.random_bool(0.3) { random.random() } else { 0 };
+                let is_reachable = |(a, b): (ServerId, ServerId)| (partition >> a.0) % 2 == (partition >> b.0) % 2;
+                cluster.stabilize(
+                    TICK * 3,
+                    |cluster, step| steps.get() > 0 && is_reachable(cluster.parties(step)),
+                    |cluster, step| {
+                        steps.set(steps.get() - 1);
+                        take(cluster, step);
+                    },
+                );
+                let leaders: Vec<ServerId> =
+                    cluster.peers().filter(|(_, peer)| peer.accepts_proposals()).map(|(id, _)| id).collect();
+                leaders.into_iter().for_each(|leader| take(cluster, Step::Propose(leader)));
+            }
+        }
+        hosts.iter().for_each(|host| switch(cluster, *host, *host <= voters));
+        serving(cluster);
+        assert_eq!(serving(cluster), voters as usize);
+    }
 }

@@ -230,6 +230,11 @@ impl Cluster {
         self.members[&id].peer.as_ref()
     }
 
+    /// The server that answers at the address of `id`. A twin does so while the original is down.
+    fn host_of(&self, id: ServerId) -> ServerId {
+        self.members.iter().find(|(_, it)| it.options.me == id && it.peer.is_some()).map_or(id, |(host, _)| *host)
+    }
+
     /// The peers that are up.
     pub(crate) fn peers(&self) -> impl Iterator<Item = (ServerId, &Peer)> {
         self.members.iter().filter_map(|(id, member)| Some((*id, member.peer.as_ref()?)))
@@ -347,8 +352,9 @@ impl Cluster {
         let is_known = Arc::ptr_eq(&ballot.configuration, member.disk.membership.committed());
         let text = (!is_known).then(|| ballot.configuration.to_string());
         let notification = Notification { config: text.as_deref(), ..ballot.notification };
+        let from = self.members.get(&ballot.from).map_or(ballot.from, |sender| sender.options.me);
         self.call(ballot.to, run, |peer, out| {
-            peer.notified_from(now, (ballot.from, UNKNOWN_ADDRESS), &notification, &ballot.annex, out)
+            peer.notified_from(now, (from, UNKNOWN_ADDRESS), &notification, &ballot.annex, out)
         });
     }
 
@@ -473,9 +479,10 @@ impl Cluster {
                 annex.set_membership(&disk.membership);
                 let ballot =
                     Ballot { from: id, to, notification, configuration: disk.membership.committed().clone(), annex };
-                self.votes.extend(self.peer(to).is_some().then_some(ballot));
+                let to = self.host_of(to);
+                self.votes.extend(self.peer(to).is_some().then_some(Ballot { to, ..ballot }));
             }
-            Action::Dial(to, port) => member.dials = Some((to, port)),
+            Action::Dial(to, port) => self.member(id).dials = Some((self.host_of(to), port)),
             Action::Transition(Transition::Left) => member.dials = None,
             Action::Listen(port) => {
                 member.listens = port;

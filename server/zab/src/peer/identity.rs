@@ -115,10 +115,7 @@ impl Peer {
     /// Takes the roster in a vote.
     pub(super) fn learn_roster(&mut self, now: Duration, theirs: &Credentials, out: &mut Vec<Action>) {
         self.change_credentials(out, |own| own.roster.merge(&theirs.roster));
-        // A downgrade has made this server forget its earlier incarnation, which another member may still have.
-        if self.serves() {
-            self.record_own_admission(out);
-        }
+
         self.review_admissions(now, out);
     }
 
@@ -136,12 +133,11 @@ impl Peer {
 
     /// This learner has adopted its leader's epoch. A leader without credentials has admitted it without a record, so it makes one.
     pub(super) fn record_own_admission(&mut self, out: &mut Vec<Action>) {
-        let me = self.options.me;
+        let (me, epoch) = (self.options.me, self.epochs.accepted);
         if matches!(&self.role, Role::Following(it) if it.port == PeerPort::Quorum && !it.exchange.is_mutual) {
             self.change_credentials(out, |own| {
                 if !own.roster.is_holder(me, own.incarnation) {
-                    own.roster.appoint(me, own.incarnation, None);
-                    own.roster.confirm(me);
+                    own.roster.record_admission(me, own.incarnation, epoch);
                 }
             });
         }
