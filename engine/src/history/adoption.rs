@@ -61,9 +61,11 @@ pub(crate) fn keep_only(files: &dyn Files, snapshots: &Path, log: &Path, zxid: Z
     finish(files, snapshots, log).map(drop)
 }
 
-/// Returns true if an adopted snapshot is the history, and [`finish`] has yet to delete everything else.
+/// Returns true if an adopted snapshot is the history, and [`finish`] has yet to delete everything else. A staging
+/// directory that cannot be listed may hold one.
 pub fn is_unfinished(snapshots: &Path) -> bool {
-    snapshot::list(&staging_dir(snapshots)).is_ok_and(|adopted| !adopted.is_empty())
+    let staging = staging_dir(snapshots);
+    snapshot::list(&staging).map_or_else(|_| staging.exists(), |adopted| !adopted.is_empty())
 }
 
 /// Completes an adoption that a crash interrupted. Call it before a restore. Returns the zxid of the adopted

@@ -111,35 +111,33 @@ impl Roster {
         self.0.get(&id).is_none_or(|holder| history >= holder.replaced_at)
     }
 
-    /// Gives `id` to `incarnation`, unconfirmed. `replaced_at` is given if that server may lack what was acknowledged under the id.
+    /// Gives `id` to `incarnation`, unconfirmed. `epoch` is that of the leader's history.
     ///
-    /// `epoch` is that of the leader's history.
     /// The appointment outranks all in this roster, and all that were made before `epoch`. A downgrade makes a server forget those,
     /// while a member that was down still has them.
-    pub(crate) fn appoint(&mut self, id: ServerId, incarnation: Incarnation, replaced_at: Option<Zxid>, epoch: u32) {
-        self.appoint_after(
-            u64::from(epoch) * GENERATIONS_PER_EPOCH + GENERATIONS_PER_EPOCH / 2,
-            id,
-            incarnation,
-            replaced_at.map(|last| (epoch, last)),
-        );
+    pub(crate) fn appoint(&mut self, id: ServerId, incarnation: Incarnation, epoch: u32) {
+        self.appoint_after(u64::from(epoch) * GENERATIONS_PER_EPOCH + GENERATIONS_PER_EPOCH / 2, id, incarnation);
     }
 
     /// Records that the leader of `epoch`, which has no roster, has admitted `incarnation`. The next leader's appointments outrank this.
     pub(crate) fn record_admission(&mut self, id: ServerId, incarnation: Incarnation, epoch: u32) {
-        self.appoint_after(u64::from(epoch) * GENERATIONS_PER_EPOCH, id, incarnation, None);
-        self.confirm(id);
+        self.appoint_after(u64::from(epoch) * GENERATIONS_PER_EPOCH, id, incarnation);
+        self.confirm(id, None);
     }
 
-    fn appoint_after(&mut self, generation: u64, id: ServerId, incarnation: Incarnation, replaced_at: Option<History>) {
+    fn appoint_after(&mut self, generation: u64, id: ServerId, incarnation: Incarnation) {
         let newest = self.0.values().map(|holder| holder.generation).fold(generation, u64::max);
-        let replaced_at = replaced_at.or(self.0.get(&id).map(|holder| holder.replaced_at)).unwrap_or_default();
+        let replaced_at = self.0.get(&id).map(|holder| holder.replaced_at).unwrap_or_default();
         self.insert(id, Holder { generation: newest.saturating_add(1), incarnation, is_confirmed: false, replaced_at });
     }
 
-    /// Confirms the appointment for `id`.
-    pub(crate) fn confirm(&mut self, id: ServerId) {
-        self.0.entry(id).and_modify(|holder| holder.is_confirmed = true);
+    /// Confirms the appointment for `id`. `replaced_at` is given if that server may lack what was acknowledged under the id. The old
+    /// holder can acknowledge writes until this point, however long ago the appointment was.
+    pub(crate) fn confirm(&mut self, id: ServerId, replaced_at: Option<History>) {
+        if let Some(holder) = self.0.get_mut(&id) {
+            holder.is_confirmed = true;
+            holder.replaced_at = holder.replaced_at.max(replaced_at.unwrap_or_default());
+        }
     }
 }
 
@@ -234,8 +232,8 @@ mod tests {
 
     fn holder(random: u64) -> Credentials {
         let mut credentials = Credentials::new(random, None);
-        credentials.roster.appoint(ID, credentials.incarnation, Some(Zxid::new(2, 5)), 2);
-        credentials.roster.confirm(ID);
+        credentials.roster.appoint(ID, credentials.incarnation, 2);
+        credentials.roster.confirm(ID, Some((2, Zxid::new(2, 5))));
         Credentials { was_holder: true, ..credentials }
     }
 
@@ -254,7 +252,7 @@ mod tests {
     fn a_renewal_displaces_a_clone_but_not_a_successor() {
         let (mut original, mut clone) = (holder(9), holder(9));
         let (mut leaders, successor) = (original.roster.clone(), Credentials::new(1, None).incarnation);
-        leaders.appoint(ID, successor, None, 2);
+        leaders.appoint(ID, successor, 2);
         original.renew(ID);
         clone.roster.merge(&original.roster);
         assert!(clone.is_displaced(ID) && clone.roster.is_holder(ID, original.incarnation));
@@ -270,7 +268,7 @@ mod tests {
         upgraded.record_admission(ID, second, 3);
         stale.merge(&upgraded);
         assert!(stale.is_holder(ID, second));
-        next.appoint(ID, third, None, 3);
+        next.appoint(ID, third, 3);
         stale.merge(&next);
         assert_eq!(stale.appointed(ID), Some(third));
     }
@@ -285,7 +283,7 @@ mod tests {
     fn full_rosters_converge() {
         let full = |first: i64| {
             let mut roster = Roster::default();
-            (first..first + 300).for_each(|id| roster.appoint(ServerId(id), holder(id as u64).incarnation, None, 2));
+            (first..first + 300).for_each(|id| roster.appoint(ServerId(id), holder(id as u64).incarnation, 2));
             roster
         };
         let (mut one, mut other) = (full(0), full(100));

@@ -281,7 +281,9 @@ impl Admission {
             if let Some((last, leaders)) = it.unrecorded.take()
                 && (last == Zxid::ZERO || roster.excludes(it.id, Incarnation::NONE))
             {
-                roster.appoint(it.id, Incarnation::NONE, leaders.filter(|_| last == Zxid::ZERO), context.own.history.0);
+                let epoch = context.own.history.0;
+                roster.appoint(it.id, Incarnation::NONE, epoch);
+                roster.confirm(it.id, leaders.filter(|_| last == Zxid::ZERO).map(|leaders| (epoch, leaders)));
             }
         }
     }
@@ -308,16 +310,16 @@ impl Admission {
                 Probe::IdTransferred.hit();
                 tracing::info!("server {id} has the new incarnation {incarnation}; its predecessor no longer counts");
             }
-            let committed = context.leadership.last_committed();
-            let replaced_at = match is_vacant {
-                true => committed.filter(|_| last == Zxid::ZERO),
-                false if context.leadership.is_established() => Some(committed.unwrap_or_default()),
-                false => Some(context.own.history.1),
-            };
-            context.own.credentials.roster.appoint(id, incarnation, replaced_at, context.own.history.0);
+            context.own.credentials.roster.appoint(id, incarnation, context.own.history.0);
         }
         if is_immediate || self.is_fenced(context, incumbents, id) {
-            context.own.credentials.roster.confirm(id);
+            let (epoch, own_last) = context.own.history;
+            let replaced_at = match context.leadership.last_committed() {
+                committed if is_vacant => committed.filter(|_| last == Zxid::ZERO),
+                committed if context.leadership.is_established() => Some(committed.unwrap_or_default()),
+                _ => Some(own_last),
+            };
+            context.own.credentials.roster.confirm(id, replaced_at.map(|last| (epoch, last)));
         }
     }
 
@@ -342,7 +344,8 @@ impl Admission {
         let Some(claim @ Claim { credentials, history, .. }) = &applicant.claim else { return Some(roster) };
         let is_displaced = credentials.was_holder && roster.excludes(voter, credentials.incarnation);
         let may_witness = match is_established {
-            true => !is_displaced || applicant.state == State::Admitted,
+            // A later epoch shows that this leader has been deposed.
+            true => history.0 <= context.own.history.0 && (!is_displaced || applicant.state == State::Admitted),
             false => {
                 !is_displaced
                     && (*history <= context.own.history && is_sound(claim)
@@ -436,8 +439,8 @@ impl Admission {
                 // Its predecessor may be paused with an unread order to renew. A new appointment outranks that renewal.
                 let own = &mut context.own.credentials;
                 if context.is_leader && own.roster.is_holder(id, incarnation) {
-                    own.roster.appoint(id, incarnation, None, context.own.history.0);
-                    own.roster.confirm(id);
+                    own.roster.appoint(id, incarnation, context.own.history.0);
+                    own.roster.confirm(id, None);
                     context.decisions.push(Decision::Send(link, Notice::Credentials(own.clone())));
                 }
                 context.decisions.push(Decision::Send(link, Notice::Renew));

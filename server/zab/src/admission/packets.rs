@@ -27,7 +27,8 @@ pub(crate) struct Claim {
 impl Claim {
     /// Returns true if this server has everything that was acknowledged under `id`, as far as `roster` shows.
     pub(super) fn has_history_of(&self, id: ServerId, roster: &Roster) -> bool {
-        let is_successor = roster.excludes(id, self.credentials.incarnation) && roster.excludes(id, Incarnation::NONE);
+        let is_successor =
+            !roster.is_holder(id, self.credentials.incarnation) && roster.excludes(id, Incarnation::NONE);
         self.is_declared_new || self.history.0 > 0 && !is_successor && roster.covers_predecessors(id, self.history)
     }
 

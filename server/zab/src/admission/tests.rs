@@ -2,6 +2,7 @@
 
 use crate::PeerOptions;
 use crate::harness::{Cluster, Run, Step, TICK};
+use crate::roster::Credentials;
 use corral_proto::ServerId;
 use corral_proto::peer::PacketKind;
 use rand::rngs::SmallRng;
@@ -128,6 +129,52 @@ fn a_replaced_host_that_has_its_id_back_does_not_stand_for_writes_that_it_never_
     assert_eq!(serving(cluster), 0);
 }
 
+/// Stopped voters. `restored` hosts have taken the history of the ids in `originals` and were appointed, but only the highest id has
+/// stored that. The `originals` have then committed a write with `others`.
+fn after_an_interrupted_transfer(voters: i64, originals: &[i64], restored: &[i64], others: &[i64]) -> Cluster {
+    let mut cluster = after_a_write(&Vec::from_iter(1..=voters), &[]);
+    for (original, host) in originals.iter().zip(restored) {
+        cluster.duplicate(ServerId(*original), ServerId(*host));
+        let incarnation = cluster.members[&ServerId(*host)].disk.credentials.as_ref().unwrap().incarnation;
+
+        cluster.member(ServerId(voters)).disk.credentials.as_mut().unwrap().roster.appoint(
+            ServerId(*original),
+            incarnation,
+            1,
+        );
+    }
+    let quorum = [originals, others].concat();
+    start(&mut cluster, &quorum);
+    assert_eq!(serving(&mut cluster), quorum.len());
+    let (leader, _) = cluster.peers().find(|(_, peer)| peer.accepts_proposals()).unwrap();
+    take(&mut cluster, Step::Propose(leader));
+    assert_eq!((serving(&mut cluster), cluster.committed.len()), (quorum.len(), 2));
+    crash(&mut cluster, &quorum);
+    cluster
+}
+
+#[test]
+fn a_new_holder_needs_the_writes_up_to_its_confirmation() {
+    let cluster = &mut after_an_interrupted_transfer(3, &[1], &[RESTORED], &[2]);
+    start(cluster, &[2, 3, RESTORED]);
+    cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
+    crash(cluster, &[2, 3, RESTORED]);
+    assert!(cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder);
+    start(cluster, &[3, RESTORED]);
+    assert_eq!(serving(cluster), 0);
+    start(cluster, &[2]);
+    assert_eq!(serving(cluster), 3);
+}
+
+#[test]
+fn appointed_servers_do_not_witness_for_each_other() {
+    let cluster = &mut after_an_interrupted_transfer(5, &[1, 2], &[RESTORED, 8], &[3]);
+    start(cluster, &[4, 5, 8, RESTORED]);
+    assert_eq!(serving(cluster), 0);
+    start(cluster, &[3]);
+    assert_eq!(serving(cluster), 5);
+}
+
 /// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and synchronizations.
 #[test]
 fn writes_are_never_lost_while_hosts_take_turns() {
@@ -151,8 +198,19 @@ fn writes_are_never_lost_while_hosts_take_turns() {
             (true, false) => crash(cluster, &[host]),
             _ => {}
         };
-        for _ in 0..30 {
+        for _ in 0..15 {
             for host in &hosts {
+                let member = &cluster.members[&ServerId(*host)];
+                if member.peer.is_none()
+                    && !member.disk.credentials.as_ref().unwrap().was_holder
+                    && random.random_bool(0.5)
+                {
+                    // It has acknowledged nothing, so it may be restored again, from a fresh backup.
+                    let disk = cluster.members[&ServerId(random.random_range(1..=voters))].disk.clone();
+                    let own = &mut cluster.member(ServerId(*host)).disk;
+                    *own = disk;
+                    (own.durable, own.credentials) = (own.log.len(), Some(Credentials::new(random.random(), None)));
+                }
                 if seed % 2 == 0 || random.random_bool(0.4) {
                     switch(cluster, *host, random.random_bool(0.65));
                 }
@@ -169,6 +227,7 @@ fn writes_are_never_lost_while_hosts_take_turns() {
                         take(cluster, step);
                     },
                 );
+                cluster.votes.retain(|_| seed % 5 < 2);
                 let leaders: Vec<ServerId> =
                     cluster.peers().filter(|(_, peer)| peer.accepts_proposals()).map(|(id, _)| id).collect();
                 leaders.into_iter().for_each(|leader| take(cluster, Step::Propose(leader)));
