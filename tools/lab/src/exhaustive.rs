@@ -27,6 +27,8 @@ use std::fmt::Debug;
 /// How often each kind of step may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
+    /// The search ends after [`TRANSITIONS_MAX`], unless `CORRAL_LAB_UNBOUNDED` is set.
+    is_bounded: bool,
     /// Time-outs of a member, or ticks of all in a synchronous scope.
     ticks: u8,
     crashes: u8,
@@ -37,7 +39,9 @@ struct Budget {
     early: u8,
 }
 
-const NONE: Budget = Budget { ticks: 0, crashes: 0, restarts: 0, duplicates: 0, early: 0 };
+/// The complete search of the largest scopes takes too long for a nightly run.
+const TRANSITIONS_MAX: usize = 20_000_000;
+const NONE: Budget = Budget { is_bounded: false, ticks: 0, crashes: 0, restarts: 0, duplicates: 0, early: 0 };
 
 struct Scope<P: Protocol> {
     requests: &'static [(u8, Write)],
@@ -305,7 +309,9 @@ where
     let (requests, budget, mutation) = (scope.requests.len(), scope.budget, scope.mutation);
     let name = format!("{name}, {requests} requests, {budget:?}, {mutation:?}");
     // Breadth-first search finds the shortest way to a broken safety property. Depth-first search needs less memory.
-    let builder = scope.checker().threads(2);
+    #[expect(clippy::disallowed_methods, reason = "a developer selects the complete search")]
+    let is_bounded = budget.is_bounded && std::env::var_os("CORRAL_LAB_UNBOUNDED").is_none();
+    let builder = scope.checker().threads(2).target_state_count(if is_bounded { TRANSITIONS_MAX } else { 0 });
     match mutation.is_some() || budget.early > 0 {
         true => judge(builder.spawn_bfs().join(), &name),
         false => judge(builder.spawn_dfs().join(), &name),
@@ -429,12 +435,12 @@ fn larger_scope_paxos_with_three_rounds() {
 
 #[test]
 #[ignore = "slow; run it in release mode"]
-fn larger_scope_paxos_with_a_restart() {
-    assert_eq!(paxos::<2>(Budget { ticks: 2, crashes: 1, restarts: 1, ..NONE }, None), None);
+fn larger_scope_paxos_with_a_restart_up_to_20m_transitions() {
+    assert_eq!(paxos::<2>(Budget { is_bounded: true, ticks: 2, crashes: 1, restarts: 1, ..NONE }, None), None);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
-fn larger_scope_raft_with_a_restart() {
-    assert_eq!(raft(Budget { ticks: 2, crashes: 1, restarts: 1, ..NONE }, None), None);
+fn larger_scope_raft_with_a_restart_up_to_20m_transitions() {
+    assert_eq!(raft(Budget { is_bounded: true, ticks: 2, crashes: 1, restarts: 1, ..NONE }, None), None);
 }

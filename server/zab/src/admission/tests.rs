@@ -1,5 +1,7 @@
 //! Transfers of an id while the only server with a committed write is down. The harness fails if an epoch begins without that write.
 
+#![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
+
 use crate::PeerOptions;
 use crate::harness::{Cluster, Run, Step, TICK};
 use crate::roster::Credentials;
