@@ -8,13 +8,10 @@
 //!
 //! The modules from the bottom up. Each uses only modules listed above it:
 //! - [`statistics`]: statistical analysis of the measurements;
-//! - [`terminal`]: arguments, interrupts, and where a report goes;
-//! - [`host`]: the facts about a machine, and what is wrong with it;
-//! - [`powercut`]: tests durability under power loss;
-//! - [`probe`], [`load`]: measure a disk, and a server;
-//! - [`capture`], [`disks`], [`doctor`]: commands that build on these two;
-//! - [`saved`]: reads the reports that they have written;
-//! - [`predict`], [`pages`], [`compare`]: what can be done with a report.
+//! - [`cli`]: arguments, interrupts, and where a report goes;
+//! - [`host`]: the properties of a machine, and what is wrong with it;
+//! - [`commands`]: the measurements;
+//! - [`report`]: reads, presents and compares their results.
 //!
 //! Exit codes: 0 if it measured something, 1 if the measurement failed, 2 for invalid options. `load` has more
 //! of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk exceeds its limit, and `compare` if
@@ -22,45 +19,31 @@
 
 mod statistics;
 
-mod terminal;
+mod cli;
 
 mod host;
 
-mod powercut;
+mod commands;
 
-mod probe;
-
-mod load;
-
-mod capture;
-
-mod disks;
-
-mod doctor;
-
-mod saved;
-
-mod predict;
-
-mod pages;
-
-mod compare;
+mod report;
 
 use capture::CaptureOptions;
 use clap::{CommandFactory, Parser, Subcommand};
+use cli::output::print_stderr;
+use commands::{capture, disks, doctor, load, powercut, predict, probe};
 use compare::CompareOptions;
 use corral_server::process::{manuals, usage};
 use disks::{AttachedOptions, DisksOptions, ServeOptions};
 use doctor::DoctorOptions;
+use html::ReportOptions;
 use load::options::LoadOptions;
 use load::replay::options::ReplayOptions;
-use pages::ReportOptions;
 use powercut::PowercutOptions;
 use predict::PredictOptions;
 use probe::ProbeOptions;
+use report::{compare, html};
 use std::io::{self, Write as _};
 use std::process::ExitCode;
-use terminal::output::print_stderr;
 
 /// Benchmark coordination servers that speak the ZooKeeper protocol
 #[derive(Debug, Parser)]
@@ -118,7 +101,7 @@ fn main() -> ExitCode {
         let _ = io::stderr().write_all(FIRST.as_bytes());
         return ExitCode::from(2);
     }
-    let arguments = match disks::matrix::expand(std::env::args_os().collect()) {
+    let arguments = match disks::plan::matrix::expand(std::env::args_os().collect()) {
         Ok(arguments) => arguments,
         Err(why) => return fail(&why, 2),
     };
@@ -137,7 +120,7 @@ fn main() -> ExitCode {
         Command::Probe(options) => probe::run(options),
         Command::Predict(options) => options.source().map(|source| predict::run(options, source).map(|()| 0)),
         Command::Powercut(options) => powercut::run(options).map(Ok),
-        Command::Report(options) => pages::run(options).map(|done| done.map(|()| 0)),
+        Command::Report(options) => html::run(options).map(|done| done.map(|()| 0)),
         Command::Compare(options) => compare::run(options).map(|met| met.map(|()| 0)),
         Command::Serve(options) => Ok(disks::serve(options).map(|()| 0)),
         Command::Attached(options) => Ok(disks::attached(options).map(|()| 0)),

@@ -3,7 +3,7 @@
 //!
 //! **Invariant**: texts from another host are shown without control characters.
 //!
-//! **Not here**: how they travel ([`crate::probe`]).
+//! **Not here**: how they travel ([`crate::commands::probe`]).
 
 use super::Host;
 use super::cgroup::Cgroup;

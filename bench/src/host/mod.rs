@@ -8,12 +8,13 @@
 //! idle, origin     what it does while something is measured
 //! hardware, raid   the state of a disk after a measurement, and the latency of each RAID member during it
 //! placement        the NUMA node on which a server of the benchmark runs
+//! scratch, volume  temporary directories, and the free space that a run leaves to live_servers
 //! messages         the facts on which messages between hosts depend, which another host may learn
 //! ```
 //!
 //! **Invariants**: collecting never fails. What cannot be found out is left empty.
 //!
-//! **Not here**: measuring ([`crate::doctor`]), the server's own metrics (`load/observe.rs`).
+//! **Not here**: measuring ([`crate::commands::doctor`]), the server's own metrics (`load/observe.rs`).
 
 #![expect(clippy::disallowed_methods, reason = "a report carries its date")]
 
@@ -25,6 +26,7 @@ mod disk_stat;
 pub(crate) mod finding;
 pub(crate) mod hardware;
 pub(crate) mod idle;
+pub(crate) mod live_servers;
 mod machine_findings;
 mod messages;
 mod network;
@@ -32,9 +34,11 @@ pub(crate) mod origin;
 pub(crate) mod placement;
 pub(crate) mod raid;
 mod root;
+pub(crate) mod scratch;
 pub(crate) mod storage;
 mod storage_findings;
 mod system;
+pub(crate) mod volume;
 
 pub(crate) use messages::MessageFacts;
 

@@ -3,7 +3,7 @@
 //!
 //! **Invariants**: no I/O. Latencies are in ns, of a closed loop. With several requests in flight, their times add up.
 //!
-//! **Not here**: open loops, which measure each request from the time when it was due ([`crate::load`]).
+//! **Not here**: open loops, which measure each request from the time when it was due ([`crate::commands::load`]).
 
 use super::latencies::counts;
 use hdrhistogram::Histogram;

@@ -11,7 +11,7 @@
 //! **Invariants**: no I/O and no randomness in this file. The origin of a wait is unknown without a reading before and after it, and
 //! whenever the counters fit several origins.
 //!
-//! **Not here**: which waits are stalls, and the stages of a write in the server ([`crate::load`]).
+//! **Not here**: which waits are stalls, and the stages of a write in the server ([`crate::commands::load`]).
 
 mod counters;
 mod ledger;

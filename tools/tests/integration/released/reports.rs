@@ -15,12 +15,12 @@ use std::sync::LazyLock;
 
 /// Each list, with the file and the type that declare its report.
 const REPORTS: [(&str, &str, &str); 7] = [
-    ("json-disks", "bench/src/disks/report.rs", "Report"),
-    ("json-load", "bench/src/load/report/mod.rs", "Report"),
-    ("json-sweep", "bench/src/load/report/sweep.rs", "SweepReport"),
-    ("json-probe", "bench/src/probe/report.rs", "Report"),
-    ("json-predict", "bench/src/predict/report.rs", "Report"),
-    ("json-doctor", "bench/src/doctor/report.rs", "Report"),
+    ("json-disks", "bench/src/commands/disks/analysis/report.rs", "DisksReport"),
+    ("json-load", "bench/src/commands/load/report/mod.rs", "LoadReport"),
+    ("json-sweep", "bench/src/commands/load/report/sweep.rs", "SweepReport"),
+    ("json-probe", "bench/src/commands/probe/report.rs", "ProbeReport"),
+    ("json-predict", "bench/src/commands/predict/report.rs", "PredictionReport"),
+    ("json-doctor", "bench/src/commands/doctor/report.rs", "DoctorReport"),
     ("json-lab-compare", "tools/lab/src/compare.rs", "Vec<Row>"),
 ];
 
@@ -56,13 +56,13 @@ fn map_keys(sources: &Sources, path: &str) -> Names {
         names_in(server.address, word).into_iter()
     };
     match path.rsplit('.').next().unwrap() {
-        "stages_us" => sources.strings("bench/src/load", "STAGES"),
+        "stages_us" => sources.strings("bench/src/commands/load", "STAGES"),
         // This is the only operation of the default workload.
         "latency_by_operation_us" => Names::from(["set".to_owned()]),
         "settings" => from_server("conf").filter(|key| key != "dataDirSize" && key != "dataLogSize").collect(),
         "metrics" => {
             let [parts, summaries] =
-                ["OF_INTEREST", "SUMMARY_ENDS"].map(|name| sources.strings("bench/src/load", name));
+                ["OF_INTEREST", "SUMMARY_ENDS"].map(|name| sources.strings("bench/src/commands/load", name));
             let kept = from_server("mntr").filter(|name| parts.iter().any(|part| name.contains(part)));
             kept.filter(|name| !summaries.iter().any(|end| name.ends_with(end))).collect()
         }

@@ -32,7 +32,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 10] = [
 ];
 
 /// The modules directly below a large crate or module, lowest layer first. Each may use only those before it.
-pub(crate) const LAYERS: [(&str, &str, &[&str]); 3] = [
+pub(crate) const LAYERS: [(&str, &str, &[&str]); 6] = [
     (
         "server",
         "process/",
@@ -75,25 +75,10 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 3] = [
             "process",
         ],
     ),
-    (
-        "bench",
-        "",
-        &[
-            "statistics",
-            "terminal",
-            "host",
-            "powercut",
-            "probe",
-            "load",
-            "capture",
-            "disks",
-            "doctor",
-            "saved",
-            "predict",
-            "pages",
-            "compare",
-        ],
-    ),
+    ("bench", "", &["statistics", "cli", "host", "commands", "report"]),
+    ("bench", "commands/", &["powercut", "probe", "load", "capture", "disks", "doctor", "predict"]),
+    ("bench", "report/", &["saved", "html", "compare"]),
+    ("bench", "commands/disks/", &["plan", "analysis", "run"]),
 ];
 
 /// The most lines that a file may have. A longer file covers a second subject, which belongs in its own file.
@@ -378,7 +363,7 @@ mod tests {
         let fine = "use crate::requests::sequencer;\n// crate::process\n";
         assert!(uses_above("server", "replica/mod.rs", fine).is_empty());
         assert_eq!(uses_above("server", "requests/acl.rs", "fn a() { crate::replica::b() }\n").len(), 1);
-        assert_eq!(uses_above("bench", "load/mod.rs", "use crate::{host::Machine, pages::draw};\n").len(), 1);
+        assert_eq!(uses_above("bench", "commands/load/mod.rs", "use crate::{host::Machine, report::draw};\n").len(), 1);
         assert_eq!(uses_above("bench", "loose.rs", "").len(), 1);
         assert_eq!(
             uses_above("server", "process/peers/a.rs", "use crate::process::core::B;\nuse super::admin;\n").len(),

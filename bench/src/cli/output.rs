@@ -1,0 +1,133 @@
+//! Where a report goes: the table to standard output, the JSON to a file or to standard output, the page to a file.
+//!
+//! **Invariants**: a file is opened before the run, so that hours of measuring are not lost to a typo. The
+//! JSON is written first, so a reader that has gone or a full disk behind standard output cannot lose it.
+//! Nothing here panics.
+//!
+//! **Not here**: the contents.
+
+use serde::Serialize;
+use std::fmt::Display;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// Version of the JSON reports. It grows when a name goes away or changes its meaning, not when one is added.
+pub(crate) const SCHEMA: u64 = 1;
+
+/// A path as a report has it. JSON is text, and a path can be anything.
+pub(crate) fn as_text(path: &Path) -> PathBuf {
+    path.to_string_lossy().into_owned().into()
+}
+
+/// The place of the JSON.
+#[derive(Debug)]
+enum Json {
+    Nowhere,
+    /// The table goes to standard error then.
+    Stdout,
+    File(PathBuf, File),
+}
+
+/// The places of a report.
+#[derive(Debug)]
+pub(crate) struct Output(Json);
+
+impl Output {
+    /// Opens the file of `--json`. `-` stands for standard output, and so does another name for the same file,
+    /// such as `/dev/stdout`.
+    pub(crate) fn open(json: Option<&Path>) -> Result<Output, String> {
+        Ok(Output(match json {
+            None => Json::Nowhere,
+            Some(file) if file == Path::new("-") || is_stdout(file) => Json::Stdout,
+            Some(file) => Json::File(file.to_owned(), create(file)?),
+        }))
+    }
+
+    /// Writes the report. An error is one line.
+    pub(crate) fn write(self, table: &str, report: &impl Serialize) -> Result<(), String> {
+        let json = || serde_json::to_string_pretty(report).expect("a report is JSON") + "\n";
+        match self.0 {
+            Json::Nowhere => print(table),
+            Json::Stdout => {
+                let _ = io::stderr().write_all(table.as_bytes());
+                print(&json())
+            }
+            Json::File(name, file) => {
+                let written = overwrite(&file, json().as_bytes()).map_err(|error| cannot_write(&name, &error));
+                written.and(print(table))
+            }
+        }
+    }
+}
+
+/// A report that can be seen as a page with charts. What measures needs no charts, so they are drawn further up
+/// ([`crate::report::html`]).
+pub(crate) trait Draw {
+    /// The page, as one HTML document.
+    fn draw(&self) -> String;
+}
+
+/// The file of a page.
+#[derive(Debug)]
+pub(crate) struct PageFile(PathBuf, File);
+
+impl PageFile {
+    /// Creates or opens the file. It keeps its contents until the page is written.
+    pub(crate) fn open(name: &Path) -> Result<PageFile, String> {
+        Ok(PageFile(name.to_owned(), create(name)?))
+    }
+
+    /// Writes the page of a report.
+    pub(crate) fn write(&self, report: &impl Draw) -> Result<(), String> {
+        overwrite(&self.1, report.draw().as_bytes()).map_err(|error| cannot_write(&self.0, &error))
+    }
+
+    /// The name of the file.
+    pub(crate) fn name(&self) -> &Path {
+        &self.0
+    }
+}
+
+/// Creates or opens a file for writing. Its contents stay until [`overwrite`].
+pub(crate) fn create(file: &Path) -> Result<File, String> {
+    let opened = OpenOptions::new().create(true).write(true).truncate(false).open(file);
+    opened.map_err(|error| cannot_write(file, &error))
+}
+
+/// Replaces the contents of a file.
+pub(crate) fn overwrite(mut file: &File, bytes: &[u8]) -> io::Result<()> {
+    if file.metadata()?.is_file() {
+        file.set_len(0)?; // Pipes and devices have no length.
+    }
+    file.write_all(bytes)
+}
+
+/// The message for a file that cannot be written.
+pub(crate) fn cannot_write(file: &Path, error: &dyn Display) -> String {
+    format!("cannot write {}: {error}", file.display())
+}
+
+/// Prints `text` to standard output. A reader that has gone is no error: it has seen what it wanted.
+pub(crate) fn print(text: &str) -> Result<(), String> {
+    let mut out = io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+            Err(format!("cannot write the report to standard output: {error}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Prints one line to standard error. Unlike `eprintln!`, it does not panic if nobody can read it.
+pub(crate) fn print_stderr(line: &str) {
+    let _ = writeln!(io::stderr(), "corral-bench: {line}");
+}
+
+fn is_stdout(file: &Path) -> bool {
+    match (fs::metadata(file), rustix::fs::fstat(io::stdout())) {
+        (Ok(file), Ok(stdout)) => (file.dev(), file.ino()) == (stdout.st_dev, stdout.st_ino),
+        _ => false,
+    }
+}

@@ -1,0 +1,140 @@
+//! `corral-bench capture`: a proxy that records what clients ask of a service, for `corral-bench replay`.
+//!
+//! ```text
+//! client ── proxy ── server
+//!             └ tap    what the bytes mean
+//!                └ log ── file of records
+//! ```
+//!
+//! **Invariant**: recording never stops the forwarding. Only an interrupt or `--duration` ends it.
+//!
+//! **Not here**: playing the file ([`crate::commands::load::replay`]).
+
+mod log;
+mod proxy;
+mod tap;
+
+use crate::cli::arguments::{parse_count, parse_duration, parse_host};
+use crate::cli::interrupt::{self, SecondInterrupt};
+use crate::cli::numbers::grouped;
+use crate::cli::output;
+use crate::commands::load::{find, raise_file_limit};
+use clap::Args;
+use corral_net::ClientSecurity;
+use corral_net::listener::listen;
+use corral_net::tls::{ClientConfig, ServerConfig};
+use corral_server::process::certificates;
+use corral_server::process::client_options::ClientOptions;
+use log::Log;
+use proxy::Proxy;
+use rand::TryRngCore;
+use rand::rngs::OsRng;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tap::Book;
+
+/// Records what clients ask of a service.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Point the clients at the --listen address instead of the servers. All traffic is forwarded unchanged, including \
+four-letter words. The file records the type, time, path and value size of each request. It never contains values, \
+identities or passwords.
+
+Ctrl-C or --duration ends the capture. The clients then lose their connections, and resume their sessions directly \
+on the servers if they know the addresses.
+
+With --client-configuration, the servers see the certificate from that file instead of the clients' certificates, so \
+anyone who can reach the --listen address has its permissions. Without it, TLS connections are forwarded but not \
+recorded.")]
+pub(crate) struct CaptureOptions {
+    /// Servers, `host[:port],…`; connections are forwarded to them round-robin
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true, value_parser = parse_host)]
+    pub to: Vec<String>,
+
+    /// Address and port on which to listen for clients
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:2182")]
+    pub listen: SocketAddr,
+
+    #[command(flatten)]
+    pub client: ClientOptions,
+
+    /// Use TLS for the client connections too. Clients are shown the certificate of --client-configuration, and must
+    /// present one that its trust store accepts
+    #[arg(long, requires = "client_configuration")]
+    pub secure_clients: bool,
+
+    /// The file to write. It must not exist
+    pub file: PathBuf,
+
+    /// Replace each path component with a keyed hash. The key is random and is discarded, so guessed names cannot be
+    /// checked
+    #[arg(long)]
+    pub hash_paths: bool,
+
+    /// Stop after this time
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub duration: Option<Duration>,
+
+    /// Maximum file size in MiB. When it is reached, recording stops and forwarding continues
+    #[arg(long, value_name = "MIB", default_value = "256", value_parser = parse_count::<1_000_000>)]
+    pub max_size: usize,
+}
+
+impl CaptureOptions {
+    /// Reads the certificates for both sides.
+    ///
+    /// # Errors
+    /// One line: why they cannot be used.
+    pub(crate) fn certificates(&self) -> Result<Certificates, String> {
+        let path = self.client.client_configuration.as_deref().filter(|_| self.secure_clients);
+        Ok(Certificates {
+            to_servers: self.client.security()?.tls,
+            to_clients: path.map(certificates::of_proxy).transpose()?,
+        })
+    }
+}
+
+/// What TLS needs on each side. `None`: it is not used there.
+pub(crate) struct Certificates {
+    to_servers: Option<Arc<ClientConfig>>,
+    to_clients: Option<Arc<ServerConfig>>,
+}
+
+/// Runs the proxy until it is interrupted. An error is one line.
+pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Result<(), String> {
+    let stop = interrupt::listen(SecondInterrupt::EndsTheProcess)?;
+    // The clients log in themselves.
+    let security = ClientSecurity { tls: certificates.to_servers.clone(), login: None };
+    let servers = find(&options.to, &security)?;
+    raise_file_limit();
+    let cannot_listen = |error| format!("cannot listen on {}: {error}", options.listen);
+    let listener = listen(options.listen, false, -1).map_err(cannot_listen)?;
+    let address = listener.local_addr().map_err(cannot_listen)?;
+    let log = Log::create(&options.file, (options.max_size as u64) << 20)?;
+    let mut key = options.hash_paths.then_some([0; 32]);
+    if let Some(key) = &mut key {
+        OsRng.try_fill_bytes(key).map_err(|error| format!("cannot generate a key for the path hashes: {error}"))?;
+    }
+    let book = Book { log, key, numbers: BTreeMap::new(), sessions: 0, unreadable: 0, kept: 0 };
+    let failed = |error| format!("cannot wait for connections: {error}");
+    let mut proxy = Proxy::new(listener, certificates.to_clients, servers, book).map_err(failed)?;
+    output::print(&format!("{address} forwards to {}\n", options.to.join(", ")))?;
+    let ran = proxy.run(&stop, options.duration);
+    let Book { log, sessions, unreadable, .. } = proxy.book;
+    let written = log.finish()?;
+    let file = options.file.display();
+    let mut lines = format!("{file} has {} records of {sessions} sessions\n", grouped(written.records as f64, 0));
+    for (count, what) in [
+        (written.missing, "records are missing, because the disk was too slow"),
+        (unreadable, "connections could not be decoded and were forwarded without recording (they may use TLS)"),
+    ] {
+        if count > 0 {
+            lines += &format!("{count} {what}\n");
+        }
+    }
+    output::print(&lines)?;
+    ran.map_err(failed)
+}

@@ -1,0 +1,115 @@
+//! A directory of the comparison: whether servers can use it, whether it keeps their data, and how fast it is without
+//! a server.
+//!
+//! **Not here**: the servers.
+
+use crate::cli::output::as_text;
+use crate::commands::probe::figures::Floor;
+use crate::host::device::DeviceSettings;
+use crate::host::storage::{Space, Storage};
+use crate::statistics::tenths;
+use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::filesystem::{FileSystem, free_bytes};
+use serde::{Deserialize, Serialize};
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
+
+/// Free bytes that a directory must have: for the current segment, the next one, and snapshots.
+const ROOM: u64 = 512 << 20;
+/// The same for a server that runs for long. It keeps the log of its last three snapshots.
+pub(crate) const ROOM_FOR_LONG: u64 = 3 << 30;
+
+/// A directory of the comparison, in the report.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DirReport {
+    /// Path as given in the options.
+    pub dir: PathBuf,
+    /// Its file system.
+    #[serde(rename = "storage")]
+    pub file_system: Option<FileSystem>,
+    /// The device below the file system.
+    pub block_device: Option<BlockDevice>,
+    /// How ext4 writes data and journal ([`Storage::journal`]).
+    pub journal: Option<String>,
+    /// The free space before the run.
+    pub space: Option<Space>,
+    /// Settings of the device and of those below it.
+    #[serde(default)]
+    pub devices: Vec<DeviceSettings>,
+    /// Why a power loss deletes synced data.
+    pub why_volatile: Option<String>,
+    /// Why no server can use it.
+    pub why_unusable: Option<String>,
+    /// The lowest latency of a durable append of 4 KiB.
+    pub floor: Option<Floor>,
+    /// The p50 of a TCP echo over loopback, in µs. Like the floor, it is the median of the rounds.
+    pub echo_p50_us: Option<f64>,
+    /// Why the floor could not be measured.
+    pub why_no_floor: Option<String>,
+}
+
+impl DirReport {
+    /// A directory on this `storage`. Its floor is not known yet.
+    pub(crate) fn new(dir: &Path, storage: Storage) -> DirReport {
+        let Storage { file_system, block_device, journal, space, devices, durability, .. } = storage;
+        DirReport {
+            dir: as_text(dir),
+            why_volatile: durability.volatile.as_ref().map(ToString::to_string),
+            file_system,
+            block_device,
+            journal,
+            space,
+            devices,
+            why_unusable: check(dir, ROOM).err(),
+            floor: None,
+            echo_p50_us: None,
+            why_no_floor: None,
+        }
+    }
+
+    /// The lower bound for the write of one client in µs: the floor plus an echo.
+    pub(crate) fn expected_us(&self) -> Option<f64> {
+        Some(tenths(self.floor.as_ref()?.p50_us + self.echo_p50_us?))
+    }
+
+    /// One line about the directory.
+    pub(crate) fn line(&self) -> String {
+        let mut out = self.dir.display().to_string();
+        let mut add = |text: std::fmt::Arguments<'_>| out.write_fmt(text).expect("a string grows");
+        if let Some(file_system) = &self.file_system {
+            add(format_args!(": {} on {}", file_system.kind, file_system.device));
+        }
+        if let Some(model) = self.block_device.as_ref().and_then(|device| device.model.as_ref()) {
+            add(format_args!(" ({model})"));
+        }
+        if let (Some(floor), Some(echo)) = (&self.floor, self.echo_p50_us) {
+            let paced = floor.paced_p50_us.map_or(String::new(), |paced| format!(", {paced} us after idling"));
+            add(format_args!("; floor {} us ({}{paced}) + TCP echo {echo} us", floor.p50_us, floor.mode));
+        }
+        if let Some(why) = &self.why_no_floor {
+            add(format_args!("; no floor: {why}"));
+        }
+        if let Some(why) = &self.why_volatile {
+            add(format_args!("; NOT DURABLE: {why}"));
+        }
+        if self.file_system.as_ref().is_some_and(FileSystem::is_served) {
+            add(format_args!("; not a local device"));
+        }
+        out
+    }
+}
+
+/// Checks that servers can use a directory, and that this number of bytes is free.
+pub(crate) fn check(dir: &Path, room: u64) -> Result<(), String> {
+    let name = dir.display();
+    if !dir.metadata().map_err(|error| format!("cannot use {name}: {error}"))?.is_dir() {
+        return Err(format!("{name} is not a directory"));
+    }
+    let cannot_write = |error| format!("cannot write to {name}: {error}");
+    tempfile::tempfile_in(dir).map_err(cannot_write)?;
+    let needed = room >> 20;
+    match free_bytes(dir).map_err(cannot_write)?.map(|free| free >> 20) {
+        Some(free) if free < needed => Err(format!("{name} has only {free} MiB free; a server needs {needed} MiB")),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,365 @@
+//! Computes the summary statistics of a cell under one load from its rounds.
+//!
+//! **Invariants**: every round has the same weight in the percentiles. They are missing if too few writes decide them.
+//! Writes per second and the parts of a write's time are medians of the rounds. Times are in µs.
+//!
+//! **Not here**: running, the comparison of cells ([`crate::statistics`], [`crate::statistics::tails`]), formatting.
+
+use crate::commands::disks::plan::Load;
+use crate::commands::load::budget::Part;
+use crate::commands::load::report::{Kind, Outcome};
+use crate::commands::load::slow_writes::{SlowWrite, slowest};
+use crate::commands::load::stalls::behind;
+use crate::host::origin::Origin;
+use crate::statistics::histogram::histogram;
+use crate::statistics::latencies::{Latencies, counts};
+use crate::statistics::{median, tenths};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a cell did under one load in one round.
+#[derive(Clone, Debug)]
+pub(crate) struct Round {
+    p50_us: f64,
+    /// `None` if there were too few writes.
+    p99_us: Option<f64>,
+    ops_per_s: f64,
+    /// The latencies in ns, as in [`counts`].
+    latencies: Vec<(u64, u64)>,
+    /// The longest wait in each stall, in ns.
+    stalls: Vec<u64>,
+    /// How many long stalls came from each origin.
+    origins: BTreeMap<Origin, u64>,
+    errors: u64,
+    /// CPU time of the servers, and the writes that took it. The system counts it in steps that are too long for one
+    /// round.
+    cpu: (f64, u64),
+    parts: Option<Parts>,
+    slowest_writes: Vec<SlowWrite>,
+    problems: BTreeSet<Kind>,
+    /// How often the servers changed to another segment of their log; `None` if they do not tell.
+    log_segments: Option<u64>,
+}
+
+/// Reported by the server for one round: the p50 of the stage `log`, and the device's part of it (write and flush), as
+/// fractions of the client's p50.
+#[derive(Clone, Debug)]
+struct Parts {
+    log: Option<f64>,
+    device: Option<f64>,
+    budget: Vec<Part>,
+}
+
+/// A percentile of a round needs this number of writes: ten above the p99.
+const ROUND_MIN: u64 = 1_000;
+
+impl Round {
+    /// Sums up the loads of a round, which had at least one successful write.
+    pub(crate) fn of(loads: &[Outcome]) -> Round {
+        let (mut latencies, mut ops, mut seconds) = (histogram(), 0, 0.0);
+        let (mut errors, mut cpu, mut stalls, mut log_segments) = (0, (0.0, 0), Vec::new(), None::<u64>);
+        let mut origins = BTreeMap::new();
+        for Outcome { report, latencies: own, stalls_ns, .. } in loads {
+            latencies.add(own).expect("all histograms have the same bounds");
+            (ops, seconds) = (ops + report.ops, seconds + report.seconds);
+            errors += report.errors.total;
+            stalls.extend(stalls_ns);
+            report.longest_stalls.iter().for_each(|stall| *origins.entry(stall.origin).or_default() += 1);
+            if let Some(cpu_us) = report.cpu_us_per_op.server {
+                cpu = (cpu.0 + cpu_us * report.ops as f64, cpu.1 + report.ops);
+            }
+            log_segments = log_segments.into_iter().chain(report.log_segments()).reduce(|sum, more| sum + more);
+        }
+        let at = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e3;
+        let p50_us = at(0.5);
+        let parts = loads.last().map(|Outcome { report, .. }| {
+            let part = |name: &str| report.server_p50_us(name).map(|us| us / p50_us);
+            Parts {
+                log: part("stage_log"),
+                device: part("log_write").map(|write| write + part("log_flush").unwrap_or(0.0)),
+                budget: report.budget.clone(),
+            }
+        });
+        let servers = loads.iter().flat_map(|load| &load.report.servers);
+        Round {
+            p50_us: tenths(p50_us),
+            p99_us: (latencies.len() >= ROUND_MIN).then(|| tenths(at(0.99))),
+            ops_per_s: tenths(ops as f64 / seconds),
+            latencies: counts(&latencies),
+            stalls,
+            origins,
+            errors,
+            cpu,
+            parts,
+            slowest_writes: slowest(servers.flat_map(|server| server.slowest_writes.iter().cloned())),
+            // A problem of several loads in the same round is one.
+            problems: loads.iter().flat_map(|load| load.report.doubts()).collect(),
+            log_segments,
+        }
+    }
+}
+
+/// The figures of each complete round.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Rounds {
+    /// The p50 of each round.
+    pub p50_us: Vec<f64>,
+    /// The p99 of each round; `None` if it had too few writes.
+    #[serde(default)]
+    pub p99_us: Vec<Option<f64>>,
+    /// The throughput of each round.
+    pub ops_per_s: Vec<f64>,
+}
+
+impl Rounds {
+    /// The times that decide between cells: the p50 of a write, or the time per write if many are in flight.
+    pub(crate) fn times_us(&self, load: Load) -> Vec<f64> {
+        match load.compares_throughput() {
+            true => self.ops_per_s.iter().map(|rate| 1e6 / rate).collect(),
+            false => self.p50_us.clone(),
+        }
+    }
+}
+
+/// The results of one cell under one load, one in each complete round.
+#[derive(Clone, Debug)]
+pub(crate) struct Series {
+    /// What the report has of them.
+    pub rounds: Rounds,
+    latencies: Latencies,
+    stalls: Vec<u64>,
+    origins: BTreeMap<Origin, u64>,
+    errors: u64,
+    cpu: (f64, u64),
+    parts: Vec<Parts>,
+    slowest_writes: Vec<SlowWrite>,
+    problems: BTreeMap<Kind, u64>,
+    log_segments: Option<u64>,
+}
+
+/// CPU time in µs that a mean needs. The system counts it in steps of 10 ms, and less than ten of them are mostly luck.
+const CPU_MIN_US: f64 = 100_000.0;
+
+impl Series {
+    /// No rounds yet.
+    pub(crate) fn none() -> Series {
+        Series {
+            rounds: Rounds::default(),
+            latencies: Latencies::none(),
+            stalls: Vec::new(),
+            origins: BTreeMap::new(),
+            errors: 0,
+            cpu: (0.0, 0),
+            parts: Vec::new(),
+            slowest_writes: Vec::new(),
+            problems: BTreeMap::new(),
+            log_segments: None,
+        }
+    }
+
+    /// Adds a round.
+    pub(crate) fn add(&mut self, round: Round) {
+        self.rounds.p50_us.push(round.p50_us);
+        self.rounds.p99_us.push(round.p99_us);
+        self.rounds.ops_per_s.push(round.ops_per_s);
+        self.latencies.add_counts(&round.latencies);
+        self.stalls.extend(round.stalls);
+        round.origins.into_iter().for_each(|(origin, count)| *self.origins.entry(origin).or_default() += count);
+        self.errors += round.errors;
+        self.cpu = (self.cpu.0 + round.cpu.0, self.cpu.1 + round.cpu.1);
+        self.parts.extend(round.parts);
+        self.slowest_writes = slowest(std::mem::take(&mut self.slowest_writes).into_iter().chain(round.slowest_writes));
+        round.problems.into_iter().for_each(|kind| *self.problems.entry(kind).or_default() += 1);
+        if let Some(segments) = round.log_segments {
+            self.log_segments = Some(self.log_segments.unwrap_or(0) + segments);
+        }
+    }
+
+    /// The latencies of each round.
+    pub(crate) fn latencies(&self) -> &[crate::statistics::latencies::Round] {
+        &self.latencies.rounds
+    }
+
+    /// The figures; `None` if there are no rounds.
+    pub(crate) fn figures(&self) -> Option<Figures> {
+        if self.rounds.p50_us.is_empty() {
+            return None;
+        }
+        let p50_us = self.latencies.p50_us();
+        let part = |pick: fn(&Parts) -> Option<f64>| {
+            let all: Vec<f64> = self.parts.iter().filter_map(pick).collect();
+            (!all.is_empty()).then(|| tenths(median(all) * p50_us))
+        };
+        let (cpu_us, ops) = self.cpu;
+        let p99_us = self.latencies.percentile_us(0.99);
+        let p99_9_us = self.latencies.percentile_us(0.999);
+        let interval = |us: Option<f64>, quantile| us.and_then(|_| self.latencies.interval_us(quantile));
+        let stalls = |us: Option<f64>| us.map(|us| behind(&self.stalls, us));
+        Some(Figures {
+            p50_us,
+            p99_us,
+            p99_9_us,
+            p50_interval_us: interval(Some(p50_us), 0.5),
+            p99_interval_us: interval(p99_us, 0.99),
+            p99_9_interval_us: interval(p99_9_us, 0.999),
+            p99_stalls: stalls(p99_us),
+            p99_9_stalls: stalls(p99_9_us),
+            stall_origins: self.origins.clone(),
+            max_us: self.latencies.max_us(),
+            ops_per_s: tenths(median(self.rounds.ops_per_s.clone())),
+            writes: self.latencies.count,
+            errors: self.errors,
+            cpu_us_per_op: (cpu_us >= CPU_MIN_US).then(|| (cpu_us / ops as f64 * 100.0).round() / 100.0),
+            log_p50_us: part(|parts| parts.log),
+            device_p50_us: part(|parts| parts.device),
+            percentiles_us: self.latencies.curve_us(),
+            budget: self.budget(),
+            slowest_writes: self.slowest_writes.clone(),
+            problems: self.problems.clone(),
+            log_segments: self.log_segments,
+        })
+    }
+
+    /// The budget of the round in the middle. The parts of one round add up, and medians of parts would not.
+    fn budget(&self) -> Vec<Part> {
+        let sum = |budget: &[Part]| budget.iter().map(|part| part.us).sum::<f64>();
+        let mut budgets: Vec<&Vec<Part>> =
+            self.parts.iter().map(|parts| &parts.budget).filter(|budget| !budget.is_empty()).collect();
+        budgets.sort_by(|a, b| sum(a).total_cmp(&sum(b)));
+        budgets.get(budgets.len() / 2).map_or(Vec::new(), |budget| budget.to_vec())
+    }
+}
+
+/// The figures of a cell under one load.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct Figures {
+    pub p50_us: f64,
+    pub p99_us: Option<f64>,
+    pub p99_9_us: Option<f64>,
+    /// The intervals in which these percentiles lie in 95 % of all runs; `None` if there are too few rounds for one.
+    pub p50_interval_us: Option<(f64, f64)>,
+    pub p99_interval_us: Option<(f64, f64)>,
+    pub p99_9_interval_us: Option<(f64, f64)>,
+    /// The number of separate stalls that these percentiles rest on ([`crate::commands::load::stalls`]).
+    pub p99_stalls: Option<u64>,
+    pub p99_9_stalls: Option<u64>,
+    /// How many of the longest stalls of each load came from each origin ([`crate::host::origin`]).
+    #[serde(default)]
+    pub stall_origins: BTreeMap<Origin, u64>,
+    pub max_us: f64,
+    pub ops_per_s: f64,
+    /// The writes whose latencies these are.
+    #[serde(default)]
+    pub writes: u64,
+    pub errors: u64,
+    pub cpu_us_per_op: Option<f64>,
+    pub log_p50_us: Option<f64>,
+    pub device_p50_us: Option<f64>,
+    /// The curve of all percentiles ([`crate::statistics::percentiles`]).
+    pub percentiles_us: BTreeMap<String, f64>,
+    /// Where the mean latency goes ([`crate::commands::load::budget`]).
+    pub budget: Vec<Part>,
+    /// The slowest writes of all rounds, slowest first.
+    pub slowest_writes: Vec<SlowWrite>,
+    /// The number of rounds with each problem that a load can have.
+    pub problems: BTreeMap<Kind, u64>,
+    /// How often the servers changed to another segment of their log; `None` if they do not tell.
+    pub log_segments: Option<u64>,
+}
+
+/// The caveat for a row whose loads included no segment rollover.
+pub(crate) const NO_ROLLOVER: &str = "some loads ended before a log segment rollover, so a long-running server may have a \
+                                      higher p99.9 and max; a longer --duration includes one";
+
+impl Figures {
+    /// True if all loads together were too short for a log segment rollover.
+    pub(crate) fn missed_rollover(&self) -> bool {
+        self.log_segments == Some(0)
+    }
+
+    /// The time that decides between cells, as in [`Rounds::times_us`].
+    pub(crate) fn time_us(&self, load: Load) -> f64 {
+        if load.compares_throughput() { 1e6 / self.ops_per_s } else { self.p50_us }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::commands::load::slow_writes;
+
+    /// A round with these latencies in µs, each with its number of writes.
+    pub(crate) fn round(latencies_us: &[(f64, u64)]) -> Round {
+        let mut latencies = histogram();
+        latencies_us.iter().for_each(|(us, count)| latencies.record_n((us * 1e3) as u64, *count).unwrap());
+        let (p50_us, _) = latencies_us[0];
+        Round {
+            p50_us,
+            p99_us: (latencies.len() >= ROUND_MIN).then(|| latencies.value_at_quantile(0.99) as f64 / 1e3),
+            ops_per_s: 1e6 / p50_us,
+            latencies: counts(&latencies),
+            stalls: vec![latencies.max()],
+            origins: [(Origin::Device, 1)].into(),
+            errors: 0,
+            cpu: (123_400.0, 100_000),
+            parts: Some(Parts { log: Some(0.5), device: None, budget: vec![Part { part: "log".into(), us: p50_us }] }),
+            slowest_writes: Vec::new(),
+            problems: BTreeSet::new(),
+            log_segments: None,
+        }
+    }
+
+    /// Rounds with these p50s, of `count` writes each.
+    pub(crate) fn series(p50s_us: &[f64], count: u64) -> Series {
+        let mut series = Series { slowest_writes: slow_writes::tests::example(), ..Series::none() };
+        p50s_us.iter().for_each(|p50_us| series.add(round(&[(*p50_us, count)])));
+        series
+    }
+
+    #[test]
+    fn one_disturbed_round_does_not_change_the_medians() {
+        let found = series(&[100.0, 9000.0, 104.0], 3000).figures().unwrap();
+        assert_eq!((found.p50_us.round(), found.ops_per_s.round()), (104.0, 9615.0));
+        assert!((found.max_us / 9000.0 - 1.0).abs() < 0.01 && found.p99_us > Some(8000.0), "{found:?}");
+        assert_eq!((found.p99_9_us, found.cpu_us_per_op, found.device_p50_us), (None, Some(1.23), None));
+        assert_eq!((found.log_p50_us.unwrap().round(), found.budget[0].us), (52.0, 104.0));
+        assert_eq!(Series::none().figures(), None);
+    }
+
+    #[test]
+    fn a_few_steps_of_the_cpu_clock_are_no_mean() {
+        let with = |cpu| Series { cpu, ..series(&[100.0], 900) }.figures().unwrap().cpu_us_per_op;
+        assert_eq!((with((0.0, 60)), with((20_000.0, 60)), with((180_000.0, 2_000))), (None, None, Some(90.0)));
+    }
+
+    #[test]
+    fn the_tail_has_an_interval_and_the_number_of_its_stalls() {
+        let mut series = Series::none();
+        for nth in 0..10 {
+            let slow = if nth < 3 { 60_000.0 } else { 150.0 };
+            series.add(round(&[(100.0, 1900), (slow, 100)]));
+        }
+        let found = series.figures().unwrap();
+        assert_eq!((found.p99_us.map(|us| (us / 1e3).round()), found.p99_stalls), (Some(60.0), Some(3)));
+        let (low, high) = found.p99_interval_us.unwrap();
+        assert!(low < 151.0 && high > 59_000.0, "three of ten rounds stalled: {low} to {high}");
+        assert_eq!((series.rounds.p99_us.len(), found.writes), (10, 20_000));
+    }
+
+    #[test]
+    fn the_tail_does_not_depend_on_whether_a_server_reports_rollovers() {
+        let with = |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.figures().unwrap();
+        let (zookeeper, corral) = (with(None), with(Some(0)));
+        assert!(corral.p99_9_us.is_some() && corral.missed_rollover() && !zookeeper.missed_rollover(), "{corral:?}");
+        assert_eq!(Figures { log_segments: None, ..corral }, zookeeper);
+    }
+
+    #[test]
+    fn a_saturated_server_is_judged_by_its_throughput() {
+        let mut series = series(&[100.0, 200.0], 10);
+        series.rounds.ops_per_s = vec![500_000.0, 250_000.0];
+        assert_eq!(series.rounds.times_us("16x64".parse().unwrap()), [2.0, 4.0]);
+        assert_eq!(series.rounds.times_us("1x1".parse().unwrap()), [100.0, 200.0]);
+    }
+}

@@ -1,0 +1,254 @@
+//! What a comparison found on each host of an ensemble, and which of their disks are slow.
+//!
+//! A quorum hides one slow disk from the clients, so the ranking of the cells cannot reveal it. The floors of the hosts can.
+//!
+//! **Invariants**: no I/O. Scripts rely on the names in the JSON.
+
+use crate::cli::numbers::{cell, time};
+use crate::cli::table::{Table, printable};
+use crate::commands::disks::analysis::directory::DirReport;
+use crate::commands::disks::plan::noise::Noise;
+use crate::commands::disks::plan::{Load, Scene};
+use crate::commands::load::observe::Server;
+use crate::commands::probe::figures::Floor;
+use crate::host::Machine;
+use crate::host::origin::Origin;
+use crate::statistics::{Candidate, median, rank, tenths};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+
+/// A disk is slow if its floor is this many times that of the same directory on the fastest host.
+const SLOW_RATIO: f64 = 2.0;
+/// A few rounds give no confidence interval, or a very wide one. Then each of at least two must show this ratio.
+const OBVIOUS_RATIO: f64 = 5.0;
+
+/// One host of an ensemble.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct HostReport {
+    /// The host as the user named it.
+    pub name: String,
+    /// The address of its servers.
+    pub address: IpAddr,
+    pub environment: Machine,
+    /// Its directories, with the floor of each.
+    #[serde(rename = "places")]
+    pub dir_reports: Vec<DirReport>,
+    /// Its member of each cell, in each scene and under each load.
+    pub members: Vec<MemberReport>,
+}
+
+/// The results of one member under one load.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct MemberReport {
+    /// Index into the report's cells.
+    pub cell: usize,
+    /// The scene and the load, as in a table.
+    pub nodes: usize,
+    pub noise: String,
+    pub load: String,
+    /// The fraction of the measurements in which it was the leader.
+    pub leader_share: f64,
+    /// The device latency of a log write with its flush, as the server measured it. ZooKeeper does not report it.
+    pub device_p50_us: Option<f64>,
+    /// The longest write or flush.
+    pub device_max_us: Option<f64>,
+    /// What this host was waiting for during the longest stalls that the clients saw.
+    pub stall_origins: BTreeMap<Origin, u64>,
+}
+
+/// One member during one measurement.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberSample {
+    host: usize,
+    pub(crate) is_leader: bool,
+    /// The p50 and the maximum of its device latency.
+    device_us: Option<(f64, f64)>,
+    /// The origin of each stall, according to this host's counters.
+    origins: Vec<Origin>,
+}
+
+impl MemberSample {
+    /// `server` is what the member reported about the measurement.
+    pub(crate) fn new(host: usize, server: Option<&Server>, origins: Vec<Origin>) -> MemberSample {
+        let timings = server.iter().flat_map(|server| &server.timings.other);
+        let device = timings.filter(|it| it.unit == "us" && ["log_write", "log_flush"].contains(&it.name.as_str()));
+        let device_us = device.map(|it| (it.p50, it.max)).reduce(|a, b| (a.0 + b.0, a.1.max(b.1)));
+        let is_leader = server.is_some_and(|server| server.mode.as_deref() == Some("leader"));
+        MemberSample { host, is_leader, device_us, origins }
+    }
+}
+
+impl HostReport {
+    /// Adds the results of this host, which has the index `host`, from the `samples` of all hosts.
+    pub(crate) fn add_member(&mut self, host: usize, cell: usize, scene: Scene, load: Load, samples: &[MemberSample]) {
+        let own: Vec<&MemberSample> = samples.iter().filter(|sample| sample.host == host).collect();
+        if own.is_empty() {
+            return;
+        }
+        let (p50s, maxima): (Vec<f64>, Vec<f64>) = own.iter().filter_map(|sample| sample.device_us).unzip();
+        let mut stall_origins = BTreeMap::new();
+        own.iter().flat_map(|sample| &sample.origins).for_each(|it| *stall_origins.entry(*it).or_default() += 1);
+        self.members.push(MemberReport {
+            cell,
+            nodes: scene.nodes,
+            noise: scene.noise.name().to_owned(),
+            load: load.to_string(),
+            leader_share: own.iter().filter(|sample| sample.is_leader).count() as f64 / own.len() as f64,
+            device_p50_us: (!p50s.is_empty()).then(|| tenths(median(p50s))),
+            device_max_us: maxima.into_iter().reduce(f64::max).map(tenths),
+            stall_origins,
+        });
+    }
+
+    /// One line about the machine, and one about each directory.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let Machine { kernel, cores, cpu_model, memory_mib, .. } = &self.environment;
+        let memory = *memory_mib as f64 / 1024.0;
+        let machine = format!("{}: Linux {kernel}, {cores} x {cpu_model}, {memory:.1} GiB", self.address);
+        [machine].into_iter().chain(self.dir_reports.iter().map(DirReport::line)).map(|line| printable(&line)).collect()
+    }
+
+    fn dir_report(&self, dir: &Path) -> Option<&DirReport> {
+        self.dir_reports.iter().find(|it| it.dir == dir)
+    }
+}
+
+impl MemberReport {
+    /// Its role: `leader`, `follower`, or `both` if the leader changed.
+    pub(crate) fn role(&self) -> &'static str {
+        match self.leader_share {
+            1.0 => "leader",
+            0.0 => "follower",
+            _ => "both",
+        }
+    }
+
+    /// The load with its scene, such as `1x1, 1000 nodes, writer`.
+    pub(crate) fn title(&self) -> String {
+        let nodes = (self.nodes > 0).then(|| format!("{} nodes", self.nodes));
+        let noise = (self.noise != Noise::None.name()).then(|| self.noise.clone());
+        [Some(self.load.clone()), nodes, noise].into_iter().flatten().collect::<Vec<_>>().join(", ")
+    }
+
+    /// The origins of the stalls, such as `3 x device, 1 x unknown`.
+    pub(crate) fn stalls(&self) -> Option<String> {
+        let counts: Vec<String> = self.stall_origins.iter().map(|(it, count)| format!("{count} x {it}")).collect();
+        (!counts.is_empty()).then(|| counts.join(", "))
+    }
+}
+
+/// The members of all hosts, grouped by cell and load.
+pub(crate) fn members(hosts: &[HostReport]) -> Vec<(&HostReport, &MemberReport)> {
+    let all = hosts.iter().flat_map(|host| host.members.iter().enumerate().map(move |(nth, it)| (nth, host, it)));
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|(nth, ..)| *nth);
+    all.into_iter().map(|(_, host, member)| (host, member)).collect()
+}
+
+/// The hosts and their members for the full text report; empty without hosts. `name` gives the name of a cell.
+pub(crate) fn text(hosts: &[HostReport], name: impl Fn(usize) -> String) -> String {
+    if hosts.is_empty() {
+        return String::new();
+    }
+    let mut machines = Table::new().align_left(&[0, 1]);
+    for host in hosts {
+        let labels = [format!("host {}", host.name)].into_iter().chain(std::iter::repeat(String::new()));
+        labels.zip(host.lines()).for_each(|(label, line)| machines.row(&label, [line]));
+    }
+    let mut table = Table::new().align_left(&[0, 1, 2, 3, 6]);
+    table.row("members", ["load", "host", "role", "device p50 us", "max us", "during the clients' stalls"]);
+    for (host, it) in members(hosts) {
+        let (p50, max, stalls) =
+            (cell(it.device_p50_us, 1), cell(it.device_max_us, 0), it.stalls().unwrap_or_default());
+        table.row(&name(it.cell), [&it.title(), &host.name, it.role(), &p50, &max, &stalls]);
+    }
+    format!("\n{machines}\n{table}")
+}
+
+/// For each directory, the report of the host that completes the fastest quorum. It has no echo, because a loopback round trip is no
+/// bound for an ensemble.
+pub(crate) fn of_quorum(hosts: &[HostReport]) -> Vec<DirReport> {
+    let floor_us = |it: &DirReport| it.floor.as_ref().map_or(f64::INFINITY, |floor| floor.p50_us);
+    let deciding = |first: &DirReport| {
+        let mut all: Vec<&DirReport> = hosts.iter().filter_map(|host| host.dir_report(&first.dir)).collect();
+        all.sort_by(|a, b| floor_us(a).total_cmp(&floor_us(b)));
+        let why_volatile = all.iter().find_map(|it| it.why_volatile.clone());
+        DirReport { echo_p50_us: None, why_volatile, ..all[all.len() / 2].clone() }
+    };
+    hosts.iter().take(1).flat_map(|host| &host.dir_reports).map(deciding).collect()
+}
+
+/// One line for each disk that is much slower than the same directory on another host.
+pub(crate) fn slow_disks(hosts: &[HostReport]) -> Vec<String> {
+    hosts.iter().take(1).flat_map(|host| &host.dir_reports).flat_map(|it| slow_disks_of(hosts, &it.dir)).collect()
+}
+
+fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
+    let durable =
+        hosts.iter().filter_map(|host| Some((host, host.dir_report(dir).filter(|it| it.why_volatile.is_none())?)));
+    let disks: Vec<(&HostReport, &DirReport, &Floor)> =
+        durable.filter_map(|(host, it)| Some((host, it, it.floor.as_ref()?))).collect();
+    let rounds = disks.iter().map(|(.., floor)| floor.rounds_p50_us.len()).min().filter(|rounds| *rounds > 1);
+    let Some(rounds) = rounds else { return Vec::new() };
+    let candidates =
+        disks.iter().map(|(.., it)| Candidate { may_win: true, time: it.p50_us, rounds: &it.rounds_p50_us[..rounds] });
+    let candidates: Vec<Candidate<'_>> = candidates.collect();
+    let Some(ranking) = rank(&candidates) else { return Vec::new() };
+    let is_slow = |at: &usize| {
+        let mut pairs = candidates[*at].rounds.iter().zip(candidates[ranking.best].rounds);
+        let ratio = ranking.ratios[*at];
+        ratio.ratio >= SLOW_RATIO && (ratio.is_slower() || pairs.all(|(own, best)| *own >= best * OBVIOUS_RATIO))
+    };
+    let slow: Vec<usize> = (0..disks.len()).filter(is_slow).collect();
+    let effect = match slow.len() * 2 < hosts.len() {
+        true => "the quorum can hide this until another member fails",
+        false => "every quorum includes a slow disk",
+    };
+    let line = |at: &usize| {
+        let ((host, dir_report, floor), (fastest, _, best)) = (disks[*at], disks[ranking.best]);
+        let device = dir_report.file_system.as_ref().map_or(String::new(), |it| format!(" ({})", it.device));
+        let (name, own, best) = (&host.name, time(floor.p50_us), time(best.p50_us));
+        printable(&format!(
+            "host {name} has a slow disk in {}{device}: a durable append takes {own}, against {best} on {}; {effect}",
+            dir.display(),
+            fastest.name
+        ))
+    };
+    slow.iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::storage::Storage;
+
+    fn hosts(floors: [&[f64]; 3]) -> Vec<HostReport> {
+        let host = |(at, rounds): (usize, &[f64])| {
+            let floor = Floor { p50_us: median(rounds.to_vec()), rounds_p50_us: rounds.to_vec(), ..Floor::default() };
+            let dir_report = DirReport { floor: Some(floor), ..DirReport::new("/log".as_ref(), Storage::default()) };
+            HostReport {
+                name: format!("zk{}", at + 1),
+                address: [192, 0, 2, at as u8].into(),
+                environment: Machine::default(),
+                dir_reports: vec![dir_report],
+                members: Vec::new(),
+            }
+        };
+        floors.into_iter().enumerate().map(host).collect()
+    }
+
+    #[test]
+    fn a_disk_is_slow_only_if_the_difference_is_large_and_consistent() {
+        let (fast, slow): (&[f64], &[f64]) = (&[100.0, 110.0, 90.0], &[900.0, 800.0, 950.0]);
+        assert!(slow_disks(&hosts([fast, &[150.0, 165.0, 135.0], &[100.0, 900.0, 300.0]])).is_empty());
+        assert!(slow_disks(&hosts([&[150.0], &[3400.0], &[310.0]])).is_empty(), "one round proves little");
+        let (one, two) = (hosts([fast, slow, fast]), hosts([slow, slow, fast]));
+        let lines = slow_disks(&one);
+        assert!(lines.len() == 1 && lines[0].starts_with("host zk2 has a slow disk in /log"), "{lines:?}");
+        assert!(lines[0].contains("900 us, against 100 us") && lines[0].contains("can hide"), "{lines:?}");
+        assert_eq!(slow_disks(&two).iter().filter(|line| line.contains("every quorum")).count(), 2);
+        assert_eq!([one, two].map(|hosts| of_quorum(&hosts)[0].floor.as_ref().unwrap().p50_us), [100.0, 900.0]);
+    }
+}

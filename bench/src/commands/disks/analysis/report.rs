@@ -1,0 +1,600 @@
+//! The result of a comparison, and the warnings about it. Its tables ([`super::tables`]), its JSON and its page come from one
+//! [`DisksReport`], which is also what a saved file is read into.
+//!
+//! **Invariants**: scripts rely on the names in the JSON. Every cell is in `cells`. A cell that failed is in `failures`
+//! and has no results. A field that released versions did not write has a default, so that their reports open.
+//!
+//! **Not here**: measuring; comparing the cells ([`super::ranking`]).
+
+use super::advice::Advice;
+use super::directory::DirReport;
+use super::hosts::{HostReport, slow_disks};
+use super::names::Names;
+use super::ranking::{CellReport, Row, Table};
+use super::steady::TimeSeries;
+use crate::cli::numbers::short;
+use crate::commands::disks::plan::sampling::WRITES_PER_ROUND;
+use crate::commands::disks::plan::{Scene, once};
+use crate::commands::load::report::Kind;
+use crate::commands::load::stalls::length_needed;
+use crate::commands::load::workload::layout::Layout;
+use crate::commands::probe::floors::{self, DiskFloor};
+use crate::host::Machine;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+/// A cell that could not be measured.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    /// Index into the report's cells.
+    pub cell: usize,
+    /// The scene in which it failed, as in a [`Table`].
+    #[serde(default)]
+    pub nodes: usize,
+    /// See `nodes`.
+    #[serde(default)]
+    pub noise: String,
+    /// The reason.
+    pub why: String,
+}
+
+impl Failure {
+    /// Says that this cell failed in this scene.
+    pub(crate) fn new(cell: usize, scene: Scene, why: String) -> Failure {
+        Failure { cell, nodes: scene.nodes, noise: scene.noise.name().to_owned(), why }
+    }
+}
+
+/// The options of the run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct Parameters {
+    /// Number of complete rounds.
+    pub rounds: usize,
+    pub duration_s: f64,
+    /// The limit up to which a load with too few writes was extended; `None` if the duration was fixed.
+    pub max_duration_s: Option<f64>,
+    pub warmup_s: f64,
+    /// `None` for `set`, which is also what reports without this field measured.
+    pub workload: Option<String>,
+    pub tree: Layout,
+    pub value_size: usize,
+    pub seed: u64,
+}
+
+impl Parameters {
+    /// The duration of a load in one round, such as `0.4 to 6 s`.
+    pub(crate) fn duration_in_words(&self) -> String {
+        let max = self.max_duration_s.map_or(String::new(), |max| format!(" to {}", short(max)));
+        format!("{}{max} s", short(self.duration_s))
+    }
+
+    /// Describes the measured writes, such as `setData of 100 bytes on a flat tree`.
+    pub(crate) fn writes_in_words(&self) -> String {
+        let writes = match self.workload.as_deref() {
+            None => "setData of".to_owned(),
+            Some("multi") => "multis with values of".to_owned(),
+            Some(mix) => format!("the multis of the {mix} mix, with values of"),
+        };
+        format!("{writes} {} bytes on a {} tree", self.value_size, self.tree.name())
+    }
+}
+
+/// The result of a comparison.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DisksReport {
+    /// Always `disks`.
+    pub benchmark: String,
+    /// Version of this layout ([`crate::cli::output::SCHEMA`]).
+    pub schema: u64,
+    /// The command that repeats the run.
+    pub command: String,
+    /// Conditions that make the figures misleading.
+    pub warnings: Vec<String>,
+    /// All cells.
+    pub cells: Vec<CellReport>,
+    /// The comparisons, one for each scene and load.
+    pub tables: Vec<Table>,
+    /// How each cell did over time, with `--steady`.
+    #[serde(default, rename = "courses")]
+    pub time_series: Vec<TimeSeries>,
+    /// The configuration to use; `None` if no durable Corral server was measured.
+    pub advice: Option<Advice>,
+    /// The disks of the logs by their speed, if there are several.
+    #[serde(default)]
+    pub floors: Vec<DiskFloor>,
+    /// The cells that could not be measured, and why.
+    pub failures: Vec<Failure>,
+    /// The directories, with the floor of each.
+    #[serde(rename = "places")]
+    pub dir_reports: Vec<DirReport>,
+    /// The machine and the build. With `--ensemble`, it is the machine of the load generator.
+    pub environment: Machine,
+    /// The hosts of `--ensemble`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<HostReport>,
+    /// Load of the machine before the run: the kernel's average over one minute.
+    pub load_average: String,
+    /// Utilization of the CPUs just before the run.
+    #[serde(default)]
+    pub cpu_busy_percent: Option<f64>,
+    /// The options of the run.
+    pub parameters: Parameters,
+    /// Number of measurements, and of those before which another program kept the disks busy.
+    #[serde(default)]
+    pub measurements: usize,
+    /// See `measurements`.
+    #[serde(default)]
+    pub disturbed: usize,
+    /// True if an interrupt ended the run early.
+    #[serde(default)]
+    pub interrupted: bool,
+}
+
+/// Rather than more rounds than this, a run should have longer loads.
+const ROUNDS_MANY: f64 = 100.0;
+/// After so many seconds at full load, a server on a fast disk reuses its segments instead of filling new ones with zeros.
+const REUSE_AFTER_S: f64 = 3.0;
+/// From this CPU utilization on, other programs are likely to delay the servers.
+const BUSY_PERCENT: f64 = 75.0;
+/// Writes of a cell that a p99 needs, with ten above it.
+const WRITES_MIN: f64 = 1_000.0;
+/// The same for a p99.9.
+const WRITES_FOR_P99_9: f64 = 10_000.0;
+/// A suggested duration allows for rounds that are slower than the median.
+const MARGIN: f64 = 1.2;
+
+/// What the load generator can say about a measurement. The asked rate is a matter of single cells.
+const DOUBTS: [(Kind, &str); 5] = [
+    (Kind::GeneratorBusy, "the load generator was the bottleneck, so the servers may be faster"),
+    (Kind::GeneratorLate, "the load generator sent writes late, and the delay is included in their latencies"),
+    (Kind::SharedCores, "the servers and the load generator competed for CPUs, so the servers may be faster"),
+    (Kind::Outage, "no reply arrived for more than a second"),
+    (Kind::Errors, "more writes failed than succeeded"),
+];
+
+impl DisksReport {
+    /// One line for each kind of doubt about more than a tenth of the measurements under some loads, and for each load
+    /// whose rate some cells did not reach.
+    fn doubts(&self) -> Vec<String> {
+        let rounds = |row: &Row| row.rounds.p50_us.len() as u64;
+        let count = |row: &Row, kind| row.figures.problems.get(&kind).copied().unwrap_or(0);
+        let mut lines = Vec::new();
+        for (kind, what) in DOUBTS {
+            let tables = self.tables.iter().map(|table| {
+                let doubtful = table.rows.iter().map(|row| count(row, kind)).sum::<u64>();
+                (table.load.clone(), doubtful, table.rows.iter().map(rounds).sum::<u64>())
+            });
+            let tables: Vec<_> = tables.filter(|(_, doubtful, all)| doubtful * 10 > *all).collect();
+            if !tables.is_empty() {
+                let loads = once(tables.iter().map(|(load, ..)| load.clone())).join(", ");
+                let [doubtful, all] = [tables.iter().map(|it| it.1).sum::<u64>(), tables.iter().map(|it| it.2).sum()];
+                lines.push(format!("{what} ({doubtful} of {all} measurements with {loads})"));
+            }
+        }
+        for table in &self.tables {
+            let has_missed = |row: &&Row| count(row, Kind::MissedRate) * 2 > rounds(row);
+            let missed: Vec<String> = table.rows.iter().filter(has_missed).map(|row| self.name(row.cell)).collect();
+            if !missed.is_empty() {
+                lines.push(format!("{} was not reached by {}", table.load, missed.join("; ")));
+            }
+            // Failed writes are not in the latencies, so a cell could win with them.
+            for Row { cell, figures, .. } in
+                table.rows.iter().filter(|row| row.figures.errors * 100 > row.figures.writes)
+            {
+                let (errors, load, name) = (figures.errors, &table.load, self.name(*cell));
+                lines
+                    .push(format!("{errors} writes failed under {load} with {name}, and {} succeeded", figures.writes));
+            }
+        }
+        lines
+    }
+
+    /// What to know about the highest throughput, if the loads began too early for that of a server that runs for long.
+    pub(crate) fn new_servers(&self) -> Option<&'static str> {
+        let Parameters { warmup_s, duration_s, .. } = self.parameters;
+        let is_early = warmup_s + duration_s / 2.0 < REUSE_AFTER_S;
+        (is_early && self.tables.iter().any(Table::compares_throughput)).then_some(
+            "a new server has no old log segments to reuse, so it is slower at full load; --warmup 3s \
+             excludes this phase",
+        )
+    }
+
+    /// The option with which every cell has a p99, and all percentiles rest on enough stalls. `None` if that is so already.
+    pub(crate) fn longer_run(&self) -> Option<String> {
+        let factor = |Row { figures, .. }: &Row| {
+            let stalls = [figures.p99_stalls, figures.p99_9_stalls].into_iter().flatten();
+            let stalls = stalls.map(|stalls| length_needed(1.0, stalls));
+            let writes = figures.p99_us.is_none().then(|| (WRITES_MIN / figures.writes as f64).max(2.0));
+            stalls.chain(writes).fold(1.0, f64::max)
+        };
+        let Parameters { rounds, duration_s, .. } = self.parameters;
+        // The loads of a slow cell were extended.
+        let seconds =
+            |Row { figures, .. }: &Row| duration_s.max(figures.writes as f64 / figures.ops_per_s / rounds as f64);
+        let rows = || self.tables.iter().flat_map(|table| &table.rows);
+        let duration_s = rows().map(|row| seconds(row) * factor(row)).fold(0.0, f64::max);
+        let factor = rows().map(factor).fold(1.0, f64::max);
+        let needed = (rounds as f64 * factor).ceil();
+        (factor > 1.0).then(|| match needed <= ROUNDS_MANY {
+            true => format!("--rounds {needed}"),
+            false => format!("--duration {}s", duration_s.ceil()),
+        })
+    }
+
+    /// The options with which every cell has enough writes for a p99.9. `None` if that is so already, and for a steady run.
+    pub(crate) fn options_for_p99_9(&self) -> Option<String> {
+        let figures = self.tables.iter().flat_map(|table| &table.rows).map(|row| &row.figures);
+        let rate = figures.filter(|it| it.p99_9_us.is_none()).map(|it| it.ops_per_s).reduce(f64::min)?;
+        if !self.time_series.is_empty() || self.interrupted || rate <= 0.0 {
+            return None;
+        }
+        let Parameters { rounds, duration_s, max_duration_s, .. } = self.parameters;
+        let rounds_needed = (WRITES_FOR_P99_9 / WRITES_PER_ROUND as f64) as usize;
+        let seconds = WRITES_PER_ROUND as f64 / rate * MARGIN;
+        let options = [
+            (rounds < rounds_needed).then(|| format!("--rounds {rounds_needed}")),
+            (seconds > max_duration_s.unwrap_or(duration_s)).then(|| format!("--max-duration {}s", seconds.ceil())),
+        ];
+        options.into_iter().flatten().reduce(|first, second| format!("{first} {second}"))
+    }
+
+    /// The recommended Corral cell and the ZooKeeper cell to compare it with: the fastest one in the same directories, if there
+    /// is one.
+    pub(crate) fn corral_and_zookeeper(&self) -> Option<(usize, usize)> {
+        let corral = self.advice.as_ref()?.cell;
+        let rows = self.tables.iter().flat_map(|table| table.durable(&self.cells));
+        let peers = rows.map(|row| row.cell).filter(|cell| self.cells[*cell].zookeeper_settings().is_some());
+        let (ours, theirs) = (&self.cells[corral], |cell: &usize| &self.cells[*cell]);
+        let distance = |cell: &usize| (theirs(cell).log_dirs != ours.log_dirs, theirs(cell).data_dir != ours.data_dir);
+        Some((corral, peers.min_by_key(distance)?))
+    }
+
+    /// True if several durable Corral configurations were measured, so that one of them can be the best.
+    pub(crate) fn has_choice(&self) -> bool {
+        self.tables
+            .iter()
+            .any(|table| table.durable(&self.cells).filter(|row| self.cells[row.cell].is_corral).count() > 1)
+    }
+
+    /// The I/O mode of the rows that are only called Corral, beside ZooKeeper.
+    pub(crate) fn corral_modes(&self) -> Option<String> {
+        let has_zookeeper = self.cells.iter().any(|cell| cell.zookeeper_settings().is_some());
+        let corrals = || self.cells.iter().filter(|cell| cell.is_corral);
+        let [mode] = once(corrals().map(|cell| &cell.mode))[..] else { return None };
+        let picked = once(corrals().filter_map(|cell| cell.picked.as_deref())).join(", ");
+        let picked = if picked.is_empty() { picked } else { format!(" ({picked})") };
+        has_zookeeper.then(|| format!("Corral runs with {mode}{picked}"))
+    }
+
+    /// Returns true if some table has no intervals, so that all of its cells count as equal.
+    pub(crate) fn has_too_few_rounds(&self) -> bool {
+        // What is not durable cannot win, however many rounds there are.
+        let is_durable = |row: &&Row| self.cells[row.cell].why_not_durable.is_none();
+        let is_unsure = |row: &Row| row.to_winner.is_some_and(|ratio| ratio.interval.is_none());
+        self.tables.iter().any(|table| {
+            let durable = || table.rows.iter().filter(is_durable);
+            durable().count() > 1 && durable().any(is_unsure)
+        })
+    }
+
+    /// Finds the conditions that make the figures misleading.
+    pub(crate) fn with_warnings(mut self) -> DisksReport {
+        let busy = self.cpu_busy_percent.unwrap_or(0.0);
+        let (disturbed, all) = (self.disturbed, self.measurements);
+        let too_few = match self.time_series.is_empty() {
+            true => "too few rounds to detect significant differences: use more --rounds",
+            false => {
+                "--steady measures each cell only once, which is too little for a comparison: omit it to compare cells"
+            }
+        };
+        let warnings = [
+            (
+                self.environment.build_profile == "debug",
+                "this is a debug build, so its results are meaningless: use cargo build --release".to_owned(),
+            ),
+            (
+                busy >= BUSY_PERCENT,
+                format!("other programs were using {busy} % of the CPUs when the run began: expect high variance"),
+            ),
+            (
+                disturbed * 10 > all,
+                format!(
+                    "another program used the disks before {disturbed} of {all} measurements: repeat the run \
+                     when the machine is idle, or use more --rounds"
+                ),
+            ),
+            (self.interrupted, "interrupted: some rounds are missing".to_owned()),
+            (self.has_too_few_rounds(), too_few.to_owned()),
+        ];
+        let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning);
+        self.warnings = slow_disks(&self.hosts)
+            .into_iter()
+            .chain(warnings)
+            .chain(self.shared_disks())
+            .chain(self.doubts())
+            .collect();
+        self.warnings.extend(self.tables.iter().filter_map(super::omission::warning));
+        self
+    }
+
+    /// One line for each disk that is compared with itself.
+    fn shared_disks(&self) -> Vec<String> {
+        let of_host = |host: &HostReport| -> Vec<String> {
+            self.shared_among(&host.dir_reports).iter().map(|line| format!("host {}: {line}", host.name)).collect()
+        };
+        if self.hosts.is_empty() {
+            self.shared_among(&self.dir_reports)
+        } else {
+            self.hosts.iter().flat_map(of_host).collect()
+        }
+    }
+
+    /// The same for the directories of one machine.
+    fn shared_among(&self, dir_reports: &[DirReport]) -> Vec<String> {
+        let device = |dir: &PathBuf| {
+            let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
+            dir_report.file_system.as_ref().filter(|_| dir_report.why_volatile.is_none()).map(|it| it.device.as_str())
+        };
+        // A log and its snapshots, or the members of an ensemble, may share a disk.
+        let single = || self.cells.iter().filter(|cell| cell.log_dirs.len() == 1);
+        let roles = [
+            single().map(|cell| &cell.log_dirs[0]).collect::<BTreeSet<_>>(),
+            single().map(|cell| &cell.data_dir).collect::<BTreeSet<_>>(),
+        ];
+        let mut lines = BTreeSet::new();
+        for dirs in &roles {
+            lines.extend(floors::shared_disks(dirs.iter().filter_map(|dir| Some((dir.as_path(), device(dir)?)))));
+        }
+        lines.into_iter().collect()
+    }
+
+    /// The names of its cells.
+    pub(crate) fn names(&self) -> Names<'_> {
+        Names::new(&self.cells, self.dir_reports.iter().map(|dir_report| dir_report.dir.as_path()))
+    }
+
+    /// The mode of a cell if it needs no setting, although others were measured in the same directory.
+    pub(crate) fn sufficient_default(&self, cell: usize) -> Option<&str> {
+        let it = &self.cells[cell];
+        let has_others =
+            self.cells.iter().any(|other| other.is_corral && other.log_dirs == it.log_dirs && other.mode != it.mode);
+        // Behind a space, the name has other settings.
+        (it.is_default && has_others && !it.mode.contains(' ')).then_some(it.mode.as_str())
+    }
+
+    /// The name of a cell outside of tables.
+    pub(crate) fn full_name(&self, cell: usize) -> String {
+        self.names().full(cell)
+    }
+
+    /// The name by which a cell is matched with that of another report.
+    pub(crate) fn stable_name(&self, cell: usize) -> String {
+        self.names().stable(cell)
+    }
+
+    /// Checks a report from a file: every index must belong to a cell.
+    ///
+    /// # Errors
+    /// The end of a sentence that begins with the name of the file.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let tables = self.tables.iter().flat_map(|table| {
+            let rows = table.rows.iter().map(|row| row.cell);
+            let lists = [&table.as_good, &table.longer_tail, &table.lower_p99_9, &table.tail_as_good];
+            rows.chain(table.winner).chain(table.best_tail).chain(lists.into_iter().flatten().copied())
+        });
+        let others =
+            self.failures.iter().map(|failure| failure.cell).chain(self.advice.iter().map(|advice| advice.cell));
+        let others = others.chain(self.time_series.iter().map(|series| series.cell));
+        let others = others.chain(self.hosts.iter().flat_map(|host| &host.members).map(|member| member.cell));
+        let strange = tables.chain(others).find(|at| *at >= self.cells.len());
+        strange.map_or(Ok(()), |at| Err(format!("is not a complete report: it has no cell {at}")))
+    }
+
+    /// True if at least one cell was measured.
+    pub(crate) fn has_figures(&self) -> bool {
+        self.tables.iter().any(|table| !table.rows.is_empty())
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::super::figures::{Figures, tests::series};
+    use super::*;
+    use crate::commands::disks::plan::noise::Noise;
+    use crate::commands::disks::plan::{Cell, Server};
+    use crate::host::storage::Storage;
+    use corral_engine::disk::filesystem::FileSystem;
+
+    pub(crate) fn cell(io: &str, sync: &str) -> Cell {
+        let settings = [("log.io", io), ("log.sync", sync)];
+        Cell {
+            server: Server::Corral,
+            log_dir: "/log".into(),
+            data_dir: "/data".into(),
+            settings: settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        }
+    }
+
+    /// A report with a fast cell that is not durable, a winner, an equal, a slower one, and one that failed.
+    pub(crate) fn report() -> DisksReport {
+        let cells =
+            [("pwrite", "none"), ("uring-direct", "dsync"), ("pwrite", "dsync"), ("pwrite", "fsync"), ("a", "b")];
+        let durable = |sync: &str| (sync == "none").then(|| "log.sync=none".to_owned());
+        let cells: Vec<CellReport> =
+            cells.iter().map(|(io, sync)| CellReport::new(&cell(io, sync), None, durable(sync))).collect();
+        let rounds = |p50: f64| series(&[p50, p50 + 3.0, p50 + 1.0, p50 + 2.0, p50, p50, p50, p50 + 1.0], 500);
+        let mut equal = [120.0; 8];
+        (equal[3], equal[5]) = (130.0, 110.0);
+        let results = vec![(0, rounds(40.0)), (1, rounds(119.0)), (2, series(&equal, 500)), (3, rounds(150.0))];
+        let (scene, load) = (Scene { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap());
+        DisksReport {
+            benchmark: "disks".into(),
+            schema: crate::cli::output::SCHEMA,
+            command: "corral-bench disks --seed 17".into(),
+            warnings: vec![],
+            tables: vec![Table::new(scene, load, results, &cells, &[])],
+            time_series: vec![],
+            advice: None,
+            floors: vec![],
+            cells,
+            failures: vec![Failure::new(4, scene, "no such luck".into())],
+            dir_reports: vec![],
+            hosts: vec![],
+            environment: Machine::inspect(),
+            load_average: "0.10".into(),
+            cpu_busy_percent: Some(2.0),
+            parameters: Parameters {
+                rounds: 8,
+                duration_s: 1.0,
+                warmup_s: 0.5,
+                value_size: 100,
+                seed: 17,
+                ..Parameters::default()
+            },
+            measurements: 40,
+            disturbed: 0,
+            interrupted: false,
+        }
+    }
+
+    #[test]
+    fn the_winner_is_durable_and_equals_are_named() {
+        let report = report();
+        let table = &report.tables[0];
+        assert_eq!((table.winner, table.as_good.as_slice()), (Some(1), &[2][..]));
+        assert_eq!(table.rows.iter().map(|row| row.cell).collect::<Vec<_>>(), [0, 1, 2, 3]);
+        assert!(table.rows[3].to_winner.unwrap().is_slower());
+    }
+
+    #[test]
+    fn doubts_about_the_load_generator_are_warnings() {
+        let mut report = report();
+        assert_eq!(report.doubts(), [""; 0]);
+        let rows = &mut report.tables[0].rows;
+        rows[0].figures.problems.insert(Kind::GeneratorBusy, 3);
+        rows[1].figures.problems.extend([(Kind::GeneratorBusy, 1), (Kind::SharedCores, 3), (Kind::MissedRate, 5)]);
+        rows[2].figures.problems.insert(Kind::MissedRate, 4);
+        rows[3].figures.errors = 400;
+        let expected = [
+            "the load generator was the bottleneck, so the servers may be faster (4 of 32 measurements with 1x1)",
+            "1x1 was not reached by uring-direct/dsync",
+            "400 writes failed under 1x1 with pwrite/fsync, and 4000 succeeded",
+        ];
+        assert_eq!(report.doubts(), expected);
+    }
+
+    #[test]
+    fn busy_cpus_are_a_warning_and_a_high_load_average_is_not() {
+        let warns = |load_average: &str, percent| {
+            let report = DisksReport { load_average: load_average.into(), cpu_busy_percent: Some(percent), ..report() };
+            report.with_warnings().warnings.concat().contains("% of the CPUs")
+        };
+        assert_eq!([warns("9999", 3.0), warns("0.01", 98.0)], [false, true]);
+    }
+
+    #[test]
+    fn directories_on_the_same_disk_are_named() {
+        let dir_report = |dir: &str, device: &str| {
+            let (kind, options) = ("ext4".to_owned(), String::new());
+            let file_system = FileSystem { dir: dir.to_owned(), kind, device: device.to_owned(), options };
+            let dir_report = DirReport::new(dir.as_ref(), Storage::default());
+            DirReport { file_system: Some(file_system), why_volatile: None, ..dir_report }
+        };
+        let mut report = report();
+        report.dir_reports =
+            vec![dir_report("/a", "/dev/sda1"), dir_report("/b", "/dev/sdb1"), dir_report("/c", "/dev/sda1")];
+        for (cell, dir) in report.cells.iter_mut().zip(["/a", "/b", "/c"]) {
+            (cell.log_dirs, cell.data_dir) = (vec![dir.into()], dir.into());
+        }
+        let expected =
+            "the directories /a and /c are on the same disk, /dev/sda1: check that each disk to compare is mounted";
+        assert_eq!(report.shared_disks(), [expected]);
+        report.cells.iter_mut().for_each(|cell| (cell.log_dirs, cell.data_dir) = (vec!["/a".into()], "/c".into()));
+        assert_eq!(report.shared_disks(), [""; 0], "a log and its snapshots are not compared");
+    }
+
+    #[test]
+    fn a_percentile_of_few_stalls_needs_a_longer_run() {
+        let mut report = report();
+        let stalls = |figures: &mut Figures, p99, p99_9| (figures.p99_stalls, figures.p99_9_stalls) = (p99, p99_9);
+        report.tables[0].rows.iter_mut().for_each(|row| stalls(&mut row.figures, Some(50), None));
+        assert_eq!(report.longer_run(), None);
+        stalls(&mut report.tables[0].rows[1].figures, Some(50), Some(4));
+        assert_eq!(report.longer_run().as_deref(), Some("--rounds 20"));
+        report.parameters.rounds = 80;
+        assert_eq!(report.longer_run().as_deref(), Some("--duration 3s"));
+        let rows = &mut report.tables[0].rows;
+        (rows[1].figures.p99_9_stalls, rows[0].figures.p99_us, rows[0].figures.writes) = (None, None, 800);
+        assert_eq!(report.longer_run().as_deref(), Some("--duration 2s"));
+    }
+
+    #[test]
+    fn a_missing_p99_9_names_the_options_that_yield_it() {
+        let mut report = report();
+        assert_eq!(report.options_for_p99_9().as_deref(), Some("--rounds 10"));
+        (report.parameters.rounds, report.parameters.max_duration_s) = (10, Some(6.0));
+        report.tables[0].rows[3].figures.ops_per_s = 110.0;
+        assert_eq!(report.options_for_p99_9().as_deref(), Some("--max-duration 11s"));
+        report.tables[0].rows.iter_mut().for_each(|row| row.figures.p99_9_us = Some(1.0));
+        assert_eq!(report.options_for_p99_9(), None);
+    }
+
+    #[test]
+    fn only_durable_cells_need_more_rounds() {
+        let mut report = report();
+        for row in &mut report.tables[0].rows {
+            row.to_winner.as_mut().unwrap().interval = None;
+        }
+        let warns = |report: &DisksReport| {
+            report.clone().with_warnings().warnings.iter().any(|it| it.contains("too few rounds"))
+        };
+        assert!(warns(&report));
+        let mut steady = report.clone();
+        let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
+        let (phases, intervals, longest_stalls) = (vec![], vec![], vec![]);
+        steady.time_series.push(TimeSeries {
+            cell: 0,
+            nodes: 0,
+            noise,
+            load,
+            phases,
+            summary,
+            intervals,
+            longest_stalls,
+        });
+        let warnings = steady.with_warnings().warnings.concat();
+        assert!(
+            warnings.contains("--steady measures") && !warnings.contains("use more"),
+            "it refuses --rounds: {warnings}"
+        );
+        report.tables[0].rows.truncate(2);
+        assert!(!warns(&report), "the first one is not durable, and the second one has won");
+    }
+
+    #[test]
+    fn a_saved_report_is_read_as_it_was() {
+        let mut report = report();
+        report.dir_reports = vec![DirReport::new(".".as_ref(), Storage::inspect(".".as_ref()))];
+        let json = serde_json::to_value(report).unwrap();
+        let read: DisksReport = serde_json::from_value(json.clone()).unwrap();
+        assert_eq!(serde_json::to_value(read).unwrap(), json);
+    }
+
+    #[test]
+    fn the_json_keeps_its_names() {
+        let json = serde_json::to_value(report()).unwrap();
+        let table = &json["tables"][0];
+        assert_eq!((&json["benchmark"], &table["winner"]), (&"disks".into(), &1.into()));
+        assert_eq!((&table["load"], &table["nodes"]), (&"1x1".into(), &0.into()));
+        let row = &table["rows"][1];
+        assert_eq!((&row["cell"], row["rounds"]["p50_us"].as_array().unwrap().len()), (&1.into(), 8));
+        assert!(row["p50_us"].is_number() && row["p99_9_us"].is_null() && row["to_winner"]["interval"].is_array());
+        assert_eq!(json["cells"][0]["why_not_durable"], "log.sync=none");
+        assert!(row["p99_interval_us"].is_array() && row["p99_stalls"].is_number(), "{row:#}");
+        assert_eq!((&table["best_tail"], row["rounds"]["p99_us"][0].is_null()), (&1.into(), true));
+        assert_eq!((&json["failures"][0]["cell"], &json["failures"][0]["why"]), (&4.into(), &"no such luck".into()));
+    }
+}

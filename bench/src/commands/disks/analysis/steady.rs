@@ -1,0 +1,397 @@
+//! `corral-bench disks --steady`: the performance of a configuration under sustained load.
+//!
+//! Disks slow down under load when burst credits run out, when a fast cache fills up, or during flash garbage
+//! collection. Statistics over the whole run then describe none of its phases. The run is therefore split wherever the
+//! throughput or the p99 shows a lasting change, and each phase is reported separately. A run is called steady only if
+//! it has no gradual decline and no short collapse either.
+//!
+//! **Invariant**: no I/O, no randomness.
+//!
+//! **Not here**: change-point detection ([`crate::statistics::change_points`]); measuring ([`crate::commands::disks::run::visit`]).
+
+use crate::cli::numbers::grouped;
+use crate::cli::table::Table;
+use crate::commands::disks::plan::{Load, Scene};
+use crate::commands::load::report::{LongStall, Moment, Outcome};
+use crate::host::origin::{Origin, Record};
+use crate::statistics::change_points::{SIDE_MIN, change_points};
+use crate::statistics::trends::{Throughput, collapses, drift, slowest};
+use crate::statistics::{median, tenths};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The run is recorded in this number of intervals, unless they would be shorter than [`INTERVAL_MIN`].
+const INTERVALS: u32 = 180;
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// Least changes of the throughput, and of the slowest hundredth, which varies more by itself.
+const SLOWER: f64 = 1.3;
+const TAIL_LONGER: f64 = 2.0;
+/// A change is gradual if the ends of the run differ by this factor more than any two phases.
+const GRADUAL: f64 = 1.1;
+
+/// The length of an interval in a run of `duration`. It is rounded up, so that no rest is left at the end.
+pub(crate) fn interval(duration: Duration) -> Duration {
+    let rounded = duration.as_nanos().div_ceil(INTERVALS.into());
+    Duration::from_nanos(u64::try_from(rounded).unwrap_or(u64::MAX)).max(INTERVAL_MIN)
+}
+
+/// How a configuration did over time.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct TimeSeries {
+    /// Index into the report's cells.
+    pub cell: usize,
+    /// The scene and the load, as in a [`super::ranking::Table`].
+    pub nodes: usize,
+    pub noise: String,
+    pub load: String,
+    /// The parts of the run, each with about the same figures throughout.
+    pub phases: Vec<Phase>,
+    /// What happened, as a sentence without a full stop.
+    pub summary: String,
+    /// The course of the run.
+    pub intervals: Vec<Moment>,
+    /// The longest stalls.
+    pub longest_stalls: Vec<LongStall>,
+}
+
+/// A part of a run. Times are in seconds since the start of the measured time.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct Phase {
+    pub from_s: f64,
+    pub until_s: f64,
+    pub ops_per_s: f64,
+    pub p50_us: Option<f64>,
+    pub p99_us: Option<f64>,
+    pub max_us: Option<f64>,
+    /// What had been written to the disk when it began; `None` if the machine does not tell.
+    pub written_gib: Option<f64>,
+    /// Why it was slower than the one before; `None` if it was not.
+    pub origin: Option<Origin>,
+}
+
+impl TimeSeries {
+    /// The course of a load.
+    pub(crate) fn of(cell: usize, scene: Scene, load: Load, outcome: &Outcome) -> TimeSeries {
+        let Outcome { report, record, .. } = outcome;
+        let measured = report.intervals.iter().filter(|it| it.at_s >= 0.0 && it.ops_per_s.is_some());
+        let intervals: Vec<Moment> = measured.cloned().collect();
+        let phases = phases(&intervals, report.seconds, record);
+        TimeSeries {
+            cell,
+            nodes: scene.nodes,
+            noise: scene.noise.name().to_owned(),
+            load: load.to_string(),
+            summary: summary(&phases, &intervals),
+            phases,
+            intervals,
+            longest_stalls: report.longest_stalls.clone(),
+        }
+    }
+
+    /// The table of its phases.
+    pub(crate) fn table(&self, name: &str) -> String {
+        let mut table = Table::new();
+        table.row(name, ["from", "until", "p50 us", "p99 us", "max us", "writes/s", "GiB before", "origin"]);
+        let us = |us: Option<f64>| us.map_or("-".to_owned(), |us| grouped(us, 0));
+        for it in &self.phases {
+            let [p50, p99, max] = [it.p50_us, it.p99_us, it.max_us].map(us);
+            let written = it.written_gib.map_or("-".to_owned(), |gib| format!("{gib:.1}"));
+            let origin = it.origin.map_or(String::new(), |origin| origin.to_string());
+            let (from, until) = (clock(it.from_s), clock(it.until_s));
+            table.row("", [&from, &until, &p50, &p99, &max, &grouped(it.ops_per_s, 0), &written, &origin]);
+        }
+        table.to_string()
+    }
+}
+
+/// Cuts a run of `seconds` into parts with about the same figures throughout.
+fn phases(intervals: &[Moment], seconds: f64, record: &Record) -> Vec<Phase> {
+    let rates: Vec<f64> = intervals.iter().filter_map(|it| it.ops_per_s).collect();
+    let mut cuts = change_points(&rates, SLOWER);
+    // Intervals with few writes have no p99.
+    if let Some(tails) = intervals.iter().map(|it| it.p99_us).collect::<Option<Vec<f64>>>() {
+        let is_new = |at: &usize| cuts.iter().all(|cut| cut.abs_diff(*at) >= SIDE_MIN);
+        let more: Vec<usize> = change_points(&tails, TAIL_LONGER).into_iter().filter(is_new).collect();
+        cuts.extend(more);
+        cuts.sort_unstable();
+    }
+    let begins = [0].into_iter().chain(cuts.iter().copied());
+    let ends = cuts.iter().copied().chain([intervals.len()]);
+    let mut phases: Vec<Phase> = Vec::new();
+    for (begin, end) in begins.zip(ends).filter(|(begin, end)| begin < end) {
+        let part = &intervals[begin..end];
+        let all = |pick: fn(&Moment) -> Option<f64>| part.iter().filter_map(pick).collect::<Vec<f64>>();
+        let middle = |values: Vec<f64>| (!values.is_empty()).then(|| tenths(median(values)));
+        let (from_s, until_s) = (part[0].at_s, intervals.get(end).map_or(seconds, |next| next.at_s));
+        let ops_per_s = tenths(rates[begin..end].iter().sum::<f64>() / part.len() as f64);
+        let slower = phases.last().map(|before| (before, before.ops_per_s / ops_per_s.max(0.1)));
+        let origin = slower
+            .filter(|(_, ratio)| *ratio >= SLOWER)
+            .map(|(before, ratio)| record.why_slower((before.from_s, before.until_s), (from_s, until_s), ratio));
+        phases.push(Phase {
+            from_s: tenths(from_s),
+            until_s: tenths(until_s),
+            ops_per_s,
+            p50_us: middle(all(|it| it.p50_us)),
+            p99_us: middle(all(|it| it.p99_us)),
+            max_us: all(|it| it.max_us).into_iter().reduce(f64::max),
+            written_gib: record
+                .between(0.0, from_s.max(1e-3))
+                .map(|counts| tenths(counts.written_kib / (1 << 20) as f64)),
+            origin,
+        });
+    }
+    phases
+}
+
+/// What happened, as a sentence without a full stop: the largest slowdown, and the worst interval.
+fn summary(phases: &[Phase], intervals: &[Moment]) -> String {
+    let Some(last) = phases.last() else { return "nothing was measured".to_owned() };
+    let rates = Moment::throughput(intervals, last.until_s);
+    // The bounds of a phase are rounded.
+    let part = |phase: &Phase| {
+        let [from, until] = [phase.from_s, phase.until_s].map(|s| rates.partition_point(|it| tenths(it.at_s) < s));
+        &rates[from..until.max(from)]
+    };
+    let collapses: usize = phases.iter().map(|phase| collapses(part(phase))).sum();
+    let how_often = if collapses == 1 { "once".to_owned() } else { format!("{collapses} times") };
+    let collapsed = format!("the throughput fell below half {how_often}");
+    let change = gradual_change(phases, intervals).or_else(|| level_shift(phases, last));
+    let text = match (change, collapses) {
+        (None, 0) => format!("steady for {}", format_run_duration(last.until_s)),
+        (None, _) => format!("not steady: {collapsed}"),
+        // The interval in which a phase ends can look like one collapse.
+        (Some(change), 0 | 1) => change,
+        (Some(change), _) => format!("{change}; {collapsed}"),
+    };
+    let Some(Throughput { at_s, ops_per_s, .. }) = slowest(&rates) else { return text };
+    format!("{text}; the worst interval, at {}, had {} writes/s", clock(at_s), grouped(ops_per_s, 0))
+}
+
+/// A drift between the first and the last tenth of the run, unless its phases explain it.
+fn gradual_change(phases: &[Phase], intervals: &[Moment]) -> Option<String> {
+    let gradual = |values: Vec<f64>, levels: Vec<f64>, least: f64| {
+        let (first, last) = drift(&values, least)?;
+        let ratio = first.max(last) / first.min(last).max(0.1);
+        let between_phases = levels.iter().copied().reduce(f64::max)? / levels.into_iter().reduce(f64::min)?.max(0.1);
+        (between_phases < least || ratio > between_phases * GRADUAL).then_some((first, last, times(ratio)))
+    };
+    let rates = intervals.iter().filter_map(|it| it.ops_per_s).collect();
+    if let Some((first, last, ratio)) = gradual(rates, phases.iter().map(|it| it.ops_per_s).collect(), SLOWER) {
+        let direction = if last < first { "slower" } else { "faster" };
+        let [first, last] = [first, last].map(|rate| grouped(rate, 0));
+        return Some(format!("gradually {ratio} times {direction}: from {first} to {last} writes/s"));
+    }
+    // A level shift of the throughput is the larger news.
+    let [_] = phases else { return None };
+    let tails = intervals.iter().map(|it| it.p99_us).collect::<Option<_>>()?;
+    let (first, last, ratio) = gradual(tails, vec![1.0], TAIL_LONGER).filter(|(first, last, _)| last > first)?;
+    let [first, last] = [first, last].map(|us| grouped(us, 0));
+    Some(format!("the p99 gradually became {ratio} times as high: from {first} to {last} us"))
+}
+
+/// The largest difference between phases, of which `last` is the last.
+fn level_shift(phases: &[Phase], last: &Phase) -> Option<String> {
+    let pairs =
+        || (1..phases.len()).flat_map(|later| phases[..later].iter().map(move |before| (before, &phases[later])));
+    let worst = |ratio: &dyn Fn(&Phase, &Phase) -> f64, least: f64| {
+        // A good time is not the usual one if the disk was as bad for longer before.
+        let is_usual = |before: &Phase, after: &Phase| {
+            let earlier = phases.iter().take_while(|it| it.from_s < before.from_s);
+            let as_bad = earlier.filter(|it| ratio(it, after) < least);
+            as_bad.map(|it| it.until_s - it.from_s).sum::<f64>() <= before.until_s - before.from_s
+        };
+        let all = pairs().filter(|(before, after)| is_usual(before, after));
+        let all = all.map(|(before, after)| (ratio(before, after), before, after));
+        all.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(ratio, ..)| *ratio >= least)
+    };
+    let after = |phase: &Phase| {
+        let written = phase.written_gib.filter(|gib| *gib >= 1.0).map(|gib| format!(" and {gib:.0} GiB"));
+        format!("after {}{}", format_run_duration(phase.from_s), written.unwrap_or_default())
+    };
+    let slower = worst(&|before, after| before.ops_per_s / after.ops_per_s.max(0.1), SLOWER);
+    if let Some((ratio, before, slow)) = slower {
+        let [rate, usual] = [slow, before].map(|phase| grouped(phase.ops_per_s, 0));
+        let is_over = last.ops_per_s * SLOWER >= before.ops_per_s;
+        let end = if is_over { format!(", until {}", format_run_duration(slow.until_s)) } else { String::new() };
+        let origin = slow.origin.filter(|origin| *origin != Origin::Unknown);
+        let origin = origin.map_or(String::new(), |origin| format!(" (origin: {origin})"));
+        let (after, ratio) = (after(slow), times(ratio));
+        return Some(format!("{after} {ratio} times slower{end}: {rate} instead of {usual} writes/s{origin}"));
+    }
+    let longer = worst(
+        &|before, after| after.p99_us.unwrap_or(0.0) / before.p99_us.unwrap_or(f64::INFINITY).max(0.1),
+        TAIL_LONGER,
+    );
+    if let Some((ratio, before, slow)) = longer {
+        let [p99, usual] = [slow, before].map(|phase| grouped(phase.p99_us.unwrap_or(0.0), 0));
+        let (after, ratio) = (after(slow), times(ratio));
+        return Some(format!("{after} the p99 was {ratio} times as high: {p99} instead of {usual} us"));
+    }
+    let first = &phases[0];
+    match last.ops_per_s / first.ops_per_s.max(0.1) {
+        ratio if ratio >= SLOWER => Some(format!("{} {} times faster than at the start", after(last), times(ratio))),
+        _ if phases.iter().any(|it| it.ops_per_s >= first.ops_per_s * SLOWER) => {
+            Some(format!("as fast after {} as at the start, and faster in between", format_run_duration(last.until_s)))
+        }
+        _ => None,
+    }
+}
+
+/// A ratio with two digits.
+fn times(ratio: f64) -> String {
+    if ratio < 9.95 { format!("{ratio:.1}") } else { grouped(ratio, 0) }
+}
+
+/// A time as in `90 s` and `12 min`.
+pub(crate) fn format_run_duration(seconds: f64) -> String {
+    if seconds < 119.5 { format!("{seconds:.0} s") } else { format!("{:.0} min", seconds / 60.0) }
+}
+
+/// A moment of the run, such as `12:05`.
+fn clock(seconds: f64) -> String {
+    let seconds = seconds.max(0.0).round() as u64;
+    format!("{}:{:02}", seconds / 60, seconds % 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
+    /// Intervals of 10 s with these figures: writes per second, and p99. Both have noise.
+    fn run(figures: impl IntoIterator<Item = (f64, f64)>) -> (Vec<Phase>, Vec<Moment>) {
+        let mut random = SmallRng::seed_from_u64(4);
+        let moment = |(nth, (rate, p99_us)): (usize, (f64, f64))| Moment {
+            at_s: nth as f64 * 10.0,
+            ops_per_s: Some(rate * random.random_range(0.9..1.1)),
+            errors: 0,
+            mean_us: None,
+            p50_us: Some(1e7 / rate),
+            p99_us: Some(p99_us * random.random_range(0.7..1.4)),
+            max_us: Some(p99_us * 2.0),
+        };
+        let intervals: Vec<Moment> = figures.into_iter().enumerate().map(moment).collect();
+        (phases(&intervals, intervals.len() as f64 * 10.0, &Record::default()), intervals)
+    }
+
+    /// The summary without the worst interval.
+    fn headline((phases, intervals): &(Vec<Phase>, Vec<Moment>)) -> String {
+        summary(phases, intervals).split("; the worst interval").next().unwrap().to_owned()
+    }
+
+    /// This number of equal intervals.
+    fn part(count: usize, rate: f64, p99_us: f64) -> impl Iterator<Item = (f64, f64)> {
+        std::iter::repeat_n((rate, p99_us), count)
+    }
+
+    #[test]
+    fn a_disk_whose_credits_are_used_up_is_slower_from_then_on() {
+        let found = run(part(72, 30_800.0, 600.0).chain(part(108, 3_600.0, 4_000.0)));
+        let phases = &found.0;
+        assert_eq!((phases.len(), phases[1].from_s, phases[1].until_s), (2, 720.0, 1_800.0));
+        assert_eq!((phases[1].p50_us, phases[1].written_gib), (Some(2_777.8), None));
+        let summary_text = headline(&found);
+        assert!(
+            summary_text.starts_with("after 12 min 8.") && summary_text.contains(" times slower: 3,"),
+            "{summary_text}"
+        );
+        assert!(summary_text.ends_with(" writes/s") && phases[1].origin == Some(Origin::Unknown), "{summary_text}");
+    }
+
+    #[test]
+    fn a_slow_time_in_the_middle_has_an_end() {
+        let found = run(part(60, 30_000.0, 600.0).chain(part(18, 9_000.0, 600.0)).chain(part(102, 30_000.0, 600.0)));
+        let summary_text = headline(&found);
+        assert!(
+            summary_text.starts_with("after 10 min 3.") && summary_text.contains(" times slower, until 13 min: "),
+            "{summary_text}"
+        );
+    }
+
+    #[test]
+    fn the_end_of_a_short_fast_time_is_no_slowdown() {
+        let summary_of = |parts: [(usize, f64, f64); 3]| {
+            headline(&run(parts.into_iter().flat_map(|(count, rate, p99_us)| part(count, rate, p99_us))))
+        };
+        let found = summary_of([(73, 4_000.0, 9_000.0), (16, 12_700.0, 3_000.0), (91, 3_500.0, 9_500.0)]);
+        assert_eq!(found, "as fast after 30 min as at the start, and faster in between");
+        let found = summary_of([(9, 9_000.0, 600.0), (93, 30_000.0, 600.0), (78, 9_000.0, 600.0)]);
+        assert!(found.starts_with("after 17 min 3.") && found.contains(" times slower: "), "a slow start: {found}");
+    }
+
+    #[test]
+    fn an_even_decline_is_not_steady() {
+        let found = headline(&run((0..180).map(|at| (30_000.0 * (1.0 - 0.35 * f64::from(at) / 179.0), 600.0))));
+        assert!(found.starts_with("gradually 1.") && found.contains(" times slower: from "), "{found}");
+    }
+
+    #[test]
+    fn a_periodic_collapse_is_not_steady_and_its_worst_interval_is_named() {
+        let rate = |at: u32| match at {
+            88 => 0.0,
+            _ if at % 30 >= 27 => 300.0,
+            _ => 30_000.0,
+        };
+        let (phases, intervals) = run((0..180).map(|at| (rate(at), 600.0)));
+        assert_eq!(
+            summary(&phases, &intervals),
+            "not steady: the throughput fell below half 6 times; the worst interval, at 14:40, had 0 writes/s"
+        );
+    }
+
+    #[test]
+    fn slow_writes_alone_are_a_change_too() {
+        let summary_text = headline(&run(part(90, 30_000.0, 600.0).chain(part(90, 30_000.0, 9_000.0))));
+        assert!(
+            summary_text.starts_with("after 15 min the p99 was 1") && summary_text.contains(" times as high: "),
+            "{summary_text}"
+        );
+    }
+
+    #[test]
+    fn a_steady_disk_and_a_slow_beginning_are_told_apart() {
+        assert_eq!(headline(&run(part(180, 30_000.0, 600.0))), "steady for 30 min");
+        let summary_text = headline(&run(part(9, 9_000.0, 600.0).chain(part(171, 30_000.0, 600.0))));
+        assert!(
+            summary_text.starts_with("after 90 s 3.") && summary_text.ends_with(" times faster than at the start"),
+            "{summary_text}"
+        );
+        assert_eq!(headline(&run([])), "nothing was measured");
+        assert_eq!(
+            (interval(Duration::from_secs(1800)).as_secs(), interval(Duration::from_secs(2))),
+            (10, INTERVAL_MIN)
+        );
+        for seconds in [25, 1200, 7 * 3600] {
+            let whole = Duration::from_secs(seconds);
+            assert!(interval(whole) * INTERVALS >= whole, "{seconds} s have an interval more");
+        }
+    }
+
+    #[test]
+    fn the_table_has_a_row_for_each_phase() {
+        let written = |gib| Some(gib).filter(|gib| *gib > 0.0);
+        let phase = |from_s, until_s, ops_per_s, gib| Phase {
+            from_s,
+            until_s,
+            ops_per_s,
+            p50_us: Some(210.4),
+            p99_us: None,
+            max_us: Some(9_000.0),
+            written_gib: written(gib),
+            origin: (gib > 0.0).then_some(Origin::Device),
+        };
+        let phases = vec![phase(0.0, 725.0, 30_800.0, 0.0), phase(725.0, 1_800.0, 3_850.0, 86.2)];
+        let summary_text =
+            "after 12 min and 86 GiB 8.0 times slower: 3,850 instead of 30,800 writes/s (origin: device)";
+        assert_eq!(summary(&phases, &[]), summary_text);
+        let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
+        let (intervals, longest_stalls) = (vec![], vec![]);
+        let series = TimeSeries { cell: 0, nodes: 0, noise, load, phases, summary, intervals, longest_stalls };
+        let table = series.table("/disk");
+        let slow = "       12:05  30:00     210       -   9,000     3,850        86.2  device";
+        assert_eq!((table.lines().count(), table.lines().nth(2)), (3, Some(slow)), "{table}");
+    }
+}

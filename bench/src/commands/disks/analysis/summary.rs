@@ -1,0 +1,276 @@
+//! The default terminal output of a comparison: the conclusion, the lines for `zoo.cfg`, a table for each load, and the warnings.
+//!
+//! **Invariants**: it has at most [`LINES_MAX`] lines of [`WIDTH`] characters. Only what is meant to be copied, the path of the
+//! HTML report and the lines for `zoo.cfg`, is never shortened. Whatever is left out is counted.
+//!
+//! **Not here**: the full report ([`super::tables`]); the sentences ([`super::conclusion`]).
+
+use super::conclusion::Conclusion;
+use super::names::letter;
+use super::ranking::{Row, Table};
+use super::report::DisksReport;
+use super::tables::{DOUBTFUL, MARKS, head, latencies, mark, to_winner};
+use crate::cli::numbers::{counted, grouped, time};
+use crate::cli::table::{self, elided, printable};
+use std::path::{Path, PathBuf};
+
+const LINES_MAX: usize = 30;
+const WIDTH: usize = 100;
+/// The most lines of each part. Together they leave room for a table of [`ROWS_MIN`] rows.
+const CONCLUSION_MAX: usize = 7;
+const ADVICE_MAX: usize = 4;
+const LEGEND_MAX: usize = 4;
+const WARNINGS_MAX: usize = 8;
+const ROWS_MIN: usize = 3;
+/// If a name is longer than this, the tables use letters for the directories.
+const NAME_MAX: usize = 34;
+/// The width of a label such as `WARNING`, with the space after it.
+const LABEL: usize = 11;
+
+impl DisksReport {
+    /// What the command prints. `page` is the path of the HTML report.
+    pub(crate) fn for_terminal(&self, verbose: bool, page: Option<&Path>) -> String {
+        let page = page.map(|page| format!("{:LABEL$}{}", "page", printable(&page.to_string_lossy())));
+        let lines = match verbose {
+            true => [self.conclusion_lines(), vec![String::new(), self.text().trim_end().to_owned()]].concat(),
+            false => self.summary(LINES_MAX - usize::from(page.is_some())),
+        };
+        lines.into_iter().chain(page).map(|line| line + "\n").collect()
+    }
+
+    fn summary(&self, lines_max: usize) -> Vec<String> {
+        let advice = self.advice_lines().into_iter().enumerate().map(|(nth, line)| {
+            let line = if line.starts_with('#') { elided(&line, WIDTH - LABEL) } else { line };
+            format!("{:LABEL$}{}", if nth == 0 { "zoo.cfg" } else { "" }, printable(&line))
+        });
+        let top = [limited(self.conclusion_lines(), CONCLUSION_MAX), limited(advice.collect(), ADVICE_MAX)].concat();
+        let warnings = self.warning_lines();
+        let available = lines_max.saturating_sub(top.len() + warnings.len());
+        let tables: Vec<&Table> = self.tables.iter().filter(|table| !table.rows.is_empty()).collect();
+        let longest = tables.iter().map(|table| table.rows.len()).max().unwrap_or(0).clamp(ROWS_MIN, LINES_MAX);
+        // Rows are dropped before whole tables are.
+        let all_tables = (ROWS_MIN..=longest).rev().map(|rows| (tables.len(), rows));
+        let sizes = all_tables.chain((1..tables.len().min(LINES_MAX)).rev().map(|count| (count, ROWS_MIN)));
+        let mut candidates = sizes.map(|(count, rows)| self.table_lines(&tables, count, rows));
+        [top, candidates.find(|lines| lines.len() <= available).unwrap_or_default(), warnings].concat()
+    }
+
+    fn conclusion_lines(&self) -> Vec<String> {
+        if !self.time_series.is_empty() {
+            let names = self.names();
+            let each =
+                self.time_series.iter().map(|it| format!("{} at {}: {}.", names.plain(it.cell), it.load, it.summary));
+            return each.flat_map(|text| wrapped("", &text)).collect();
+        }
+        let Conclusion { headline, details, caveat } = Conclusion::of(self, time);
+        // The caveat comes before the details, which are the first to be cut.
+        let paragraphs = [Some(headline + "."), caveat, Some(details.join(" "))];
+        paragraphs.iter().flatten().flat_map(|text| wrapped("", text)).collect()
+    }
+
+    /// The first `count` tables with at most `rows_max` rows each, and their legend.
+    fn table_lines(&self, tables: &[&Table], count: usize, rows_max: usize) -> Vec<String> {
+        if tables.is_empty() {
+            return Vec::new();
+        }
+        let shown: Vec<(&Table, Vec<&Row>)> =
+            tables[..count].iter().map(|it| (*it, self.main_rows(it, rows_max))).collect();
+        let (names, rows) = (self.names(), || shown.iter().flat_map(|(_, rows)| rows));
+        let has_letters = rows().any(|row| names.plain(row.cell).chars().count() > NAME_MAX)
+            && rows().any(|row| names.plain(row.cell) != names.lettered(row.cell));
+        let mut text = table::Table::new();
+        for (table, rows) in &shown {
+            let has_ratios = table.winner.is_some() && table.rows.len() > 1;
+            let ratio = if has_ratios { "vs best (95% CI)" } else { "" };
+            text.blank_row();
+            text.row(&head(table), ["p50 us", "p99 us", "p99.9 us", "max us", "writes/s", ratio]);
+            for row in rows {
+                let name = if has_letters { names.lettered(row.cell) } else { names.plain(row.cell) };
+                let rest = [grouped(row.figures.ops_per_s, 0), to_winner(table, row)];
+                let cells = latencies(&row.figures).into_iter().chain(rest);
+                text.row(&format!("{} {name}", mark(table, row.cell, &self.cells)), cells);
+            }
+        }
+        text.fit(WIDTH);
+        let is_used = |dir: &PathBuf| {
+            rows().map(|row| &self.cells[row.cell]).any(|it| it.log_dirs.contains(dir) || it.data_dir == *dir)
+        };
+        let dirs = self.dir_reports.iter().enumerate().filter(|(_, it)| has_letters && is_used(&it.dir));
+        let dirs = dirs.map(|(at, it)| format!("{}: {}", letter(at), it.dir.display()));
+        let omitted = tables.iter().map(|table| table.rows.len()).sum::<usize>() - rows().count();
+        let more = match omitted {
+            0 => "--verbose prints the details".to_owned(),
+            _ => format!("--verbose prints {} and the details", counted(omitted, "more row", "more rows")),
+        };
+        let legend: Vec<String> = self.legend(&shown).into_iter().chain([more]).chain(dirs).collect();
+        let legend = limited(packed(&legend), LEGEND_MAX);
+        text.to_string().lines().map(str::to_owned).chain([String::new()]).chain(legend).collect()
+    }
+
+    /// At most `count` rows in the order of the table. Those that the conclusion is about have priority, then the durable ones.
+    fn main_rows<'a>(&self, table: &'a Table, count: usize) -> Vec<&'a Row> {
+        let pair = self.corral_and_zookeeper();
+        let named = [table.winner, self.advice.as_ref().map(|advice| advice.cell), pair.map(|(_, peer)| peer)];
+        let mut rows: Vec<(usize, &Row)> = table.rows.iter().enumerate().collect();
+        rows.sort_by_key(|(_, row)| (!named.contains(&Some(row.cell)), self.cells[row.cell].why_not_durable.is_some()));
+        rows.truncate(count);
+        rows.sort_by_key(|(at, _)| *at);
+        rows.into_iter().map(|(_, row)| row).collect()
+    }
+
+    /// Explains the marks that occur in these rows.
+    fn legend(&self, shown: &[(&Table, Vec<&Row>)]) -> Vec<String> {
+        let rows = || shown.iter().flat_map(|(table, rows)| rows.iter().map(move |row| (*table, *row)));
+        let is_used = |it: char| rows().any(|(table, row)| mark(table, row.cell, &self.cells) == it);
+        let marks = MARKS.iter().filter(|(it, _)| is_used(*it)).map(|(it, meaning)| format!("{it} {meaning}"));
+        let cells: Vec<String> = rows().flat_map(|(_, row)| latencies(&row.figures)).collect();
+        let doubtful =
+            cells.iter().any(|cell| cell.ends_with(DOUBTFUL)).then(|| format!("{DOUBTFUL} based on few stalls"));
+        let missing = cells.iter().any(|cell| cell == "-").then(|| match self.options_for_p99_9() {
+            Some(options) => format!("- too few samples (try {options})"),
+            None => "- too few samples".to_owned(),
+        });
+        let load = shown.iter().any(|(table, _)| table.closed().is_some());
+        let load = load.then(|| "NxM: N connections with M writes in flight on each".to_owned());
+        let has_ratios = shown.iter().any(|(table, _)| table.is_contested(&self.cells));
+        let paired = has_ratios.then(|| "ratios are paired by round".to_owned());
+        marks.chain(doubtful).chain(missing).chain(load).chain(paired).collect()
+    }
+
+    fn warning_lines(&self) -> Vec<String> {
+        let volatile = self.dir_reports.iter().filter_map(|it| {
+            Some(format!("nothing in {} is durable: {}", it.dir.display(), it.why_volatile.as_ref()?))
+        });
+        let failures = self.failure_lines().into_iter().map(|text| ("failed", text));
+        let all = failures.chain(volatile.chain(self.warnings.iter().cloned()).map(|text| ("WARNING", text)));
+        let mut all: Vec<Vec<String>> =
+            all.map(|(label, text)| limited(wrapped(label, &text), WARNINGS_MAX / 2)).collect();
+        let count = all.len();
+        while all.iter().map(Vec::len).sum::<usize>() + usize::from(all.len() < count) > WARNINGS_MAX {
+            all.pop();
+        }
+        let more =
+            (all.len() < count).then(|| format!("{:LABEL$}and {} more; see --verbose", "WARNING", count - all.len()));
+        all.into_iter().flatten().chain(more).collect()
+    }
+}
+
+/// Breaks a text into lines at spaces, indented behind a label unless that is empty.
+fn wrapped(label: &str, text: &str) -> Vec<String> {
+    let indent = if label.is_empty() { 0 } else { LABEL };
+    let text = printable(text);
+    let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
+    // A number and its unit stay on one line.
+    let phrases = words.chunk_by(|_, next| matches!(next.trim_end_matches(['.', ',', ';']), "us" | "ms" | "s" | "%"));
+    let lines = fill(phrases.map(|phrase| phrase.join(" ")), " ", WIDTH - indent);
+    let labels = [label].into_iter().chain(std::iter::repeat(""));
+    labels.zip(lines).map(|(label, line)| format!("{label:indent$}{line}")).collect()
+}
+
+/// Puts the items of a legend on as few lines as their order allows.
+fn packed(items: &[String]) -> Vec<String> {
+    fill(items.iter().map(|item| printable(item)), "   ", WIDTH)
+}
+
+fn fill(items: impl Iterator<Item = impl AsRef<str>>, separator: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for item in items.map(|item| elided(item.as_ref(), width)) {
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + separator.len() + item.chars().count() <= width => {
+                *line += &format!("{separator}{item}");
+            }
+            _ => lines.push(item),
+        }
+    }
+    lines
+}
+
+/// At most `count` lines. If there are more, the last one says so.
+fn limited(mut lines: Vec<String>, count: usize) -> Vec<String> {
+    if lines.len() > count {
+        let omitted = lines.len() + 1 - count;
+        lines.truncate(count - 1);
+        lines.push(format!("{:LABEL$}({omitted} more lines; see --verbose)", ""));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::conclusion::tests::{in_dir, measured, zookeeper};
+    use super::super::report::tests::{cell, report};
+    use super::*;
+    use crate::commands::disks::plan::Cell;
+
+    /// The summary, which must fit on one screen.
+    fn summary(report: &DisksReport) -> String {
+        let text = report.for_terminal(false, Some("report.html".as_ref()));
+        assert!(text.lines().count() <= 30 && text.lines().all(|line| line.chars().count() <= 100), "{text}");
+        assert!(text.ends_with("\npage       report.html\n"), "{text}");
+        text
+    }
+
+    #[test]
+    fn a_line_does_not_break_before_a_unit() {
+        let long = "x".repeat(WIDTH - 5);
+        assert_eq!(wrapped("", &format!("{long} 8.58 ms.")), [&long, "8.58 ms."]);
+    }
+
+    #[test]
+    fn the_answer_comes_first_and_every_mark_is_explained() {
+        let text = summary(&report());
+        assert!(
+            text.starts_with("uring-direct/dsync ties with pwrite/dsync for the fastest at 1x1: a write"),
+            "{text}"
+        );
+        for part in
+            ["\n* uring-direct/dsync ", "* best", "! not durable", "- too few samples (try --", "a/b: no such luck"]
+        {
+            assert!(text.contains(part), "{part} is not in\n{text}");
+        }
+        let verbose = report().for_terminal(true, None);
+        assert!(verbose.lines().next() == text.lines().next() && verbose.ends_with(&report().text()), "{verbose}");
+    }
+
+    #[test]
+    fn the_default_run_shows_all_its_rows() {
+        let modes =
+            ["uring-direct", "uring-buffered", "pwrite"].map(|io| ["dsync", "fdatasync"].map(|sync| cell(io, sync)));
+        let latencies = [100.0, 120.0, 140.0, 160.0, 180.0, 200.0].map(|us| (us, 900.0));
+        let text = summary(&measured(&modes.concat(), &[("1x1", &latencies), ("16x64", &latencies)]));
+        assert_eq!(text.matches("\n  pwrite/fdatasync ").count(), 2, "{text}");
+    }
+
+    #[test]
+    fn a_large_comparison_fits_and_keeps_the_rows_of_its_conclusion() {
+        let dir = |nth: usize| format!("/mnt/{}/{nth}", "long".repeat(10));
+        let cells: Vec<Cell> = (0..9).map(|nth| in_dir(&dir(nth))).chain([zookeeper(&dir(0))]).collect();
+        let latencies: Vec<(f64, f64)> = (1..=10).map(|nth| (f64::from(nth) * 1e5, 9e6)).collect();
+        for loads in [1, 3, 9] {
+            let names: Vec<String> = (1..=loads).map(|connections| format!("{connections}x1")).collect();
+            let mut report = measured(&cells, &names.iter().map(|name| (&**name, &latencies[..])).collect::<Vec<_>>());
+            for warnings in [0, 20] {
+                report.warnings = vec![format!("a\nb {} {}", "word ".repeat(30), "x".repeat(300)); warnings];
+                let text = summary(&report);
+                assert!(text.contains("\n* Corral in A ") && text.contains("\n  ZooKeeper in A "), "{text}");
+                assert_eq!(text.contains(" more; see --verbose"), warnings > 0, "{text}");
+                assert_eq!(text.contains(" more rows"), loads > 1, "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn zookeeper_is_not_one_of_corrals_modes() {
+        let mut report = measured(&[in_dir("/a"), zookeeper("/a")], &[("1x1", &[(100.0, 900.0), (200.0, 900.0)])]);
+        report.cells[0].is_default = true;
+        assert!(summary(&report).contains("zoo.cfg    dataDir=/a\n\n"), "{}", summary(&report));
+    }
+
+    #[test]
+    fn equal_disks_are_either_and_a_single_one_is_not_the_best() {
+        let equal = summary(&measured(&[in_dir("/a"), in_dir("/b")], &[("1x1", &[(100.0, 900.0); 2])]));
+        assert!(equal.contains("# either this or dataDir=/"), "{equal}");
+        let single = summary(&measured(&[in_dir("/a")], &[("1x1", &[(100.0, 900.0)])]));
+        assert!(["best", "*", "either", "as good"].iter().all(|word| !single.contains(word)), "{single}");
+    }
+}

@@ -1,0 +1,187 @@
+//! `corral-bench disks`: compares disks, file systems and modes of writing the log.
+//!
+//! A *cell* is one configuration under test, run as a real server process in its own directories. All cells get the same loads.
+//! One request at a time shows the latency of the disk. Many requests at once show group commit. Every round measures every cell
+//! once, and also the floor: the latency of a durable append without a server. A *scene* is a combination of tree size and
+//! background I/O. A *pass* is one sweep over all cells, with some or all of a round's loads.
+//!
+//! [`plan`] defines what to measure, [`mod@run`] measures it, and [`analysis`] draws the conclusions.
+//!
+//! **Invariants**: a cell that fails is reported with its reason, and the others go on. No process is left behind,
+//! however the run ends, and no directory unless it is killed. An interrupt ends the run early, with a report of the
+//! complete rounds.
+
+pub(crate) mod analysis;
+pub(crate) mod plan;
+pub(crate) mod run;
+
+pub(crate) use analysis::advice::Advice;
+pub(crate) use analysis::conclusion::Conclusion;
+pub(crate) use analysis::directory::DirReport;
+pub(crate) use analysis::figures::{Figures, NO_ROLLOVER};
+pub(crate) use plan::options::DisksOptions;
+pub(crate) use plan::{Load, Plan};
+// `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
+// program so that it is killed when the benchmark exits.
+pub(crate) use analysis::hosts::{HostReport, MemberReport, members};
+pub(crate) use analysis::ranking::{Row, Table};
+pub(crate) use analysis::report::DisksReport;
+#[cfg(test)]
+pub(crate) use analysis::report::tests::report as example;
+pub(crate) use analysis::steady::{Phase, TimeSeries};
+pub(crate) use run::process::{AttachedOptions, ServeOptions, attached};
+
+use crate::cli::interrupt::{self, SecondInterrupt};
+use crate::cli::numbers::grouped;
+use crate::cli::output::{Output, PageFile, print_stderr};
+use crate::commands::load::workload::Mix;
+use crate::host::volume::VolumeGuard;
+use crate::host::{IS_DEBUG, cpu_usage};
+use crate::statistics::rounds::{seed, shuffled};
+use analysis::report::{Failure, Parameters};
+use jiff::Timestamp;
+use plan::Server;
+use plan::order::passes;
+use plan::sampling::{Sampling, WRITES_PER_ROUND};
+use run::comparison::Comparison;
+use run::live::Live;
+use run::remote::Hosts;
+use run::visit::Round;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Runs one server, or the agent on a host of an ensemble, until standard input ends.
+pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
+    options.agent.map_or_else(|| run::process::serve(options), run::remote::run_agent)
+}
+
+/// Runs the comparison and prints the report. An error is a one-line message.
+pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
+    let options = &options.resolved();
+    // Other hosts check and guard their own directories.
+    let local_cells = if options.ensemble.hosts.is_empty() { plan.cells.as_slice() } else { &[] };
+    for cell in local_cells {
+        if let Server::Apache(jars) = &cell.server
+            && let Err(why) = run::apache::check(jars)
+        {
+            // The report repeats this warning, but only at the end of the run.
+            print_stderr(&format!("WARNING: skipped: {why}"));
+        }
+    }
+    let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
+    let _guard = VolumeGuard::start(local_cells.iter().flat_map(plan::Cell::dirs), &stop)?;
+    if IS_DEBUG {
+        print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
+    }
+    let output = Output::open(options.json.as_deref())?;
+    let page = options.html.as_deref().map(PageFile::open).transpose()?;
+    if !options.no_html && page.is_none() && tempfile::tempfile_in(".").is_err() {
+        print_stderr("cannot write the HTML report in this directory: choose a file with --html");
+    }
+    let hosts = Hosts::connect(&options.ensemble, &plan, &stop)?;
+    let report = compare(options, plan, hosts.clone(), &stop);
+    let why_lost = hosts.as_ref().and_then(|hosts| hosts.why_lost());
+    // If every cell failed for the same reason, the error message is enough and no report is printed.
+    let has_one_reason = report.failures.windows(2).all(|two| two[0].why == two[1].why);
+    let prints_report = report.has_figures() || report.interrupted || !has_one_reason;
+    let written = write_page(options, page, &report);
+    let page = written.as_ref().ok().and_then(Option::as_deref);
+    let text = if prints_report { report.for_terminal(options.verbose, page) } else { String::new() };
+    output.write(&text, &report)?;
+    written?;
+    why_lost.map_or(Ok(()), Err)?;
+    match report.failures.first() {
+        _ if report.has_figures() => Ok(()),
+        _ if report.interrupted => Err("interrupted before every cell was measured once".into()),
+        Some(Failure { why, .. }) => Err(format!("no cell could be measured: {why}")),
+        None => Err("no cell could be measured".into()),
+    }
+}
+
+/// Writes the HTML report and returns its path. Without `--html`, a failure to create the default file is only printed, so that
+/// the run does not fail.
+fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksReport) -> Result<Option<PathBuf>, String> {
+    if options.no_html || !report.has_figures() {
+        return Ok(None);
+    }
+    let page = match page {
+        Some(page) => page,
+        None => {
+            let time = Timestamp::from_second(report.environment.unix_seconds as i64).unwrap_or_default();
+            let name = format!("corral-bench-disks-{}.html", time.strftime("%Y%m%d-%H%M%S"));
+            match PageFile::open(Path::new(&name)) {
+                Ok(page) => page,
+                Err(why) => {
+                    print_stderr(&why);
+                    return Ok(None);
+                }
+            }
+        }
+    };
+    page.write(report)?;
+    Ok(Some(page.name().to_owned()))
+}
+
+fn compare(options: &DisksOptions, plan: Plan, hosts: Option<Rc<Hosts>>, stop: &Arc<AtomicBool>) -> DisksReport {
+    let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let cpu_busy_percent = cpu_usage::busy_percent();
+    // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.
+    let has_slow_setup = plan.scenes.iter().any(|scene| scene.nodes > 0);
+    let passes = passes(options.rounds, plan.loads.len(), has_slow_setup);
+    let loads_run: usize = passes.iter().map(|pass| pass.loads.len()).sum();
+    let mut comparison = Comparison::new(plan, hosts);
+    // An entry is one cell (configuration) paired with one scene. These are the indices of the entries that can run.
+    let all = comparison.entries();
+    if !all.is_empty() {
+        // The report repeats this warning, but that can be an hour later.
+        comparison.unusable().for_each(|why| print_stderr(&format!("WARNING: skipped: {why}")));
+    }
+    let Sampling { min, max } = options.sampling();
+    if options.steady.is_some() {
+        let seconds = min.as_secs_f64() * (passes.len() * all.len()) as f64;
+        print_stderr(&format!(
+            "this takes {}; press Ctrl-C to stop early with a report",
+            analysis::steady::format_run_duration(seconds)
+        ));
+    } else if max > min && !all.is_empty() {
+        let total =
+            |each: Duration| analysis::steady::format_run_duration(each.as_secs_f64() * (loads_run * all.len()) as f64);
+        let (writes, least, most) = (grouped(WRITES_PER_ROUND as f64, 0), total(min), total(max));
+        print_stderr(&format!(
+            "the loads take {least}, or up to {most} on slow disks ({writes} writes per round), plus the time to start \
+             and warm up each server"
+        ));
+    }
+    let seed = seed(options.seed);
+    let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());
+    // Each round starts with a different fraction of the log segment already filled. The fractions are evenly spaced and in
+    // random order (stratified sampling), so that segment rollovers are sampled without bias.
+    let strata: Vec<usize> = (0..options.rounds).collect();
+    let strata = shuffled(&strata, 1, seed).remove(0);
+    for (pass, order) in passes.iter().zip(shuffled(&all, passes.len(), seed)) {
+        if stop.load(Relaxed) {
+            break;
+        }
+        let segment_used = (strata[pass.round] as f64 + 0.5) / options.rounds as f64;
+        let round = Round { seed: seed + pass.round as u64, segment_used };
+        comparison.add_pass(pass, &order, options, round, stop, &mut live);
+    }
+    comparison.stop_servers();
+    live.end();
+    let parameters = Parameters {
+        rounds: comparison.rounds,
+        duration_s: min.as_secs_f64(),
+        max_duration_s: (max > min).then_some(max.as_secs_f64()),
+        warmup_s: options.warmup.as_secs_f64(),
+        workload: (options.workload != Mix::Set).then(|| options.workload.name().to_owned()),
+        tree: options.tree,
+        value_size: options.value_size,
+        seed,
+    };
+    let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
+    DisksReport { cpu_busy_percent, ..comparison.report(parameters, load_average, stop.load(Relaxed)) }.with_warnings()
+}

@@ -1,0 +1,149 @@
+//! What a comparison shows while it runs: its table so far, redrawn in place on a terminal. Elsewhere, a line now and then. A steady
+//! run has a line for each configuration, and the load shows its own progress.
+//!
+//! **Invariants**: everything goes to standard error, and nothing of it stays on a terminal. The table fits into a window: lines are
+//! cut, and so are long tables.
+//!
+//! **Not here**: the statistical comparison ([`crate::commands::disks::analysis::ranking`], [`crate::commands::disks::analysis::verdict`]).
+
+#![expect(clippy::disallowed_methods, reason = "a line says when it was written")]
+
+use crate::cli::numbers::{cell, grouped};
+use crate::cli::output::print_stderr;
+use crate::cli::table;
+use crate::commands::disks::analysis::ranking::{CellReport, Table};
+use crate::commands::disks::analysis::tables::{mark, to_winner};
+use crate::commands::load::progress::Progress;
+use indicatif::{HumanDuration, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+use std::fmt;
+use std::io::{self, IsTerminal};
+use std::time::{Duration, Instant};
+
+/// Most rows of the table.
+const ROWS_MAX: usize = 30;
+/// Least time between two lines, if they do not go to a terminal.
+const LINE_EVERY: Duration = Duration::from_secs(20);
+
+/// The display of a run.
+#[derive(Debug)]
+pub(crate) struct Live {
+    screen: MultiProgress,
+    bar: ProgressBar,
+    /// The lines of the table, below the bar.
+    lines: Vec<ProgressBar>,
+    is_terminal: bool,
+    is_steady: bool,
+    began: Instant,
+    last_printed: Option<Instant>,
+}
+
+impl Live {
+    /// For a run that visits servers this number of times.
+    pub(crate) fn start(visits: usize, is_steady: bool) -> Live {
+        let is_terminal = io::stderr().is_terminal();
+        let has_table = is_terminal && !is_steady;
+        let target = if has_table { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+        // Before the first measurement, nobody knows how long the others take.
+        let left = |state: &ProgressState, out: &mut dyn fmt::Write| {
+            let _ = if state.pos() == 0 { Ok(()) } else { write!(out, "{:#} left", HumanDuration(state.eta())) };
+        };
+        let style = ProgressStyle::with_template("{pos:>4} of {len} [{bar:24}] {left}  {wide_msg}");
+        let style = style.expect("a valid template").with_key("left", left).progress_chars("=> ");
+        let screen = MultiProgress::with_draw_target(target);
+        let bar = screen.add(ProgressBar::new(visits as u64).with_style(style));
+        Live { screen, bar, lines: Vec::new(), is_terminal, is_steady, began: Instant::now(), last_printed: None }
+    }
+
+    /// Names what is measured now.
+    pub(crate) fn measures(&self, what: &str) {
+        match self.is_steady {
+            true => print_stderr(&format!("measuring {what}")),
+            false => self.bar.set_message(what.to_owned()),
+        }
+    }
+
+    /// A progress bar for filling a tree.
+    pub(crate) fn filling(&self) -> Progress {
+        if self.is_steady { Progress::start() } else { Progress::below(&self.screen) }
+    }
+
+    /// Counts a visit.
+    pub(crate) fn visited(&self) {
+        self.bar.inc(1);
+    }
+
+    /// Shows the table so far, and the verdict if it `is_complete`. `name` is the name of a cell.
+    pub(crate) fn show(
+        &mut self,
+        table: &Table,
+        cells: &[CellReport],
+        name: impl Fn(usize) -> String,
+        is_complete: bool,
+    ) {
+        let verdict = table.verdict(cells, &name).filter(|_| is_complete && !self.is_steady);
+        if self.is_terminal {
+            // A narrow window cuts the end of a line.
+            let end = verdict.map(|verdict| [String::new(), verdict, "Ctrl-C ends the run with a report".to_owned()]);
+            self.draw(lines(table, cells, &name).into_iter().chain(end.into_iter().flatten()).collect());
+        } else if let Some(verdict) = verdict
+            && self.last_printed.is_none_or(|last_printed| last_printed.elapsed() >= LINE_EVERY)
+        {
+            let (seconds, load) = (self.began.elapsed().as_secs(), table.title());
+            print_stderr(&format!("after {seconds} s, {load}: {verdict}"));
+            self.last_printed = Some(Instant::now());
+        }
+    }
+
+    fn draw(&mut self, texts: Vec<String>) {
+        while self.lines.len() < texts.len() {
+            let style = ProgressStyle::with_template("{wide_msg}").expect("a valid template");
+            self.lines.push(self.screen.add(ProgressBar::no_length().with_style(style)));
+        }
+        let texts = texts.into_iter().chain(std::iter::repeat(String::new()));
+        self.lines.iter().zip(texts).for_each(|(line, text)| line.set_message(text));
+    }
+
+    /// Removes everything from the terminal.
+    pub(crate) fn end(self) {
+        self.lines.iter().rev().chain([&self.bar]).for_each(ProgressBar::finish_and_clear);
+    }
+}
+
+/// The table as lines, the fastest cell first.
+fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Vec<String> {
+    let mut text = table::Table::new().align_left(&[0, 4]);
+    text.row(&table.title(), ["p50 us", "p99 us", "writes/s", "vs best (95% CI)"]);
+    for row in table.rows.iter().take(ROWS_MAX) {
+        let it = &row.figures;
+        let columns = [grouped(it.p50_us, 1), cell(it.p99_us, 0), grouped(it.ops_per_s, 0), to_winner(table, row)];
+        text.row(&format!("{} {}", mark(table, row.cell, cells), name(row.cell)), columns);
+    }
+    let more = (table.rows.len() > ROWS_MAX).then(|| format!("  and {} more", table.rows.len() - ROWS_MAX));
+    text.to_string().lines().map(str::to_owned).chain(more).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::disks::analysis::report::tests::report;
+
+    #[test]
+    fn a_row_is_a_line_that_fits_into_a_window() {
+        let report = report();
+        let lines = lines(&report.tables[0], &report.cells, |cell| report.cells[cell].mode.clone());
+        for (line, begin) in
+            lines.iter().zip(["1x1 ", "! pwrite/none ", "* uring-direct/dsync ", "= pwrite/dsync ", "  pwrite/fsync "])
+        {
+            assert!(line.starts_with(begin) && line.len() <= 80, "{lines:#?}");
+        }
+        assert!(lines.len() == 5 && lines[4].ends_with(')'), "{lines:#?}");
+    }
+
+    #[test]
+    fn a_long_table_is_cut() {
+        let mut report = report();
+        report.tables[0].rows = vec![report.tables[0].rows[0].clone(); 100];
+        let lines = lines(&report.tables[0], &report.cells, |_| "a".to_owned());
+        assert_eq!((lines.len(), lines[ROWS_MAX + 1].as_str()), (ROWS_MAX + 2, "  and 70 more"));
+    }
+}

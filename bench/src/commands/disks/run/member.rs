@@ -1,0 +1,144 @@
+//! One running server with its directories: standalone or a member of an ensemble, Corral or ZooKeeper.
+//!
+//! **Invariants**: it uses new directories inside those that the user named, removes them afterwards, and touches nothing else
+//! there. It listens on one address, and answers only the four-letter words that a measurement needs.
+//!
+//! **Not here**: how a process is started and ended ([`super::process`]); which servers a cell has ([`super::servers`]).
+
+#![expect(clippy::disallowed_methods, reason = "ZooKeeper does not say when it listens, and the wait has a time limit")]
+
+use super::{apache, process::Process};
+use crate::commands::disks::plan::noise::Noise;
+use crate::commands::disks::plan::{Cell, Scene, Server};
+use crate::host::origin::Watched;
+use crate::host::scratch::ScratchDir;
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+
+/// Time limit for servers until they serve clients.
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Writes between two snapshots, if they are to disturb the measurement: so few that one follows the other.
+const SNAP_COUNT: u32 = 1000;
+const FOUR_LETTER_WORDS: &str = "srvr,envi,conf,mntr,hist,slow";
+
+/// The place of a server in its ensemble.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Seat {
+    /// The client address of each member, in the order of their ids. The quorum port and the election port follow the client port.
+    /// A single server is standalone.
+    pub members: Vec<SocketAddr>,
+    /// Which of them this server is.
+    pub index: usize,
+}
+
+impl Seat {
+    fn settings(&self) -> Vec<String> {
+        let own = self.members[self.index];
+        let line = |(id, client): (usize, &SocketAddr)| {
+            format!("server.{id}={}:{}", SocketAddr::new(client.ip(), client.port() + 1), client.port() + 2)
+        };
+        let members = (1..).zip(&self.members).filter(|_| self.members.len() > 1).map(line);
+        let listener = [
+            format!("clientPortAddress={}", own.ip()),
+            format!("clientPort={}", own.port()),
+            format!("4lw.commands.whitelist={FOUR_LETTER_WORDS}"),
+        ];
+        members.chain(listener).collect()
+    }
+}
+
+/// A running server. It is stopped when this is dropped.
+#[derive(Debug)]
+pub(super) struct Member {
+    process: Process,
+    /// Its address for clients.
+    pub address: SocketAddr,
+    /// Its process and directories.
+    pub watched: Watched,
+    /// Dropped last: the process writes there.
+    _dirs: [ScratchDir; 2],
+}
+
+impl Member {
+    /// Starts a server of `cell` for `scene`, and waits until it listens. Without a `seat`, Corral takes a free loopback port.
+    ///
+    /// # Errors
+    /// One line: the server's last line, or why its process could not be started.
+    pub(super) fn start(cell: &Cell, scene: Scene, seat: Option<&Seat>) -> Result<Member, String> {
+        let mut settings = cell.settings();
+        if scene.noise == Noise::Snapshots {
+            settings.push(format!("snapCount={SNAP_COUNT}"));
+        }
+        settings.extend(seat.iter().flat_map(|seat| seat.settings()));
+        let (log, data) = (ScratchDir::make(&cell.log_dir, "")?, ScratchDir::make(&cell.data_dir, "")?);
+        let (log_dir, data_dir) = (log.path().join("log"), data.path().join("data"));
+        if let Some(seat) = seat.filter(|seat| seat.members.len() > 1) {
+            let id = (seat.index + 1).to_string();
+            let made = fs::create_dir(&data_dir).and_then(|()| fs::write(data_dir.join("myid"), id));
+            made.map_err(|error| format!("cannot write to {}: {error}", data_dir.display()))?;
+        }
+        let (process, address) = match (&cell.server, seat) {
+            (Server::Apache(jars), Some(seat)) => {
+                let mut process = apache::start(jars, log.path(), data.path(), &settings, scene.nodes)?;
+                wait_until_listening(&mut process, seat.members[seat.index])?;
+                (process, seat.members[seat.index])
+            }
+            _ => {
+                settings.push(format!("dataLogDir={}", log_dir.display()));
+                Process::serve(&data_dir, &settings, data.path().join("said"))?
+            }
+        };
+        let is_unsynced = |it: &String| ["log.sync=none", "forceSync=no", "forceSync=false"].contains(&it.as_str());
+        let syncs_log = !settings.iter().any(is_unsynced);
+        let watched = Watched { syncs_log, ..Watched::new(process.pid(), &log_dir, &data_dir) };
+        Ok(Member { process, address, watched, _dirs: [log, data] })
+    }
+
+    /// Fails with its last line if it has exited.
+    pub(super) fn check(&mut self) -> Result<(), String> {
+        if self.process.has_ended() { Err(self.process.why_failed()) } else { Ok(()) }
+    }
+
+    /// Stops it. Fails with its last line if its exit code was not 0.
+    pub(super) fn stop(&mut self) -> Result<(), String> {
+        if self.process.end() { Ok(()) } else { Err(self.process.why_failed()) }
+    }
+
+    /// The last line that it printed, if any.
+    pub(super) fn last_line(&self) -> Option<String> {
+        self.process.last_line()
+    }
+}
+
+fn wait_until_listening(process: &mut Process, address: SocketAddr) -> Result<(), String> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    while TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_err() {
+        if process.has_ended() {
+            return Err(process.why_failed());
+        }
+        if Instant::now() > deadline {
+            return Err(format!("the server was not listening after {} s", START_TIMEOUT.as_secs()));
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_listens_only_on_its_own_address() {
+        let members = ["192.0.2.1:7000", "[fd00::2]:7000"].map(|it| it.parse().unwrap()).to_vec();
+        let expected = [
+            "server.1=192.0.2.1:7001:7002",
+            "server.2=[fd00::2]:7001:7002",
+            "clientPortAddress=fd00::2",
+            "clientPort=7000",
+        ];
+        assert_eq!(Seat { members, index: 1 }.settings()[..4], expected);
+    }
+}

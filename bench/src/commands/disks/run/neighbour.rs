@@ -1,0 +1,141 @@
+//! Other work on the disks while a cell is measured, as it happens on a real host.
+//!
+//! **Invariant**: the disk keeps [`RESERVE`] bytes of free space for the server and for other programs.
+//!
+//! **Not here**: snapshots of the server itself, which a setting causes ([`super::member`]).
+
+#![expect(clippy::disallowed_methods, reason = "the noise comes from another thread")]
+
+use crate::commands::disks::plan::noise::Noise;
+use crate::host::volume;
+use corral_engine::disk::durability::{Durability, Volatile};
+use corral_engine::disk::filesystem::free_bytes;
+use rand::rngs::SmallRng;
+use rand::{RngCore, SeedableRng};
+use rustix::fs::{FallocateFlags, fallocate};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::{self, JoinHandle};
+
+/// Bytes of each write of the writer, and of its whole file, which is written again and again.
+const WRITE_BYTES: usize = 1 << 20;
+const FILE_BYTES: u64 = 64 << 20;
+
+/// Free bytes that the filler leaves.
+const RESERVE: u64 = 1 << 30;
+/// The filler takes this number of bytes step by step, and then frees them at once.
+const SWING: u64 = 1 << 30;
+const STEP: u64 = 16 << 20;
+
+/// Another program that uses the disk of a log, until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Neighbour {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Neighbour {
+    /// Starts the program that `noise` names, if any. It uses a file in `dir` that has no name.
+    ///
+    /// # Errors
+    /// One line: why there can be no such file.
+    pub(crate) fn start(noise: Noise, dir: &Path) -> Result<Option<Neighbour>, String> {
+        let explain = |error: io::Error| format!("cannot write to {}: {error}", dir.display());
+        let file = || tempfile::tempfile_in(dir).map_err(explain);
+        match noise {
+            Noise::None | Noise::Snapshots => Ok(None),
+            Noise::Writer => Neighbour::repeat(writer(file()?)).map(Some),
+            Noise::Filler if is_in_memory(dir) => {
+                Err(format!("{} is in memory, so --noise filler cannot be used on it", dir.display()))
+            }
+            Noise::Filler => {
+                volume::check_unused(dir, "--noise filler")?;
+                let (file, at_rest) = (file()?, RESERVE + SWING);
+                let free = free_bytes(dir).map_err(explain)?;
+                let free = free.ok_or_else(|| format!("cannot determine the free space of {}", dir.display()))?;
+                let room = free.checked_sub(at_rest).ok_or_else(|| {
+                    format!(
+                        "{} has less than {} GiB free, the minimum for --noise filler",
+                        dir.display(),
+                        at_rest >> 30
+                    )
+                })?;
+                Neighbour::repeat(filler(file, dir.to_owned(), room).map_err(explain)?).map(Some)
+            }
+        }
+    }
+
+    /// Repeats `step` in a thread. Errors do not end it: if the disk fails, the server has the error too, and reports it.
+    fn repeat(mut step: impl FnMut() -> io::Result<()> + Send + 'static) -> Result<Neighbour, String> {
+        let stop = Arc::new(AtomicBool::new(false));
+        let has_ended = stop.clone();
+        let work = move || {
+            while !has_ended.load(Relaxed) {
+                let _ = step();
+            }
+        };
+        let thread = thread::Builder::new().name("noise".to_owned()).spawn(work);
+        let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
+        Ok(Neighbour { stop, thread: Some(thread) })
+    }
+}
+
+impl Drop for Neighbour {
+    fn drop(&mut self) {
+        self.stop.store(true, Relaxed);
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+/// Writes a MiB through the page cache and syncs it.
+fn writer(file: File) -> impl FnMut() -> io::Result<()> {
+    let mut data = vec![0; WRITE_BYTES];
+    SmallRng::seed_from_u64(1).fill_bytes(&mut data);
+    let mut offsets = (0..FILE_BYTES).step_by(WRITE_BYTES).cycle();
+    move || {
+        let offset = offsets.next().expect("the offsets repeat");
+        file.write_all_at(&data, offset).and_then(|()| file.sync_data())
+    }
+}
+
+/// Takes `room` bytes at once. Then each step takes [`STEP`] more, or frees [`SWING`] if the disk is full. Both are synced,
+/// so they pass through the journal that the server's log also needs.
+fn filler(file: File, dir: PathBuf, room: u64) -> io::Result<impl FnMut() -> io::Result<()>> {
+    let take = |file: &File, from, bytes| fallocate(file, FallocateFlags::empty(), from, bytes);
+    if room > 0 {
+        take(&file, 0, room)?;
+    }
+    let mut taken = room;
+    Ok(move || {
+        if free_bytes(&dir)?.unwrap_or(0) >= RESERVE + STEP {
+            take(&file, taken, STEP)?;
+            taken += STEP;
+        } else {
+            taken = taken.saturating_sub(SWING);
+            file.set_len(taken)?;
+        }
+        file.sync_all()
+    })
+}
+
+fn is_in_memory(dir: &Path) -> bool {
+    matches!(Durability::of(dir).volatile, Some(Volatile::InMemory(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_not_filled_up() {
+        let memory = Path::new("/dev/shm");
+        if is_in_memory(memory) {
+            let refused = Neighbour::start(Noise::Filler, memory).unwrap_err();
+            assert!(refused.contains("/dev/shm is in memory"), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The agent, `corral-bench serve --agent`: does on one host what a local comparison does on its own machine.
+//!
+//! It reads requests from standard input, and answers each on standard output with a `Result` whose error is one line. Both ends are
+//! the same build, so the protocol has no versions.
+//!
+//! **Invariant**: when its input ends, heartbeats stop or a signal arrives, it stops its servers and removes its directories.
+//!
+//! **Not here**: removing the program itself ([`super::ssh`]).
+
+#![expect(
+    clippy::disallowed_methods,
+    reason = "it timestamps counters, and sshd passes the address in the environment"
+)]
+
+use super::channel::{Channel, read_lines};
+use crate::cli::interrupt::{self, SecondInterrupt};
+use crate::cli::output::print;
+use crate::commands::disks::analysis::directory::DirReport;
+use crate::commands::disks::analysis::ranking::CellReport;
+use crate::commands::disks::plan::noise::Noise;
+use crate::commands::disks::plan::{Cell, Scene, Server};
+use crate::commands::disks::run::apache;
+use crate::commands::disks::run::member::{Member, Seat};
+use crate::commands::disks::run::neighbour::Neighbour;
+use crate::commands::disks::run::sites::Sites;
+use crate::host::Machine;
+use crate::host::idle::Disks;
+use crate::host::origin::watch::Watch;
+use crate::host::volume::VolumeGuard;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
+use std::slice;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+/// The agent's first line. The messages follow it.
+pub(super) const GREETING: &str = "corral-bench agent";
+
+/// What the driver asks of a host. A `slot` identifies one of the ensembles that run at the same time.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Checks that these cells can run here. Returns [`Facts`].
+    Inspect { cells: Vec<Cell>, is_steady: bool },
+    /// Listens on these ports until [`Request::Unlisten`]. Returns the address, by default the one that ssh connected to.
+    Listen { address: Option<IpAddr>, ports: Vec<u16> },
+    /// Connects to each of these ports of named hosts.
+    Reach { targets: Vec<(String, SocketAddr)>, timeout: Duration },
+    /// Stops listening. Returns the number of connections that arrived.
+    Unlisten,
+    /// Measures one round of the floors. Returns all [`DirReport`]s.
+    Floors { seed: u64 },
+    /// Starts a member, and waits until it listens.
+    Start { slot: usize, cell: Cell, scene: Scene, seat: Seat },
+    /// Acts on a running member.
+    Member { slot: usize, action: Action },
+    /// Stops a member, if there is one, and removes its directories.
+    Stop { slot: usize },
+}
+
+/// A request that concerns a running member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Action {
+    /// Fails if the server has exited.
+    Check,
+    /// Returns the last line that the server printed, if any.
+    LastLine,
+    /// Waits until its disks are idle. Returns false if they did not become idle.
+    Settle,
+    /// Replaces the background activity on its log disk.
+    Disturb(Noise),
+    /// Starts sampling the kernel's counters.
+    Watch,
+    /// Stops sampling. Returns the record, whose times are in seconds since [`Action::Watch`].
+    Record,
+}
+
+/// What a host reports before anything is measured.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Facts {
+    pub machine: Machine,
+    pub dir_reports: Vec<DirReport>,
+    pub cells: Vec<CellReport>,
+}
+
+/// A member, and what runs beside it. The member is dropped last.
+struct Running {
+    watch: Option<Watch>,
+    neighbour: Option<Neighbour>,
+    cell: Cell,
+    member: Member,
+}
+
+#[derive(Default)]
+struct Agent {
+    sites: Sites,
+    listeners: Vec<TcpListener>,
+    running: BTreeMap<usize, Running>,
+    /// It ends the agent before a volume is full.
+    guard: Option<VolumeGuard>,
+}
+
+/// Serves requests until the driver is gone. `timeout` is the longest time without a heartbeat.
+pub(crate) fn run(timeout: Duration) -> Result<(), String> {
+    let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
+    print(&format!("\n{GREETING}\n"))?;
+    let channel = Channel::open(read_lines(io::stdin())?, io::stdout(), timeout, stop.clone())?;
+    let mut agent = Agent::default();
+    while let Some(request) = channel.receive(|| stop.load(Relaxed)).filter(|_| !stop.load(Relaxed)) {
+        let request = request.map_err(|error| format!("invalid request: {error}"))?;
+        channel.send(&agent.handle(request, &stop));
+    }
+    Ok(())
+}
+
+impl Agent {
+    fn handle(&mut self, request: Request, stop: &Arc<AtomicBool>) -> Result<Value, String> {
+        match request {
+            Request::Inspect { cells, is_steady } => {
+                let facts = self.inspect(&cells, is_steady)?;
+                self.guard = Some(VolumeGuard::start(cells.iter().flat_map(Cell::dirs), stop)?);
+                reply(facts)
+            }
+            Request::Listen { address, ports } => {
+                let address = address.or_else(ssh_address);
+                let address = address.ok_or("ssh does not reveal its address; name it as in --ensemble HOST=IP")?;
+                self.listeners = ports.iter().map(|port| listen((address, *port).into())).collect::<Result<_, _>>()?;
+                reply(address)
+            }
+            Request::Reach { targets, timeout } => reach(&targets, timeout).and_then(reply),
+            Request::Unlisten => {
+                let arrived = |listener: TcpListener| listener.incoming().map_while(Result::ok).count();
+                reply(self.listeners.drain(..).map(arrived).sum::<usize>())
+            }
+            Request::Floors { seed } => {
+                self.sites.measure_floors(seed, stop);
+                reply(self.sites.dir_reports())
+            }
+            Request::Start { slot, cell, scene, seat } => {
+                self.sites.why_replaced(&cell).map_or(Ok(()), Err)?;
+                let member = Member::start(&self.sites.with_mode(&cell), scene, Some(&seat))?;
+                self.running.insert(slot, Running { watch: None, neighbour: None, cell, member });
+                reply(())
+            }
+            Request::Member { slot, action } => self.running.get_mut(&slot).ok_or("no server is running")?.act(action),
+            Request::Stop { slot } => reply(self.running.remove(&slot).map(|mut it| it.member.stop()).transpose()?),
+        }
+    }
+
+    fn inspect(&mut self, cells: &[Cell], is_steady: bool) -> Result<Facts, String> {
+        self.sites = Sites::new(cells, is_steady);
+        let dir_reports = self.sites.dir_reports();
+        dir_reports.iter().find_map(|it| it.why_unusable.clone()).map_or(Ok(()), Err)?;
+        let mut jars =
+            cells.iter().filter_map(|it| if let Server::Apache(jars) = &it.server { Some(jars) } else { None });
+        if jars.clone().next().is_some() {
+            jars.try_for_each(|jars| apache::check(jars))?;
+            apache::check_java()?;
+        }
+        let cells = cells.iter().map(|cell| self.sites.describe(cell)).collect();
+        Ok(Facts { machine: self.sites.machine(), dir_reports, cells })
+    }
+}
+
+impl Running {
+    fn act(&mut self, action: Action) -> Result<Value, String> {
+        let pids = [self.member.watched.pid];
+        match action {
+            Action::Check => self.member.check().and_then(reply),
+            Action::LastLine => reply(self.member.last_line()),
+            Action::Settle => reply(Disks::below(self.cell.dirs()).settle(&pids)),
+            Action::Disturb(noise) => {
+                self.neighbour = Neighbour::start(noise, &self.cell.log_dir)?;
+                reply(())
+            }
+            Action::Watch => {
+                let (watched, began) = (slice::from_ref(&self.member.watched), Instant::now());
+                self.watch = Some(Watch::start(watched, move || began.elapsed().as_secs_f64()));
+                reply(())
+            }
+            Action::Record => reply(self.watch.take().map(Watch::end).unwrap_or_default()),
+        }
+    }
+}
+
+fn reply(value: impl Serialize) -> Result<Value, String> {
+    serde_json::to_value(value).map_err(|error| error.to_string())
+}
+
+/// The address on which sshd accepted this session: the third word of `SSH_CONNECTION`.
+fn ssh_address() -> Option<IpAddr> {
+    let address: IpAddr = std::env::var("SSH_CONNECTION").ok()?.split(' ').nth(2)?.parse().ok()?;
+    Some(address.to_canonical())
+}
+
+fn listen(address: SocketAddr) -> Result<TcpListener, String> {
+    let listener = TcpListener::bind(address).and_then(|listener| listener.set_nonblocking(true).map(|()| listener));
+    listener.map_err(|error| {
+        let option = if error.kind() == io::ErrorKind::AddrNotAvailable { "--ensemble HOST=IP" } else { "--port" };
+        format!("cannot listen on {address}: {error}; choose another with {option}")
+    })
+}
+
+/// Connects to each of these ports of named hosts, and sends nothing.
+pub(super) fn reach(targets: &[(String, SocketAddr)], timeout: Duration) -> Result<(), String> {
+    targets.iter().try_for_each(|(name, address)| {
+        TcpStream::connect_timeout(address, timeout).map(drop).map_err(|error| {
+            format!("cannot reach {name} at {address}: {error}; open the port, or use --port or --ensemble HOST=IP")
+        })
+    })
+}

@@ -1,0 +1,274 @@
+//! `corral-bench disks --ensemble`: runs the servers of a comparison on other hosts.
+//!
+//! This process, the *driver*, schedules the rounds and generates the load as in a local comparison. On each host an *agent*, a copy
+//! of this program, inspects the directories, measures their floors, runs one member of each ensemble and samples the kernel's counters.
+//!
+//! ```text
+//! driver: Hosts ─ ssh ─ channel ═══ sshd ═══ channel ─ agent ─ sites, member
+//!           └ report
+//! ```
+//!
+//! **Invariants**: nothing is measured before every host has its directories and ports, and all can reach each other. Servers listen
+//! on one address of their host. A lost connection ends the run like an interrupt. Each host cleans up without the driver's help.
+
+mod agent;
+mod channel;
+mod ssh;
+
+pub(crate) use agent::run as run_agent;
+
+use super::member::Seat;
+use crate::cli::output::print_stderr;
+use crate::cli::table::printable;
+use crate::commands::disks::analysis::directory::DirReport;
+use crate::commands::disks::analysis::hosts::{HostReport, MemberSample, of_quorum};
+use crate::commands::disks::analysis::ranking::CellReport;
+use crate::commands::disks::plan::ensemble::EnsembleOptions;
+use crate::commands::disks::plan::noise::Noise;
+use crate::commands::disks::plan::{Cell, Plan, Scene, Server, once};
+use crate::commands::load::report::Outcome;
+use crate::host::origin::Record;
+use agent::{Action, Facts, Request, reach};
+use jiff::Timestamp;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use ssh::Link;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+/// A member listens for clients, followers and elections.
+const PORTS_PER_SLOT: usize = 3;
+/// Time limit for a TCP connection between two machines, unless the heartbeat timeout is shorter.
+const REACH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The connected hosts of a comparison. All lists are in the user's order.
+#[derive(Debug)]
+pub(crate) struct Hosts {
+    links: Vec<Link>,
+    addresses: Vec<IpAddr>,
+    /// The ports of all slots.
+    ports: Vec<u16>,
+    used_slots: RefCell<BTreeSet<usize>>,
+    facts: RefCell<Vec<Facts>>,
+}
+
+impl Hosts {
+    /// Starts an agent on each host, and checks everything that `plan` needs there. Returns `None` for a local comparison.
+    ///
+    /// # Errors
+    /// One line that names the host.
+    pub(crate) fn connect(
+        options: &EnsembleOptions,
+        plan: &Plan,
+        stop: &Arc<AtomicBool>,
+    ) -> Result<Option<Rc<Hosts>>, String> {
+        if options.hosts.is_empty() {
+            return Ok(None);
+        }
+        // ZooKeeper's ensembles keep running between rounds, and Corral's take turns.
+        let kept =
+            plan.cells.iter().filter(|cell| matches!(cell.server, Server::Apache(_))).count() * plan.scenes.len();
+        let count = (1 + kept) * PORTS_PER_SLOT;
+        let ports: Vec<u16> = (options.port..=u16::MAX).take(count).collect();
+        if ports.len() < count {
+            return Err(format!("the servers need {count} consecutive ports: choose a lower --port"));
+        }
+        // One after the other, because ssh may prompt for a passphrase.
+        let links = options.hosts.iter().map(|host| Link::open(&host.name, options, stop)).collect::<Result<_, _>>()?;
+        let (used_slots, facts) = Default::default();
+        let mut hosts = Hosts { links, addresses: Vec::new(), ports, used_slots, facts };
+        let listen = |at: usize| Request::Listen { address: options.hosts[at].address, ports: hosts.ports.clone() };
+        hosts.addresses = hosts.ask(listen)?;
+        hosts.check_network(options.ssh_timeout.min(REACH_TIMEOUT))?;
+        hosts.facts.replace(hosts.ask(|_| Request::Inspect { cells: plan.cells.clone(), is_steady: plan.is_steady })?);
+        let addresses = hosts.addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
+        let (first, last) = (options.port, hosts.ports[count - 1]);
+        print_stderr(&format!("unauthenticated test servers listen on {addresses}, ports {first}-{last}"));
+        Ok(Some(Rc::new(hosts)))
+    }
+
+    /// Checks that the driver reaches every client port, and each host the other ports of its peers.
+    fn check_network(&self, timeout: Duration) -> Result<(), String> {
+        let all = 0..self.links.len();
+        let targets = |from: Option<usize>| {
+            let ports =
+                || self.ports.chunks(PORTS_PER_SLOT).flat_map(|it| if from.is_none() { &it[..1] } else { &it[1..] });
+            let target = |to: usize, port: u16| (self.links[to].name.clone(), (self.addresses[to], port).into());
+            let others = all.clone().filter(|to| Some(*to) != from);
+            others.flat_map(|to| ports().map(move |port| target(to, *port))).collect::<Vec<(String, SocketAddr)>>()
+        };
+        let (from_driver, misrouted) = (targets(None), |at: usize| {
+            let (name, address) = (&self.links[at].name, self.addresses[at]);
+            format!(
+                "{address} does not lead to {name} from every machine; name another address as in --ensemble HOST=IP"
+            )
+        });
+        if let Some(at) = all.clone().find(|at| self.addresses[..*at].contains(&self.addresses[*at])) {
+            return Err(misrouted(at));
+        }
+        reach(&from_driver, timeout).map_err(|why| format!("this machine {why}"))?;
+        self.ask::<()>(|at| Request::Reach { targets: targets(Some(at)), timeout })?;
+        // A private address can belong to another machine in another network, and that one must not get the load.
+        let expected = self.ports.len() / PORTS_PER_SLOT * (1 + (PORTS_PER_SLOT - 1) * (all.len() - 1));
+        let arrived: Vec<usize> = self.ask(|_| Request::Unlisten)?;
+        arrived.iter().position(|count| *count < expected).map_or(Ok(()), |at| Err(misrouted(at)))
+    }
+
+    /// Sends a request to every host, so that they work in parallel, and returns their replies or the first error.
+    fn ask<T: DeserializeOwned>(&self, request: impl Fn(usize) -> Request) -> Result<Vec<T>, String> {
+        self.links.iter().enumerate().for_each(|(at, link)| link.send(&request(at)));
+        // Every reply is fetched, also after an error.
+        self.links.iter().map(Link::reply).collect::<Vec<_>>().into_iter().collect()
+    }
+
+    /// One line if the connection to a host is lost.
+    pub(crate) fn why_lost(&self) -> Option<String> {
+        self.links.iter().find_map(Link::why_lost)
+    }
+
+    /// Measures one round of the floors on all hosts at once.
+    pub(crate) fn measure_floors(&self, seed: u64) {
+        // The request fails only if a connection is lost, which ends the run.
+        let measured: Vec<Vec<DirReport>> = self.ask(|_| Request::Floors { seed }).unwrap_or_default();
+        self.facts.borrow_mut().iter_mut().zip(measured).for_each(|(facts, it)| facts.dir_reports = it);
+    }
+
+    /// The cell with this index, as the hosts run it. It is durable or a default only if it is so on every host.
+    pub(crate) fn describe(&self, cell: usize) -> CellReport {
+        let facts = self.facts.borrow();
+        let each = || facts.iter().map(|facts| &facts.cells[cell]);
+        let lost =
+            |(it, link): (&CellReport, &Link)| Some(format!("{} on {}", it.why_not_durable.as_ref()?, link.name));
+        let picked = once(each().filter_map(|it| it.picked.as_deref()));
+        CellReport {
+            picked: (!picked.is_empty()).then(|| picked.join(", ")),
+            is_default: each().all(|it| it.is_default),
+            why_not_durable: each().zip(&self.links).find_map(lost),
+            ..facts[0].cells[cell].clone()
+        }
+    }
+
+    /// One report for each directory, which stands for the whole ensemble.
+    pub(crate) fn dir_reports(&self) -> Vec<DirReport> {
+        of_quorum(&self.reports())
+    }
+
+    /// What is known about each host, without the results of its members.
+    pub(crate) fn reports(&self) -> Vec<HostReport> {
+        let report = |(at, facts): (usize, &Facts)| HostReport {
+            name: self.links[at].name.clone(),
+            address: self.addresses[at],
+            environment: facts.machine.clone(),
+            dir_reports: facts.dir_reports.clone(),
+            members: Vec::new(),
+        };
+        self.facts.borrow().iter().enumerate().map(report).collect()
+    }
+}
+
+/// The members of one cell, one on each host. They are stopped when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Ensemble {
+    hosts: Rc<Hosts>,
+    slot: usize,
+    /// The client address of each member, in the order of the hosts.
+    pub clients: Vec<SocketAddr>,
+}
+
+impl Ensemble {
+    /// Starts the members. They have not elected a leader yet.
+    pub(crate) fn start(hosts: &Rc<Hosts>, cell: &Cell, scene: Scene) -> Result<Ensemble, String> {
+        let is_free = |(slot, _): &(usize, &[u16])| !hosts.used_slots.borrow().contains(slot);
+        let (slot, ports) = hosts.ports.chunks(PORTS_PER_SLOT).enumerate().find(is_free).ok_or("no port is free")?;
+        hosts.used_slots.borrow_mut().insert(slot);
+        let clients: Vec<SocketAddr> = hosts.addresses.iter().map(|address| (*address, ports[0]).into()).collect();
+        // Among empty members the highest id wins. The first host has it and starts first, so all cells have the same leader.
+        let members: Vec<SocketAddr> = clients.iter().rev().copied().collect();
+        let ensemble = Ensemble { hosts: hosts.clone(), slot, clients };
+        for (link, index) in hosts.links.iter().zip((0..members.len()).rev()) {
+            link.send(&Request::Start {
+                slot,
+                cell: cell.clone(),
+                scene,
+                seat: Seat { members: members.clone(), index },
+            });
+            link.reply::<()>()?;
+        }
+        Ok(ensemble)
+    }
+
+    fn ask<T: DeserializeOwned>(&self, action: &Action) -> Result<Vec<T>, String> {
+        self.hosts.ask(|_| Request::Member { slot: self.slot, action: action.clone() })
+    }
+
+    /// Fails if a member has exited.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.ask::<()>(&Action::Check).map(drop)
+    }
+
+    /// The last line that one of the members printed, if any.
+    pub(crate) fn last_line(&self) -> Option<String> {
+        let lines: Vec<Option<String>> = self.ask(&Action::LastLine).ok()?;
+        let named = |(line, link): (Option<String>, &Link)| Some(format!("{}: {}", link.name, printable(&line?)));
+        lines.into_iter().zip(&self.hosts.links).find_map(named)
+    }
+
+    /// Waits until the disks of all members are idle. Returns false if they did not become idle.
+    pub(crate) fn settle(&self) -> Result<bool, String> {
+        Ok(!self.ask(&Action::Settle)?.contains(&false))
+    }
+
+    /// Replaces the background activity on every log disk.
+    pub(crate) fn disturb(&self, noise: Noise) -> Result<(), String> {
+        self.ask::<()>(&Action::Disturb(noise)).map(drop)
+    }
+
+    /// Runs a load while the hosts sample their counters, and attributes its stalls. Also returns a sample for each host.
+    pub(crate) fn observe(
+        &self,
+        load: impl FnOnce() -> Result<Outcome, String>,
+    ) -> Result<(Outcome, Vec<MemberSample>), String> {
+        // A host's clock starts just before its reply, so it is off by half a round trip. The wall clocks need not agree.
+        let watch = |link: &Link| {
+            link.send(&Request::Member { slot: self.slot, action: Action::Watch });
+            link.reply::<()>().map(|()| Timestamp::now())
+        };
+        let starts = self.hosts.links.iter().map(watch).collect::<Result<Vec<Timestamp>, String>>()?;
+        let mut outcome = load()?;
+        let records: Vec<Record> = self.ask(&Action::Record)?;
+        let member = |(host, (record, start)): (usize, (Record, Timestamp))| {
+            let record = record.delayed(start.duration_since(outcome.began).as_secs_f64());
+            let origins = outcome.unattributed_stalls.iter().map(|stall| stall.origin_in(&record).0).collect();
+            let address = self.clients[host].to_string();
+            let server = outcome.report.servers.iter().find(|server| server.address == address);
+            (MemberSample::new(host, server, origins), record)
+        };
+        let mut members: Vec<(MemberSample, Record)> =
+            records.into_iter().zip(starts).enumerate().map(member).collect();
+        members.sort_by_key(|(sample, _)| !sample.is_leader);
+        let (samples, records): (Vec<MemberSample>, Vec<Record>) = members.into_iter().unzip();
+        outcome.attribute_stalls(records.into_iter().collect());
+        Ok((outcome, samples))
+    }
+
+    /// Stops the members.
+    ///
+    /// # Errors
+    /// The last line of a server whose exit code was not 0.
+    pub(crate) fn stop(&mut self) -> Result<(), String> {
+        match self.hosts.used_slots.borrow_mut().remove(&self.slot) {
+            true => self.hosts.ask::<IgnoredAny>(|_| Request::Stop { slot: self.slot }).map(drop),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Drop for Ensemble {
+    fn drop(&mut self) {
+        let _ = self.stop();
+    }
+}

@@ -1,0 +1,215 @@
+//! The running servers of a cell, on this machine or on other hosts.
+//!
+//! **Not here**: one server and its directories ([`super::member`]); reaching other hosts ([`super::remote`]).
+
+#![expect(clippy::disallowed_methods, reason = "servers do not say when they serve, and the wait has a time limit")]
+
+use super::member::{Member, START_TIMEOUT, Seat};
+use super::neighbour::Neighbour;
+use super::remote::{Ensemble, Hosts};
+use crate::commands::disks::analysis::hosts::MemberSample;
+use crate::commands::disks::plan::noise::Noise;
+use crate::commands::disks::plan::{Cell, Scene, Server};
+use crate::commands::load;
+use crate::commands::load::report::Outcome;
+use crate::host::idle::Disks;
+use corral_net::client::four_letter_word;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+/// Size in bytes of a segment of the log, unless the user sets another.
+const SEGMENT: f64 = (64 << 20) as f64;
+/// Time limit for using a part of a segment. On a slow disk, a load uses less of it, too.
+const LOG_TIMEOUT: Duration = Duration::from_secs(1);
+/// The servers of a local ensemble.
+const MEMBERS: u8 = 3;
+const CLIENT_PORT: u16 = 2181;
+
+/// Running servers. They are stopped when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Servers {
+    members: Members,
+    /// Their addresses for clients. The leader is the first.
+    pub hosts: Vec<SocketAddr>,
+}
+
+#[derive(Debug)]
+enum Members {
+    Local(Vec<Member>),
+    Remote(Ensemble),
+}
+
+impl Servers {
+    /// Starts the servers of `cell` for `scene` on this machine, and waits until they serve.
+    ///
+    /// # Errors
+    /// One line: the server's last line, or why its process could not be started.
+    pub(super) fn start(cell: &Cell, scene: Scene) -> Result<Servers, String> {
+        let seats = |count: u8| {
+            let network = free_network()?;
+            let members: Vec<SocketAddr> = (1..=count).map(|id| (network(id), CLIENT_PORT).into()).collect();
+            Ok::<_, String>((0..members.len()).map(move |index| Seat { members: members.clone(), index }))
+        };
+        let members: Result<Vec<Member>, String> = match &cell.server {
+            Server::Corral => Member::start(cell, scene, None).map(|member| vec![member]),
+            Server::Apache(_) => seats(1)?.map(|seat| Member::start(cell, scene, Some(&seat))).collect(),
+            // The members take the directories in turn.
+            Server::Ensemble(dirs) => {
+                let cell_in = |dir: &PathBuf| Cell { log_dir: dir.clone(), data_dir: dir.clone(), ..cell.clone() };
+                let start = |(seat, dir)| Member::start(&cell_in(dir), scene, Some(&seat));
+                seats(MEMBERS)?.zip(dirs.iter().cycle()).map(start).collect()
+            }
+        };
+        let members = members?;
+        let hosts = members.iter().map(|member| member.address).collect();
+        Servers { members: Members::Local(members), hosts }.serving(cell)
+    }
+
+    /// The same with one member on each of `hosts`.
+    pub(super) fn start_on(hosts: &Rc<Hosts>, cell: &Cell, scene: Scene) -> Result<Servers, String> {
+        let ensemble = Ensemble::start(hosts, cell, scene)?;
+        Servers { hosts: ensemble.clients.clone(), members: Members::Remote(ensemble) }.serving(cell)
+    }
+
+    /// Waits until all serve with the settings of `cell`. The leader becomes the first of the hosts.
+    fn serving(mut self, cell: &Cell) -> Result<Servers, String> {
+        if cell.server != Server::Corral || self.hosts.len() > 1 {
+            self.wait_for(if self.hosts.len() > 1 { "leader" } else { "standalone" })?;
+        }
+        let refused = self.hosts.iter().find_map(|host| {
+            let why = refused_setting(*host, cell)?;
+            Some(if self.hosts.len() > 1 { format!("{}: {why}", host.ip()) } else { why })
+        });
+        refused.map_or(Ok(self), Err)
+    }
+
+    /// The process ids of those on this machine.
+    pub(super) fn pids(&self) -> Vec<u32> {
+        match &self.members {
+            Members::Local(members) => members.iter().map(|member| member.watched.pid).collect(),
+            Members::Remote(_) => Vec::new(),
+        }
+    }
+
+    /// Writes to the log until about this part of a segment is in use.
+    pub(crate) fn use_segment(&self, part: f64, stop: &AtomicBool) -> Result<(), String> {
+        let until = Instant::now() + LOG_TIMEOUT;
+        load::write_log(&self.hosts, (SEGMENT * part) as usize, || Instant::now() > until, stop)
+    }
+
+    /// Waits until all serve, one of them in this mode. That one becomes the first of the hosts.
+    fn wait_for(&mut self, mode: &str) -> Result<(), String> {
+        let until = Instant::now() + START_TIMEOUT;
+        loop {
+            let modes: Vec<Option<String>> = self.hosts.iter().map(|host| mode_of(*host)).collect();
+            let first = modes.iter().position(|found| found.as_deref() == Some(mode));
+            if let Some(first) = first.filter(|_| modes.iter().all(Option::is_some)) {
+                self.hosts.swap(0, first);
+                return Ok(());
+            }
+            match &mut self.members {
+                Members::Local(members) => members.iter_mut().try_for_each(Member::check)?,
+                Members::Remote(ensemble) => ensemble.check()?,
+            }
+            if Instant::now() > until {
+                return Err(format!("the server was not serving clients after {} s", START_TIMEOUT.as_secs()));
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    /// Waits until the disks of `cell` are idle. Returns false if they did not become idle.
+    pub(super) fn settle(&self, cell: &Cell) -> Result<bool, String> {
+        match &self.members {
+            Members::Local(_) => Ok(Disks::below(cell.dirs()).settle(&self.pids())),
+            Members::Remote(ensemble) => ensemble.settle(),
+        }
+    }
+
+    /// Calls `body` while `noise` disturbs the log disks of `cell`.
+    pub(super) fn with_noise<T>(
+        &self,
+        noise: Noise,
+        cell: &Cell,
+        body: impl FnOnce() -> Result<T, String>,
+    ) -> Result<T, String> {
+        match &self.members {
+            Members::Local(_) => Neighbour::start(noise, &cell.log_dir).and_then(|_neighbour| body()),
+            Members::Remote(ensemble) => {
+                let result = ensemble.disturb(noise).and_then(|()| body())?;
+                ensemble.disturb(Noise::None).map(|()| result)
+            }
+        }
+    }
+
+    /// Runs a load. On other hosts, it also returns a sample for each member.
+    pub(super) fn observe(
+        &self,
+        load: impl FnOnce() -> Result<Outcome, String>,
+    ) -> Result<(Outcome, Vec<MemberSample>), String> {
+        match &self.members {
+            // The load itself watches the processes on its machine.
+            Members::Local(_) => Ok((load()?, Vec::new())),
+            Members::Remote(ensemble) => ensemble.observe(load),
+        }
+    }
+
+    /// Stops them.
+    ///
+    /// # Errors
+    /// The last line of a server whose exit code was not 0.
+    pub(super) fn stop(mut self) -> Result<(), String> {
+        match &mut self.members {
+            Members::Local(members) => members.iter_mut().try_for_each(Member::stop),
+            Members::Remote(ensemble) => ensemble.stop(),
+        }
+    }
+
+    /// The last line that one of them printed, if any.
+    pub(super) fn last_line(&self) -> Option<String> {
+        match &self.members {
+            Members::Local(members) => members.iter().find_map(Member::last_line),
+            Members::Remote(ensemble) => ensemble.last_line(),
+        }
+    }
+}
+
+/// A server runs without these settings if the host refuses them. Then it is not what the cell's name says.
+const REFUSABLE: [(&str, &str); 3] = [("cpu.pin", "off"), ("cpu.busyPollUs", "0"), ("memory.lock", "false")];
+
+/// One line if the server runs without a setting of its cell.
+fn refused_setting(host: SocketAddr, cell: &Cell) -> Option<String> {
+    let in_force = four_letter_word(host, "conf", Duration::from_secs(2)).ok()?;
+    let is_refused = |key: &str, value: &str| {
+        let without = REFUSABLE.iter().find(|(known, _)| *known == key).map(|(_, without)| *without);
+        without.is_some_and(|without| {
+            !value.eq_ignore_ascii_case(without) && in_force.lines().any(|line| line == format!("{key}={without}"))
+        })
+    };
+    let (key, value) = cell.settings.iter().find(|(key, value)| is_refused(key, value))?;
+    Some(format!(
+        "this host refuses {key}={value}; start corral-server with this setting and see its log for the reason"
+    ))
+}
+
+/// `leader`, `follower` or `standalone`; `None` while the server does not serve.
+fn mode_of(host: SocketAddr) -> Option<String> {
+    let answer = four_letter_word(host, "srvr", Duration::from_secs(2)).ok()?;
+    answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+}
+
+/// Finds a loopback network that no other server uses, so that all can use the same ports. Returns the address of each
+/// member.
+fn free_network() -> Result<impl Fn(u8) -> Ipv4Addr, String> {
+    let mut random = SmallRng::from_os_rng();
+    let mut networks =
+        std::iter::repeat_with(|| (random.random_range(1..=254), random.random_range(1..=254))).take(100);
+    let is_free = |(a, b): &(u8, u8)| TcpListener::bind((Ipv4Addr::new(127, *a, *b, 1), CLIENT_PORT)).is_ok();
+    let (a, b) = networks.find(is_free).ok_or("no free address in 127.0.0.0/8")?;
+    Ok(move |member| Ipv4Addr::new(127, a, b, member))
+}

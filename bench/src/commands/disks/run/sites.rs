@@ -1,0 +1,224 @@
+//! The directories of a comparison on this machine, and what they mean for its cells.
+//!
+//! **Not here**: one directory ([`crate::commands::disks::analysis::directory`]); the servers.
+
+use crate::commands::disks::analysis::directory::{DirReport, ROOM_FOR_LONG, check};
+use crate::commands::disks::analysis::ranking::CellReport;
+use crate::commands::disks::plan::{Cell, Server, once};
+use crate::commands::probe::FloorRounds;
+use crate::host::Machine;
+use crate::host::scratch::ScratchDir;
+use crate::host::storage::Storage;
+use corral_engine::disk::durability::Durability;
+use corral_engine::disk::trial::Trial;
+use corral_engine::disk::{LogIo, LogSync, WriteMode};
+use corral_server::config::{self, Choice, Defaults, LogConfig};
+use std::cell::OnceCell;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+
+/// Bytes of the append that defines the floor: a small commit in the log has this size.
+const FLOOR_BYTES: usize = 4096;
+
+/// A directory while it is measured.
+#[derive(Debug)]
+struct Site {
+    dir: PathBuf,
+    /// What the report says about it.
+    dir_report: DirReport,
+    /// What a power loss does there.
+    durability: Durability,
+    /// The kernel's number of its file system.
+    mounted: Option<u64>,
+    rounds: FloorRounds,
+    /// How fast its disk takes writes in several modes, if somebody has asked.
+    trial: OnceCell<Option<Trial>>,
+}
+
+impl Site {
+    /// Inspects `dir`. Measures nothing yet.
+    fn new(dir: &Path) -> Site {
+        let storage = Storage::inspect(dir);
+        let (dir, durability) = (dir.to_owned(), storage.durability.clone());
+        Site {
+            dir_report: DirReport::new(&dir, storage),
+            mounted: mounted(&dir),
+            dir,
+            durability,
+            rounds: FloorRounds::new(FLOOR_BYTES),
+            trial: OnceCell::new(),
+        }
+    }
+
+    /// How a server writes its log here, with these settings for the log, but this `io` and `sync`. For `None` it chooses, by
+    /// the same trial in all calls.
+    fn log_mode(&self, log: &LogConfig, io: Option<LogIo>, sync: Option<LogSync>) -> Option<WriteMode> {
+        let find = || {
+            let dir = ScratchDir::make(&self.dir, "").ok()?;
+            Trial::find(&self.dir, dir.path())
+        };
+        let trial = || if log.measure { self.trial.get_or_init(find).clone() } else { None };
+        WriteMode::choose_fastest(&self.dir, io, sync, log.block, trial).ok()
+    }
+
+    /// Checks that this number of bytes is free.
+    fn needs(&mut self, room: u64) {
+        self.dir_report.why_unusable = check(&self.dir, room).err();
+    }
+
+    /// Says if another file system is there now. Without a disk, its directory still exists and belongs to the disk above it, which
+    /// must not be measured under this name.
+    fn why_replaced(&self) -> Option<String> {
+        let is_same = mounted(&self.dir) == self.mounted;
+        (!is_same).then(|| format!("the file system of {} was mounted or unmounted during the run", self.dir.display()))
+    }
+
+    /// Measures one round of the floor.
+    fn measure_floor(&mut self, seed: u64, stop: &AtomicBool) {
+        if self.dir_report.why_unusable.is_none() && self.dir_report.why_no_floor.is_none() {
+            let why_replaced = self.why_replaced();
+            self.dir_report.why_no_floor = why_replaced.or_else(|| self.rounds.add(&self.dir, seed, stop).err());
+            (self.dir_report.floor, self.dir_report.echo_p50_us) = self.rounds.floor().unzip();
+        }
+    }
+}
+
+/// The kernel's number of the file system that a directory is on. With the dot, the kernel mounts what it mounts on demand.
+fn mounted(dir: &Path) -> Option<u64> {
+    dir.join(".").metadata().ok().map(|metadata| metadata.dev())
+}
+
+/// All directories that some cells use.
+#[derive(Debug, Default)]
+pub(super) struct Sites {
+    sites: Vec<Site>,
+    log_dirs: Vec<PathBuf>,
+}
+
+impl Sites {
+    /// Inspects the directories of `cells`. Measures nothing yet.
+    pub(super) fn new(cells: &[Cell], is_steady: bool) -> Sites {
+        let mut sites: Vec<Site> = once(cells.iter().flat_map(Cell::dirs)).into_iter().map(Site::new).collect();
+        if is_steady {
+            sites.iter_mut().for_each(|site| site.needs(ROOM_FOR_LONG));
+        }
+        Sites { sites, log_dirs: once(cells.iter().flat_map(Cell::log_dirs).cloned()) }
+    }
+
+    /// What is known about each directory so far.
+    pub(super) fn dir_reports(&self) -> Vec<DirReport> {
+        self.sites.iter().map(|site| site.dir_report.clone()).collect()
+    }
+
+    /// This machine, with its findings for these directories.
+    pub(super) fn machine(&self) -> Machine {
+        Machine::inspect().with_logs_in(self.sites.iter().map(|site| site.dir.as_path()))
+    }
+
+    /// Measures one round of the floor of each log directory.
+    pub(super) fn measure_floors(&mut self, seed: u64, stop: &AtomicBool) {
+        let logs = self.sites.iter_mut().filter(|site| self.log_dirs.contains(&site.dir));
+        logs.for_each(|site| site.measure_floor(seed, stop));
+    }
+
+    /// Why no server of `cell` can run.
+    pub(super) fn why_unusable(&self, cell: &Cell) -> Option<String> {
+        self.of(cell).find_map(|site| site.dir_report.why_unusable.clone())
+    }
+
+    /// One line if a directory of `cell` is on another file system now.
+    pub(super) fn why_replaced(&self, cell: &Cell) -> Option<String> {
+        self.of(cell).find_map(Site::why_replaced)
+    }
+
+    fn of(&self, cell: &Cell) -> impl Iterator<Item = &Site> {
+        cell.dirs().filter_map(|dir| self.sites.iter().find(|site| site.dir == dir))
+    }
+
+    /// Finds out what `auto` means for a cell, and whether its writes are durable.
+    pub(super) fn describe(&self, cell: &Cell) -> CellReport {
+        let (config, _) = config::load(None, &cell.settings(), &Defaults { cores: 1 })
+            .expect("the options have checked the settings");
+        let (io, sync) = (config.log.io.only(), config.log.sync.only());
+        let is_auto = io.is_none() || sync.is_none();
+        let is_usable = self.of(cell).all(|site| site.dir_report.why_unusable.is_none());
+        let log_site = self.sites.iter().find(|site| site.dir == cell.log_dir).filter(|_| is_usable);
+        let chosen = |io, sync| log_site?.log_mode(&config.log, io, sync);
+        let picked = if is_auto && !matches!(cell.server, Server::Apache(_)) { chosen(io, sync) } else { None };
+        let names = |mode: WriteMode| (mode.io, mode.sync);
+        let is_default = cell.server == Server::Corral
+            && chosen(None, None).is_some_and(|default| chosen(io, sync).map(names) == Some(names(default)));
+        // Apache's server writes, and then calls fdatasync.
+        let sync = sync.or(picked.as_ref().map(|mode| mode.sync)).unwrap_or(LogSync::Fdatasync);
+        let is_log = |site: &&Site| cell.log_dirs().contains(&site.dir);
+        let mut logs = self.of(cell).filter(is_log);
+        let why_lost = logs.find_map(|site| site.durability.why_lost(sync));
+        let why_volatile = || self.of(cell).find_map(|site| site.dir_report.why_volatile.clone());
+        let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
+        let report = CellReport::new(cell, picked, why_lost.or_else(why_volatile));
+        CellReport { is_default, ..report }
+    }
+
+    /// The cell as its servers are started. If it leaves the mode of the log open, that is chosen here: each server has a new log,
+    /// and would try the disk again.
+    pub(super) fn with_mode(&self, cell: &Cell) -> Cell {
+        let (config, _) = config::load(None, &cell.settings(), &Defaults { cores: 1 })
+            .expect("the options have checked the settings");
+        let mut cell = cell.clone();
+        if matches!(cell.server, Server::Apache(_)) || config.log.sync != Choice::Auto {
+            return cell;
+        }
+        let logs = self.sites.iter().filter(|site| cell.log_dirs().contains(&site.dir));
+        let modes =
+            logs.map(|site| site.log_mode(&config.log, config.log.io.only(), None).map(|mode| (mode.io, mode.sync)));
+        // The members of an ensemble choose by themselves if their disks differ.
+        if let [Some((io, sync))] = once(modes)[..] {
+            cell.settings.extend(
+                [("log.io", io.to_string()), ("log.sync", sync.to_string())].map(|(key, value)| (key.into(), value)),
+            );
+        }
+        cell
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::disks::analysis::report::tests::cell;
+
+    /// Otherwise a comparison would take a second longer for each server, and luck could give each another mode.
+    #[test]
+    fn all_servers_of_a_cell_write_in_the_mode_that_was_chosen_once() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let in_dir = |io, sync| Cell { log_dir: dir.path().into(), data_dir: dir.path().into(), ..cell(io, sync) };
+        let sites = Sites::new(&[in_dir("auto", "auto")], false);
+        let with = |io, sync| sites.with_mode(&in_dir(io, sync)).mode();
+        let auto = with("auto", "auto");
+        assert!(!auto.contains("auto") && (0..3).all(|_| with("auto", "auto") == auto), "{auto}");
+        assert_eq!([with("pwrite", "auto"), with("pwrite", "none")], ["pwrite/fdatasync", "pwrite/none"]);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn another_file_system_in_the_same_place_is_noticed() {
+        let parent = tempfile::tempdir_in(".").unwrap();
+        let dir = parent.path().join("disk");
+        fs::create_dir(&dir).unwrap();
+        let mut site = Site::new(&dir);
+        assert_eq!(site.why_replaced(), None);
+        fs::remove_dir(&dir).unwrap();
+        symlink("/proc", &dir).unwrap();
+        site.dir_report.why_unusable = None;
+        site.measure_floor(1, &AtomicBool::new(false));
+        let why = site.dir_report.why_no_floor.unwrap();
+        assert!(why.contains("/disk was mounted or unmounted") && site.dir_report.floor.is_none(), "{why}");
+    }
+}

@@ -1,0 +1,71 @@
+//! Where a comparison runs its servers: on this machine, or as an ensemble on other hosts.
+//!
+//! **Invariant**: the rounds, the ranking and the report do not depend on which it is.
+
+use super::remote::Hosts;
+use super::servers::Servers;
+use super::sites::Sites;
+use crate::commands::disks::analysis::directory::DirReport;
+use crate::commands::disks::analysis::hosts::HostReport;
+use crate::commands::disks::analysis::ranking::CellReport;
+use crate::commands::disks::plan::{Cell, Scene};
+use crate::host::Machine;
+use std::rc::Rc;
+use std::sync::atomic::AtomicBool;
+
+/// The machines with the directories under test.
+#[derive(Debug)]
+pub(super) enum Testbed {
+    Local(Sites),
+    Remote(Rc<Hosts>),
+}
+
+impl Testbed {
+    /// The cells of the plan as the report shows them.
+    pub(super) fn describe(&self, cells: &[Cell]) -> Vec<CellReport> {
+        match self {
+            Testbed::Local(sites) => cells.iter().map(|cell| sites.describe(cell)).collect(),
+            Testbed::Remote(hosts) => (0..cells.len()).map(|cell| hosts.describe(cell)).collect(),
+        }
+    }
+
+    /// One report for each directory.
+    pub(super) fn dir_reports(&self) -> Vec<DirReport> {
+        match self {
+            Testbed::Local(sites) => sites.dir_reports(),
+            Testbed::Remote(hosts) => hosts.dir_reports(),
+        }
+    }
+
+    /// This machine, and the other hosts.
+    pub(super) fn machines(&self) -> (Machine, Vec<HostReport>) {
+        match self {
+            Testbed::Local(sites) => (sites.machine(), Vec::new()),
+            Testbed::Remote(hosts) => (Machine::inspect(), hosts.reports()),
+        }
+    }
+
+    /// Why `cell` cannot use its directories. Other hosts check theirs when they connect, and whenever they start a server.
+    pub(super) fn why_unusable(&self, cell: &Cell) -> Option<String> {
+        match self {
+            Testbed::Local(sites) => sites.why_unusable(cell).or_else(|| sites.why_replaced(cell)),
+            Testbed::Remote(_) => None,
+        }
+    }
+
+    /// Measures one round of the floor of each log directory.
+    pub(super) fn measure_floors(&mut self, seed: u64, stop: &AtomicBool) {
+        match self {
+            Testbed::Local(sites) => sites.measure_floors(seed, stop),
+            Testbed::Remote(hosts) => hosts.measure_floors(seed),
+        }
+    }
+
+    /// Starts the servers of `cell` for `scene`, and waits until they serve.
+    pub(super) fn start(&self, cell: &Cell, scene: Scene) -> Result<Servers, String> {
+        match self {
+            Testbed::Local(sites) => Servers::start(&sites.with_mode(cell), scene),
+            Testbed::Remote(hosts) => Servers::start_on(hosts, cell, scene),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Measures one cell in one scene: a new server in new directories, and one load after the other.
+//!
+//! The Apache ZooKeeper server is kept from round to round. The JVM needs many requests to reach full speed, so it is
+//! warmed up once.
+//!
+//! A server preallocates the next log segment while it fills the current one, and rolls over when that is full. One
+//! load writes less than a segment, so each round starts at a different offset in the segment. Together, the rounds
+//! include as much of this work as a server does until it has old segments to reuse.
+//!
+//! **Invariants**: each load begins when the disks are idle, so that nothing is left of the cell before. No server and no
+//! directory is left behind.
+//!
+//! **Not here**: the order of the visits; what the results say.
+
+use super::servers::Servers;
+use super::testbed::Testbed;
+use crate::commands::disks::analysis::hosts::MemberSample;
+use crate::commands::disks::analysis::steady;
+use crate::commands::disks::plan::options::DisksOptions;
+use crate::commands::disks::plan::{Cell, Load, Scene, Server};
+use crate::commands::load;
+use crate::commands::load::options::{LoadOptions, RunOptions};
+use crate::commands::load::progress::Progress;
+use crate::commands::load::report::Outcome;
+use crate::commands::load::workload::layout::Layout;
+use crate::commands::load::workload::{Mix, PRODUCTION_MULTIS};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The result of a visit.
+#[derive(Debug)]
+pub(crate) struct Visit {
+    /// The outcomes of each load, in order.
+    pub outcomes: Vec<Vec<Outcome>>,
+    /// The members on other hosts, under each load.
+    pub samples: Vec<Vec<MemberSample>>,
+    /// Number of loads before which the disks did not become idle: another program used them.
+    pub disturbed: usize,
+}
+
+/// How long Apache's server is warmed up, with many requests at once.
+const WARM_UP: Duration = Duration::from_secs(15);
+
+/// What differs between rounds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Round {
+    /// Decides the requests.
+    pub seed: u64,
+    /// The part of a log segment that is in use when the first load begins.
+    pub segment_used: f64,
+}
+
+/// What a visit measures: `cell` on `testbed` in `scene`, under each of `loads`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Subject<'a> {
+    pub testbed: &'a Testbed,
+    pub cell: &'a Cell,
+    pub scene: Scene,
+    pub loads: &'a [Load],
+}
+
+/// Measures a subject. `kept` has the servers that continue from the round before. `filling` shows the progress while the tree
+/// is filled.
+///
+/// # Errors
+/// One line: why this cell cannot be measured.
+pub(super) fn measure(
+    Subject { testbed, cell, scene, loads }: Subject<'_>,
+    options: &DisksOptions,
+    round: Round,
+    kept: &mut Option<Servers>,
+    filling: Progress,
+    stop: &Arc<AtomicBool>,
+) -> Result<Visit, String> {
+    let is_java = matches!(cell.server, Server::Apache(_));
+    let is_new = kept.is_none();
+    let servers = kept.take().map_or_else(|| testbed.start(cell, scene), Ok)?;
+    let pids = servers.pids();
+    // If a server failed, its last line is the cause of the client's error.
+    let explain = |why: String| servers.last_line().map_or(why.clone(), |line| format!("{why} ({line})"));
+    let progress = || if options.steady.is_some() { Progress::start() } else { Progress::hidden() };
+    let run = |load: &LoadOptions| load::against(&servers.hosts, load, progress(), stop).map_err(explain);
+    // All loads share the deep tree. The flat tree only takes up memory, and each load has its own hot keys beside it.
+    let is_deep = options.tree == Layout::Deep;
+    let mut base = LoadOptions {
+        workload: options.workload,
+        value_size: options.value_size.into(),
+        measures_writes_only: true,
+        ..LoadOptions::plain()
+    };
+    if is_deep {
+        (base.tree, base.keys, base.reuse) = (Layout::Deep, scene.nodes, true);
+    }
+    if is_new {
+        let flat_nodes = if is_deep { 0 } else { scene.nodes };
+        // The line would only flicker without nodes to create.
+        let shown = if flat_nodes > 0 { &filling } else { &Progress::hidden() };
+        load::fill(&servers.hosts, flat_nodes, options.value_size, shown, stop).map_err(explain)?;
+        shown.clear();
+        if is_deep {
+            load::prepare(&servers.hosts, &base, filling, stop).map_err(explain)?;
+        }
+    }
+    if !is_java {
+        servers.use_segment(round.segment_used, stop).map_err(explain)?;
+    }
+    if is_new && is_java {
+        let warm_up =
+            if is_deep { base.clone() } else { LoadOptions { workload: options.workload, ..LoadOptions::plain() } };
+        run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..warm_up })?;
+    }
+    let mut visit = Visit { outcomes: Vec::new(), samples: Vec::new(), disturbed: 0 };
+    let sampling = options.sampling();
+    for load in loads {
+        visit.disturbed += usize::from(!servers.settle(cell)?);
+        let run_options = LoadOptions::plain().run;
+        let interval = options.steady.as_ref().map_or(run_options.interval, |_| steady::interval(sampling.min));
+        let plain = LoadOptions {
+            warmup: options.warmup,
+            seed: round.seed,
+            run: RunOptions { server_pid: pids.clone(), interval, ..run_options },
+            ..base.clone()
+        };
+        let load_options = match *load {
+            Load::Closed { connections, outstanding } => {
+                LoadOptions { connections, outstanding: Some(outstanding), ..plain }
+            }
+            // The rate is that of the writes.
+            Load::Open(rate) if options.workload == Mix::Production => {
+                LoadOptions { rate: Some(rate / PRODUCTION_MULTIS), ..plain }
+            }
+            Load::Open(rate) => LoadOptions { rate: Some(rate), ..plain },
+        };
+        let (mut outcomes, mut samples, mut ops, mut elapsed) = (Vec::new(), Vec::new(), 0, Duration::ZERO);
+        servers.with_noise(scene.noise, cell, || {
+            while let Some(duration) = sampling.next(ops, elapsed).filter(|_| !stop.load(Relaxed)) {
+                let (outcome, members) = servers.observe(|| run(&LoadOptions { duration, ..load_options.clone() }))?;
+                samples.extend(members);
+                elapsed += duration;
+                // Throughput counts replies, and latency counts requests. Both are needed.
+                ops += outcome.report.ops.min(outcome.latencies.len());
+                outcomes.push(outcome);
+            }
+            Ok(())
+        })?;
+        if ops == 0 {
+            return Err(explain(format!("no write succeeded under the load {load}")));
+        }
+        visit.outcomes.push(outcomes);
+        visit.samples.push(samples);
+    }
+    if is_java {
+        *kept = Some(servers);
+    } else {
+        servers.stop()?;
+    }
+    Ok(visit)
+}

@@ -1,0 +1,118 @@
+//! `corral-bench doctor DIR…`: finds out what makes a server's commits slow or unsafe on this machine.
+//!
+//! It collects the facts about the machine and the directories, measures the parts of a commit, and orders its
+//! findings by what they cost.
+//!
+//! ```text
+//! options ─┬─ host ─────────────────────────┬─ verdict ─ report
+//!          └─ probe::checkup, snapshots ────┘
+//! ```
+//!
+//! **Invariants**: nothing is left in the directories, however the run ends. It changes no settings.
+//!
+//! **Not here**: which facts are suspicious ([`crate::host`]).
+
+mod options;
+mod other_writers;
+mod report;
+mod snapshots;
+mod verdict;
+
+pub(crate) use options::DoctorOptions;
+
+use crate::cli::interrupt::{self, SecondInterrupt};
+use crate::cli::output::{Output, SCHEMA, print_stderr};
+use crate::commands::probe::FloorRounds;
+use crate::commands::probe::checkup::Checkup;
+use crate::host::cpu::CpuTimes;
+use crate::host::hardware::Hardware;
+use crate::host::raid::{self, MemberCounters};
+use crate::host::scratch::ScratchDir;
+use crate::host::storage::Storage;
+use crate::host::volume::VolumeGuard;
+use crate::host::{Host, IS_DEBUG, Machine};
+use corral_server::config::Config;
+use corral_server::process::store::ChosenMode;
+use other_writers::OtherWriters;
+use report::DoctorReport;
+use snapshots::SnapshotWriter;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use verdict::{Measured, weigh};
+
+/// Bytes of a small commit in the log.
+const COMMIT_BYTES: usize = 4096;
+/// Measurements while snapshots are written, a third of a second each.
+const ROUNDS: u64 = 3;
+
+/// Examines the machine for `server` and prints the report. Returns the exit code: 1 if a finding needs action.
+pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String> {
+    let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
+    let _guard = VolumeGuard::start([&server.log_dir, &server.data_dir], &stop)?;
+    if IS_DEBUG {
+        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
+    }
+    options.note().into_iter().for_each(|note| print_stderr(&note));
+    let output = Output::open(options.json.as_deref())?;
+    let report = examine(server, &stop).map_err(|why| match stop.load(Relaxed) {
+        true => "interrupted before everything was measured".into(),
+        false => why,
+    })?;
+    output.write(&report.table(), &report)?;
+    Ok(u8::from(report.is_serious()))
+}
+
+fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
+    let (log_dir, snapshot_dir) = (&server.log_dir, &server.data_dir);
+    // The load of the machine is read first, because the measurement changes it.
+    let (mut host, before) = (Host::inspect(), CpuTimes::now());
+    let log = Storage::inspect(log_dir);
+    let snapshots = (log_dir != snapshot_dir).then(|| Storage::inspect(snapshot_dir));
+    let ChosenMode { mode, trial, .. } = {
+        // The files of a trial go with this directory.
+        let dir = ScratchDir::make(log_dir, "doctor-")?;
+        ChosenMode::new(server, log_dir, dir.path())?
+    };
+    let other_writers = log.disks().next().and_then(|(disk, _)| OtherWriters::watch(&disk.name));
+    let members_before = MemberCounters::now(&log);
+    let checkup = Checkup::measure(log_dir, stop)?;
+    let raid_members = members_before.writes_since();
+    let snapshots_or_log = snapshots.as_ref().unwrap_or(&log);
+    let is_shared = log.shared_disk(snapshots_or_log).is_some();
+    let measured = Measured {
+        checkup,
+        beside_snapshots_us: if is_shared { Some(beside_snapshots(server, stop)?) } else { None },
+        log_mode: format!("{}/{}", mode.io, mode.sync),
+        other_writers,
+    };
+    host.cpu.stolen_percent = Some(CpuTimes::now().stolen_percent(before));
+    // After the measurement, the disk is warm and its link has left any power-saving state.
+    let hardware = Hardware::inspect(&log);
+    let mut known = [host.findings(&log, Some(snapshots_or_log)), host.load_findings()].concat();
+    known.extend(hardware.iter().flat_map(|disk| disk.findings(&host.cpu)).chain(raid::slow_members(&raid_members)));
+    let mut findings = weigh(known, &measured, &mode, &log.durability);
+    // If a trial has chosen the page cache, it is the fastest way here.
+    findings.retain(|one| one.id != "buffered-log" || trial.is_none());
+    Ok(DoctorReport {
+        benchmark: "doctor".to_owned(),
+        schema: SCHEMA,
+        findings,
+        measured,
+        log,
+        hardware,
+        raid_members,
+        snapshots,
+        host,
+        environment: Machine::inspect(),
+    })
+}
+
+/// The p50 of a commit while the server's snapshots are written, and the p99 if there were enough commits, in µs.
+fn beside_snapshots(server: &Config, stop: &AtomicBool) -> Result<(f64, Option<f64>), String> {
+    let writer = SnapshotWriter::start(server)?;
+    let mut rounds = FloorRounds::new(COMMIT_BYTES);
+    let measured = (0..ROUNDS).try_for_each(|round| rounds.add(&server.log_dir, round, stop));
+    writer.stop()?;
+    measured?;
+    let (floor, _) = rounds.floor().ok_or("no commit was measured while snapshots were being written")?;
+    Ok((floor.p50_us, floor.p99_us))
+}

@@ -1,0 +1,306 @@
+//! Coordinates several load generators that share one load, through a node of any ensemble that speaks the ZooKeeper protocol.
+//!
+//! Each worker has a [`Claim`] there. Below its own node it publishes texts under keys, and the others wait for them.
+//! So each key is also a barrier:
+//!
+//! | key | text |
+//! |---|---|
+//! | `settings` | the options of the load, which must be the same everywhere |
+//! | `nodes` | from the first worker only: where the nodes of the load are |
+//! | `ready` | all connections of the worker are open. When every worker is ready, all begin |
+//! | `result` | its counters |
+//! | `read` | it needs no more texts of the others |
+//!
+//! A sweep has several loads. From the second on, `ready` and `result` carry the number of the load.
+//!
+//! **Invariants**: all workers have the same order. Nobody waits for a worker that has ended.
+//!
+//! **Not here**: what a result consists of ([`super::result`]).
+
+#![expect(clippy::disallowed_methods, reason = "workers wait for each other, for a limited time")]
+
+use super::claim::{self, Claim, FoundRun, lock_of};
+use super::options::LoadOptions;
+use super::plan::Arrivals;
+use super::progress::Progress;
+use super::report::Parameters;
+use super::setup::{SESSION_TIMEOUT, SetupError, connect, create, owner};
+use super::workload::Workload;
+use crate::cli::output::print_stderr;
+use corral_net::Endpoint;
+use corral_net::client::{BlockingClient, ClientError, Session};
+use corral_proto::request::PathWatch;
+use corral_proto::response::Response;
+use corral_proto::{ErrorCode, Request};
+use serde_json::{Map, Value, json};
+use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+/// The part of a text that one node holds. Servers refuse packets of 1 MiB.
+const PART_BYTES: usize = 512 << 10;
+/// Pause between two looks at another worker. The workers begin within about this time.
+const PAUSE: Duration = Duration::from_millis(5);
+/// How long the ensemble may be without a leader.
+const OUTAGE: Duration = Duration::from_secs(30);
+/// How long a worker that has finished waits until the others have its result.
+const FAREWELL: Duration = Duration::from_secs(20);
+
+/// The workers of a load, as one of them sees them.
+pub(crate) struct Meeting<'a> {
+    hosts: &'a [Endpoint],
+    client: RefCell<Option<BlockingClient>>,
+    claim: Claim,
+    /// All workers, this one included.
+    workers: Vec<FoundRun>,
+    /// The number of loads that have begun.
+    loads: Cell<usize>,
+    stop: &'a AtomicBool,
+}
+
+impl<'a> Meeting<'a> {
+    /// Waits until `count` workers are there, and checks that all have the same settings.
+    pub(crate) fn join(
+        count: usize,
+        options: &LoadOptions,
+        hosts: &'a [Endpoint],
+        stop: &'a AtomicBool,
+    ) -> Result<Meeting<'a>, String> {
+        let root = format!("{}/workers", options.run.root);
+        // Nobody needs what killed workers have left.
+        let claim = claim::clean(hosts, &root, None, &Progress::hidden(), stop, |_, _| ())
+            .and_then(|()| Ok(Claim::stake(hosts, &root)?));
+        let claim = claim.map_err(|error| cannot(&error))?;
+        let mut meeting =
+            Meeting { hosts, client: RefCell::default(), claim, workers: Vec::new(), loads: Cell::new(0), stop };
+        let met = meeting
+            .ask(|client| put(client, &meeting.claim.path(), owner().as_bytes()))
+            .and_then(|()| meeting.publish("settings", &settings(count, options).to_string()))
+            .and_then(|()| meeting.wait_for_workers(count, &root, options.join_within))
+            .and_then(|workers| {
+                meeting.workers = workers;
+                meeting.compare_settings()
+            });
+        match met {
+            Ok(()) => Ok(meeting),
+            Err(why) => {
+                meeting.leave();
+                Err(why)
+            }
+        }
+    }
+
+    fn wait_for_workers(&self, count: usize, root: &str, timeout: Duration) -> Result<Vec<FoundRun>, String> {
+        print_stderr(&format!("waiting for {count} workers below {root}"));
+        let begin = Instant::now();
+        loop {
+            let found = self.ask(|client| claim::runs(client, root, true))?;
+            let names = || found.iter().map(|worker| worker.owner.as_str()).collect::<Vec<_>>().join("; ");
+            if found.len() == count {
+                return Ok(found);
+            }
+            if found.len() > count {
+                return Err(format!("{} workers joined instead of {count}: {}", found.len(), names()));
+            }
+            if begin.elapsed() >= timeout {
+                let came = found.len();
+                return Err(format!(
+                    "only {came} of {count} workers joined within {timeout:?} (--join-within): {}",
+                    names()
+                ));
+            }
+            self.pause(PAUSE * 10)?;
+        }
+    }
+
+    fn compare_settings(&self) -> Result<(), String> {
+        let texts = self.read_all("settings")?;
+        let parse =
+            |text: &Option<String>| serde_json::from_str(text.as_deref().unwrap_or_default()).unwrap_or_default();
+        let all: Vec<Map<String, Value>> = texts.iter().map(parse).collect();
+        for (worker, theirs) in self.workers.iter().zip(&all) {
+            if let Some((name, value)) = all[0].iter().find(|(name, value)| theirs.get(*name) != Some(*value)) {
+                let (first, other) = (&self.workers[0].owner, &worker.owner);
+                let different = theirs.get(name).unwrap_or(&Value::Null);
+                // The others must see the same settings before this worker leaves.
+                self.wait_for_readers();
+                return Err(format!(
+                    "the workers have different settings: {name} is {value} on {first}, and {different} on {other}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The place of this worker in the order of all.
+    pub(crate) fn index(&self) -> usize {
+        let own = self.claim.path();
+        self.workers.iter().position(|worker| worker.path == own).unwrap_or(0)
+    }
+
+    /// Host and process of each worker, in order.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.workers.iter().map(|worker| worker.owner.as_str())
+    }
+
+    /// Returns when every worker has all its connections. All return at about the same moment.
+    pub(crate) fn begin(&self) -> Result<(), String> {
+        self.loads.set(self.loads.get() + 1);
+        let key = self.key_of_load("ready");
+        self.publish(&key, "")?;
+        match self.missing(&self.read_all(&key)?) {
+            None => Ok(()),
+            Some(names) => Err(format!("the load was cancelled because a worker exited: {names}")),
+        }
+    }
+
+    /// Publishes the result of this worker, and passes those of all to `merge`. Also returns which ones are missing.
+    pub(crate) fn add_up<T>(
+        &self,
+        result: &str,
+        merge: impl FnOnce(&[String]) -> Result<T, String>,
+    ) -> Result<(T, Option<String>), String> {
+        // An interrupted worker has measured another time than the others.
+        self.pause(Duration::ZERO)?;
+        let key = self.key_of_load("result");
+        self.publish(&key, result)?;
+        let results = self.read_all(&key)?;
+        let missing = self.missing(&results).map(|names| format!("some workers exited without a result: {names}"));
+        Ok((merge(&results.into_iter().flatten().collect::<Vec<_>>())?, missing))
+    }
+
+    /// The key of a text that belongs to the current load.
+    fn key_of_load(&self, name: &str) -> String {
+        match self.loads.get() {
+            1 => name.to_owned(),
+            nth => format!("{name}.{nth}"),
+        }
+    }
+
+    /// The workers without a text.
+    fn missing(&self, texts: &[Option<String>]) -> Option<String> {
+        let missing = self.names().zip(texts).filter(|(_, text)| text.is_none()).map(|(name, _)| name);
+        Some(missing.collect::<Vec<_>>().join("; ")).filter(|names| !names.is_empty())
+    }
+
+    /// Publishes a text.
+    pub(crate) fn publish(&self, key: &str, text: &str) -> Result<(), String> {
+        let node = format!("{}/{key}", self.claim.path());
+        self.ask(|client| {
+            for (nth, part) in text.as_bytes().chunks(PART_BYTES).enumerate() {
+                put(client, &format!("{node}-{nth}"), part)?;
+            }
+            // The others wait for this node, so it comes last.
+            put(client, &node, &[])
+        })
+    }
+
+    /// Waits until every worker has published `key`. Returns the texts, and `None` for a worker that ended without it.
+    pub(crate) fn read_all(&self, key: &str) -> Result<Vec<Option<String>>, String> {
+        (0..self.workers.len()).map(|worker| self.read(worker, key)).collect()
+    }
+
+    /// The same for one worker.
+    pub(crate) fn read(&self, worker: usize, key: &str) -> Result<Option<String>, String> {
+        let run = &self.workers[worker].path;
+        let node = format!("{run}/{key}");
+        loop {
+            // The lock comes first, because a worker may publish its last text and end in between.
+            let (lives, published) =
+                self.ask(|client| Ok((get(client, &lock_of(run))?.is_some(), get(client, &node)?)))?;
+            if published.is_some() {
+                let part = |nth: usize| self.ask(|client| get(client, &format!("{node}-{nth}"))).transpose();
+                let parts = (0..).map_while(part).collect::<Result<Vec<_>, _>>()?;
+                return Ok(Some(String::from_utf8_lossy(&parts.concat()).into_owned()));
+            }
+            if !lives {
+                return Ok(None);
+            }
+            self.pause(PAUSE)?;
+        }
+    }
+
+    /// Waits until no other worker needs the texts of this one.
+    pub(crate) fn wait_for_readers(&self) {
+        let until = Instant::now() + FAREWELL;
+        let has_read = |worker: &FoundRun| {
+            let read_marker = format!("{}/read", worker.path);
+            self.ask(
+                |client| Ok(get(client, &read_marker)?.is_some() || get(client, &lock_of(&worker.path))?.is_none()),
+            )
+        };
+        if self.publish("read", "").is_ok() {
+            for worker in &self.workers {
+                while Instant::now() < until && has_read(worker) == Ok(false) && self.pause(PAUSE).is_ok() {}
+            }
+        }
+    }
+
+    /// Removes what this worker has published.
+    pub(crate) fn leave(self) {
+        let _ = self.client.take().map(BlockingClient::close);
+        // What cannot be removed now, the next workers remove.
+        let _ = self.claim.release(self.hosts, None, false, &Progress::hidden());
+    }
+
+    fn pause(&self, time: Duration) -> Result<(), String> {
+        if self.stop.load(Relaxed) {
+            return Err("interrupted while waiting for the other workers".to_owned());
+        }
+        sleep(time);
+        Ok(())
+    }
+
+    /// Runs `act`, again if the connection is lost. So `act` must not mind that it was carried out already.
+    fn ask<T>(&self, act: impl Fn(&mut BlockingClient) -> Result<T, ClientError>) -> Result<T, String> {
+        let begin = Instant::now();
+        loop {
+            let client = self.client.take().map_or_else(|| connect(self.hosts, Session::new(SESSION_TIMEOUT)), Ok);
+            let done = client.and_then(|mut client| {
+                let done = act(&mut client)?;
+                self.client.replace(Some(client));
+                Ok(done)
+            });
+            match done {
+                Err(error) if error.code().is_none() && begin.elapsed() < OUTAGE => self.pause(PAUSE * 20)?,
+                done => return done.map_err(|error| cannot(&error.into())),
+            }
+        }
+    }
+}
+
+fn cannot(error: &SetupError) -> String {
+    format!("cannot coordinate with the other workers: {error}")
+}
+
+/// Everything that must be the same for all workers.
+fn settings(count: usize, options: &LoadOptions) -> Value {
+    let parameters = Parameters::new(options, &Workload::new(options.shape(), &options.run.root));
+    let mut settings = serde_json::to_value(parameters).expect("parameters are JSON");
+    settings["workers"] = json!(count);
+    settings["p99"] = json!(options.p99.map(|bound| format!("{bound:?}")));
+    if options.sweep {
+        settings["arrivals"] = json!(options.arrivals.unwrap_or(Arrivals::Constant).name());
+    }
+    settings["hosts"] = json!(options.run.hosts);
+    settings["version"] = json!(env!("CARGO_PKG_VERSION"));
+    settings
+}
+
+/// Creates a node, unless it exists.
+fn put(client: &mut BlockingClient, path: &str, data: &[u8]) -> Result<(), ClientError> {
+    match client.request(&create(path, data)) {
+        Err(error) if error.code() != Some(ErrorCode::NodeExists) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// The data of a node; `None` if it does not exist.
+fn get(client: &mut BlockingClient, path: &str) -> Result<Option<Vec<u8>>, ClientError> {
+    match client.request(&Request::GetData(PathWatch { path, watch: false })) {
+        Ok(Response::Data(data, _)) => Ok(Some(data.unwrap_or_default().to_vec())),
+        Err(error) if error.code() != Some(ErrorCode::NoNode) => Err(error),
+        _ => Ok(None),
+    }
+}

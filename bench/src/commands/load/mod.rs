@@ -1,0 +1,402 @@
+//! `corral-bench load` and `corral-bench replay`: put a server under load and measure it.
+//!
+//! The load threads share no changing data. The main thread prepares the nodes, follows the threads, and asks
+//! the servers for their metrics before and after the measured window.
+//!
+//! ```text
+//! options ─ run ─┬─ setup                        the nodes
+//!                └─ crew ─ worker × threads ─────────────────────── report
+//!                           └ client × connections                  ▲
+//!                              ├ source    which request, and when  │
+//!                              └ measure   the result ──────────────┘
+//! ```
+//!
+//! **Not here**: interpreting the results ([`report`]).
+
+pub(crate) mod answer_gaps;
+pub(crate) mod budget;
+pub(crate) mod events;
+pub(crate) mod intervals;
+pub(crate) mod measure;
+pub(crate) mod observe;
+pub(crate) mod options;
+pub(crate) mod plan;
+pub(crate) mod progress;
+pub(crate) mod replay;
+pub(crate) mod report;
+pub(crate) mod search;
+pub(crate) mod server_environment;
+pub(crate) mod server_timings;
+pub(crate) mod slow_writes;
+pub(crate) mod stalls;
+pub(crate) mod workload;
+
+mod alarm;
+mod claim;
+mod client;
+mod crew;
+mod embedded;
+mod hdr;
+mod local_servers;
+mod meeting;
+mod result;
+mod run;
+mod setup;
+mod source;
+mod sweep;
+#[cfg(test)]
+mod tests;
+mod time_series;
+mod timers;
+mod worker;
+
+use crate::cli::interrupt::{self, SecondInterrupt};
+use crate::cli::output::{self, Output, PageFile, print_stderr};
+use crate::host::IS_DEBUG;
+use crate::host::live_servers;
+use crate::host::scratch::ScratchDir;
+use crate::host::volume::VolumeGuard;
+use corral_engine::disk::filesystem::FileSystem;
+use corral_net::client::endpoints;
+use corral_net::{ClientSecurity, Endpoint};
+use meeting::Meeting;
+use options::{LoadOptions, RunOptions};
+use progress::Progress;
+use report::Outcome;
+use run::Run;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use setup::{SetupError, connect_as, create_nodes};
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use workload::Workload;
+
+/// Exit codes of a load that has measured something. They are documented in the options.
+const NOT_VALID: u8 = 3;
+const FAILED: u8 = 4;
+const INTERRUPTED: u8 = 130;
+
+/// Descriptors that are not connections of clients: files, the poll, pipes.
+const OTHER_DESCRIPTORS: u64 = 64;
+
+/// Runs the load and prints the report. Returns the exit code. An error is one line.
+pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
+    // The embedded server replies or fails soon. Clean-up at another server may take as long as that server
+    // needs, so a second interrupt ends it.
+    let second =
+        if options.run.hosts.is_empty() { SecondInterrupt::HasNoEffect } else { SecondInterrupt::EndsTheProcess };
+    let stop = interrupt::listen(second)?;
+    if options.run.hosts.is_empty() {
+        print_stderr("testing a temporary embedded server; to test your own servers, use --hosts");
+    }
+    if IS_DEBUG {
+        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
+    }
+    if let Some(pid) = options.run.server_pid.iter().find(|pid| observe::cpu_time(**pid).is_none()) {
+        return Err(format!("there is no process {pid} (--server-pid)"));
+    }
+    if options.clean {
+        return clean(options, &stop).map(|()| 0);
+    }
+    let output = Output::open(options.run.json.as_deref())?;
+    let hgrm = options.run.hgrm.as_deref().map(output::create).transpose()?;
+    let page = options.run.html.as_deref().map(PageFile::open).transpose()?;
+    make_room(options)?;
+    let done = match options.p99 {
+        Some(bound) => find_rate(options, bound, &stop, output, page),
+        None => load_once(options, &stop, output, hgrm, page),
+    };
+    match done {
+        Err(Failure::Other(why)) if stop.load(Relaxed) => {
+            print_stderr(&why);
+            Ok(INTERRUPTED)
+        }
+        Err(Failure::Other(why) | Failure::OutOfSpace(why)) => Err(why),
+        Ok(code) => Ok(code),
+    }
+}
+
+/// Why a run ends with an error. Each is one line.
+enum Failure {
+    /// The volume guard has stopped the run, which is not an interrupt by the user.
+    OutOfSpace(String),
+    Other(String),
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Failure {
+        Failure::Other(why)
+    }
+}
+
+/// What happened around the embedded server during a run.
+#[derive(Default)]
+struct Incidents {
+    /// The error with which it ended.
+    server_failed: Option<String>,
+    /// Why the volume guard stopped the run.
+    out_of_space: Option<String>,
+    warnings: Vec<String>,
+}
+
+/// Runs one load. Returns the exit code.
+fn load_once(
+    options: &LoadOptions,
+    stop: &Arc<AtomicBool>,
+    output: Output,
+    hgrm: Option<File>,
+    page: Option<PageFile>,
+) -> Result<u8, Failure> {
+    let (outcome, Incidents { server_failed, out_of_space, warnings }) =
+        with_workers(options, stop, |run| run.measure())?;
+    let Outcome { mut report, latencies, log_error, .. } = outcome;
+    let out_of_space = out_of_space.filter(|_| report.interrupted);
+    if report.seconds == 0.0 {
+        return Err(match out_of_space {
+            Some(why) => Failure::OutOfSpace(format!("nothing was measured after the --warmup: {why}")),
+            None => Failure::Other("interrupted before the measurement started".to_owned()),
+        });
+    }
+    server_failed.iter().for_each(|why| report.server_failed(why));
+    out_of_space.iter().for_each(|why| report.ran_out_of_space(why));
+    report.warnings.extend(warnings);
+    let written = output.write(&report.table(), &report);
+    if let (Some(name), Some(file)) = (&options.run.hgrm, hgrm) {
+        let text = hdr::percentiles(&latencies);
+        output::overwrite(&file, text.as_bytes()).map_err(|error| output::cannot_write(name, &error))?;
+    }
+    written?;
+    page.map_or(Ok(()), |page| page.write(&report))?;
+    if let Some(why) = log_error {
+        return Err(why.into());
+    }
+    if let Some(why) = out_of_space {
+        print_stderr(&format!("NOT VALID: {why}"));
+        return Ok(NOT_VALID);
+    }
+    let worst = report.problems.iter().max_by_key(|problem| problem.kind.is_failure());
+    Ok(match worst {
+        _ if report.interrupted => INTERRUPTED,
+        None => 0,
+        Some(problem) => {
+            let (code, verdict) = if problem.kind.is_failure() { (FAILED, "FAILED") } else { (NOT_VALID, "NOT VALID") };
+            print_stderr(&format!("{verdict}: {}", problem.why));
+            code
+        }
+    })
+}
+
+/// Searches the highest rate with a p99 latency within `bound`. Returns the exit code.
+fn find_rate(
+    options: &LoadOptions,
+    bound: Duration,
+    stop: &Arc<AtomicBool>,
+    output: Output,
+    page: Option<PageFile>,
+) -> Result<u8, Failure> {
+    let search = |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, bound, &run.progress, stop));
+    let (mut report, Incidents { server_failed, out_of_space, warnings }) = with_workers(options, stop, search)?;
+    report.incomplete = out_of_space.filter(|_| report.interrupted).or(report.incomplete);
+    report.warnings = warnings;
+    output.write(&report.table(), &report)?;
+    page.map_or(Ok(()), |page| page.write(&report))?;
+    match server_failed {
+        Some(why) => Err(why.into()),
+        None if report.interrupted && report.incomplete.is_none() => Ok(INTERRUPTED),
+        None if report.why_not_valid().is_some() => Ok(NOT_VALID),
+        None if report.sustained_per_s.is_none() => Ok(FAILED),
+        None => Ok(0),
+    }
+}
+
+/// Like [`with_servers`], together with the other `--workers` if there are any.
+fn with_workers<T>(
+    options: &LoadOptions,
+    stop: &Arc<AtomicBool>,
+    body: impl FnOnce(&Run<'_>) -> Result<T, String>,
+) -> Result<(T, Incidents), Failure> {
+    let coordinators = reached(&options.coordinate, &options.run)?;
+    let meeting = options.workers.map(|count| Meeting::join(count, options, &coordinators, stop)).transpose()?;
+    let done = with_servers(options, stop, meeting.as_ref(), body);
+    if let Some(meeting) = meeting {
+        if done.is_ok() {
+            meeting.wait_for_readers();
+        }
+        meeting.leave();
+    }
+    done
+}
+
+/// Calls `body` with the servers of `--hosts`, or with one that is started for it.
+fn with_servers<T>(
+    options: &LoadOptions,
+    stop: &Arc<AtomicBool>,
+    meeting: Option<&Meeting<'_>>,
+    body: impl FnOnce(&Run<'_>) -> Result<T, String>,
+) -> Result<(T, Incidents), Failure> {
+    let progress = Progress::start();
+    if !options.run.hosts.is_empty() {
+        let (hosts, names) = (reached(&options.run.hosts, &options.run)?, options.run.hosts.clone());
+        let run = Run { options, hosts: &hosts, names, storage: None, embedded: false, stop, progress, meeting };
+        return Ok((body(&run)?, Incidents::default()));
+    }
+    let parent = options.run.dir.as_deref().unwrap_or(Path::new("."));
+    let dir = ScratchDir::make(parent, "")?;
+    let storage = FileSystem::of(dir.path());
+    let other_dirs = options.run.settings.iter().filter_map(|setting| live_servers::data_dir(setting)).map(Path::new);
+    let mut guard = VolumeGuard::start([parent].into_iter().chain(other_dirs), stop)?;
+    let (server, small_segments) = embedded::start(dir.path(), &options.run.settings, guard.tightest())?;
+    let hosts = [match (options.run.client.security()?.tls, server.secure_address()) {
+        (None, _) => server.address().into(),
+        (Some(tls), Some(address)) => Endpoint::with_tls(address, "localhost", &tls)?,
+        (Some(_), None) => {
+            return Err("the embedded server has no TLS port: add -o secureClientPort=0".to_owned().into());
+        }
+    }];
+    let names = vec![hosts[0].address.to_string()];
+    let done = body(&Run { options, hosts: &hosts, names, storage, embedded: true, stop, progress, meeting });
+    let server_failed = server.stop().err().map(|why| format!("the embedded server failed: {why}"));
+    let warnings = guard.warnings().into_iter().chain(small_segments).collect();
+    match (done, server_failed, guard.finish()) {
+        // Either is the cause of the client's error.
+        (Err(_), _, Some(why)) => Err(Failure::OutOfSpace(why)),
+        (Err(_), Some(why), None) => Err(why.into()),
+        (done, server_failed, out_of_space) => Ok((done?, Incidents { server_failed, out_of_space, warnings })),
+    }
+}
+
+/// The addresses of hosts to which the options say how to connect.
+fn reached(names: &[String], options: &RunOptions) -> Result<Vec<Endpoint>, String> {
+    find(names, &options.client.security()?)
+}
+
+/// The addresses of all hosts. Each must reply.
+pub(crate) fn find(names: &[String], security: &ClientSecurity) -> Result<Vec<Endpoint>, String> {
+    let mut hosts = Vec::new();
+    for host in names {
+        // A name with several addresses (localhost: IPv6, IPv4) is one server. Use the address that replies.
+        let mut addresses = endpoints(host, security).map_err(|error| error.to_string())?;
+        let reached = connect_as(&addresses, None).map_err(|error| error.to_string())?;
+        addresses.retain(|endpoint| endpoint.address == reached.address());
+        hosts.extend(addresses.into_iter().next());
+        reached.close().map_err(|error| error.to_string())?;
+    }
+    Ok(hosts)
+}
+
+/// Removes the nodes that ended runs have left.
+fn clean(options: &LoadOptions, stop: &AtomicBool) -> Result<(), String> {
+    let (root, identity) = (&options.run.root, options.auth.as_deref());
+    let mut lines = String::new();
+    let (hosts, progress) = (reached(&options.run.hosts, &options.run)?, Progress::start());
+    let cleaned = claim::clean(&hosts, root, identity, &progress, stop, |run, nodes| {
+        lines += &format!("removed {} of {}: {nodes} nodes\n", run.path, run.owner);
+    });
+    progress.clear();
+    if lines.is_empty() && cleaned.is_ok() {
+        lines = format!("no finished run has left nodes below {root}\n");
+    }
+    output::print(&lines)?;
+    cleaned.map_err(|error| format!("cannot remove everything below {root}: {error}"))
+}
+
+fn without_tls(hosts: &[SocketAddr]) -> Vec<Endpoint> {
+    hosts.iter().map(|host| (*host).into()).collect()
+}
+
+/// The node below which [`fill`] works.
+const FILLED: &str = "/corral-bench-tree";
+
+/// Creates `nodes` nodes with values of `value_size` bytes. They stay, next to those of later loads.
+pub(crate) fn fill(
+    hosts: &[SocketAddr],
+    nodes: usize,
+    value_size: usize,
+    progress: &Progress,
+    stop: &AtomicBool,
+) -> Result<(), String> {
+    let options = LoadOptions { keys: nodes, value_size: value_size.into(), ..LoadOptions::plain() };
+    let workload = Workload::new(options.shape(), FILLED);
+    create_nodes(&without_tls(hosts), &workload, 1, progress, stop)
+        .map_err(|error| format!("cannot create {nodes} nodes: {error}{}", run::hint(&options)))
+}
+
+/// Has the servers log about `bytes` bytes. Stops early when `is_late` says so. Needs a node that [`fill`] has made.
+pub(crate) fn write_log(
+    hosts: &[SocketAddr],
+    bytes: usize,
+    is_late: impl Fn() -> bool,
+    stop: &AtomicBool,
+) -> Result<(), String> {
+    const STEP: usize = 1 << 20;
+    let write = || {
+        let mut client = setup::connect_as(&without_tls(hosts), None)?;
+        for _ in (0..bytes / STEP).take_while(|_| !is_late()) {
+            setup::write_log(&mut client, FILLED, STEP, stop)?;
+        }
+        Ok(client.close()?)
+    };
+    write().map_err(|error: SetupError| format!("cannot write to the log: {error}"))
+}
+
+/// Runs the load against servers that the caller has started and will stop.
+pub(crate) fn against(
+    hosts: &[SocketAddr],
+    options: &LoadOptions,
+    progress: Progress,
+    stop: &Arc<AtomicBool>,
+) -> Result<Outcome, String> {
+    own_run(&without_tls(hosts), options, progress, stop).measure()
+}
+
+/// Fills the tree of a load with `--reuse` on such servers, so that later loads start without a delay.
+pub(crate) fn prepare(
+    hosts: &[SocketAddr],
+    options: &LoadOptions,
+    progress: Progress,
+    stop: &Arc<AtomicBool>,
+) -> Result<(), String> {
+    own_run(&without_tls(hosts), options, progress, stop).with_nodes(|_| Ok(()))
+}
+
+fn own_run<'a>(
+    hosts: &'a [Endpoint],
+    options: &'a LoadOptions,
+    progress: Progress,
+    stop: &'a Arc<AtomicBool>,
+) -> Run<'a> {
+    let names = hosts.iter().map(|host| host.address.to_string()).collect();
+    Run { options, hosts, names, storage: None, embedded: true, stop, progress, meeting: None }
+}
+
+/// Raises the limit of open files as far as the system allows. Returns the new limit.
+pub(crate) fn raise_file_limit() -> u64 {
+    let limit = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// Fails if the system does not allow all connections.
+fn make_room(options: &LoadOptions) -> Result<(), String> {
+    let limit = raise_file_limit();
+    // An embedded server has the other end of each connection.
+    let ends = if options.run.hosts.is_empty() { 2 } else { 1 };
+    let by_files = limit.saturating_sub(OTHER_DESCRIPTORS) / ends;
+    // Each connection to the same server needs a local port of its own.
+    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
+    let range: Vec<u64> = range.split_whitespace().filter_map(|port| port.parse().ok()).collect();
+    let ports = if let [low, high] = range[..] { high.saturating_sub(low) + 1 } else { u64::MAX };
+    let by_ports = ports.saturating_mul(options.run.hosts.len().max(1) as u64);
+    let (possible, why) = if by_files <= by_ports {
+        (by_files, format!("this process may open {limit} files (ulimit -Hn)"))
+    } else {
+        (by_ports, format!("only {ports} local ports are available per server (net.ipv4.ip_local_port_range)"))
+    };
+    if options.connections.div_ceil(options.workers.unwrap_or(1)) as u64 > possible {
+        return Err(format!("only {possible} connections are possible, because {why}"));
+    }
+    Ok(())
+}

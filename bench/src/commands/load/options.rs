@@ -1,0 +1,396 @@
+//! The options of `load`, and their checks.
+//!
+//! **Invariants**: options that pass `check` can be run. Whether a host exists shows only in the run.
+//!
+//! **Not here**: running; a load from a captured file ([`super::replay::options`]).
+
+use super::plan::Arrivals;
+use super::replay::Recording;
+use super::workload::layout::Layout;
+use super::workload::values::ValueSizes;
+use super::workload::{KeyChoice, Mix, Shape};
+use crate::cli::arguments::{parse_count, parse_duration, parse_host, parse_rate, parse_setting};
+use clap::Args;
+use corral_server::process::client_options::ClientOptions;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most keys in a tree.
+pub(crate) const KEYS_MAX: usize = 100_000_000;
+/// The default number of keys and the default value size of the deep tree.
+pub(crate) const DEEP_KEYS: &str = "1000000";
+pub(crate) const DEEP_VALUE_SIZE: &str = "47";
+/// Shorter intervals would disturb the load.
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// Most intervals of a load with several workers.
+const INTERVALS_SHARED: u32 = 1000;
+
+/// Puts a server under load and measures it.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Durations need a unit: 500ms, 10s, 1m30s, 2h. Latency is measured from the time a request was due. With --rate that \
+is its scheduled time, even if it is sent later, which avoids coordinated omission.
+
+Exit codes:
+  0    the results are valid
+  1    nothing was measured
+  2    invalid options
+  3    NOT VALID: the load generator was the bottleneck, the target rate was missed, a worker is missing, or
+       the run was stopped because the volume of --dir ran low on space
+  4    FAILED: no replies for a long time, or more errors than successes; with --sweep, no rate met the p99 limit
+  130  interrupted; the report covers the time up to the interrupt")]
+pub(crate) struct LoadOptions {
+    /// Operations: set, get, mixed (get and set), multi (several sets as one transaction), list (the children of
+    /// a node), create, sequential, ephemeral (create and delete), watch (one connection creates nodes, and
+    /// all others get an event for each), or production (20 % multi, 60 % get and 20 % list, on the deep tree)
+    #[arg(long, value_enum, default_value = "set", hide_possible_values = true)]
+    pub workload: Mix,
+
+    /// Shape of the tree: flat, or deep, which resembles ClickHouse's (paths of 115 bytes and eight levels, 100 keys in each
+    /// directory). On the deep tree, a multi consists of check, set, delete and create, and a list sets a watch [default: flat;
+    /// deep for the production workload]
+    // It must precede the options whose defaults depend on it.
+    #[arg(
+        long,
+        value_enum,
+        default_value = "flat",
+        default_value_if("workload", "production", "deep"),
+        hide_default_value = true,
+        hide_possible_values = true
+    )]
+    pub tree: Layout,
+
+    /// Fraction of reads in the mixed workload, from 0 to 1 [default: 0.8]
+    #[arg(long, value_name = "PART", value_parser = parse_ratio)]
+    pub read_ratio: Option<f64>,
+
+    /// Operations in each transaction of the multi workload [default: 10]
+    #[arg(long, value_name = "N", value_parser = parse_count::<10_000>)]
+    pub multi_size: Option<usize>,
+
+    /// Number of connections, each with its own session
+    #[arg(long, value_name = "N", default_value = "16", value_parser = parse_count::<100_000>)]
+    pub connections: usize,
+
+    /// Requests in flight on each connection: exactly this number in a closed loop, at most this number with
+    /// --rate [default: 1, with --rate or --sweep 64]
+    #[arg(long, value_name = "N", value_parser = parse_count::<1_000_000>)]
+    pub outstanding: Option<usize>,
+
+    /// Run an open loop at this total rate, in requests per second. Without this option the loop is closed: each reply
+    /// triggers the next request
+    #[arg(long, value_name = "PER_SECOND", value_parser = parse_rate)]
+    pub rate: Option<f64>,
+
+    /// Distribution of the arrivals in an open loop: constant or poisson [default: constant]
+    #[arg(long, value_enum, hide_possible_values = true)]
+    pub arrivals: Option<Arrivals>,
+
+    /// Search for the highest rate that the servers sustain within the --p99 limit. Each step runs for --duration; the
+    /// first step uses --rate [default: 1000]
+    #[arg(long, requires = "p99", conflicts_with_all = ["hgrm", "hlog"])]
+    pub sweep: bool,
+
+    /// With --sweep: the limit for the p99 latency
+    #[arg(long, value_name = "TIME", requires = "sweep", value_parser = parse_duration)]
+    pub p99: Option<Duration>,
+
+    /// Length of the measurement
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
+    pub duration: Duration,
+
+    /// Length of the warm-up before the measurement
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
+    pub warmup: Duration,
+
+    /// Value size in bytes: a number, a range, or a weighted list such as 100:9,1000-4000:1 [default: 100; 47 on the deep
+    /// tree]
+    #[arg(
+        long,
+        value_name = "BYTES",
+        default_value = "100",
+        default_value_if("tree", "deep", DEEP_VALUE_SIZE),
+        hide_default_value = true
+    )]
+    pub value_size: ValueSizes,
+
+    /// Number of nodes to read and write, chosen at random. They are created before the run. On the flat tree, workloads
+    /// that create nodes do not need them. The deep tree is rounded up to a multiple of 1000 [default: 1000; 1000000 on the deep
+    /// tree]
+    #[arg(long, value_name = "N", default_value = "1000", default_value_if("tree", "deep", DEEP_KEYS),
+        hide_default_value = true, value_parser = parse_count::<KEYS_MAX>)]
+    pub keys: usize,
+
+    /// Keep the tree for later runs, and skip the fill if an earlier run with --reuse left a tree with the same --tree, --keys,
+    /// --value-size and --auth. Remove it with --clean
+    #[arg(long, requires = "hosts")]
+    pub reuse: bool,
+
+    /// How keys are chosen: uniform, or zipf, where few keys get most of the requests (exponent 0.99)
+    #[arg(long, value_enum, default_value = "uniform", hide_possible_values = true)]
+    pub distribution: KeyChoice,
+
+    /// Authenticate the clients with the digest scheme, and restrict access to the run's nodes to that identity
+    #[arg(long, value_name = "USER:PASSWORD", value_parser = parse_auth)]
+    pub auth: Option<String>,
+
+    /// Remove the nodes that finished runs left below --root, without running a load
+    #[arg(long, requires = "hosts")]
+    pub clean: bool,
+
+    /// Split the load among this many load generators, on one or more hosts. Run the same command for each. They
+    /// synchronize through the servers of --coordinate and start together, and each reports the combined result
+    #[arg(long, value_name = "N", requires = "hosts", requires = "coordinate", conflicts_with_all = ["clean", "hlog"],
+        value_parser = parse_count::<1000>)]
+    pub workers: Option<usize>,
+
+    /// With --workers: the ensemble through which the workers coordinate, `host[:port],…`. It can be the ensemble under
+    /// test
+    #[arg(long, value_name = "HOSTS", requires = "workers", value_delimiter = ',', value_parser = parse_host)]
+    pub coordinate: Vec<String>,
+
+    /// With --workers: how long to wait for all workers to join
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
+    pub join_within: Duration,
+
+    /// Seed for the choice of requests and, with --arrivals poisson, for their times
+    #[arg(long, value_name = "N", default_value = "1")]
+    pub seed: u64,
+
+    /// Leaves successful reads out of the results.
+    #[arg(skip)]
+    pub measures_writes_only: bool,
+
+    /// Replaces the generated requests.
+    #[arg(skip)]
+    pub recording: Option<Arc<Recording>>,
+
+    #[command(flatten)]
+    pub run: RunOptions,
+}
+
+/// Where a load runs, and where its results go: the same for generated and for recorded requests.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RunOptions {
+    /// Servers, `host[:port],…`; connections are spread over them. Without this option, a server is started
+    /// in this process, on a free loopback port. Its data is in a new directory that is removed at the end
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = parse_host, display_order = 0)]
+    pub hosts: Vec<String>,
+
+    #[command(flatten)]
+    pub client: ClientOptions,
+
+    /// Parent of the nodes of all runs. Each run has its own node below it, and removes only that
+    #[arg(long, value_name = "PATH", default_value = "/corral-bench", value_parser = parse_root)]
+    pub root: String,
+
+    /// Do not remove the run's nodes at the end
+    #[arg(long)]
+    pub keep: bool,
+
+    /// Threads of the load generator [default: one for every two cores]
+    #[arg(long, value_name = "N", value_parser = parse_count::<1024>)]
+    pub threads: Option<usize>,
+
+    /// Session timeout to request
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    pub session_timeout: Duration,
+
+    /// Sampling interval for the progress line and the time series in the JSON
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
+    pub interval: Duration,
+
+    /// Poll the servers after each interval for snapshots, segment rollovers and elections, and report them. Polling
+    /// adds a little load
+    #[arg(long)]
+    pub events: bool,
+
+    /// Process ids of the servers if they run on this machine, `pid,…`. The report then has their CPU time
+    /// per operation
+    #[arg(long, value_name = "PID", requires = "hosts", value_delimiter = ',')]
+    pub server_pid: Vec<u32>,
+
+    /// Without --hosts: parent of the server's directory. The run ends early rather than fill that volume [default: the
+    /// current directory]
+    #[arg(long, value_name = "DIR", conflicts_with = "hosts")]
+    pub dir: Option<PathBuf>,
+
+    /// Without --hosts: a setting for the server, as in its configuration file; may be repeated
+    #[arg(short = 'o', long = "option", value_name = "KEY=VALUE", conflicts_with = "hosts", value_parser = parse_setting)]
+    pub settings: Vec<String>,
+
+    /// Also write the report to this file as JSON. With - the JSON goes to standard output, and the table to
+    /// standard error
+    #[arg(long, value_name = "FILE")]
+    pub json: Option<PathBuf>,
+
+    /// Also write the report to this file as an HTML page with charts
+    #[arg(long, value_name = "FILE")]
+    pub html: Option<PathBuf>,
+
+    /// Also write the percentiles of all latencies to this file, as text that HdrHistogram's plotter reads. Its
+    /// values are in ms
+    #[arg(long, value_name = "FILE")]
+    pub hgrm: Option<PathBuf>,
+
+    /// Also write the latencies of each --interval to this file, as an interval log of HdrHistogram. Its values
+    /// are in ns
+    #[arg(long, value_name = "FILE")]
+    pub hlog: Option<PathBuf>,
+}
+
+impl LoadOptions {
+    /// The default options, for a load that is part of another benchmark.
+    pub(crate) fn plain() -> LoadOptions {
+        #[derive(clap::Parser)]
+        struct Plain {
+            #[command(flatten)]
+            load: LoadOptions,
+        }
+        <Plain as clap::Parser>::parse_from(["load"]).load
+    }
+
+    /// Checks the options that clap cannot check: combinations and zero durations.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.read_ratio.is_some() && self.workload != Mix::Mixed {
+            return Err("--read-ratio requires --workload mixed".into());
+        }
+        if self.multi_size.is_some() && self.workload != Mix::Multi {
+            return Err("--multi-size requires --workload multi".into());
+        }
+        if self.workload == Mix::Production && self.tree != Layout::Deep {
+            return Err("--workload production requires --tree deep".into());
+        }
+        if self.reuse && !self.workload.needs_keys() {
+            return Err(format!("--workload {} adds nodes to the tree: run it without --reuse", self.workload.name()));
+        }
+        if self.workload == Mix::Watch && self.connections < 2 {
+            return Err("--workload watch needs at least two connections: one creates nodes, the others watch".into());
+        }
+        if self.arrivals.is_some() && self.rate.is_none() && !self.sweep {
+            return Err("--arrivals needs --rate or --sweep".into());
+        }
+        if self.duration.is_zero() {
+            return Err("--duration must be greater than 0".into());
+        }
+        if self.workers.is_some_and(|workers| workers > self.connections) {
+            return Err(
+                "--workers cannot exceed --connections, because the connections are split among the workers".into()
+            );
+        }
+        // Each worker passes the latencies of its intervals on to the others.
+        if self.workers.is_some() && self.duration > self.run.interval * INTERVALS_SHARED {
+            return Err(format!("--workers needs an --interval of at least {:?}", self.duration / INTERVALS_SHARED));
+        }
+        if self.run.threads.is_some_and(|threads| threads > self.connections) {
+            return Err("--threads cannot be more than --connections".into());
+        }
+        self.run.check()
+    }
+
+    /// Requests in flight on each connection, with the default filled in.
+    pub(crate) fn outstanding(&self) -> usize {
+        self.outstanding.unwrap_or(if self.rate.is_some() || self.sweep { 64 } else { 1 })
+    }
+
+    /// Share of reads in the mixed workload, with the default filled in.
+    pub(crate) fn read_ratio(&self) -> f64 {
+        self.read_ratio.unwrap_or(0.8)
+    }
+
+    /// Operations in each multi, with the default filled in.
+    pub(crate) fn multi_size(&self) -> usize {
+        self.multi_size.unwrap_or(10)
+    }
+
+    /// The options of the workload.
+    pub(crate) fn shape(&self) -> Shape {
+        Shape {
+            mix: self.workload,
+            read_ratio: self.read_ratio(),
+            tree: self.tree,
+            keys: self.keys,
+            key_choice: self.distribution,
+            values: self.value_size.clone(),
+            multi_size: self.multi_size(),
+            identity: self.auth.clone(),
+            seed: self.seed,
+            measures_writes_only: self.measures_writes_only,
+            recording: self.recording.clone(),
+        }
+    }
+
+    /// Rate (requests per second) and distribution of an open loop; `None` for a closed loop.
+    pub(crate) fn open_loop(&self) -> Option<(f64, Arrivals)> {
+        self.rate.map(|rate| (rate, self.arrivals.unwrap_or(Arrivals::Constant)))
+    }
+}
+
+impl RunOptions {
+    /// Checks the options that clap cannot check.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.interval < INTERVAL_MIN {
+            return Err(format!("--interval must be at least {INTERVAL_MIN:?}"));
+        }
+        if self.session_timeout.is_zero() {
+            return Err("--session-timeout must be greater than 0".into());
+        }
+        self.client.security().map(drop)
+    }
+}
+
+fn parse_ratio(text: &str) -> Result<f64, String> {
+    let ratio = text.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
+    ratio.ok_or_else(|| "expected a number from 0 to 1".to_owned())
+}
+
+fn parse_auth(text: &str) -> Result<String, String> {
+    match text.split_once(':') {
+        Some((user, _)) if !user.is_empty() => Ok(text.to_owned()),
+        _ => Err("expected user:password".to_owned()),
+    }
+}
+
+fn parse_root(text: &str) -> Result<String, String> {
+    let wrong = |why: &str| Err(format!("a path {why}"));
+    let Some(rest) = text.strip_prefix('/') else { return wrong("must start with /") };
+    if rest.is_empty() {
+        return wrong("below / is required, so that the run touches only its own nodes");
+    }
+    if rest.split('/').any(|name| matches!(name, "" | "." | "..")) || rest.contains('\0') {
+        return wrong("must not have empty, . or .. parts");
+    }
+    Ok(text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tree_determines_the_defaults() {
+        #[derive(clap::Parser)]
+        struct Cli {
+            #[command(flatten)]
+            load: LoadOptions,
+        }
+        let tree = |line: &str| {
+            let options = <Cli as clap::Parser>::try_parse_from(line.split(' ')).unwrap().load;
+            options.check().map(|()| format!("{} {} {}", options.tree.name(), options.keys, options.value_size))
+        };
+        assert_eq!(tree("load").unwrap(), "flat 1000 100");
+        assert_eq!(tree("load --tree deep").unwrap(), "deep 1000000 47");
+        assert_eq!(tree("load --workload production").unwrap(), "deep 1000000 47");
+        assert_eq!(tree("load --tree deep --keys 5000 --value-size 9").unwrap(), "deep 5000 9");
+        assert!(tree("load --workload production --tree flat").unwrap_err().contains("requires --tree deep"));
+        assert!(tree("load --hosts h --workload create --reuse").unwrap_err().contains("without --reuse"));
+    }
+
+    #[test]
+    fn shares_and_paths_have_limits() {
+        assert!(parse_ratio("1.01").is_err() && parse_ratio("1") == Ok(1.0));
+        assert!(parse_root("/").is_err() && parse_root("a").is_err() && parse_root("/a//b").is_err());
+        assert!(parse_root("/a/b").is_ok());
+    }
+}

@@ -1,0 +1,137 @@
+//! The longest stalls of a load, each with its cause.
+//!
+//! **Not here**: telling stalls apart ([`crate::commands::load::stalls`]), and finding their origin ([`crate::host::origin`]).
+
+use crate::cli::table::Table;
+use crate::commands::load::slow_writes::SlowWrite;
+use crate::commands::load::stalls::Stall;
+use crate::host::origin::{Counts, Origin, Record};
+use crate::statistics::tenths;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The machine's counters are read every 10 ms, so they say nothing about shorter waits.
+const LEAST_MS: f64 = 5.0;
+/// A wait is long if it is this many times as long as usual.
+const UNUSUAL: f64 = 10.0;
+/// How many stalls a report has, and how many of them its text shows.
+const COUNT: usize = 20;
+const SHOWN: usize = 5;
+
+/// A long stall.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LongStall {
+    /// When it began, in seconds since the start of the measured time.
+    pub at_s: f64,
+    pub ms: f64,
+    pub origin: Origin,
+    /// What the machine counted meanwhile.
+    #[serde(flatten)]
+    pub counts: Counts,
+    /// What the server itself did to its disks meanwhile, if it tells.
+    pub beside: Option<String>,
+}
+
+/// What is known about a load beside its stalls.
+#[derive(Debug)]
+pub(crate) struct Known<'a> {
+    /// What the machine counted, in seconds since the start of the measured time.
+    pub record: &'a Record,
+    /// The start of the measured time: in ns of the load's clock, and in UTC.
+    pub began: (u64, Timestamp),
+    /// The slowest writes of the servers.
+    pub slow_writes: Vec<&'a SlowWrite>,
+}
+
+impl LongStall {
+    /// The long ones of `stalls`, longest first. `usual_us` is the time of most requests.
+    pub(crate) fn find(stalls: &[Stall], usual_us: f64, known: &Known<'_>) -> Vec<LongStall> {
+        let is_long = |stall: &&Stall| stall.ns as f64 / 1e6 >= LEAST_MS.max(usual_us * UNUSUAL / 1e3);
+        let long = stalls.iter().filter(is_long).take(COUNT);
+        let explain = |stall: &Stall| {
+            let from_s = stall.due.saturating_sub(known.began.0) as f64 / 1e9;
+            let until_s = from_s + stall.ns as f64 / 1e9;
+            let (origin, counts) = known.record.origin(from_s, until_s);
+            LongStall {
+                at_s: (from_s * 1e3).round() / 1e3,
+                ms: tenths(stall.ns as f64 / 1e6),
+                origin,
+                counts: counts.rounded(),
+                beside: known.beside(from_s, until_s),
+            }
+        };
+        long.map(explain).collect()
+    }
+
+    /// Its origin according to a record, and what was counted meanwhile.
+    pub(crate) fn origin_in(&self, record: &Record) -> (Origin, Counts) {
+        record.origin(self.at_s, self.at_s + self.ms / 1e3)
+    }
+}
+
+impl Known<'_> {
+    /// What a server did to its disks between two moments, if one of its slow writes waited then.
+    fn beside(&self, from_s: f64, until_s: f64) -> Option<String> {
+        let overlaps = |write: &&&SlowWrite| {
+            let answered = write.answered.parse::<Timestamp>().ok();
+            let end_s = answered.map(|answered| answered.duration_since(self.began.1).as_secs_f64());
+            end_s.is_some_and(|end_s| from_s < end_s && end_s - write.total_us / 1e6 < until_s)
+        };
+        let mut works = self.slow_writes.iter().filter(overlaps).filter_map(|write| write.beside.clone());
+        works.find(|beside| beside != "-")
+    }
+}
+
+/// A table of the longest of `stalls`; empty if there are none.
+pub(crate) fn table(stalls: &[LongStall]) -> String {
+    if stalls.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new().min_widths(&[17, 9, 11, 9, 9, 10, 9, 9, 15]);
+    let head = ["at s", "origin", "disk busy", "requests", "others KiB", "core wait", "CPU steal", "background work"];
+    table.row("longest stalls ms", head);
+    for LongStall { at_s, ms, origin, counts, beside } in stalls.iter().take(SHOWN) {
+        let Counts { disk_busy_ms, requests_ms, core_wait_ms, stolen_ms, .. } = counts;
+        let [busy, requests, core_wait, stolen] =
+            [disk_busy_ms, requests_ms, core_wait_ms, stolen_ms].map(|ms| format!("{ms:.1}"));
+        let (at, origin, others) =
+            (format!("{at_s:.2}"), origin.to_string(), format!("{:.0}", counts.others_total_kib()));
+        let beside = beside.as_deref().unwrap_or("-");
+        table.row(&format!("{ms:.1}"), [at, origin, busy, requests, others, core_wait, stolen, beside.to_owned()]);
+    }
+    table.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::load::slow_writes;
+
+    const MS: u64 = 1_000_000;
+
+    #[test]
+    fn long_stalls_have_an_origin_and_what_the_server_did() {
+        // The disk is busy for 40 ms, from 5.62 s on. The example's writes were answered at 5.678 s.
+        let busy = |ms| Counts { disk_busy_ms: ms, requests_ms: ms, ..Counts::default() };
+        let readings =
+            vec![(0.0, busy(0.0)), (3.0, busy(0.0)), (5.62, busy(0.0)), (5.67, busy(40.0)), (7.0, busy(40.0))];
+        let record = Record::new(readings);
+        let writes = slow_writes::tests::example();
+        let began = (1_000 * MS, "2026-01-02T03:04:00Z".parse().unwrap());
+        let known = Known { record: &record, began, slow_writes: writes.iter().collect() };
+        let stall = |from: u64, ms: u64| Stall { ns: ms * MS, due: (1_000 + from) * MS };
+        let stalls = [stall(5_628, 42), stall(3_100, 20), stall(1_000, 4)];
+        let found = LongStall::find(&stalls, 100.0, &known);
+        let seen: Vec<(f64, f64, Origin)> = found.iter().map(|it| (it.at_s, it.ms, it.origin)).collect();
+        assert_eq!(seen, [(5.628, 42.0, Origin::Device), (3.1, 20.0, Origin::Unknown)], "4 ms are too short");
+        assert_eq!((found[0].beside.as_deref(), found[1].beside.as_deref()), (Some("segment"), None));
+        assert_eq!(LongStall::find(&stalls, 3_000.0, &known).len(), 1, "30 ms are usual there");
+        let table = table(&found);
+        assert!(table.lines().nth(1).unwrap().ends_with("segment") && table.contains("   device      40.0"), "{table}");
+        let elsewhere = Known { record: &Record::default(), ..known };
+        let unknown = LongStall::find(&stalls, 100.0, &elsewhere);
+        assert_eq!((unknown[0].origin, unknown[0].origin_in(&record).0), (Origin::Unknown, Origin::Device));
+        let later = LongStall { at_s: unknown[0].at_s + 100.0, ..unknown[0].clone() };
+        assert_eq!(later.origin_in(&record.delayed(100.0)).0, Origin::Device, "the clock of another host");
+    }
+}

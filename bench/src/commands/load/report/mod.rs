@@ -1,0 +1,570 @@
+//! The report of a load. Its table, its JSON and its page come from one [`LoadReport`], which is also what a saved file is read into.
+//!
+//! **Invariants**: times are in microseconds with one decimal. Scripts rely on the names in the JSON. A field that released
+//! versions did not write has a default, so that their reports open.
+//!
+//! **Not here**: measuring, writing ([`crate::cli::output`]), the page ([`crate::report::html`]).
+
+pub(crate) mod sweep;
+
+mod latency;
+mod long_stalls;
+mod steadiness;
+mod table;
+mod tail;
+mod verdict;
+
+pub(crate) use latency::Latency;
+pub(crate) use long_stalls::LongStall;
+pub(crate) use steadiness::Steadiness;
+pub(crate) use verdict::Kind;
+
+use crate::cli::command_line;
+use crate::cli::output::SCHEMA;
+use crate::commands::load::budget::{self, Part};
+use crate::commands::load::events::Event;
+use crate::commands::load::intervals::{Interval, Window};
+use crate::commands::load::measure::{Kinds, Requests, Tally, ThreadTime};
+use crate::commands::load::observe::Server;
+use crate::commands::load::options::LoadOptions;
+use crate::commands::load::replay::Facts;
+use crate::commands::load::workload::layout::Layout;
+use crate::commands::load::workload::{Mix, Operation, Workload};
+use crate::host::Machine;
+use crate::host::origin::Record;
+use crate::host::placement::Placement;
+use crate::host::storage::Storage;
+use crate::statistics::histogram::histogram;
+use crate::statistics::omission::StalledTime;
+use crate::statistics::{percentiles, tenths};
+use corral_engine::disk::filesystem::FileSystem;
+use hdrhistogram::Histogram;
+use jiff::Timestamp;
+use long_stalls::Known;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use tail::Stalls;
+use verdict::Problem;
+
+/// Errors by kind.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct Errors {
+    pub total: u64,
+    pub by_kind: Kinds,
+}
+
+impl Errors {
+    fn of(by_kind: &Kinds) -> Errors {
+        Errors { total: by_kind.values().sum(), by_kind: by_kind.clone() }
+    }
+}
+
+/// CPU time in µs per completed operation.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct CpuPerOp {
+    /// CPU time of the load threads.
+    pub client: Option<f64>,
+    /// CPU time of the servers, if `--server-pid` names them.
+    pub server: Option<f64>,
+}
+
+/// How well the load generator itself did. Shares are parts of the measured time, from 0 to 1.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Generator {
+    /// Number of its threads.
+    pub threads: usize,
+    /// CPU time of its busiest thread.
+    pub cpu_share: Option<f64>,
+    /// The longest time that one of its threads was ready to run but had no core.
+    pub core_wait_share: Option<f64>,
+    /// Time between the moment when a request was due and could be sent, and the moment when it was sent.
+    /// Only in an open loop.
+    pub lateness_us: Option<Latency>,
+}
+
+/// What happened in one interval of the run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Moment {
+    /// Its start, in seconds since the start of the measured time. Negative during the warm-up.
+    pub at_s: f64,
+    /// Replies without an error per second; `None` after the end of the measured time.
+    pub ops_per_s: Option<f64>,
+    /// Requests that failed.
+    pub errors: u64,
+    pub mean_us: Option<f64>,
+    pub p50_us: Option<f64>,
+    pub p99_us: Option<f64>,
+    pub max_us: Option<f64>,
+}
+
+impl Moment {
+    /// The figures of `interval`, in a run with this `window`.
+    pub(crate) fn of(interval: &Interval, window: &Window) -> Moment {
+        let latency = Latency::of(&interval.latencies);
+        let ns = interval.end.min(window.end).saturating_sub(interval.from);
+        Moment {
+            at_s: (interval.from as f64 - window.from as f64) / 1e9,
+            ops_per_s: (ns > 0).then(|| tenths(interval.replies as f64 * 1e9 / ns as f64)),
+            errors: interval.errors,
+            mean_us: latency.mean,
+            p50_us: latency.p50,
+            p99_us: latency.p99,
+            max_us: latency.max,
+        }
+    }
+}
+
+/// The options of the run, with the words of the command line.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "they are the options")]
+pub(crate) struct Parameters {
+    pub workload: String,
+    pub read_ratio: Option<f64>,
+    pub rate: Option<f64>,
+    pub arrivals: Option<String>,
+    pub connections: usize,
+    pub outstanding: usize,
+    pub value_size: String,
+    #[serde(default)]
+    pub tree: Layout,
+    pub keys: usize,
+    pub distribution: String,
+    pub multi_size: Option<usize>,
+    pub warmup_s: f64,
+    pub duration_s: f64,
+    pub interval_s: f64,
+    pub session_timeout_ms: u64,
+    /// `None` if nothing was left to chance.
+    pub seed: Option<u64>,
+    pub root: String,
+    pub server_settings: Vec<String>,
+    /// The recording that was played. The workload is `replay` then.
+    pub replay: Option<Facts>,
+}
+
+impl Parameters {
+    /// The options, with defaults filled in.
+    pub(crate) fn new(options: &LoadOptions, workload: &Workload) -> Parameters {
+        let arrivals = options.open_loop().map(|(_, arrivals)| arrivals.name().to_owned());
+        Parameters {
+            workload: options.recording.as_ref().map_or(options.workload.name(), |_| "replay").to_owned(),
+            read_ratio: (options.workload == Mix::Mixed).then(|| options.read_ratio()),
+            rate: options.rate,
+            arrivals: arrivals.filter(|_| options.recording.is_none()),
+            connections: options.connections,
+            outstanding: options.outstanding(),
+            value_size: options.value_size.to_string(),
+            tree: options.tree,
+            keys: workload.keys(),
+            distribution: options.distribution.name().to_owned(),
+            multi_size: (options.workload == Mix::Multi).then(|| options.multi_size()),
+            warmup_s: options.warmup.as_secs_f64(),
+            duration_s: options.duration.as_secs_f64(),
+            interval_s: options.run.interval.as_secs_f64(),
+            session_timeout_ms: options.run.session_timeout.as_millis() as u64,
+            seed: Some(options.seed).filter(|_| options.recording.is_none()),
+            root: workload.root().to_owned(),
+            server_settings: options.run.settings.clone(),
+            replay: options.recording.as_ref().map(|recording| recording.facts.clone()),
+        }
+    }
+
+    /// Describes the tree, such as `a deep tree of 1,000,000 keys`.
+    pub(crate) fn tree_in_words(&self) -> String {
+        if self.replay.is_some() { "the recorded tree".to_owned() } else { self.tree.in_words(self.keys) }
+    }
+}
+
+/// The environment of the run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Environment {
+    /// The client's machine.
+    #[serde(flatten)]
+    pub machine: Machine,
+    /// The servers as given on the command line, or the address of the embedded server.
+    pub hosts: Vec<String>,
+    /// True if the benchmark started the server itself.
+    pub embedded: bool,
+    /// The file system of the embedded server's data.
+    pub storage: Option<FileSystem>,
+    /// What that is on, down to the disks.
+    pub disk: Option<Storage>,
+    /// The NUMA node and the CPUs of the embedded server, if it was placed.
+    pub placement: Option<Placement>,
+    /// Host and process of each load generator, if several share the load.
+    pub workers: Vec<String>,
+    /// The options of the run.
+    pub parameters: Parameters,
+}
+
+/// Everything that a load has measured.
+#[derive(Debug)]
+pub(crate) struct Measured {
+    /// The counters of all load threads.
+    pub tally: Tally,
+    /// The window. Its end is earlier than planned if the run was interrupted.
+    pub window: Window,
+    pub interrupted: bool,
+    pub server_cpu_us: Option<f64>,
+    pub servers: Vec<Server>,
+    pub moments: Vec<Moment>,
+    pub events: Vec<Event>,
+    /// When the measured time began.
+    pub began: Timestamp,
+    /// What the machine counted meanwhile, if the servers run on it.
+    pub record: Record,
+    /// Why the interval log is incomplete.
+    pub log_error: Option<String>,
+    /// Which workers are missing, and why.
+    pub incomplete: Option<String>,
+}
+
+/// The result of a load.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LoadReport {
+    /// Always `load`.
+    pub benchmark: String,
+    /// Version of this layout ([`crate::cli::output::SCHEMA`]).
+    pub schema: u64,
+    /// The command that repeats the run.
+    pub command: String,
+    /// `open` or `closed`. Latencies of a closed loop leave out the time that requests of other clients would
+    /// have waited while the server was slow.
+    #[serde(rename = "loop")]
+    pub loop_kind: String,
+    /// Reasons why the figures cannot be used as they are.
+    pub problems: Vec<Problem>,
+    /// Conditions that make the figures misleading.
+    pub warnings: Vec<String>,
+    /// True if an interrupt ended the run early. The figures are those of the time until then.
+    pub interrupted: bool,
+    /// `ops` per second.
+    pub ops_per_s: f64,
+    /// Replies without an error inside the window. In an open loop, those do not count that only a backlog of the warm-up
+    /// explains.
+    pub ops: u64,
+    /// `ops` as a share of the requests that were due. Only in an open loop.
+    pub achieved_share: Option<f64>,
+    /// Length of the window in seconds.
+    pub seconds: f64,
+    /// What became of the requests that were due inside the window.
+    pub requests: Requests,
+    /// Failed requests that were due inside the window.
+    pub errors: Errors,
+    /// Replies with an error that clients get in normal use. They count as answers. Only in a replay.
+    pub expected_errors: Errors,
+    /// Lost connections and failed attempts to connect, inside the window.
+    pub connection_errors: Errors,
+    /// Number of lost connections.
+    pub reconnects: u64,
+    /// The longest time in ms in which no connection got a reply without an error.
+    pub longest_silence_ms: u64,
+    /// Latency from the moment when a request was due. A request without a reply has the time that it waited.
+    pub latency_us: Latency,
+    /// More percentiles of the same ([`crate::statistics::percentiles`]).
+    pub percentiles_us: BTreeMap<String, f64>,
+    /// How many separate stalls the highest percentiles rest on.
+    #[serde(default)]
+    pub stalls: Stalls,
+    /// The longest stalls, and where they came from. Empty if the servers run on another machine.
+    #[serde(default)]
+    pub longest_stalls: Vec<LongStall>,
+    /// The same by operation.
+    pub latency_by_operation_us: BTreeMap<String, Latency>,
+    /// Latency from the moment of sending, for an open loop. The difference to `latency_us` is the part that
+    /// coordinated omission would hide.
+    pub latency_from_send_us: Option<Latency>,
+    /// Latency of the requests that the server answered with an error. No other latency contains them.
+    pub latency_of_refused_us: Latency,
+    pub generator: Generator,
+    /// CPU time per operation.
+    pub cpu_us_per_op: CpuPerOp,
+    pub servers: Vec<Server>,
+    /// Where the time of a write goes ([`crate::commands::load::budget`]). Only for one server, and if all requests are writes of one kind.
+    pub budget: Vec<Part>,
+    /// The course of the run.
+    pub intervals: Vec<Moment>,
+    /// Since when the latency stayed the same. `None` if there are too few intervals.
+    pub steadiness: Option<Steadiness>,
+    /// In a closed loop: the time that requests spent in stalls, which the percentiles do not show.
+    pub stalled_time: Option<StalledTime>,
+    /// What happened in the servers meanwhile ([`crate::commands::load::events`]).
+    pub events: Vec<Event>,
+    /// The environment of the run.
+    pub environment: Environment,
+}
+
+/// A load that this process has measured: its report, and what is too large for one.
+#[derive(Clone, Debug)]
+pub(crate) struct Outcome {
+    pub report: LoadReport,
+    /// All of `latency_us`, in ns.
+    pub latencies: Histogram<u64>,
+    /// The longest wait in each stall, longest first.
+    pub stalls_ns: Vec<u64>,
+    /// The longest stalls if there is no record, because the servers run on other hosts. The report omits them.
+    pub unattributed_stalls: Vec<LongStall>,
+    /// When the measured time began.
+    pub began: Timestamp,
+    /// What the machine counted, in seconds since the start of the measured time.
+    pub record: Record,
+    /// Why the interval log is incomplete.
+    pub log_error: Option<String>,
+}
+
+impl Outcome {
+    /// Sums up a load in this environment.
+    pub(crate) fn new(measured: Measured, environment: Environment) -> Outcome {
+        let Measured { tally, window, interrupted, server_cpu_us, servers, moments, events, .. } = measured;
+        let Measured { began, record, log_error, incomplete, .. } = measured;
+        let mut all = histogram();
+        let mut latency_by_operation_us = BTreeMap::new();
+        for (operation, latencies) in Operation::ALL.iter().zip(&tally.from_intended) {
+            if !latencies.is_empty() {
+                all.add(latencies).expect("all histograms have the same bounds");
+                latency_by_operation_us.insert(operation.name().to_owned(), Latency::of(latencies));
+            }
+        }
+        let seconds = window.end.saturating_sub(window.from) as f64 / 1e9;
+        let is_open = environment.parameters.rate.is_some();
+        let (latency_us, stalls) = (Latency::of(&all), tally.waits.stalls());
+        let slow_writes = servers.iter().flat_map(|server| &server.slowest_writes).collect();
+        let known = Known { record: &record, began: (window.from, began), slow_writes };
+        let found = LongStall::find(&stalls, latency_us.p50.unwrap_or(0.0), &known);
+        let (longest_stalls, unattributed_stalls) =
+            if record.is_empty() { (Vec::new(), found) } else { (found, Vec::new()) };
+        let stalls_ns: Vec<u64> = stalls.iter().map(|stall| stall.ns).collect();
+        let ops = match environment.parameters.rate {
+            // With this latency, so many requests are in flight at any time, also when the window begins.
+            Some(rate) => {
+                let in_flight = (rate * latency_us.p50.unwrap_or(0.0) / 1e6).ceil() as u64;
+                tally.completed - tally.carried_over.saturating_sub(in_flight)
+            }
+            None => tally.completed,
+        };
+        let per_op = |us: f64| (tally.completed > 0).then(|| (us / tally.completed as f64 * 100.0).round() / 100.0);
+        let client_cpu_us = tally.threads.iter().map(|thread| thread.cpu_ns).sum::<u64>() as f64 / 1e3;
+        let share = |ns: &dyn Fn(&ThreadTime) -> Option<u64>| {
+            let longest = tally.threads.iter().filter_map(ns).max().filter(|_| seconds > 0.0);
+            longest.map(|ns| (ns as f64 / seconds / 1e7).round() / 100.0)
+        };
+        let mut report = LoadReport {
+            benchmark: "load".to_owned(),
+            schema: SCHEMA,
+            command: command_line::repeat(environment.parameters.seed),
+            loop_kind: if is_open { "open" } else { "closed" }.to_owned(),
+            problems: Vec::new(),
+            warnings: Vec::new(),
+            interrupted,
+            ops_per_s: if seconds > 0.0 { tenths(ops as f64 / seconds) } else { 0.0 },
+            ops,
+            achieved_share: (is_open && tally.requests.due > 0)
+                .then(|| (ops as f64 / tally.requests.due as f64 * 1e4).round() / 1e4),
+            seconds: (seconds * 1e3).round() / 1e3,
+            requests: tally.requests,
+            errors: Errors::of(&tally.errors),
+            expected_errors: Errors::of(&tally.expected),
+            connection_errors: Errors::of(&tally.connection_errors),
+            reconnects: tally.reconnects,
+            longest_silence_ms: tally.silence.longest_ms(),
+            stalls: Stalls::of(&latency_us, &stalls_ns),
+            longest_stalls,
+            latency_us,
+            percentiles_us: percentiles::curve_us(&all, all.len()),
+            budget: match (servers.as_slice(), latency_by_operation_us.first_key_value()) {
+                ([server], Some((operation, latency)))
+                    if latency_by_operation_us.len() == 1 && matches!(operation.as_str(), "set" | "create") =>
+                {
+                    budget::parts(latency.mean.unwrap_or(0.0), &server.timings)
+                }
+                _ => Vec::new(),
+            },
+            latency_by_operation_us,
+            latency_from_send_us: is_open.then(|| Latency::of(&tally.from_send)),
+            latency_of_refused_us: Latency::of(&tally.refused),
+            generator: Generator {
+                threads: tally.threads.len(),
+                cpu_share: share(&|thread| Some(thread.cpu_ns)),
+                core_wait_share: share(&|thread| thread.core_wait_ns),
+                lateness_us: is_open.then(|| Latency::of(&tally.lateness)),
+            },
+            cpu_us_per_op: CpuPerOp { client: per_op(client_cpu_us), server: server_cpu_us.and_then(per_op) },
+            servers,
+            steadiness: Steadiness::of(&moments, seconds, !is_open),
+            stalled_time: (!is_open).then(|| StalledTime::of(&all)),
+            intervals: moments,
+            events,
+            environment,
+        };
+        report.problems = verdict::problems(&report);
+        report.problems.extend(incomplete.map(|why| Problem { kind: Kind::Workers, why }));
+        report.warnings = report.find_warnings();
+        Outcome { report, latencies: all, stalls_ns, unattributed_stalls, began, record, log_error }
+    }
+
+    /// Adds the longest stalls to the report, with their origins according to what the servers' hosts have recorded.
+    pub(crate) fn attribute_stalls(&mut self, record: Record) {
+        let attributed = |stall: LongStall| {
+            let (origin, counts) = stall.origin_in(&record);
+            LongStall { origin, counts: counts.rounded(), ..stall }
+        };
+        self.report.longest_stalls.extend(self.unattributed_stalls.drain(..).map(attributed));
+        self.record = record;
+    }
+}
+
+impl LoadReport {
+    /// Adds that the server of the benchmark has ended with an error.
+    pub(crate) fn server_failed(&mut self, why: &str) {
+        self.problems.push(Problem { kind: Kind::Server, why: why.to_owned() });
+    }
+
+    /// Adds that the run was stopped because its volume ran low on space.
+    pub(crate) fn ran_out_of_space(&mut self, why: &str) {
+        self.problems.insert(0, Problem { kind: Kind::Space, why: why.to_owned() });
+    }
+
+    /// Why the results of some workers are missing, if they are.
+    pub(crate) fn missing_workers(&self) -> Option<&str> {
+        self.problems.iter().find(|problem| problem.kind == Kind::Workers).map(|problem| problem.why.as_str())
+    }
+
+    /// How often the servers changed to another segment of their log; `None` if they do not tell. Slow writes come with that.
+    pub(crate) fn log_segments(&self) -> Option<u64> {
+        let segments = self.servers.iter().filter_map(|server| server.metrics.get("zk_log_segments")?.as_u64());
+        segments.reduce(|sum, more| sum + more)
+    }
+
+    /// The median of a server's histogram `name`, in µs: of the leader, or of the only server.
+    pub(crate) fn server_p50_us(&self, name: &str) -> Option<f64> {
+        let leader = self.servers.iter().find(|server| server.mode.as_deref() == Some("leader"));
+        leader.or(self.servers.first())?.timings.p50_us(name)
+    }
+
+    fn find_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.environment.machine.build_profile == "debug" {
+            warnings.push("this is a debug build, so the results are meaningless: use cargo build --release".into());
+        }
+        let volatile = self.environment.disk.as_ref().and_then(|disk| disk.durability.volatile.as_ref());
+        if let Some((storage, why)) = self.environment.storage.as_ref().zip(volatile) {
+            warnings.push(format!("{}: {why}. NOTHING WAS DURABLE, so these are not disk latencies", storage.dir));
+        }
+        warnings.extend(verdict::shared_cores(self));
+        warnings.extend(self.omission_warning());
+        warnings.extend(self.stalls.words(self.seconds));
+        warnings.extend(self.steadiness.and_then(|steadiness| steadiness.words()));
+        warnings
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::commands::load::measure::InFlight;
+    use crate::commands::load::slow_writes;
+    use corral_engine::disk::durability::Durability;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    /// The report of a run of two seconds: 1000 replies after 1 to 1000 µs, and three refused requests.
+    pub(crate) fn report(rate: Option<f64>, change: impl FnOnce(&mut Tally)) -> LoadReport {
+        let window = Window { begin: 0, from: 0, end: 2 * SECOND };
+        let mut tally = Tally::new(window, rate.is_some(), SECOND);
+        for n in 1..=1000 {
+            let operation = if n % 10 == 0 { Operation::Set } else { Operation::Get };
+            let request = InFlight { intended: 0, sent: n * 500, xid: 1, operation };
+            tally.answered(&request, n * 1000);
+        }
+        let request = InFlight { intended: SECOND, sent: SECOND, xid: 1, operation: Operation::Set };
+        (0..3).for_each(|_| tally.refused(&request, -101, SECOND + 7_000));
+        tally.threads.push(ThreadTime { cpu_ns: 3_250_000, core_wait_ns: None });
+        change(&mut tally);
+        let parameters = Parameters {
+            workload: "mixed".into(),
+            read_ratio: Some(0.9),
+            rate,
+            arrivals: rate.map(|_| "poisson".into()),
+            connections: 4,
+            outstanding: 8,
+            value_size: "100".into(),
+            tree: Layout::Flat,
+            keys: 1000,
+            distribution: "uniform".into(),
+            multi_size: None,
+            warmup_s: 1.0,
+            duration_s: 2.0,
+            interval_s: 1.0,
+            session_timeout_ms: 30_000,
+            seed: Some(1),
+            root: "/r".into(),
+            server_settings: vec![],
+            replay: None,
+        };
+        let storage =
+            FileSystem { dir: "/x".into(), kind: "tmpfs".into(), device: "tmpfs".into(), options: "rw".into() };
+        let environment = Environment {
+            placement: None,
+            machine: Machine::inspect(),
+            hosts: vec!["h:2181".into()],
+            embedded: true,
+            disk: Some(Storage { durability: Durability::new(Some(&storage), None), ..Storage::default() }),
+            storage: Some(storage),
+            workers: Vec::new(),
+            parameters,
+        };
+        let moments = tally.past_intervals(2 * SECOND).iter().map(|interval| Moment::of(interval, &window)).collect();
+        let (mode, slowest_writes) = (Some("standalone".into()), slow_writes::tests::example());
+        let server = Server { address: "h:2181".into(), mode, slowest_writes, ..Server::default() };
+        let server_cpu_us = Some(21_987.0);
+        let outcome = Outcome::new(
+            Measured {
+                tally,
+                window,
+                interrupted: false,
+                server_cpu_us,
+                servers: vec![server],
+                moments,
+                events: Vec::new(),
+                began: Timestamp::UNIX_EPOCH,
+                record: Record::default(),
+                log_error: None,
+                incomplete: None,
+            },
+            environment,
+        );
+        outcome.report
+    }
+
+    #[test]
+    fn a_saved_report_is_read_as_it_was() {
+        let json = serde_json::to_value(report(Some(500.0), |_| {})).unwrap();
+        let read: LoadReport = serde_json::from_value(json.clone()).unwrap();
+        assert_eq!(serde_json::to_value(read).unwrap(), json);
+    }
+
+    #[test]
+    fn the_json_keeps_its_names() {
+        let json = serde_json::to_value(report(Some(500.0), |_| {})).unwrap();
+        assert_eq!((&json["ops_per_s"], &json["loop"]), (&500.0.into(), &"open".into()));
+        assert_eq!(json["errors"], serde_json::json!({"total": 3, "by_kind": {"no_node": 3}}));
+        let requests =
+            serde_json::json!({"due": 1003, "answered": 1000, "refused": 3, "lost": 0, "unanswered": 0, "unsent": 0});
+        assert_eq!(json["requests"], requests);
+        for (name, us) in [("p50", 500.0), ("p90", 900.0), ("p99", 990.0), ("p99_9", 999.0), ("max", 1000.0)] {
+            let found = json["latency_us"][name].as_f64().unwrap();
+            assert!((found / us - 1.0).abs() < 0.002, "{name}: {found}");
+        }
+        assert!(json["latency_us"]["p99_99"].is_null() && json["environment"]["kernel"].is_string());
+        assert_eq!(json["latency_by_operation_us"]["set"]["count"], 100);
+        // All replies came in the first of the two seconds.
+        assert_eq!((json["reconnects"].as_u64(), json["longest_silence_ms"].as_u64()), (Some(0), Some(1998)));
+        assert_eq!(json["cpu_us_per_op"], serde_json::json!({"client": 3.25, "server": 21.99}));
+        assert_eq!(json["intervals"][0]["ops_per_s"], 1000.0);
+        assert_eq!(json["servers"][0]["slowest_writes"][0]["stages_us"]["log"], 9000.0);
+        let quiet = serde_json::json!({"at_s": 1.0, "ops_per_s": 0.0, "errors": 3, "mean_us": null, "p50_us": null, "p99_us": null, "max_us": null});
+        assert_eq!(json["intervals"][1], quiet);
+        assert!(serde_json::to_value(report(None, |_| {})).unwrap()["latency_from_send_us"].is_null());
+    }
+}

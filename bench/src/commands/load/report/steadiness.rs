@@ -1,0 +1,184 @@
+//! Checks whether the latency was in a steady state during the measurement.
+//!
+//! Disks change behaviour under load: a fast cache fills up, flash is garbage-collected, a journal is written back. The results
+//! of the whole run then describe none of its phases. A run is steady if it has no level shift, no drift and no collapse.
+//!
+//! **Invariant**: no I/O, no randomness.
+//!
+//! **Not here**: finding the changes ([`crate::statistics::change_points`], [`crate::statistics::trends`]).
+
+use super::Moment;
+use crate::cli::numbers::grouped;
+use crate::statistics::change_points::{SIDE_MIN, change_points};
+use crate::statistics::trends::{Throughput, collapses, drift};
+use crate::statistics::{median, tenths};
+use serde::{Deserialize, Serialize};
+
+/// The run is summed up in this number of parts at most.
+const PARTS: usize = 40;
+/// Smaller changes are not worth a word.
+const RATIO_MIN: f64 = 1.2;
+/// In an open loop, the load sets the throughput. There, an interval has collapsed if its mean latency is this many times the
+/// median of all intervals.
+const COLLAPSE_FACTOR: f64 = 10.0;
+
+/// The last part of a run in which the latency stayed the same.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Steadiness {
+    /// Its beginning, in seconds since the start of the measured time.
+    pub from_s: f64,
+    /// The time of a request in it, divided by the time before it. `None` if it is the whole run.
+    pub change: Option<f64>,
+    /// Without a `change`: the latency in the last tenth of the run divided by that in the first, if it drifted.
+    pub drift: Option<f64>,
+    /// How often the performance collapsed for a short time since `from_s`.
+    #[serde(default)]
+    pub collapses: usize,
+    /// The start of the interval with the highest mean latency, in seconds, and that latency in µs.
+    pub worst_interval: Option<(f64, f64)>,
+}
+
+impl Moment {
+    /// The throughput of the measured intervals of a run that ends at `end_s`.
+    pub(crate) fn throughput(intervals: &[Moment], end_s: f64) -> Vec<Throughput> {
+        let ends = intervals.iter().skip(1).map(|next| next.at_s).chain([end_s]);
+        let of = |(it, until_s): (&Moment, f64)| {
+            Some(Throughput { at_s: it.at_s, seconds: until_s - it.at_s, ops_per_s: it.ops_per_s? })
+        };
+        intervals.iter().zip(ends).filter(|(it, _)| it.at_s >= 0.0).filter_map(of).collect()
+    }
+}
+
+impl Steadiness {
+    /// Examines the intervals of a run of `seconds`. `None` if there are too few of them.
+    pub(crate) fn of(intervals: &[Moment], seconds: f64, is_closed_loop: bool) -> Option<Steadiness> {
+        let mean = |it: &Moment| Some((it.at_s, it.mean_us.filter(|_| it.at_s >= 0.0 && it.ops_per_s.is_some())?));
+        let means: Vec<(f64, f64)> = intervals.iter().filter_map(mean).collect();
+        let sum_up = |part: &[(f64, f64)]| (part[0].0, median(part.iter().map(|(_, us)| *us).collect()));
+        let parts: Vec<(f64, f64)> = means.chunks(means.len().div_ceil(PARTS).max(1)).map(sum_up).collect();
+        let times_us: Vec<f64> = parts.iter().map(|(_, us)| *us).collect();
+        if times_us.len() < 2 * SIDE_MIN {
+            return None;
+        }
+        let changes = change_points(&times_us, RATIO_MIN);
+        let change = changes.last().map(|from| {
+            let before = if let [.., before, _] = changes[..] { before } else { 0 };
+            let [before, after] = [&times_us[before..*from], &times_us[*from..]].map(|part| median(part.to_vec()));
+            (after / before.max(0.1) * 100.0).round() / 100.0
+        });
+        let drift = drift(&times_us, RATIO_MIN).filter(|_| change.is_none());
+        let drift = drift.map(|(first, last)| (last / first.max(0.1) * 100.0).round() / 100.0);
+        let from_s = parts[changes.last().copied().unwrap_or(0)].0;
+        let collapses = if is_closed_loop {
+            let since = if change.is_some() { intervals.partition_point(|it| it.at_s < from_s) } else { 0 };
+            collapses(&Moment::throughput(&intervals[since..], seconds))
+        } else {
+            let since: Vec<f64> = means.iter().filter(|(at_s, _)| *at_s >= from_s).map(|(_, us)| *us).collect();
+            let limit_us = median(since.clone()) * COLLAPSE_FACTOR;
+            since.chunk_by(|a, b| (*a > limit_us) == (*b > limit_us)).filter(|episode| episode[0] > limit_us).count()
+        };
+        let worst_interval = means.iter().max_by(|a, b| a.1.total_cmp(&b.1)).map(|(at_s, us)| (tenths(*at_s), *us));
+        Some(Steadiness { from_s: tenths(from_s), change, drift, collapses, worst_interval })
+    }
+
+    /// Returns true if one set of metrics describes the whole run.
+    pub(crate) fn is_steady(&self) -> bool {
+        self.change.is_none() && self.drift.is_none() && self.collapses == 0
+    }
+
+    /// What happened, as a sentence without a full stop. `None` if the run was steady.
+    pub(crate) fn words(&self) -> Option<String> {
+        let Steadiness { from_s, change, drift, collapses, worst_interval } = *self;
+        let advice = |ratio: f64, warm_up: String| match ratio < 1.0 {
+            true => format!("use {warm_up} to exclude the initial phase"),
+            false => "a longer run will show how far it degrades".to_owned(),
+        };
+        let shift = change.map(|change| {
+            let advice = advice(change, format!("--warmup {}s", from_s.ceil()));
+            format!("from {from_s} s on, latency was {change} times its earlier level: {advice}")
+        });
+        let drift = drift.map(|drift| {
+            let advice = advice(drift, "a longer --warmup".to_owned());
+            format!("latency drifted to {drift} times its initial level: {advice}")
+        });
+        let collapsed = match collapses {
+            0 => None,
+            1 => Some("performance collapsed once".to_owned()),
+            _ => Some(format!("performance collapsed {collapses} times")),
+        };
+        let worst = worst_interval
+            .map(|(at_s, us)| format!("the worst interval, at {at_s} s, had a mean latency of {} us", grouped(us, 0)));
+        (!self.is_steady())
+            .then(|| [shift, drift, collapsed, worst].into_iter().flatten().collect::<Vec<_>>().join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
+    /// A run with these mean latencies, one for each second.
+    fn of(means_us: impl IntoIterator<Item = f64>) -> Option<Steadiness> {
+        in_loop(means_us, false)
+    }
+
+    fn in_loop(means_us: impl IntoIterator<Item = f64>, is_closed: bool) -> Option<Steadiness> {
+        let moment = |(second, mean): (usize, f64)| Moment {
+            at_s: second as f64,
+            ops_per_s: Some(1e6 / mean),
+            errors: 0,
+            mean_us: Some(mean),
+            p50_us: None,
+            p99_us: None,
+            max_us: None,
+        };
+        let intervals: Vec<Moment> = means_us.into_iter().enumerate().map(moment).collect();
+        Steadiness::of(&intervals, intervals.len() as f64, is_closed)
+    }
+
+    /// Latencies with noise; one in ten seconds is disturbed.
+    fn noisy(mean_us: f64, count: usize, random: &mut SmallRng) -> Vec<f64> {
+        let mut second = || {
+            let disturbed = if random.random_bool(0.1) { random.random_range(1.0..5.0) } else { 1.0 };
+            mean_us * random.random_range(0.93..1.07) * disturbed
+        };
+        (0..count).map(|_| second()).collect()
+    }
+
+    #[test]
+    fn a_full_cache_and_a_short_warm_up_are_found() {
+        let mut random = SmallRng::seed_from_u64(5);
+        let cliff = of([noisy(100.0, 60, &mut random), noisy(400.0, 90, &mut random)].concat()).unwrap();
+        assert!((56.0..=64.0).contains(&cliff.from_s) && (3.5..4.5).contains(&cliff.change.unwrap()), "{cliff:?}");
+        assert!(cliff.words().unwrap().contains("a longer run"));
+        let warm_up = of([300.0, 290.0, 280.0, 310.0, 150.0, 152.0, 149.0, 150.0, 151.0, 150.0]).unwrap();
+        assert_eq!((warm_up.from_s, warm_up.change), (4.0, Some(0.51)));
+        assert!(warm_up.words().unwrap().contains("--warmup 4s to exclude the initial phase"));
+    }
+
+    #[test]
+    fn a_drift_and_a_periodic_collapse_are_not_steady() {
+        let drifting = of((0..300).map(|second| 100.0 + f64::from(second) / 10.0)).unwrap();
+        assert!(drifting.words().unwrap().starts_with("latency drifted to 1.2"), "{drifting:?}");
+        for (slow_us, is_closed) in [(300.0, true), (10_000.0, false)] {
+            let mean_us = |second| if second % 60 == 30 { slow_us + f64::from(second) } else { 100.0 };
+            let words = in_loop((0..300).map(mean_us), is_closed).unwrap().words().unwrap();
+            assert!(words.starts_with("performance collapsed 5 times; the worst interval, at 270 s, "), "{words}");
+        }
+        let saved: Steadiness = serde_json::from_str(r#"{"from_s": 0.0, "change": null}"#).unwrap();
+        assert!(saved.is_steady(), "reports of earlier versions open");
+    }
+
+    #[test]
+    fn a_steady_run_with_disturbed_seconds_is_steady() {
+        let mut random = SmallRng::seed_from_u64(6);
+        for count in [8, 10, 30, 300] {
+            let changed = (0..500).filter(|_| of(noisy(100.0, count, &mut random)).unwrap().words().is_some()).count();
+            assert!(changed <= 25, "{count} s: {changed} of 500");
+        }
+        assert_eq!(of([100.0; 7]), None);
+        assert_eq!(of([100.0; 8]).unwrap().words(), None);
+    }
+}

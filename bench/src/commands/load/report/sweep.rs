@@ -1,0 +1,215 @@
+//! The report of a sweep: the sustained rate, and the latency over the throughput.
+
+use super::{Environment, Latency, LoadReport};
+use crate::cli::command_line;
+use crate::cli::numbers::{cell, grouped, rate};
+use crate::cli::output::SCHEMA;
+use crate::cli::table::Table;
+use crate::commands::load::observe::Server;
+use serde::{Deserialize, Serialize};
+use std::fmt::Write;
+use std::time::Duration;
+
+/// One step of a sweep.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Point {
+    pub asked_per_s: f64,
+    pub ops_per_s: f64,
+    /// True if the p99 was within the bound, the rate was achieved, and the server did not fail.
+    pub held: bool,
+    /// True if the load generator was the limit, or sent requests too late.
+    pub generator_was_limit: bool,
+    pub latency_us: Latency,
+    pub errors: u64,
+    /// How often the servers changed to another segment of their log; `None` if they do not tell.
+    pub log_segments: Option<u64>,
+}
+
+impl Point {
+    /// The point of a load with this asked `rate`.
+    pub(crate) fn new(report: &LoadReport, rate: f64, bound: Duration) -> Point {
+        let is_within = report.latency_us.p99_or_max().is_some_and(|us| us <= bound.as_secs_f64() * 1e6);
+        Point {
+            asked_per_s: rate,
+            ops_per_s: report.ops_per_s,
+            held: is_within && report.problems.iter().all(|problem| problem.kind.is_generators()),
+            generator_was_limit: report.problems.iter().any(|problem| problem.kind.is_generators()),
+            latency_us: report.latency_us.clone(),
+            errors: report.errors.total,
+            log_segments: report.log_segments(),
+        }
+    }
+
+    /// The point as one line.
+    pub(crate) fn line(&self) -> String {
+        let Latency { p50, p99, .. } = self.latency_us;
+        let verdict = if self.held { "pass" } else { "fail" };
+        format!("{} requests/s: p50 {} us, p99 {} us: {verdict}", rate(self.asked_per_s), cell(p50, 0), cell(p99, 0))
+    }
+}
+
+/// The result of a sweep.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SweepReport {
+    /// Always `sweep`.
+    pub benchmark: String,
+    /// Version of this layout ([`crate::cli::output::SCHEMA`]).
+    pub schema: u64,
+    /// The command that repeats the run.
+    pub command: String,
+    /// Always `open`.
+    #[serde(rename = "loop")]
+    pub loop_kind: String,
+    pub p99_bound_us: f64,
+    /// The highest rate that held the bound; `None` if no rate did.
+    pub sustained_per_s: Option<f64>,
+    /// The lowest rate above it that broke the bound; `None` if the search found none.
+    pub broken_per_s: Option<f64>,
+    /// True if the load generator was the limit where the bound broke. The server may sustain more then.
+    pub generator_was_limit: bool,
+    pub interrupted: bool,
+    /// Why the search could not go on: a worker is missing, or the volume ran low on space.
+    #[serde(default)]
+    pub incomplete: Option<String>,
+    /// Conditions that make the figures misleading.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// The servers, without the metrics of single steps. Empty in reports of versions that did not record them.
+    #[serde(default)]
+    pub servers: Vec<Server>,
+    /// All steps, in the order in which they ran.
+    pub points: Vec<Point>,
+    pub environment: Environment,
+}
+
+impl SweepReport {
+    /// The report of the steps `points`, between whose rates the limit lies.
+    pub(crate) fn new(
+        (sustained_per_s, broken_per_s): (Option<f64>, Option<f64>),
+        bound: Duration,
+        points: Vec<Point>,
+        interrupted: bool,
+        environment: Environment,
+    ) -> SweepReport {
+        let at_limit = |point: &&Point| Some(point.asked_per_s) == broken_per_s && !point.held;
+        SweepReport {
+            benchmark: "sweep".to_owned(),
+            schema: SCHEMA,
+            command: command_line::repeat(environment.parameters.seed),
+            loop_kind: "open".to_owned(),
+            p99_bound_us: bound.as_secs_f64() * 1e6,
+            sustained_per_s,
+            broken_per_s,
+            generator_was_limit: points.iter().filter(at_limit).any(|point| point.generator_was_limit),
+            interrupted,
+            incomplete: None,
+            warnings: Vec::new(),
+            servers: Vec::new(),
+            points,
+            environment,
+        }
+    }
+
+    /// Why the search has not found the limit of the server. `None` if its result is valid.
+    pub(crate) fn why_not_valid(&self) -> Option<String> {
+        let bottleneck = self.broken_per_s.filter(|_| self.generator_was_limit).map(|high| {
+            format!(
+                "the load generator was the bottleneck at {} requests/s (use more --threads, or --workers on other \
+                 machines)",
+                rate(high)
+            )
+        });
+        self.incomplete.clone().or(bottleneck)
+    }
+
+    /// The result in one sentence.
+    pub(crate) fn verdict(&self) -> String {
+        let what = &self.environment.parameters.workload;
+        let within = format!("p99 <= {} us", grouped(self.p99_bound_us, 0));
+        if let Some(why) = self.why_not_valid() {
+            return format!("NOT VALID: the server's limit at {within} was not found: {why}");
+        }
+        match (self.sustained_per_s, self.broken_per_s) {
+            (Some(low), Some(high)) => {
+                format!("sustains {} {what} requests/s at {within}, but not {}", rate(low), rate(high))
+            }
+            (Some(low), None) => format!("sustains at least {} {what} requests/s at {within}", rate(low)),
+            (None, _) => format!("no tested rate of {what} requests achieved {within}"),
+        }
+    }
+
+    /// True if the loads with the sustained rate were too short for the slow writes of a server that runs for long.
+    fn is_short(&self) -> bool {
+        let mut at_rate = self.points.iter().filter(|point| Some(point.asked_per_s) == self.sustained_per_s).peekable();
+        at_rate.peek().is_some() && at_rate.all(|point| point.log_segments == Some(0))
+    }
+
+    /// The report for people: the steps by rate, then the verdict.
+    pub(crate) fn table(&self) -> String {
+        let mut table = Table::new().align_left(&[]);
+        table.row("target/s", ["achieved/s", "p50 us", "p99 us", "p99.9 us", "max us", "errors"]);
+        let mut points: Vec<&Point> = self.points.iter().collect();
+        points.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
+        for point in points {
+            let Latency { p50, p99, p99_9, max, .. } = point.latency_us;
+            let [p50, p99, p99_9, max] = [p50, p99, p99_9, max].map(|figure| cell(figure, 0));
+            let (asked, ops, errors) = (rate(point.asked_per_s), rate(point.ops_per_s), point.errors.to_string());
+            table.row(&asked, [&*ops, &p50, &p99, &p99_9, &max, &errors, if point.held { "pass" } else { "fail" }]);
+        }
+        let mut out = table.to_string();
+        let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
+        line("");
+        for server in &self.servers {
+            line(&format!("{:<11} {}", "server", server.address));
+            server.lines().iter().for_each(|(label, text)| line(&format!("  {label:<9} {text}")));
+        }
+        self.warnings.iter().for_each(|warning| line(&format!("WARNING: {warning}")));
+        if self.interrupted && self.incomplete.is_none() {
+            line("INTERRUPTED: the search did not finish");
+        }
+        line(&format!("measured on {}\n{}", self.environment.parameters.tree_in_words(), self.verdict()));
+        if self.is_short() && self.why_not_valid().is_none() {
+            line(
+                "the runs at this rate included no segment rollover, which raises tail latency: a longer --duration \
+                 may find a lower rate",
+            );
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::report;
+    use super::*;
+
+    #[test]
+    fn a_search_that_the_generator_limited_has_one_verdict() {
+        let (bound, report) = (Duration::from_millis(5), report(Some(500.0), |_| ()));
+        let table = |generator_was_limit| {
+            let failed = Point { held: false, generator_was_limit, ..Point::new(&report, 520.0, bound) };
+            SweepReport::new((Some(500.0), Some(520.0)), bound, vec![failed], false, report.environment.clone()).table()
+        };
+        for is_limited in [true, false] {
+            let table = table(is_limited);
+            assert_eq!((table.contains("NOT VALID"), table.contains("sustains")), (is_limited, !is_limited), "{table}");
+        }
+    }
+
+    #[test]
+    fn a_search_with_short_loads_says_so() {
+        let bound = Duration::from_millis(5);
+        let mut report = report(Some(500.0), |_| ());
+        let mut found = |segments: Option<u64>| {
+            let metrics = segments.map(|segments| ("zk_log_segments".to_owned(), segments.into()));
+            report.servers[0].metrics = metrics.into_iter().collect();
+            let point = Point::new(&report, 500.0, bound);
+            let environment = report.environment.clone();
+            SweepReport::new((Some(500.0), None), bound, vec![point], false, environment).table()
+        };
+        for (segments, is_short) in [(Some(0), true), (Some(1), false), (None, false)] {
+            let table = found(segments);
+            assert_eq!(table.contains("a longer --duration may find a lower rate"), is_short, "{table}");
+        }
+    }
+}

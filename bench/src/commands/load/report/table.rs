@@ -1,0 +1,259 @@
+//! The terminal report of a load.
+
+use super::latency::Latency;
+use super::long_stalls;
+use super::{Errors, LoadReport};
+use crate::cli::numbers::{cell, counted, grouped, rate};
+use crate::cli::table::Table;
+use crate::commands::load::measure::Kinds;
+use crate::commands::load::slow_writes;
+use std::fmt::Write;
+
+/// Parts of the names of metrics that say nothing about the load beside a server's histograms. Only the JSON has them then.
+const IN_TIMINGS: [&str; 5] = ["fsynctime", "batch", "records", "bytes", "io_uring"];
+
+impl LoadReport {
+    /// The report as text. The verdict comes first.
+    pub(crate) fn table(&self) -> String {
+        let mut out = String::new();
+        let p = &self.environment.parameters;
+        let mut line = |name: &str, text: &str| {
+            writeln!(out, "{name:<11} {text}").expect("a string grows");
+        };
+        for problem in &self.problems {
+            line(if problem.kind.is_failure() { "FAILED" } else { "NOT VALID" }, &problem.why);
+        }
+        if self.interrupted {
+            let text = format!("after {:.1} of {:.1} s; the results cover only that time", self.seconds, p.duration_s);
+            line("INTERRUPTED", &text);
+        }
+        for warning in &self.warnings {
+            line("WARNING", warning);
+        }
+        let what = match (p.read_ratio, p.multi_size) {
+            (Some(ratio), _) => format!("{} ({:.0} % get)", p.workload, ratio * 100.0),
+            (_, Some(size)) => format!("{} ({size} operations each)", p.workload),
+            _ => p.workload.clone(),
+        };
+        let choice = if p.distribution == "zipf" && p.keys > 0 { ", skewed (zipf)" } else { "" };
+        line("workload", &format!("{what}, values of {} bytes, on {}{choice}", p.value_size, p.tree_in_words()));
+        let pace = match (p.rate, &p.arrivals) {
+            (Some(asked), Some(arrivals)) => format!(
+                "open loop, {} requests/s ({arrivals}), at most {} in flight on each",
+                rate(asked),
+                p.outstanding
+            ),
+            (Some(mean), None) => format!("open loop, {} requests/s, at their recorded times", rate(mean)),
+            _ => format!("closed loop, always {} in flight on each", p.outstanding),
+        };
+        line("load", &format!("{}, {pace}", counted(p.connections, "connection", "connections")));
+        if let Some(recording) = &p.replay {
+            let speed =
+                if recording.speed == 1.0 { String::new() } else { format!(", {} times as fast", recording.speed) };
+            line("recording", &format!("{} requests from {}{speed}", recording.requests, recording.file));
+            if !recording.left_out.is_empty() {
+                line("skipped", &counts(&recording.left_out));
+            }
+        }
+        for server in &self.servers {
+            let mut text = server.address.clone();
+            for part in [&server.mode, &server.version].into_iter().flatten() {
+                write!(text, ", {part}").expect("a string grows");
+            }
+            if self.environment.embedded {
+                text += ", started for this run (use --hosts for your own)";
+            }
+            line("server", &text);
+            server.lines().iter().for_each(|(label, text)| line(&format!("  {label}"), text));
+        }
+        if let Some(storage) = &self.environment.storage {
+            line("storage", &format!("{} on {} ({})", storage.dir, storage.device, storage.kind));
+        }
+        let m = &self.environment.machine;
+        line(
+            "client",
+            &format!(
+                "corral-bench {} ({}), Linux {}, {} x {}",
+                m.client_version, m.build_profile, m.kernel, m.cores, m.cpu_model
+            ),
+        );
+        if !self.environment.workers.is_empty() {
+            line("workers", &self.environment.workers.join("; "));
+        }
+        let steady = match self.steadiness {
+            Some(steadiness) if steadiness.is_steady() => "; the latency was steady",
+            Some(_) => "; the latency was not steady",
+            None => "",
+        };
+        line("measured", &format!("{:.1} s after {:.1} s of warm-up{steady}\n", self.seconds, p.warmup_s));
+        self.put_counts(&mut out);
+        out.push('\n');
+        self.put_latencies(&mut out);
+        if !self.longest_stalls.is_empty() {
+            write!(out, "\n{}", long_stalls::table(&self.longest_stalls)).expect("a string grows");
+        }
+        for server in &self.servers {
+            if !server.timings.is_empty() {
+                write!(out, "\n{}\n{}", server.address, server.timings.table()).expect("a string grows");
+            }
+            if let Some(advice) = server.why_no_breakdown() {
+                writeln!(out, "\nto see where the time went in {}, {advice}", server.address).expect("a string grows");
+            }
+            if !server.slowest_writes.is_empty() {
+                write!(out, "\n{}", slow_writes::table(&server.slowest_writes)).expect("a string grows");
+            }
+            let is_news = |name: &str| server.timings.is_empty() || !IN_TIMINGS.iter().any(|part| name.contains(part));
+            let mut telling =
+                server.metrics.iter().filter(|(name, value)| value.as_f64() != Some(0.0) && is_news(name)).peekable();
+            if telling.peek().is_some() {
+                let address = &server.address;
+                writeln!(out, "\nother metrics of {address} (counters show the increase during the measurement)")
+                    .expect("a string grows");
+            }
+            let mut metrics = Table::new().align_left(&[0, 1]);
+            telling.for_each(|(name, value)| metrics.row(&format!("  {name}"), [value.to_string()]));
+            out += &metrics.to_string();
+        }
+        out
+    }
+
+    fn put_counts(&self, out: &mut String) {
+        let mut line = |name: &str, text: &str| {
+            writeln!(out, "{name:<11} {text}").expect("a string grows");
+        };
+        let mut speed = format!("{} ({} loop)", grouped(self.ops_per_s, 0), self.loop_kind);
+        if let (Some(asked), Some(share)) = (self.environment.parameters.rate, self.achieved_share) {
+            speed =
+                format!("{} (open loop): {:.1} % of the target {}", rate(self.ops_per_s), share * 100.0, rate(asked));
+        }
+        line("ops/s", &speed);
+        let r = &self.requests;
+        let ends = [
+            (r.answered, "answered"),
+            (r.refused, "answered with an error"),
+            (r.lost, "lost with their connection"),
+            (r.unanswered, "never answered"),
+            (r.unsent, "never sent"),
+        ];
+        let ends: Vec<_> = ends
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(n, end)| format!("{} {end}", grouped(*n as f64, 0)))
+            .collect();
+        line("requests", &format!("{} due: {}", grouped(r.due as f64, 0), ends.join(", ")));
+        line("errors", &kinds(&self.errors));
+        if self.expected_errors.total > 0 {
+            line("expected", &format!("errors that are normal for this workload: {}", kinds(&self.expected_errors)));
+        }
+        if self.reconnects > 0 || self.connection_errors.total > 0 {
+            line("connections", &format!("{} lost; failures: {}", self.reconnects, kinds(&self.connection_errors)));
+        }
+        line(
+            "longest gap",
+            &format!("{} ms without a reply on any connection", grouped(self.longest_silence_ms as f64, 0)),
+        );
+        for event in &self.events {
+            line("event", &format!("{} on {}, by {:.1} s", event.what, event.server, event.at_s));
+        }
+        let g = &self.generator;
+        let percent = |share: Option<f64>| cell(share.map(|share| share * 100.0), 0);
+        let mut text = format!(
+            "{}; {} used {} % of a core and waited {} % for one",
+            counted(g.threads, "thread", "threads"),
+            if g.threads == 1 { "it" } else { "the busiest" },
+            percent(g.cpu_share),
+            percent(g.core_wait_share)
+        );
+        if let Some(late) = &g.lateness_us {
+            write!(text, "; sent {} us late (p50)", cell(late.p50, 0)).expect("a string grows");
+            text.extend(late.p99.map(|us| format!(", {} us (p99)", grouped(us, 0))));
+        }
+        line("generator", &text);
+        let cpu = &self.cpu_us_per_op;
+        let parts = [("client", cpu.client), ("server", cpu.server)];
+        let parts: Vec<_> = parts.iter().filter_map(|(who, us)| us.map(|us| format!("{who} {us:.2}"))).collect();
+        if !parts.is_empty() {
+            line("cpu us/op", &parts.join(", "));
+        }
+    }
+
+    fn put_latencies(&self, out: &mut String) {
+        let mut rows: Vec<(&str, &Latency)> = Vec::new();
+        if self.latency_by_operation_us.len() > 1 {
+            rows.extend(self.latency_by_operation_us.iter().map(|(name, latency)| (name.as_str(), latency)));
+        }
+        rows.push((
+            if self.latency_from_send_us.is_some() { "from the scheduled time" } else { "all" },
+            &self.latency_us,
+        ));
+        rows.extend(self.latency_from_send_us.iter().map(|latency| ("from the send time", latency)));
+        if self.requests.refused > 0 {
+            rows.push(("answered with an error", &self.latency_of_refused_us));
+        }
+        let mut table = Table::new();
+        table.row(&format!("latency us, {} loop", self.loop_kind), ["p50", "p90", "p99", "p99.9", "p99.99", "max"]);
+        for (name, latency) in rows {
+            let Latency { p50, p90, p99, p99_9, p99_99, max, .. } = *latency;
+            table.row(name, [p50, p90, p99, p99_9, p99_99, max].map(|us| cell(us, 1)));
+        }
+        *out += &table.to_string();
+    }
+}
+
+fn kinds(errors: &Errors) -> String {
+    if errors.total == 0 { "0".to_owned() } else { format!("{} ({})", errors.total, counts(&errors.by_kind)) }
+}
+
+fn counts(by_kind: &Kinds) -> String {
+    by_kind.iter().map(|(kind, count)| format!("{count} {kind}")).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::report;
+    use crate::commands::load::server_timings::Distribution;
+
+    #[test]
+    fn the_table_is_aligned_and_has_the_important_parts() {
+        let table = report(Some(0.5), |_| {}).table();
+        let rows = table.lines().skip_while(|line| !line.starts_with("latency us, open loop"));
+        let rows: Vec<&str> = rows.take_while(|line| !line.is_empty()).collect();
+        assert_eq!(rows.len(), 6, "{table}");
+        assert!(rows.iter().all(|row| row.len() == rows[0].len()), "{table}");
+        assert!(rows[3].starts_with("from the scheduled time") && rows[4].starts_with("from the send time"), "{table}");
+        assert!(rows[5].split_whitespace().filter(|cell| *cell == "-").count() == 4, "{table}");
+        let parts = [
+            "NOTHING WAS DURABLE",
+            "open loop, 0.5 requests/s (poisson)",
+            "1,003 due: 1,000 answered, 3 answered with an error",
+            "3 (3 no_node)",
+            "longest gap 1,998 ms",
+            "client 3.25, server 21.99",
+            "h:2181, standalone, started for this run",
+            "mixed (90 % get), values of 100 bytes, on a flat tree of 1,000 keys",
+            "slowest writes us",
+        ];
+        for part in parts {
+            assert!(table.contains(part), "{part} is not in\n{table}");
+        }
+    }
+
+    #[test]
+    fn metrics_do_not_repeat_the_histograms() {
+        let mut report = report(None, |_| {});
+        let metrics = ["zk_avg_fsynctime", "zk_log_batches", "zk_log_segment_waits"];
+        report.servers[0].metrics = metrics.iter().map(|name| (name.to_string(), 3.into())).collect();
+        let shown = |table: String| metrics.map(|name| table.contains(name));
+        assert_eq!(shown(report.table()), [true; 3]);
+        report.servers[0].timings.stages.push(Distribution { count: 1, ..Distribution::default() });
+        assert_eq!(shown(report.table()), [false, false, true]);
+    }
+
+    #[test]
+    fn every_figure_of_a_closed_loop_says_so() {
+        let table = report(None, |_| {}).table();
+        for part in ["500 (closed loop)", "latency us, closed loop", "closed loop, always 8 in flight"] {
+            assert!(table.contains(part), "{part} is not in\n{table}");
+        }
+    }
+}

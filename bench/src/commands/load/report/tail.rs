@@ -1,0 +1,63 @@
+//! Estimates how reproducible the tail latency of a load is, from the number of separate stalls behind it.
+//!
+//! **Not here**: telling stalls apart ([`crate::commands::load::stalls`]); loads in rounds ([`crate::statistics::tails`]).
+
+use super::Latency;
+use crate::commands::load::stalls::{ENOUGH, behind, length_needed};
+use serde::{Deserialize, Serialize};
+
+/// The number of separate stalls behind each percentile; `None` if there is no such percentile.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the names are those of the percentiles")]
+pub(crate) struct Stalls {
+    pub p99: Option<u64>,
+    pub p99_9: Option<u64>,
+}
+
+impl Stalls {
+    /// Counts them, from the longest wait of each stall in ns.
+    pub(crate) fn of(latency: &Latency, stalls_ns: &[u64]) -> Stalls {
+        let [p99, p99_9] = [latency.p99, latency.p99_9].map(|us| us.map(|us| behind(stalls_ns, us)));
+        Stalls { p99, p99_9 }
+    }
+
+    /// What this means for a load of `seconds`, without a full stop. `None` if the percentiles rest on enough stalls.
+    pub(crate) fn words(&self, seconds: f64) -> Option<String> {
+        let is_few = |(_, stalls): &(&str, Option<u64>)| stalls.is_some_and(|stalls| stalls < ENOUGH);
+        let (name, stalls) = [("p99", self.p99), ("p99.9", self.p99_9)].into_iter().find(is_few)?;
+        let stalls = stalls?;
+        let count = if stalls == 1 { "a single stall".to_owned() } else { format!("{stalls} separate stalls") };
+        let needed = length_needed(seconds, stalls).ceil();
+        Some(format!(
+            "the {name} is determined by {count}: run for at least {needed} s to estimate how often stalls occur"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::report;
+    use super::*;
+    use crate::commands::load::measure::InFlight;
+    use crate::commands::load::workload::Operation;
+
+    #[test]
+    fn one_stall_can_be_the_whole_tail_of_an_open_loop() {
+        const MS: u64 = 1_000_000;
+        // Two seconds with a request in each millisecond. The server stalls for 89 ms, then for nobody.
+        let report = report(Some(1_000.0), |tally| {
+            for due in 0..2_000 {
+                let stalled = if (700..789).contains(&due) { 789 - due } else { 0 };
+                let request = InFlight { intended: due * MS, sent: due * MS, xid: 1, operation: Operation::Set };
+                tally.answered(&request, (due + stalled) * MS + MS / 10);
+            }
+        });
+        assert!(report.latency_us.p99 > Some(50_000.0), "{:?}", report.latency_us);
+        assert_eq!(report.stalls, Stalls { p99: Some(1), p99_9: Some(1) });
+        let words = "the p99 is determined by a single stall: run for at least 20 s to estimate how often stalls occur";
+        assert!(report.warnings.iter().any(|warning| warning == words), "{:?}", report.warnings);
+        let later = Stalls { p99: Some(10), p99_9: Some(4) }.words(10.0).unwrap();
+        assert!(later.starts_with("the p99.9 is determined by 4 separate stalls: run for at least 25 s"), "{later}");
+        assert_eq!(Stalls { p99: Some(10), p99_9: None }.words(10.0), None);
+    }
+}

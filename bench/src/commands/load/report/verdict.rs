@@ -1,0 +1,200 @@
+//! Decides whether the results of a load are valid.
+//!
+//! **Invariant**: a problem names the metric that shows it, and what it means for the result.
+//!
+//! **Not here**: the exit codes ([`crate::commands::load`]).
+
+use super::{Latency, LoadReport};
+use crate::cli::numbers::{grouped, rate};
+use serde::{Deserialize, Serialize};
+
+/// The generator cannot do more when its busiest thread used this share of a core.
+const BUSY_SHARE: f64 = 0.95;
+/// From this share on, waiting for a core changes the figures.
+const CORE_WAIT_SHARE: f64 = 0.1;
+/// A lateness of the generator (p99) up to this time does no harm.
+const LATE_US: f64 = 1_000.0;
+/// A longer lateness does harm if it is more than this share of the latency (p99).
+const LATE_SHARE: f64 = 0.1;
+/// The share of the asked rate that must be achieved.
+const ACHIEVED_SHARE: f64 = 0.99;
+/// A time without any reply is an outage if it lasts longer than this, and longer than it takes until this
+/// number of requests are due.
+const OUTAGE_MS: f64 = 1_000.0;
+const OUTAGE_REQUESTS: f64 = 20.0;
+
+/// What is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Kind {
+    /// The generator used all the CPU time it can get.
+    GeneratorBusy,
+    /// The generator sent requests too late.
+    GeneratorLate,
+    /// The generator often waited for a core. Alone, this is a warning and no problem.
+    SharedCores,
+    /// Fewer requests were answered than were to be.
+    MissedRate,
+    /// No connection got a reply for a long time.
+    Outage,
+    /// More requests failed than succeeded, or none succeeded.
+    Errors,
+    /// The results of some workers are missing.
+    Workers,
+    /// The server that the benchmark started has ended with an error.
+    Server,
+    /// The run was stopped before it could fill the volume of its own server.
+    Space,
+    /// One that only a newer version knows.
+    #[serde(other)]
+    Other,
+}
+
+impl Kind {
+    /// True if the server failed. The figures are right then, but not those of a working server.
+    pub(crate) fn is_failure(self) -> bool {
+        matches!(self, Kind::Outage | Kind::Errors | Kind::Server)
+    }
+
+    /// True if the load generator was the limit.
+    pub(crate) fn is_generators(self) -> bool {
+        matches!(self, Kind::GeneratorBusy | Kind::GeneratorLate)
+    }
+}
+
+/// A reason why the figures cannot be used as they are.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    pub kind: Kind,
+    /// One sentence.
+    pub why: String,
+}
+
+/// The problems of a run.
+pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
+    let parameters = &report.environment.parameters;
+    let mut problems = Vec::new();
+    let mut add = |kind, why| problems.push(Problem { kind, why });
+    if report.ops == 0 {
+        add(Kind::Errors, "no request succeeded during the measurement".to_owned());
+    } else if report.errors.total > report.ops {
+        let (errors, ops) = (grouped(report.errors.total as f64, 0), grouped(report.ops as f64, 0));
+        add(Kind::Errors, format!("{errors} requests failed and only {ops} succeeded"));
+    }
+    let outage_ms = match (&parameters.replay, parameters.rate) {
+        (Some(recording), _) => OUTAGE_MS + recording.pause_ms,
+        (None, Some(rate)) => OUTAGE_MS.max(OUTAGE_REQUESTS * 1e3 / rate),
+        (None, None) => OUTAGE_MS,
+    };
+    if report.longest_silence_ms as f64 > outage_ms {
+        add(Kind::Outage, format!("no connection got a reply for {} ms", grouped(report.longest_silence_ms as f64, 0)));
+    }
+    if let (Some(asked), Some(share)) = (parameters.rate, report.achieved_share) {
+        // A few requests may be in flight when the time ends, however low the rate is.
+        let missing = report.requests.due.saturating_sub(report.ops);
+        if share < ACHIEVED_SHARE && missing > parameters.connections as u64 {
+            let (asked, share) = (rate(asked), share * 100.0);
+            add(Kind::MissedRate, format!("only {share:.1} % of the target {asked} requests/s were answered"));
+        }
+    }
+    if let Some(share) = report.generator.cpu_share.filter(|share| *share >= BUSY_SHARE) {
+        let why = format!(
+            "a load generator thread used {:.0} % of a core, so the server may be faster than measured (use more \
+             --threads or another machine)",
+            share * 100.0
+        );
+        add(Kind::GeneratorBusy, why);
+    }
+    let whole_us = report.latency_us.p99_or_max().unwrap_or(0.0);
+    if let Some(late_us) = report.generator.lateness_us.as_ref().and_then(Latency::p99_or_max)
+        && late_us > LATE_US.max(whole_us * LATE_SHARE)
+    {
+        let (late, whole) = (grouped(late_us, 0), grouped(whole_us, 0));
+        let why = format!(
+            "the load generator sent requests {late} us late (p99); this delay is included in the latency of \
+             {whole} us"
+        );
+        add(Kind::GeneratorLate, why);
+    }
+    problems
+}
+
+impl LoadReport {
+    /// A warning if the percentiles of a closed loop hide its stalls.
+    pub(crate) fn omission_warning(&self) -> Option<String> {
+        let stalls = self.stalled_time?.warning()?;
+        Some(format!("{stalls}, which the percentiles of a closed loop hide (coordinated omission): use --rate"))
+    }
+
+    /// Everything that makes these figures doubtful.
+    pub(crate) fn doubts(&self) -> Vec<Kind> {
+        let shared = shared_cores(self).map(|_| Kind::SharedCores);
+        self.problems.iter().map(|problem| problem.kind).chain(shared).collect()
+    }
+}
+
+/// A warning if the load generator often waited for a core.
+pub(super) fn shared_cores(report: &LoadReport) -> Option<String> {
+    let share = report.generator.core_wait_share.filter(|share| *share >= CORE_WAIT_SHARE)?;
+    Some(format!(
+        "the load generator waited for a core {:.0} % of the time because of CPU contention on this machine: the \
+         server may be faster than measured",
+        share * 100.0
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::report;
+    use super::*;
+    use crate::commands::load::measure::{InFlight, Tally, ThreadTime};
+    use crate::commands::load::workload::Operation;
+
+    const MS: u64 = 1_000_000;
+
+    /// A run in which a request was due and answered in each millisecond.
+    fn kinds(asked: f64, change: impl FnOnce(&mut Tally)) -> Vec<Kind> {
+        let report = report(Some(asked), |tally| {
+            for at in 0..2_000 {
+                let at = at * MS;
+                tally.answered(&InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set }, at + 1_000);
+            }
+            change(tally);
+        });
+        report.problems.iter().map(|problem| problem.kind).collect()
+    }
+
+    fn lost(tally: &mut Tally, count: u64) {
+        let request = InFlight { intended: MS, sent: MS, xid: 1, operation: Operation::Set };
+        (0..count).for_each(|_| tally.lost(&request, "connection_loss", 2 * MS));
+    }
+
+    #[test]
+    fn each_problem_is_found_and_a_good_run_has_none() {
+        assert_eq!(kinds(1_000.0, |_| {}), []);
+        assert_eq!(kinds(1_000.0, |tally| lost(tally, 100)), [Kind::MissedRate]);
+        assert_eq!(kinds(1_000.0, |tally| lost(tally, 3_100)), [Kind::Errors, Kind::MissedRate]);
+        let busy = ThreadTime { cpu_ns: 1_950 * MS, core_wait_ns: Some(0) };
+        assert_eq!(kinds(1_000.0, |tally| tally.threads.push(busy)), [Kind::GeneratorBusy]);
+        assert_eq!(kinds(1_000.0, |tally| (0..9).for_each(|_| tally.late(0, 3 * MS))), [Kind::GeneratorLate]);
+    }
+
+    #[test]
+    fn a_closed_loop_that_is_frozen_half_the_time_warns() {
+        let warns = |rate, stall_ms: u64| {
+            let report = report(rate, |tally| {
+                let request = |at| InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set };
+                (0..900).for_each(|ms| tally.answered(&request(ms * MS), (ms + 1) * MS));
+                tally.answered(&request(900 * MS), (900 + stall_ms) * MS);
+            });
+            report.warnings.iter().any(|warning| warning.contains("coordinated omission"))
+        };
+        assert_eq!([warns(None, 900), warns(None, 20), warns(Some(500.0), 900)], [true, false, false]);
+    }
+
+    #[test]
+    fn silence_is_an_outage_only_if_requests_were_due() {
+        let of = |rate| report(rate, |_| {}).problems.iter().any(|problem| problem.kind == Kind::Outage);
+        assert_eq!([of(None), of(Some(500.0)), of(Some(0.5))], [true, true, false]);
+    }
+}

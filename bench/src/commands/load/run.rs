@@ -1,0 +1,311 @@
+//! One run: the nodes, the load threads, the window, and what the servers say before and after it.
+//!
+//! ```text
+//! nodes ─ connections ─┬─ warm-up ─┬─ window ─┬─ last replies ─ nodes removed
+//!                      start      ask servers ask servers
+//! ```
+//!
+//! The servers are asked for their metrics as late before the window as they need to answer. What they count is then what the
+//! client measures, except for the requests of about a millisecond.
+//!
+//! **Invariants**: the load starts when all connections are open and all nodes exist. Nobody asks the servers
+//! for metrics during the window. Only the machine's counters are read ([`crate::host::origin`]). The nodes that a run
+//! created are removed at the end, also after an error, unless `--keep` is set, or `--reuse` is set and the tree is complete.
+//!
+//! **Not here**: what a thread does ([`super::worker`]), how a report looks ([`crate::commands::load::report`]).
+
+use super::claim::{self, Claim};
+use super::client::Clock;
+use super::crew::{Crew, share};
+use super::events::{Event, EventFinder, outliers};
+use super::hdr::LogFile;
+use super::intervals::{Merger, Window};
+use super::local_servers;
+use super::measure::Tally;
+use super::meeting::Meeting;
+use super::observe::{self, Server};
+use super::options::LoadOptions;
+use super::progress::Progress;
+use super::report::{Environment, Measured, Outcome, Parameters};
+use super::result;
+use super::setup::{SetupError, create_nodes};
+use super::time_series::TimeSeriesCollector;
+use super::worker::Job;
+use super::workload::Workload;
+use crate::host::Machine;
+use crate::host::origin::watch::Watch;
+use crate::host::placement::Placement;
+use crate::host::storage::Storage;
+use corral_engine::disk::filesystem::FileSystem;
+use corral_net::Endpoint;
+use jiff::Timestamp;
+use std::fmt::Display;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc;
+use std::time::Duration;
+
+/// Time between the start signal and the first request, so that every thread gets the signal in time.
+const LEAD_NS: u64 = 10_000_000;
+/// How long before the window the servers are asked for their metrics for the first time. That shows how long they take.
+const OBSERVE_NS: u64 = 400_000_000;
+/// The second time, which counts, begins this much earlier than the answers need. If they need too long, the first one counts.
+const RESERVE_NS: u64 = 500_000;
+const LATEST_NS: u64 = 200_000_000;
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A run against servers that exist.
+pub(crate) struct Run<'a> {
+    pub options: &'a LoadOptions,
+    pub hosts: &'a [Endpoint],
+    /// The hosts as given on the command line.
+    pub names: Vec<String>,
+    pub storage: Option<FileSystem>,
+    pub embedded: bool,
+    pub stop: &'a Arc<AtomicBool>,
+    pub progress: Progress,
+    /// The workers that share the load with this process.
+    pub meeting: Option<&'a Meeting<'a>>,
+}
+
+impl Run<'_> {
+    /// Runs one load. An error is one line.
+    pub(crate) fn measure(&self) -> Result<Outcome, String> {
+        self.with_nodes(|prepared| prepared.load(self.options))
+    }
+
+    /// Creates or adopts the nodes, calls `body`, and removes the nodes.
+    pub(crate) fn with_nodes<T>(&self, body: impl FnOnce(&Prepared<'_>) -> Result<T, String>) -> Result<T, String> {
+        let options = self.options;
+        if let Some(meeting) = self.meeting.filter(|meeting| meeting.index() > 0) {
+            let nodes = meeting.read(0, "nodes")?.ok_or("the worker that creates the nodes has exited")?;
+            let workload = Arc::new(Workload::new(options.shape(), &nodes));
+            return body(&Prepared { run: self, workload, machine: self.machine() });
+        }
+        let cannot = |error: &dyn Display| format!("cannot prepare {}: {error}{}", options.run.root, hint(options));
+        let adopt = || Claim::adopt(self.hosts, &Workload::new(options.shape(), &options.run.root));
+        let adopted = options.reuse.then(adopt).transpose().map_err(|error| cannot(&error))?.flatten();
+        let is_adopted = adopted.is_some();
+        let claim =
+            adopted.map_or_else(|| Claim::stake(self.hosts, &options.run.root), Ok).map_err(|error| cannot(&error))?;
+        if !self.embedded {
+            self.name_leftovers();
+        }
+        let workload = Arc::new(Workload::new(options.shape(), &claim.path()));
+        let filled = if is_adopted { Ok(()) } else { self.fill(&claim, &workload) };
+        let is_reusable = options.reuse && filled.is_ok();
+        let done = filled
+            .map_err(|error| cannot(&error))
+            .and_then(|()| self.meeting.map_or(Ok(()), |meeting| meeting.publish("nodes", workload.root())))
+            .and_then(|()| body(&Prepared { run: self, workload: workload.clone(), machine: self.machine() }));
+        // The whole directory of an embedded server is deleted anyway. On other servers the nodes are removed
+        // after a failed run too, but the error of the run is reported first.
+        // If only this worker was interrupted, the others still use the nodes.
+        let is_used = self.meeting.is_some() && self.stop.load(Relaxed);
+        let keep = options.run.keep || self.embedded || is_used || is_reusable;
+        let released = claim.release(self.hosts, options.auth.as_deref(), keep, &self.progress);
+        if let (Ok(_), Err(error)) = (&done, released) {
+            self.progress.print_above(&format!("{} could not be removed: {error}", workload.root()));
+        }
+        self.progress.clear();
+        done
+    }
+
+    /// Creates the nodes of `workload`, and marks them for later runs if `--reuse` is set.
+    fn fill(&self, claim: &Claim, workload: &Workload) -> Result<(), SetupError> {
+        create_nodes(self.hosts, workload, self.options.connections, &self.progress, self.stop)?;
+        if self.options.reuse {
+            claim.mark_reusable(self.hosts, workload)?;
+        }
+        Ok(())
+    }
+
+    /// The machine, with its findings if the server's log is on it.
+    fn machine(&self) -> Machine {
+        Machine::inspect().with_logs_in(self.storage.iter().map(|storage| Path::new(&storage.dir)))
+    }
+
+    /// Warns about nodes of earlier runs.
+    fn name_leftovers(&self) {
+        for run in claim::find_leftovers(self.hosts, &self.options.run.root).unwrap_or_default() {
+            self.progress
+                .print_above(&format!("WARNING: {} is left from {} (--clean removes it)", run.path, run.owner));
+        }
+    }
+}
+
+/// A run whose nodes exist. It can have several loads.
+pub(crate) struct Prepared<'a> {
+    run: &'a Run<'a>,
+    workload: Arc<Workload>,
+    machine: Machine,
+}
+
+impl Prepared<'_> {
+    /// Runs a load, from the connections to the last replies. `options` may differ from those of the run, but
+    /// not in the nodes.
+    pub(crate) fn load(&self, options: &LoadOptions) -> Result<Outcome, String> {
+        Ok(Outcome::new(self.measure(options)?, self.environment(options)))
+    }
+
+    /// The environment of a load with these options.
+    pub(crate) fn environment(&self, options: &LoadOptions) -> Environment {
+        Environment {
+            machine: self.machine.clone(),
+            hosts: self.run.names.clone(),
+            embedded: self.run.embedded,
+            storage: self.run.storage.clone(),
+            disk: self
+                .run
+                .storage
+                .as_ref()
+                .map(|storage| Storage::inspect(Path::new(&storage.dir)).without_file_system()),
+            placement: self
+                .run
+                .storage
+                .as_ref()
+                .and_then(|storage| Placement::of_server(Path::new(&storage.dir), &options.run.settings)),
+            workers: self.run.meeting.iter().flat_map(|meeting| meeting.names()).map(str::to_owned).collect(),
+            parameters: Parameters::new(options, &self.workload),
+        }
+    }
+
+    fn measure(&self, options: &LoadOptions) -> Result<Measured, String> {
+        let Run { hosts, stop, progress, meeting, .. } = self.run;
+        let mut servers: Vec<Server> = hosts.iter().map(observe::identify).collect();
+        let mut log_file = options.run.hlog.as_deref().map(LogFile::create).transpose()?;
+        let (index, workers) = meeting.map_or((0, 1), |meeting| (meeting.index(), meeting.names().count()));
+        let clients = share(&(0..options.connections), index, workers);
+        let threads = options.run.threads.unwrap_or(self.machine.cores / 2).clamp(1, clients.len());
+        progress.expect(1);
+        progress.phase("connect", format!("{} connections", clients.len()));
+        let (intervals_in, intervals) = mpsc::channel();
+        let ns = |time: Duration| time.as_nanos() as u64;
+        let (clock, interrupted_at) = (Clock::start(), Arc::new(AtomicU64::new(u64::MAX)));
+        let job = Job {
+            clients,
+            connections: options.connections,
+            hosts: hosts.to_vec(),
+            session_timeout: options.run.session_timeout,
+            outstanding: options.outstanding(),
+            rate: options.open_loop(),
+            workload: self.workload.clone(),
+            seed: options.seed,
+            clock,
+            interval: ns(options.run.interval),
+            intervals: intervals_in,
+            stop: (*stop).clone(),
+            interrupted_at: interrupted_at.clone(),
+        };
+        let crew = Crew::connect(job, threads)?;
+        meeting.map_or(Ok(()), Meeting::begin)?;
+
+        let begin = clock.now() + LEAD_NS + OBSERVE_NS.saturating_sub(ns(options.warmup));
+        let from = begin + ns(options.warmup);
+        let mut window = Window { begin, from, end: from + ns(options.duration) };
+        crew.start(window);
+        let watch = self.watch(options, &servers, move || (clock.now() as f64 - from as f64) / 1e9);
+        progress.takes(window);
+        let mut collector = TimeSeriesCollector {
+            clock,
+            window,
+            stop,
+            interrupted_at: interrupted_at.clone(),
+            intervals,
+            merger: Merger::new(threads),
+            moments: Vec::new(),
+            texts: meeting.map(|_| Vec::new()),
+            events: options.run.events.then(|| EventFinder::new(hosts)),
+            log: log_file.as_mut().map(|file| file.begin(window, clock.now())).transpose()?,
+            log_error: None,
+            progress,
+        };
+        let cpu = || options.run.server_pid.iter().map(|pid| observe::cpu_time(*pid)).sum::<Option<Duration>>();
+        collector.follow(from - OBSERVE_NS);
+        let (asked, timeout) = (clock.now(), Duration::from_nanos(OBSERVE_NS / 4));
+        let mut before = observe::read(hosts, timeout);
+        let needed = (clock.now() - asked) * 3 / 2 + RESERVE_NS;
+        // Without a warm-up, nothing happens until the window.
+        if !options.warmup.is_zero() && needed < LATEST_NS {
+            collector.follow(from - needed);
+            before = observe::read(hosts, timeout);
+        }
+        collector.follow(from);
+        let (cpu_before, late) = (cpu(), clock.now().saturating_sub(from));
+        let began = Timestamp::now() - Duration::from_nanos(late);
+        collector.follow(window.end);
+        let cpu_after = cpu();
+        let after = observe::read(hosts, TIMEOUT);
+        collector.finish();
+        let TimeSeriesCollector { mut moments, texts, events, log_error, .. } = collector;
+
+        let mut tally = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
+        crew.join(&mut tally)?;
+        let record = watch.map(Watch::end).unwrap_or_default();
+        let mut incomplete = None;
+        if let Some((meeting, texts)) = meeting.zip(texts) {
+            let mut sum = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
+            match meeting.add_up(&result::text(&tally, &texts), |results| result::merge(results, &mut sum, window)) {
+                Ok((all, missing)) => (tally, moments, incomplete) = (sum, all, missing),
+                Err(why) => incomplete = Some(format!("the results cover only this worker: {why}")),
+            }
+        }
+        tally.missing_events((options.connections - self.workload.senders(options.connections)) as u64);
+        let interrupted = interrupted_at.load(Relaxed) < window.end;
+        window.end = window.end.min(interrupted_at.load(Relaxed));
+        let seconds = window.end.saturating_sub(from) as f64 / 1e9;
+        let server_cpu = cpu_before.zip(cpu_after).filter(|_| !options.run.server_pid.is_empty());
+        servers
+            .iter_mut()
+            .zip(before.iter().zip(&after))
+            .for_each(|(server, (before, after))| observe::compare(server, before, after, seconds));
+        let mut events = events.map(|found| found.events).unwrap_or_default();
+        let slow = hosts.iter().zip(&servers).flat_map(|(host, server)| outliers(host.address, server, began, seconds));
+        events.extend(slow);
+        let started = hosts.iter().zip(before.iter().zip(&after)).filter_map(|(host, (before, after))| {
+            let at_s = (observe::started_at(before, after, seconds)? * 1e3).round() / 1e3;
+            Some(Event { at_s, server: host.address.to_string(), what: "start".to_owned() })
+        });
+        events.extend(started);
+        events.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
+        Ok(Measured {
+            tally,
+            window,
+            interrupted,
+            server_cpu_us: server_cpu.map(|(before, after)| (after - before).as_secs_f64() * 1e6),
+            servers,
+            moments,
+            events,
+            began,
+            record,
+            log_error,
+            incomplete,
+        })
+    }
+
+    /// Watches what the machine counts, if the servers run on it. `now` is the time in seconds.
+    fn watch(
+        &self,
+        options: &LoadOptions,
+        servers: &[Server],
+        now: impl Fn() -> f64 + Send + 'static,
+    ) -> Option<Watch> {
+        let mut pids = options.run.server_pid.clone();
+        // Only a server in this process has its storage here.
+        if pids.is_empty() && self.run.storage.is_some() {
+            pids.push(std::process::id());
+        }
+        (!pids.is_empty()).then(|| Watch::start(&local_servers::find(&pids, servers), now))
+    }
+}
+
+/// A server closes the connection without a reason when a frame exceeds its limit. This adds the likely
+/// reason to the error.
+pub(super) fn hint(options: &LoadOptions) -> &'static str {
+    if options.value_size.max() > 1_000_000 {
+        " (are the values larger than its jute.maxbuffer, 1 MiB by default?)"
+    } else {
+        ""
+    }
+}

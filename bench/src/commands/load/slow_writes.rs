@@ -1,0 +1,130 @@
+//! The slowest writes of a run, with their time in each stage of the server.
+//!
+//! The four-letter word `slow` returns the slowest writes of the last hour. What only the second of two readings has
+//! are the slowest writes between them. Only Corral knows the word. For other servers this part of the report is missing.
+//!
+//! **Not here**: the distribution of the same times ([`super::server_timings`]).
+
+use super::server_timings::STAGES;
+use crate::cli::table::Table;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// How many writes a report has, and how many of them its text shows.
+const COUNT: usize = 20;
+const SHOWN: usize = 5;
+
+/// A write as the server saw it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SlowWrite {
+    /// When the server sent the reply, in UTC.
+    pub answered: String,
+    /// From reading the request to sending the reply.
+    pub total_us: f64,
+    /// The parts of `total_us`.
+    pub stages_us: BTreeMap<String, f64>,
+    pub op: String,
+    /// Size of the request.
+    pub bytes: u64,
+    pub zxid: String,
+    /// Txns and bytes that went to the disk together with this write.
+    pub batch_txns: u64,
+    pub batch_bytes: u64,
+    /// What else the server did meanwhile. Earlier servers do not tell.
+    pub beside: Option<String>,
+}
+
+/// Reads the reply to `slow`. Empty for anything else.
+pub(crate) fn parse(answer: &str) -> Vec<SlowWrite> {
+    let mut lines = answer.lines();
+    let names: Vec<&str> = lines.next().unwrap_or_default().split('\t').collect();
+    let write = |line: &str| {
+        let cells: BTreeMap<&str, &str> = names.iter().copied().zip(line.split('\t')).collect();
+        let text = |name: &str| cells.get(name).map(|cell| (*cell).to_owned());
+        let count = |name: &str| cells.get(name)?.parse::<u64>().ok();
+        let us = |name: &str| cells.get(format!("{name}_us").as_str())?.parse().ok().filter(|us: &f64| us.is_finite());
+        Some(SlowWrite {
+            answered: text("answered")?,
+            total_us: us("total")?,
+            stages_us: STAGES.iter().map(|stage| Some(((*stage).to_owned(), us(stage)?))).collect::<Option<_>>()?,
+            op: text("op")?,
+            bytes: count("bytes")?,
+            zxid: text("zxid")?,
+            batch_txns: count("batch_txns")?,
+            batch_bytes: count("batch_bytes")?,
+            beside: text("beside"),
+        })
+    };
+    lines.filter_map(write).collect()
+}
+
+/// The slowest writes between two readings, slowest first.
+pub(crate) fn between(before: &[SlowWrite], after: &[SlowWrite]) -> Vec<SlowWrite> {
+    slowest(after.iter().filter(|write| before.iter().all(|old| old.zxid != write.zxid)).cloned())
+}
+
+/// The slowest of these writes, slowest first.
+pub(crate) fn slowest(writes: impl IntoIterator<Item = SlowWrite>) -> Vec<SlowWrite> {
+    let mut writes: Vec<SlowWrite> = writes.into_iter().collect();
+    writes.sort_by(|a, b| b.total_us.total_cmp(&a.total_us));
+    writes.truncate(COUNT);
+    writes
+}
+
+/// A table of the slowest of `writes`; empty if there are none.
+pub(crate) fn table(writes: &[SlowWrite]) -> String {
+    if writes.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new();
+    let head = ["total"].into_iter().chain(STAGES).chain(["in batch", "at (UTC)", "background"]);
+    table.row("slowest writes us", head);
+    for write in writes.iter().take(SHOWN) {
+        let times = [Some(write.total_us)].into_iter().chain(STAGES.map(|stage| write.stages_us.get(stage).copied()));
+        let time = write.answered.split(['T', '.']).nth(1).unwrap_or_default().to_owned();
+        let rest = [write.batch_txns.to_string(), time, write.beside.clone().unwrap_or_default()];
+        table.row(&write.op, times.map(|us| us.map_or("-".to_owned(), |us| format!("{us:.1}"))).chain(rest));
+    }
+    table.to_string()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    const HEAD: &str = "answered\ttotal_us\tdecode_us\tqueue_us\tsequence_us\tlog_us\tquorum_us\tapply_us\treply_us\top\tbytes\t\
+                        zxid\tbatch_txns\tbatch_bytes\tbeside\n";
+
+    fn line(zxid: u32, log_us: f64) -> String {
+        let total_us = log_us + 20.5;
+        format!(
+            "2026-01-02T03:04:05.678Z\t{total_us}\t0.5\t10.0\t1.0\t{log_us}\t0.0\t2.0\t7.0\tSetData\t110\t0x{zxid:x}\t3\t4096\tsegment\n"
+        )
+    }
+
+    /// Two slow writes of a run.
+    pub(crate) fn example() -> Vec<SlowWrite> {
+        parse(&(HEAD.to_owned() + &line(7, 9_000.0) + &line(9, 400.0)))
+    }
+
+    #[test]
+    fn writes_of_the_first_reading_do_not_count() {
+        let before = parse(&(HEAD.to_owned() + &line(1, 5_000.0)));
+        let after: String = (1..=30).map(|zxid| line(zxid, f64::from(zxid) * 100.0)).collect();
+        let found = between(&before, &parse(&(HEAD.to_owned() + &after)));
+        assert_eq!((found.len(), found[0].total_us, found[0].stages_us["log"]), (COUNT, 3_020.5, 3_000.0));
+        assert!(found.iter().all(|write| write.zxid != "0x1" && write.batch_txns == 3));
+        let table = table(&found);
+        assert_eq!(table.lines().count(), 1 + SHOWN);
+        assert!(table.lines().skip(1).all(|line| line.ends_with("segment")), "{table}");
+        assert!(table.contains("3020.5") && table.lines().all(|line| line.len() == 112), "{table}");
+    }
+
+    #[test]
+    fn a_server_without_the_word_has_no_slow_writes() {
+        for answer in ["", "slow is not executed because it is not in the whitelist.\n", "a\tb\n1\t2\n"] {
+            assert!(between(&[], &parse(answer)).is_empty() && table(&[]).is_empty());
+        }
+        assert!(parse(&(HEAD.to_owned() + "2026\tNaN\n")).is_empty());
+    }
+}

@@ -1,0 +1,238 @@
+//! Tests the accounting of the load generator with scripted timestamps, from the arrival schedule to the report.
+//!
+//! **Invariants**: time is simulated in steps of one millisecond, so every expected value is exact. Only the event loop and the
+//! server are simulated.
+//!
+//! **Not here**: sockets (`tests/integration`), and the same scenarios on the wall clock (`tests/timing`).
+
+use super::client::{Clock, Context, Pipeline, reconnect_delay};
+use super::intervals::Window;
+use super::measure::{Requests, Tally};
+use super::options::LoadOptions;
+use super::plan::{Plan, Schedule};
+use super::report::sweep::{Point, SweepReport};
+use super::report::{self, Environment, Kind, Latency, LoadReport, Measured, Moment, Outcome, Parameters};
+use super::search;
+use super::source::Source;
+use super::workload::Workload;
+use super::workload::generator::RequestGenerator;
+use crate::host::origin::Record;
+use crate::statistics::histogram::histogram;
+use clap::Parser;
+use corral_proto::{ErrorCode, ReplyHeader, Xid, Zxid};
+use jiff::Timestamp;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+const MS: u64 = 1_000_000;
+/// A scripted run ends this long after its window.
+const DRAIN_MS: u64 = 7_000;
+const NEVER: u64 = u64::MAX;
+
+static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| report::tests::report(None, |_| {}).environment);
+
+#[derive(Parser)]
+#[command(no_binary_name = true, args_override_self = true)]
+struct Cli {
+    #[command(flatten)]
+    options: LoadOptions,
+}
+
+/// The faults of a run, in ms since its first request was due.
+#[derive(Default)]
+struct Faults {
+    /// All connections are down.
+    disconnected: Range<u64>,
+    /// The load generator does not run.
+    descheduled: Range<u64>,
+    /// The server answers with an error.
+    refusing: Range<u64>,
+}
+
+/// Runs a load. `server` maps the time at which a request is sent to the time of its reply, both in ms.
+fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> LoadReport {
+    let Cli { options } = Cli::try_parse_from(format!("--warmup 0 --connections 4 {arguments}").split(' ')).unwrap();
+    let ns = |time: Duration| time.as_nanos() as u64;
+    let window = Window { begin: 0, from: ns(options.warmup), end: ns(options.warmup + options.duration) };
+    let workload = Arc::new(Workload::new(options.shape(), "/run"));
+    let mut context = Context {
+        registry: mio::Poll::new().unwrap().registry().try_clone().unwrap(),
+        clock: Clock::start(),
+        hosts: Vec::new(),
+        connections: options.connections,
+        session_timeout: options.run.session_timeout,
+        outstanding: options.outstanding(),
+        workload: workload.clone(),
+        window,
+        tally: Tally::new(window, options.rate.is_some(), ns(options.run.interval)),
+        scratch: Vec::new(),
+    };
+    let client = |index| {
+        let open = |(rate, arrivals)| Plan::Open(Schedule::new(arrivals, rate, index, options.connections, 0, 0));
+        let plan = options.open_loop().map_or(Plan::Closed, open);
+        (Pipeline::new(Source::Generated(plan, RequestGenerator::new(&workload, index, 0)), &context), VecDeque::new())
+    };
+    let mut clients: Vec<_> = (0..options.connections).map(client).collect();
+    let last_ms = window.end / MS + DRAIN_MS;
+    for ms in (0..last_ms).filter(|ms| !faults.descheduled.contains(ms)) {
+        let error = if faults.refusing.contains(&ms) { ErrorCode::NoAuth.code() } else { 0 };
+        let (now, header) = (ms * MS, ReplyHeader { xid: Xid(1), zxid: Zxid(1), error });
+        for (pipeline, replies) in &mut clients {
+            if faults.disconnected.contains(&ms) {
+                replies.clear();
+                pipeline.lose("connection_loss", now, &mut context);
+                continue;
+            }
+            while replies.front().is_some_and(|at| *at <= ms) {
+                replies.pop_front();
+                pipeline.on_reply(header, &[], now, &workload, &mut context.tally).unwrap();
+            }
+            pipeline.resume(now, &context);
+            pipeline.fill(now, &mut context, |_| {
+                replies.push_back(server(ms));
+                header.xid
+            });
+        }
+    }
+    clients.iter_mut().for_each(|(pipeline, _)| pipeline.give_up(last_ms * MS, &mut context));
+    let intervals = context.tally.past_intervals(last_ms * MS);
+    let measured = Measured {
+        tally: context.tally,
+        window,
+        interrupted: false,
+        server_cpu_us: None,
+        servers: Vec::new(),
+        moments: intervals.iter().filter(|it| window.contains(it.from)).map(|it| Moment::of(it, &window)).collect(),
+        events: Vec::new(),
+        began: Timestamp::UNIX_EPOCH,
+        record: Record::default(),
+        log_error: None,
+        incomplete: None,
+    };
+    Outcome::new(measured, Environment { parameters: Parameters::new(&options, &workload), ..ENVIRONMENT.clone() })
+        .report
+}
+
+/// A server that replies after 1 ms, or at the end of the stall in which the request was sent.
+fn stalling(stalls: &[(u64, u64)]) -> impl Fn(u64) -> u64 {
+    |sent| stalls.iter().find(|(from, to)| (*from..*to).contains(&sent)).map_or(sent + 1, |(_, to)| *to)
+}
+
+/// A latency of `ms` as a report has it: in µs, at the resolution of the histogram.
+fn reported(ms: u64) -> Option<f64> {
+    let mut one = histogram();
+    one.record(ms * MS).unwrap();
+    Latency::of(&one).max
+}
+
+fn problems(report: &LoadReport) -> Vec<Kind> {
+    report.problems.iter().map(|problem| problem.kind).collect()
+}
+
+#[test]
+fn unanswered_and_unsent_requests_count_with_the_time_that_they_waited() {
+    for (outstanding, unanswered, unsent) in [(64, 80, 0), (5, 20, 60)] {
+        let arguments = format!("--duration 1s --rate 200 --outstanding {outstanding}");
+        let report = run(&arguments, Faults::default(), stalling(&[(600, NEVER)]));
+        assert_eq!(report.requests, Requests { due: 200, answered: 120, unanswered, unsent, ..Requests::default() });
+        let Latency { count, p50, p99, max, .. } = report.latency_us;
+        assert_eq!((count, [p50, p99, max]), (200, [1, DRAIN_MS + 390, DRAIN_MS + 400].map(reported)));
+        assert_eq!((report.achieved_share, problems(&report)), (Some(0.6), vec![Kind::MissedRate]));
+        assert!(report.table().contains(&format!("{unanswered} never answered")), "{}", report.table());
+    }
+}
+
+#[test]
+fn a_lost_connection_counts_its_requests_and_the_outage() {
+    let report =
+        run("--duration 3s", Faults { disconnected: 500..1_660, ..Faults::default() }, stalling(&[(400, 1_660)]));
+    let answered = 4 * (3_000 - 1_260);
+    assert_eq!(report.requests, Requests { due: answered + 4, answered, lost: 4, ..Requests::default() });
+    assert_eq!((report.latency_us.count, report.latency_us.max, report.errors.total), (answered + 4, reported(100), 4));
+    assert_eq!((report.longest_silence_ms, problems(&report)), (1_260, vec![Kind::Outage]));
+}
+
+#[test]
+fn clients_reconnect_at_once_and_then_take_turns() {
+    let delays_us = |failures| [0, 1, 2, 3].map(|index| reconnect_delay(failures, index, 4) / 1_000);
+    assert_eq!([0, 1, 2].map(delays_us), [[0; 4], [2_500, 5_000, 7_500, 10_000], [10_000; 4]]);
+    assert_eq!([100, 5_000].map(|connections| reconnect_delay(2, 0, connections) / MS), [100, 1_000]);
+}
+
+#[test]
+fn fast_errors_do_not_improve_the_latency() {
+    let faults = Faults { refusing: 300..NEVER, ..Faults::default() };
+    let report = run("--duration 1s --rate 100", faults, |sent| sent + if sent < 300 { 8 } else { 1 });
+    assert_eq!(report.requests, Requests { due: 100, answered: 30, refused: 70, ..Requests::default() });
+    assert_eq!([report.latency_us.p50, report.latency_of_refused_us.max], [8, 1].map(reported));
+    assert_eq!((report.ops_per_s, problems(&report)), (30.0, vec![Kind::Errors, Kind::MissedRate]));
+}
+
+#[test]
+fn the_backlog_of_the_warm_up_is_not_throughput() {
+    let report = run("--warmup 1s --duration 1s --rate 500", Faults::default(), stalling(&[(500, 1_200)]));
+    // 750 replies arrive inside the window. Of the 250 from the warm-up, one counts as normally in flight.
+    assert_eq!(report.intervals[0].ops_per_s, Some(750.0));
+    assert_eq!((report.ops, report.achieved_share, problems(&report)), (501, Some(1.002), vec![]));
+    assert_eq!((report.latency_us.count, report.latency_us.max), (500, reported(200)));
+}
+
+#[test]
+fn the_report_counts_the_stalls_behind_a_percentile() {
+    let report = run("--duration 2s --rate 1000", Faults::default(), stalling(&[(400, 489), (1_200, 1_289)]));
+    // Each stall delays one request by each of 1 to 89 ms, so 20 of 2,000 take longer than 79 ms.
+    assert_eq!([report.latency_us.p99, report.latency_us.max], [79, 89].map(reported));
+    let warning =
+        "the p99 is determined by 2 separate stalls: run for at least 10 s to estimate how often stalls occur";
+    assert!(report.table().contains(warning), "{}", report.table());
+}
+
+#[test]
+fn the_intervals_show_when_the_server_stalled() {
+    let report = run("--duration 1s --interval 100ms", Faults::default(), stalling(&[(400, 700)]));
+    let rates: Vec<f64> = report.intervals.iter().filter_map(|moment| moment.ops_per_s).collect();
+    assert_eq!(rates, [3_960, 4_000, 4_000, 4_000, 40, 0, 0, 4_000, 4_000, 4_000].map(f64::from));
+    assert_eq!([4, 5, 7, 8].map(|at| report.intervals[at].max_us), [reported(1), None, reported(300), reported(1)]);
+    assert_eq!((report.intervals[5].at_s, report.ops), (0.5, 2_800));
+}
+
+#[test]
+fn an_open_loop_avoids_coordinated_omission_and_a_closed_loop_warns_of_it() {
+    let [closed, open] = ["--duration 2s", "--duration 2s --rate 500 --outstanding 1"]
+        .map(|arguments| run(arguments, Faults::default(), stalling(&[(500, 1_300)])));
+    assert_eq!([closed.latency_us.p99, closed.latency_us.max], [1, 800].map(reported));
+    assert_eq!([&closed, &open].map(|report| report.omission_warning().is_some()), [true, false]);
+    // The eleventh slowest of 1,000 requests is due at 520 ms, and is the third on its connection to be answered.
+    assert_eq!([open.latency_us.p99, open.latency_from_send_us.as_ref().unwrap().p99], [782, 1].map(reported));
+    // Backpressure from the server is not lateness of the generator.
+    assert_eq!((problems(&open), open.generator.lateness_us.unwrap().max), (vec![], Some(0.0)));
+}
+
+#[test]
+fn a_descheduled_generator_reports_its_own_lateness() {
+    let report = run("--duration 1s --rate 200", Faults { descheduled: 500..600, ..Faults::default() }, stalling(&[]));
+    let lateness = report.generator.lateness_us.as_ref().unwrap();
+    assert_eq!([lateness.p99, lateness.max, report.latency_us.max], [90, 100, 101].map(reported));
+    assert_eq!((report.ops_per_s, problems(&report)), (200.0, vec![Kind::GeneratorLate]));
+}
+
+#[test]
+fn a_sweep_finds_the_capacity_of_the_server() {
+    let (bound, mut steps, mut points) = (Duration::from_millis(500), Vec::new(), Vec::new());
+    while let Some(rate) = search::next(&steps, 60.0) {
+        // The server takes one request at a time, for 5 ms: 200 per second.
+        let mut busy_until = 0;
+        let report = run(&format!("--duration 10s --rate {rate}"), Faults::default(), |sent| {
+            busy_until = sent.max(busy_until) + 5;
+            busy_until
+        });
+        let point = Point::new(&report, rate, bound);
+        steps.push((rate, point.held));
+        points.push(point);
+    }
+    let report = SweepReport::new(search::bounds(&steps), bound, points, false, ENVIRONMENT.clone());
+    assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)), "{steps:?}");
+    assert!(report.table().contains("requests/s at p99 <= 500,000 us"), "{}", report.table());
+}

@@ -1,0 +1,80 @@
+//! `corral-bench powercut`: tests whether a disk keeps acknowledged writes through a power loss. Latency measurements cannot
+//! show that.
+//!
+//! A writer fills blocks in each directory. A witness on another machine records, in its *notes*, each write that the disk has
+//! acknowledged. The user cuts the power. After the reboot, the blocks are compared with the notes.
+//!
+//! ```text
+//! run ─┬─ writer ─ blocks, run_dir       witness ─ notes
+//!      └─ link ──────── wire ───────────────┘
+//! verify ── verdict, run_dir, location, notes              after the power cut
+//! ```
+//!
+//! **Invariants**: a write is promised from the moment that the witness has it in a synced file. Exit code 1 means that something
+//! is lost, and nothing else does.
+//!
+//! **Not here**: cutting the power.
+
+mod blocks;
+mod link;
+mod location;
+mod notes;
+mod options;
+mod progress;
+mod run;
+mod run_dir;
+mod verdict;
+mod verify;
+mod wire;
+mod witness;
+mod writer;
+
+pub(crate) use options::PowercutOptions;
+
+use crate::cli::interrupt::{self, SecondInterrupt};
+use crate::cli::output::{print, print_stderr};
+use options::{Part, Source};
+use run::Load;
+use std::path::PathBuf;
+
+const LOST: u8 = 1;
+const NO_VERDICT: u8 = 2;
+
+/// Does one part of the test. Returns the exit code. An error is one line, and says nothing about the disk.
+pub(crate) fn run(options: &PowercutOptions) -> Result<u8, String> {
+    match options.part()? {
+        Part::Witness { listen, notes } => witness::serve(listen, notes).map(|()| 0),
+        Part::Write { dirs, witness } => {
+            let stop = interrupt::listen(SecondInterrupt::EndsTheProcess)?;
+            let load = Load { mode: options.mode, depth: options.depth, bytes: options.size << 20 };
+            Ok(if run::write(dirs, witness, load, &stop)? { 0 } else { NO_VERDICT })
+        }
+        Part::Verify { dirs, notes } => verify_all(dirs, &notes),
+    }
+}
+
+/// Prints the verdict for each directory. A loss in any of them decides the exit code.
+fn verify_all(dirs: &[PathBuf], notes: &Source<'_>) -> Result<u8, String> {
+    let (mut is_lost, mut is_undecided) = (false, false);
+    for dir in dirs {
+        match verify::verify(dir, notes) {
+            Ok(outcome) => {
+                let heading = if dirs.len() > 1 { format!("{}:\n", dir.display()) } else { String::new() };
+                print(&(heading + &outcome.text))?;
+                is_lost |= !outcome.is_kept;
+            }
+            Err(why) => {
+                print_stderr(&why);
+                is_undecided = true;
+            }
+        }
+    }
+    Ok(match (is_lost, is_undecided) {
+        (true, _) => LOST,
+        (false, true) => NO_VERDICT,
+        (false, false) => 0,
+    })
+}
+
+#[cfg(test)]
+mod tests;

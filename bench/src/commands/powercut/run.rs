@@ -1,0 +1,161 @@
+//! The runs of one command, one for each directory: each writes as fast as its disk and the witness allow, until the power is cut
+//! or the user stops it.
+//!
+//! **Invariants**: the witness hears of a write only after the disk has acknowledged it. Once a run has begun, its files are
+//! removed only if it is cancelled. An error may be the first sign of the power cut, so it leaves them.
+//!
+//! **Not here**: which writes are allowed ([`super::writer`]).
+
+use super::link::Link;
+use super::location::Location;
+use super::progress::RunId;
+use super::run_dir::{Claim, Run, RunDir};
+use super::writer::Writer;
+use crate::cli::command_line::quoted;
+use crate::cli::output::print_stderr;
+use crate::host::volume;
+use corral_engine::disk::device::Device;
+use corral_engine::disk::durability::Durability;
+use corral_engine::disk::files::RealFiles;
+use corral_engine::disk::trial::{Mode, Trial};
+use corral_engine::disk::{BlockSize, WriteMode};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::thread;
+
+/// The user is told to pull the plug when this number of writes is noted for every directory.
+const READY: u64 = 500;
+
+/// How a run writes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Load {
+    /// `None`: as a server would.
+    pub(super) mode: Option<Mode>,
+    /// Writes in flight.
+    pub(super) depth: usize,
+    /// Size of all files together.
+    pub(super) bytes: u64,
+}
+
+/// What the runs of a command share.
+struct Runs<'a> {
+    dirs: &'a [PathBuf],
+    witness: &'a str,
+    /// A single-run witness cannot note that a run is cancelled.
+    is_single_run: bool,
+    load: Load,
+    stop: &'a AtomicBool,
+    /// The number of runs that have [`READY`] noted writes.
+    ready: AtomicUsize,
+}
+
+/// Writes in all `dirs` until `stop` is set, and removes the files then. Returns false if a run has failed, and has said why.
+///
+/// # Errors
+/// One line: why no run has begun.
+pub(super) fn write(dirs: &[PathBuf], witness: &str, load: Load, stop: &AtomicBool) -> Result<bool, String> {
+    // A single-run witness that is busy would take a queued `Begin` after the power cut, and overwrite its notes. This request
+    // is harmless, and times out instead.
+    let is_single_run = Link::find(witness, Location::default())?.is_single_run;
+    if is_single_run && dirs.len() > 1 {
+        return Err(format!(
+            "the witness at {witness} records only one run at a time; use the same corral-bench on both machines"
+        ));
+    }
+    let claims = dirs.iter().map(|dir| RunDir::of(dir).claim(&RealFiles)).collect::<Result<Vec<_>, _>>()?;
+    volume::check_room(dirs, load.bytes)?;
+    let runs = Runs { dirs, witness, is_single_run, load, stop, ready: AtomicUsize::new(0) };
+    let runs = &runs;
+    Ok(thread::scope(|scope| {
+        let threads: Vec<_> =
+            dirs.iter().zip(claims).map(|(dir, claim)| scope.spawn(move || runs.run(dir, claim))).collect();
+        threads.into_iter().filter_map(|thread| thread.join().ok()).filter(|is_ok| *is_ok).count() == dirs.len()
+    }))
+}
+
+impl Runs<'_> {
+    /// One run from its start to its end. Returns false if it has failed.
+    fn run(&self, dir: &Path, claim: Claim) -> bool {
+        let ended = self.write_in(dir, claim);
+        let is_ok = ended.is_ok();
+        // After the prompt, one failure may be a drive that was pulled, and the other runs go on.
+        if !is_ok && self.ready.load(Relaxed) < self.dirs.len() {
+            self.stop.store(true, Relaxed);
+        }
+        print_stderr(&ended.map_or_else(
+            |error| error,
+            |noted| {
+                let name = dir.display();
+                format!("stopped after {noted} recorded writes without a power cut; the files in {name} are removed")
+            },
+        ));
+        is_ok
+    }
+
+    /// Returns the number of noted writes.
+    fn write_in(&self, dir: &Path, claim: Claim) -> Result<u64, String> {
+        let run_dir = RunDir::of(dir);
+        let (writer, link) = self.begin(&run_dir, dir)?;
+        self.write_until_stopped(writer, link).map_err(|error| {
+            claim.keep(&RealFiles);
+            let (name, verify) = (run_dir.path().display(), self.verify_command());
+            format!("{error}; {name} is kept: if the power was cut, reboot and run `{verify}`, otherwise delete it")
+        })
+    }
+
+    /// Makes the files, and announces the run to the witness.
+    fn begin(&self, run_dir: &RunDir, dir: &Path) -> Result<(Writer<Device>, Link), String> {
+        let (io, sync) = self.load.mode.unzip();
+        let trial = || Trial::find(dir, run_dir.path());
+        let mode = WriteMode::choose_fastest(run_dir.path(), io, sync, Some(BlockSize::MAX), trial)?;
+        if let Some(why) = Durability::of(dir).why_lost(mode.sync) {
+            print_stderr(&format!("WARNING: {why}, so a power cut may lose writes in {}", dir.display()));
+        }
+        let location = Location::of(dir);
+        let run = Run::new(RunId(SmallRng::from_os_rng().random()), &mode, self.load.bytes, location);
+        let files = run_dir.make(&RealFiles, &run, &mode)?;
+        let device = Device::open(&mode).map_err(|error| format!("cannot open the disk: {error}"))?;
+        let link = Link::begin(self.witness, run.run, location)?;
+        print_stderr(&format!("run {} writes to {} with {}", run.run, run_dir.path().display(), run.mode));
+        Ok((Writer::new(device, &run, files, self.load.depth), link))
+    }
+
+    /// Writes until the stop, and then cancels the run. Returns the number of noted writes.
+    fn write_until_stopped(&self, mut writer: Writer<Device>, mut link: Link) -> Result<u64, String> {
+        let mut noted = 0;
+        while !self.stop.load(Relaxed) {
+            writer.submit();
+            let news = if writer.in_flight() > 0 {
+                if let Device::Ring(ring) = &mut writer.disk {
+                    ring.wait_for_write().map_err(|error| format!("cannot wait for the disk: {error}"))?;
+                }
+                link.report(writer.collect()?)?;
+                link.poll()?
+            } else {
+                Some(link.wait()?)
+            };
+            let Some(news) = news else { continue };
+            writer.noted(news.writes)?;
+            let was_ready = noted >= READY;
+            noted = noted.max(news.writes.count());
+            if noted >= READY && !was_ready && self.ready.fetch_add(1, Relaxed) + 1 == self.dirs.len() {
+                print_stderr(&format!(
+                    "the witness has recorded at least {READY} writes to each directory. Pull the plug at any time, \
+                     and then run: {}",
+                    self.verify_command()
+                ));
+            }
+        }
+        if !self.is_single_run {
+            link.cancel()?;
+        }
+        Ok(noted)
+    }
+
+    fn verify_command(&self) -> String {
+        let dirs: Vec<String> = self.dirs.iter().map(|dir| quoted(&dir.to_string_lossy())).collect();
+        format!("corral-bench powercut {} --verify --witness {}", dirs.join(" "), quoted(self.witness))
+    }
+}

@@ -1,0 +1,165 @@
+//! The witness: records the writes that a writer on another machine reports, and confirms them to the writer or reports them to
+//! the verification after the power cut.
+//!
+//! Each connection has a thread. A writer that has lost power does not close its connection, so connections have an idle timeout.
+//!
+//! **Invariants**: a write is confirmed to the writer only after the file is synced. Invalid input at most closes the sender's
+//! connection.
+//!
+//! **Not here**: the file ([`super::notes`]), the other side ([`super::link`]).
+
+#![expect(clippy::disallowed_methods, reason = "each connection has a thread")]
+
+use super::notes::{Noted, Notes};
+use super::progress::{Acknowledged, RunId};
+use super::wire::{Incoming, Kind, Message};
+use crate::cli::output::{print, print_stderr};
+use parking_lot::Mutex;
+use std::io::{self, ErrorKind, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+use std::thread;
+use std::time::Duration;
+
+/// Further connections are closed at once.
+const CONNECTIONS_MAX: usize = 256;
+/// How long a connection may take for its first message.
+const HELLO: Duration = Duration::from_secs(5);
+/// How long a writer may be silent.
+const SILENCE: Duration = Duration::from_secs(20);
+
+/// Serves until the process is ended.
+///
+/// # Errors
+/// One line: the address or the file cannot be used.
+pub(super) fn serve(address: &str, path: &Path) -> Result<(), String> {
+    let failed = |error| format!("cannot listen on {address}: {error}");
+    let notes = Arc::new(Mutex::new(Notes::open(path)?));
+    let listener = TcpListener::bind(address).map_err(failed)?;
+    let address = listener.local_addr().map_err(failed)?;
+    print(&format!("the witness listens on {address}\n"))?;
+    let (fatal, first_error) = channel();
+    let acceptor = move || {
+        let error = accept(&listener, &notes, &fatal);
+        let _ = fatal.send(format!("cannot listen on {address}: {error}"));
+    };
+    thread::Builder::new().spawn(acceptor).map_err(failed)?;
+    Err(first_error.recv().unwrap_or_else(|_| "the witness has stopped accepting connections".to_owned()))
+}
+
+/// Accepts connections until that fails. An error of the notes goes to `fatal`.
+fn accept(listener: &TcpListener, notes: &Arc<Mutex<Notes>>, fatal: &Sender<String>) -> io::Error {
+    loop {
+        let (stream, peer) = match listener.accept() {
+            Ok(connection) => connection,
+            Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => continue,
+            Err(error) => return error,
+        };
+        if Arc::strong_count(notes) > CONNECTIONS_MAX {
+            print_stderr(&format!("{peer}: refused, because {CONNECTIONS_MAX} connections are open"));
+            continue;
+        }
+        let (notes, fatal) = (notes.clone(), fatal.clone());
+        let connection = move || match attend(stream, &notes) {
+            Ok(ended) => print_stderr(&format!("{peer}: {ended}")),
+            Err(error) => drop(fatal.send(error)),
+        };
+        if let Err(error) = thread::Builder::new().spawn(connection) {
+            print_stderr(&format!("{peer}: refused, because no thread can be started: {error}"));
+        }
+    }
+}
+
+/// Serves a connection to its end. Returns what happened.
+///
+/// # Errors
+/// One line: nothing can be noted any more.
+fn attend(mut stream: TcpStream, notes: &Mutex<Notes>) -> Result<String, String> {
+    let ready = stream
+        .set_nodelay(true)
+        .and_then(|()| stream.set_write_timeout(Some(HELLO)))
+        .and_then(|()| stream.set_read_timeout(Some(HELLO)));
+    let mut incoming = Incoming::default();
+    let first = match ready.and_then(|()| incoming.newest(&mut stream)) {
+        Ok(Some(first)) => first,
+        Ok(None) => return Ok("the connection ended without a message".to_owned()),
+        Err(error) => {
+            // The other side may have another version. It finds this one in the answer.
+            let _ = send(&mut stream, noted_message(Noted::default()));
+            return Ok(why(&error));
+        }
+    };
+    let answer = match first.kind {
+        Kind::Ask => noted_message(notes.lock().runs().of(first.run)),
+        Kind::Find => {
+            let record = notes.lock().runs().find(first.location()).unwrap_or_default();
+            let kind = if record.is_cancelled { Kind::Cancelled } else { Kind::Found };
+            Message::with_location(kind, record.noted.run, record.location)
+        }
+        Kind::Begin => {
+            let begun = notes.lock().begin(first.run, first.location())?;
+            return match begun {
+                Ok(()) => record_run(stream, incoming, first.run, notes),
+                Err(why) => Ok(format!("run {} is refused: {why}", first.run)),
+            };
+        }
+        _ => return Ok("did not identify its run".to_owned()),
+    };
+    Ok(send(&mut stream, answer).err().unwrap_or_else(|| match answer.run {
+        RunId(0) => "has no earlier run".to_owned(),
+        run => format!("looked up run {run}"),
+    }))
+}
+
+/// Notes the writes of a run that has begun, until its connection ends.
+fn record_run(
+    mut stream: TcpStream,
+    mut incoming: Incoming,
+    run: RunId,
+    notes: &Mutex<Notes>,
+) -> Result<String, String> {
+    print_stderr(&format!("run {run} started"));
+    let mut noted = Noted { run, writes: Acknowledged::default() };
+    let mut sent = send(&mut stream, noted_message(noted))
+        .and_then(|()| stream.set_read_timeout(Some(SILENCE)).map_err(|error| error.to_string()));
+    let end = loop {
+        if let Err(end) = sent {
+            break end;
+        }
+        match incoming.newest(&mut stream) {
+            Ok(Some(Message { kind: Kind::Written, run: same, writes }))
+                if same == run && noted.writes.is_within(writes) =>
+            {
+                noted.writes = writes;
+                notes.lock().update(run, |record| record.noted = noted)?;
+                sent = send(&mut stream, noted_message(noted));
+            }
+            Ok(Some(cancel @ Message { kind: Kind::Cancel, .. })) if cancel.run == run => {
+                notes.lock().update(run, |record| record.is_cancelled = true)?;
+                let _ = send(&mut stream, Message { kind: Kind::Cancelled, ..cancel });
+                break "it was cancelled".to_owned();
+            }
+            Ok(Some(other)) => break format!("sent an unexpected message: {other:?}"),
+            Ok(None) => break "the connection was closed".to_owned(),
+            Err(error) => break why(&error),
+        }
+    };
+    Ok(format!("run {run} ended after {} writes: {end}", noted.writes.count()))
+}
+
+fn noted_message(Noted { run, writes }: Noted) -> Message {
+    Message { kind: Kind::Noted, run, writes }
+}
+
+fn send(stream: &mut TcpStream, message: Message) -> Result<(), String> {
+    stream.write_all(&message.encode()).map_err(|error| error.to_string())
+}
+
+fn why(error: &io::Error) -> String {
+    match error.kind() {
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => "the connection timed out".to_owned(),
+        _ => error.to_string(),
+    }
+}

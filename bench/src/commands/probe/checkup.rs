@@ -1,0 +1,102 @@
+//! The measurements that [`crate::commands::doctor`] needs: a quick probe, and a commit after a pause.
+//!
+//! **Not here**: interpreting the results.
+
+use super::figures::{Figures, Floor, Repeats};
+use super::files::Files;
+use super::plan::{Cell, Extent, FLOOR_BYTES, State};
+use super::report::{CellReport, find};
+use super::verdict::QUIET;
+use super::{commits, probe};
+use crate::statistics::omission::StalledTime;
+use crate::statistics::rounds::seed;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+/// Long enough for cores, disk and hypervisor to fall asleep. NVMe disks may do so after 100 ms.
+const PAUSE: Duration = Duration::from_millis(120);
+
+/// The parts of a commit in a directory. Times are the p50 of 4 KiB in µs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Checkup {
+    /// The best way to commit.
+    pub floor: Floor,
+    /// The floor in its fastest and its slowest repeat. If they differ much, somebody else uses the disk.
+    pub floor_range_us: (f64, f64),
+    /// The write alone, which is not durable.
+    pub write_us: Option<f64>,
+    /// The flush of the disk's cache alone.
+    pub flush_us: Option<f64>,
+    /// Whether making a write durable costs nothing.
+    pub flush_is_free: bool,
+    /// A commit to a growing file, with the simplest system calls.
+    pub growing_us: Option<f64>,
+    /// The same to a file whose blocks were written before.
+    pub prepared_us: Option<f64>,
+    /// A commit in each mode that works here.
+    pub modes: Vec<ModeFigures>,
+    /// The best way to commit, each time after a pause in which cores and disk can fall asleep.
+    pub after_pause_us: Option<f64>,
+    /// The time that durable commits spent in stalls, which the medians do not show.
+    #[serde(default)]
+    pub stalled_time: StalledTime,
+}
+
+/// Commits in one mode, such as `uring-direct/dsync`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct ModeFigures {
+    pub mode: String,
+    pub p50_us: f64,
+    /// The lowest p50 of any repeat.
+    pub p50_us_low: f64,
+}
+
+impl Checkup {
+    /// Measures `dir` for about eight seconds.
+    pub(crate) fn measure(dir: &Path, stop: &AtomicBool) -> Result<Checkup, String> {
+        let (report, best) = probe(dir, Extent::Quick, "quick", seed(None), stop)?;
+        let measured = &report.cells;
+        let figures = find(&report.last_cells, best).expect("the floor is one of the last cells");
+        let baseline = Cell::baseline(FLOOR_BYTES);
+        let prepared = Cell { state: State::Zeroed, ..baseline };
+        let p50 = |cell| find(measured, cell).map(|figures| figures.p50_us);
+        let mode = |one: &CellReport| {
+            let Figures { p50_us, p50_us_low, .. } = one.figures;
+            ModeFigures { mode: one.cell.mode.clone(), p50_us, p50_us_low }
+        };
+        Ok(Checkup {
+            floor_range_us: (figures.p50_us_low, figures.p50_us_high),
+            write_us: report.write_p50_us,
+            flush_us: report.flush_p50_us,
+            flush_is_free: report.flush_is_free,
+            growing_us: p50(baseline),
+            prepared_us: p50(prepared),
+            modes: measured.iter().filter(|one| one.cell.state == State::Zeroed.name()).map(mode).collect(),
+            after_pause_us: after_pause(dir, &best, stop)?,
+            stalled_time: report.stalled_time,
+            floor: report.floor,
+        })
+    }
+
+    /// Returns true if something else used the machine, so that the figures are rough.
+    pub(crate) fn is_disturbed(&self) -> bool {
+        let (low, high) = self.floor_range_us;
+        high > low * QUIET
+    }
+
+    /// Commits in a mode such as `uring-direct/dsync`.
+    pub(crate) fn mode(&self, name: &str) -> Option<&ModeFigures> {
+        self.modes.iter().find(|figures| figures.mode == name)
+    }
+}
+
+fn after_pause(dir: &Path, cell: &Cell, stop: &AtomicBool) -> Result<Option<f64>, String> {
+    let mut files = Files::make(dir, seed(None), stop)?;
+    let mut target = files.target(cell)?;
+    let mut repeats = Repeats::none();
+    repeats.add(&commits::measure(cell, &mut target, PAUSE, Duration::from_millis(500), stop)?);
+    Ok(repeats.figures().map(|figures| figures.p50_us))
+}

@@ -1,0 +1,75 @@
+//! The listening side: serves one host at a time until it is interrupted.
+//!
+//! **Invariants**: only one host is served at a time, because two would distort each other's results. Every connection has a
+//! maximum duration and an idle timeout.
+//!
+//! **Not here**: the protocol ([`super::wire`]).
+
+#![expect(clippy::disallowed_methods, reason = "a conversation has a time limit")]
+
+use super::wire::{MESSAGE_MAX, answer, read_handshake, send_facts, send_handshake};
+use crate::cli::output::{print, print_stderr};
+use crate::host::MessageFacts;
+use std::io::{BufReader, ErrorKind};
+use std::net::{TcpListener, TcpStream};
+use std::time::{Duration, Instant};
+
+/// How long the other side may say nothing.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// Much longer than a measurement between the continents.
+const VISIT_MAX: Duration = Duration::from_secs(120);
+
+/// Answers at `address`. Returns only with an error, of one line.
+pub(crate) fn listen(address: &str) -> Result<(), String> {
+    let failed = |error| format!("cannot listen on {address}: {error}");
+    let listener = TcpListener::bind(address).map_err(failed)?;
+    let own = listener.local_addr().map_err(failed)?;
+    print(&format!(
+        "{own} is listening for `corral-bench probe --to` from other hosts. Press Ctrl-C when they are done\n"
+    ))?;
+    let facts = MessageFacts::inspect();
+    loop {
+        match listener.accept() {
+            Ok((stream, from)) => print_stderr(&match visit(&stream, &facts) {
+                Ok(count) => format!("{from} has measured {count} round trips"),
+                Err(why) => format!("{from} {why}"),
+            }),
+            Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
+            Err(error) => return Err(failed(error)),
+        }
+    }
+}
+
+/// Answers one host. Returns the number of its messages.
+fn visit(stream: &TcpStream, facts: &MessageFacts) -> Result<u64, String> {
+    let limits = stream.set_read_timeout(Some(SILENCE_MAX)).and_then(|()| stream.set_write_timeout(Some(SILENCE_MAX)));
+    limits.and_then(|()| stream.set_nodelay(true)).map_err(|error| format!("cannot be answered: {error}"))?;
+    let (mut from, mut to) = (BufReader::with_capacity(MESSAGE_MAX, stream), stream);
+    let understood = read_handshake(&mut from);
+    // The other side learns from it which version this one has.
+    send_handshake(&mut to)?;
+    understood?;
+    send_facts(&mut to, facts)?;
+    let begin = Instant::now();
+    answer(&mut from, &mut to, || begin.elapsed() < VISIT_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+
+    #[test]
+    fn a_stranger_is_answered_and_sent_away() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut stranger = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        stranger.write_all(b"corral-probe\0\x09").unwrap();
+        let (stream, _) = listener.accept().unwrap();
+        let why = visit(&stream, &MessageFacts::default()).unwrap_err();
+        assert!(why.starts_with("has version 9 "), "{why}");
+        drop(stream);
+        let mut received = Vec::new();
+        stranger.read_to_end(&mut received).unwrap();
+        assert_eq!(received, b"corral-probe\0\x01");
+    }
+}

@@ -1,0 +1,35 @@
+//! `corral-bench probe --to HOST` and `probe --listen`: measure round trips between two hosts, and name the settings of both
+//! that make them longer.
+//!
+//! ```text
+//!        ┌─ listen
+//! wire ──┴─ round_trips ─ link ─ report
+//! ```
+//!
+//! **Not here**: disks; what the network means for servers ([`crate::commands::predict`]).
+
+mod link;
+mod listen;
+mod report;
+mod round_trips;
+mod wire;
+
+pub(crate) use link::Link;
+pub(super) use listen::listen;
+
+use crate::cli::output::Output;
+use crate::host::MessageFacts;
+use report::NetworkReport;
+use std::path::Path;
+use std::time::Duration;
+
+/// Where the listening side is, if nothing else is said: beside the ports of the servers.
+pub(super) const PORT: u16 = 2889;
+
+/// Measures round trips to the listening side at `host` in five rounds of this length, and prints the report.
+pub(super) fn measure(host: &str, round: Duration, seed: u64, json: Option<&Path>) -> Result<(), String> {
+    let output = Output::open(json)?;
+    let (facts, latencies) = round_trips::measure(host, round, seed)?;
+    let report = NetworkReport::new(host, &latencies, [MessageFacts::inspect(), facts]);
+    output.write(&report.table(), &report)
+}

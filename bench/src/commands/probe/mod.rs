@@ -1,0 +1,321 @@
+//! `corral-bench probe DIR`: measures the baseline latency (the *floor*) of a directory's disk, with which other measurements
+//! are compared. Three variants of the command have their own modules: `floors` compares several disks, `programs` measures
+//! the log of a program and checks it against a limit, and `hosts` measures the network path to another host.
+//!
+//! It reports the file system and the devices of the directory. Then it appends to files in every mode in
+//! which a server can write its log, through the same code, and names the best mode.
+//!
+//! ```text
+//! options ─ plan ─ rounds ─┬─ files ─ commits ─┐
+//!                          └─ engine, echo ────┴─ figures ─ verdict ─ report
+//! ```
+//!
+//! **Invariants**: a mode that the file system refuses is reported with its reason, and the others go on. The
+//! files are removed, however the run ends. An interrupt ends the run early, with a report if everything was
+//! measured at least once.
+//!
+//! **Not here**: a server, and so batches and queues. One commit here is one write.
+
+pub(crate) mod checkup;
+mod commits;
+mod distribution;
+mod echo;
+mod engine;
+pub(crate) mod figures;
+mod files;
+pub(crate) mod floors;
+mod hosts;
+mod options;
+pub(crate) mod plan;
+mod programs;
+mod report;
+mod rounds;
+mod service_times;
+mod timer;
+mod verdict;
+
+pub(crate) use hosts::Link;
+pub(crate) use options::ProbeOptions;
+pub(crate) use service_times::{ServiceTimes, WakeUp};
+
+use crate::cli::interrupt;
+use crate::cli::output::{Output, SCHEMA, print_stderr};
+use crate::host::volume::VolumeGuard;
+use crate::host::{IS_DEBUG, Machine};
+use crate::statistics::omission::StalledTime;
+use crate::statistics::rounds::{seed, shuffled};
+use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::durability::Durability;
+use corral_engine::disk::filesystem::FileSystem;
+use figures::{Figures, Floor, Measured, best, finalists, write_only};
+use files::Files;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
+use programs::Length;
+use report::{Parameters, ProbeReport, Refused};
+use rounds::Results;
+use std::fs;
+use std::io::{self, IsTerminal};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use verdict::Facts;
+
+/// Runs the probe and prints the report. Returns the exit code. The outer error is an invalid option, or that there is no
+/// verdict about a program. The inner one is a failed measurement. Both are one line.
+pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> {
+    if let Some(address) = &options.listen {
+        return Ok(hosts::listen(address).map(|()| 0));
+    }
+    let dirs = options.dirs()?;
+    if IS_DEBUG {
+        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
+    }
+    let json = options.json.as_deref();
+    let Some(dir) = dirs.first() else {
+        let host = options.to.as_deref().expect("clap requires it without a directory");
+        // There are five rounds.
+        let round = Duration::from_millis(if options.quick { 200 } else { 1_000 });
+        return Ok(hosts::measure(host, round, seed(options.seed), json).map(|()| 0));
+    };
+    match options.program() {
+        Some(program) => {
+            programs::run(program, dir, options.p99, if options.quick { Length::QUICK } else { Length::DEFAULT }, json)
+                .map(Ok)
+        }
+        None => Ok(floor(dirs, options).map(|()| 0)),
+    }
+}
+
+fn floor(dirs: &[PathBuf], options: &ProbeOptions) -> Result<(), String> {
+    let stop = interrupt::listen(interrupt::SecondInterrupt::HasNoEffect)?;
+    let _guard = VolumeGuard::start(dirs, &stop)?;
+    let output = Output::open(options.json.as_deref())?;
+    let [dir] = dirs else {
+        let rounds = if options.quick { 10 } else { 30 };
+        let report = floors::FloorsReport::measure(dirs, rounds, seed(options.seed), &stop)?;
+        return output.write(&report.table(), &report);
+    };
+    let (extent, name) = match (options.quick, options.full) {
+        (true, _) => (Extent::Quick, "quick"),
+        (_, true) => (Extent::Full, "full"),
+        _ => (Extent::Default, "default"),
+    };
+    let (report, _) = probe(dir, extent, name, seed(options.seed), &stop)?;
+    output.write(&report.table(), &report)
+}
+
+/// The floor for a server's write: the lowest latency of a durable append in a directory, one at a time, on a zeroed
+/// file, with the best of the modes that `auto` can pick. It is measured round by round, between measurements of
+/// servers.
+#[derive(Debug)]
+pub(crate) struct FloorRounds {
+    plan: Plan,
+    results: Results,
+}
+
+impl FloorRounds {
+    /// For appends of `bytes`. Measures nothing yet.
+    pub(crate) fn new(bytes: usize) -> FloorRounds {
+        let plan = Plan::floor(bytes);
+        FloorRounds { results: Results::none(&plan), plan }
+    }
+
+    /// Measures one round in `dir`. Takes about a third of a second.
+    ///
+    /// # Errors
+    /// One line: why no durable append works there.
+    pub(crate) fn add(&mut self, dir: &Path, seed: u64, stop: &AtomicBool) -> Result<(), String> {
+        let mut files = Files::make(dir, seed, stop)?;
+        let order = shuffled(&self.plan.items, 1, seed).remove(0);
+        self.results.add_round(&order, &mut files, stop, &ProgressBar::hidden());
+        if self.results.cells().is_empty() { Err(why_no_floor(&self.results, dir)) } else { Ok(()) }
+    }
+
+    /// The time that the commits of all rounds spent in stalls.
+    pub(crate) fn stalled_time(&self) -> StalledTime {
+        let mut time = StalledTime::default();
+        self.results.add_to(&mut time);
+        time
+    }
+
+    /// The floor and the p50 of a TCP echo in µs, over all rounds.
+    pub(crate) fn floor(&self) -> Option<(Floor, f64)> {
+        let (cell, _) = best(&self.results.cells())?;
+        Some((floor_of(&self.results, cell)?, self.results.figures(Item::Echo)?.p50_us))
+    }
+}
+
+/// Measures in `dir` what a prediction needs. Takes about five seconds.
+///
+/// # Errors
+/// One line: why that is not possible there.
+pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<ServiceTimes, String> {
+    let mut files = Files::make(dir, seed, stop)?;
+    let auto = files.log_mode()?;
+    let plan = Plan::short(ServiceTimes::items((auto.io, auto.sync)));
+    let bar = progress(plan.len());
+    let results = Results::of(&plan, seed, &mut files, stop, &bar);
+    bar.finish_and_clear();
+    match ServiceTimes::of(&results, (auto.io, auto.sync)) {
+        _ if stop.load(Relaxed) => Err("interrupted before everything was measured".into()),
+        Some(times) => Ok(times),
+        None => Err(why_no_floor(&results, dir)),
+    }
+}
+
+/// The floor of this cell. The same cell with pauses gives the median with pauses.
+fn floor_of(results: &Results, cell: Cell) -> Option<Floor> {
+    let Figures { p50_us, p99_us, mean_us, .. } = results.figures(Item::Commits(cell))?;
+    Some(Floor {
+        mode: cell.mode(),
+        state: cell.state.name().to_owned(),
+        bytes: cell.bytes,
+        p50_us,
+        p99_us,
+        paced_p50_us: results.figures(Item::Paced(cell)).map(|figures| figures.p50_us),
+        mean_us,
+        rounds_p50_us: results.p50s_us(Item::Commits(cell)),
+    })
+}
+
+fn why_no_floor(results: &Results, dir: &Path) -> String {
+    let why = results.refused.iter().find(|(item, _)| matches!(item, Item::Commits(cell) if cell.is_durable()));
+    let why = why.map_or("nothing was measured".to_owned(), |(item, why)| format!("{item}: {why}"));
+    format!("no durable write works in {} ({why})", dir.display())
+}
+
+/// Measures the survey, then the final with its fastest cells. Also returns the best of them.
+fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -> Result<(ProbeReport, Cell), String> {
+    let survey = Plan::survey(extent);
+    let mut files = Files::make(dir, seed, stop)?;
+    let (file_system, block_device) = (FileSystem::of(dir), BlockDevice::of(dir));
+    let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let load_average = load_average.split(' ').next().unwrap_or_default().to_owned();
+    let auto = files.log_mode()?;
+    let bar = progress(survey.len());
+    let first = Results::of(&survey, seed, &mut files, stop, &bar);
+    let finalists = finalists(&first.measured(), (auto.io, auto.sync));
+    let mode = (auto.io, auto.sync);
+    let plan = (survey, Plan::last(extent, &finalists).with(ServiceTimes::items(mode)));
+    bar.inc_length(plan.1.len() as u64);
+    let results = Results::of(&plan.1, seed, &mut files, stop, &bar);
+    bar.set_message("removing the files");
+    let file_bytes = files.bytes();
+    drop(files);
+    bar.finish_and_clear();
+    if first.rounds == 0 || results.rounds == 0 {
+        return Err("interrupted before the first round was complete".into());
+    }
+    let between: Vec<_> = results.cells().into_iter().filter(|(cell, _)| finalists.contains(cell)).collect();
+    let (best, ratios) = best(&between).ok_or_else(|| why_no_floor(&first, dir))?;
+    let service_times = ServiceTimes::of(&results, mode);
+    let is_compared = |one: &Measured| (one.cell.bytes, one.cell.depth) == (FLOOR_BYTES, 1);
+    let (survey, mut last) = (first.measured(), results.measured());
+    last.retain(is_compared);
+    let durability = Durability::new(file_system.as_ref(), block_device.as_ref());
+    let why_volatile = durability.volatile.as_ref().map(ToString::to_string);
+    let figures = |item| results.figures(item);
+    let (engine, flush, echo) = (figures(Item::Engine), figures(Item::Flush), figures(Item::Echo));
+    let facts = Facts {
+        survey: &survey,
+        last: &last,
+        best: last.iter().find(|one| one.cell == best).expect("the final has measured it"),
+        floor: floor_of(&results, best).expect("the final has measured it"),
+        ratios: &ratios,
+        engine: engine.as_ref(),
+        flush: flush.as_ref(),
+        echo: echo.as_ref(),
+        device: block_device.as_ref(),
+        why_volatile: why_volatile.as_deref(),
+        auto: &format!("{}/{}", auto.io, auto.sync),
+        load_average: &load_average,
+    };
+    let p50 = |figures: Option<&Figures>| figures.map(|figures| figures.p50_us);
+    let refused = first.refused.iter().filter_map(|(item, why)| match item {
+        Item::Commits(cell) => Some(Refused::new(cell, why, block_device.as_ref())),
+        _ => None,
+    });
+    let mut stalled_time = StalledTime::default();
+    first.add_to(&mut stalled_time);
+    results.add_to(&mut stalled_time);
+    let report = ProbeReport {
+        benchmark: "probe".to_owned(),
+        schema: SCHEMA,
+        floor: facts.floor.clone(),
+        engine_p50_us: p50(facts.engine),
+        engine_p99_us: facts.engine.and_then(|figures| figures.p99_us),
+        echo_p50_us: p50(facts.echo),
+        write_p50_us: p50(write_only(&last, FLOOR_BYTES)),
+        flush_p50_us: p50(facts.flush),
+        flush_is_free: facts.flush_is_free(),
+        stalled_time,
+        why_volatile: why_volatile.clone(),
+        auto: facts.auto.to_owned(),
+        auto_block_bytes: auto.block.bytes(),
+        verdict: facts.lines().iter().map(|(name, text)| format!("{name}: {text}")).collect(),
+        refused: refused.collect(),
+        file_system,
+        service_times,
+        environment: Machine::inspect().with_logs_in([dir]),
+        load_average: load_average.clone(),
+        parameters: Parameters {
+            extent: name.to_owned(),
+            rounds: plan.0.rounds,
+            last_rounds: plan.1.rounds,
+            cell_ms: plan.0.time.as_millis() as u64,
+            file_bytes,
+            seed,
+        },
+        interrupted: stop.load(Relaxed),
+        cells: report::cells(&survey),
+        last_cells: report::cells(&last),
+        block_device,
+    };
+    Ok((report, best))
+}
+
+/// A progress line, on a terminal only.
+fn progress(measurements: usize) -> ProgressBar {
+    let target = if io::stderr().is_terminal() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+    let style = ProgressStyle::with_template("{pos:>4} of {len} [{bar:24}] {wide_msg}").expect("a valid template");
+    ProgressBar::with_draw_target(Some(measurements as u64), target).with_style(style.progress_chars("=> "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_measures_or_explains_every_cell_and_cleans_up() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let (report, _) = probe(dir.path(), Extent::Quick, "quick", 1, &AtomicBool::new(false)).unwrap();
+        assert_eq!(report.cells.len() + report.refused.len(), Plan::survey(Extent::Quick).items.len());
+        assert!(report.floor.p50_us > 0.0 && report.echo_p50_us > Some(0.0) && report.flush_p50_us > Some(0.0));
+        assert!(report.floor.paced_p50_us > Some(0.0) && report.engine_p50_us > Some(0.0));
+        assert!(report.table().contains(&report.floor.mode), "{}", report.table());
+        assert!(report.file_system.is_some());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn the_floor_has_the_requested_size() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let mut rounds = FloorRounds::new(65_536);
+        assert!(rounds.floor().is_none());
+        (0..2).for_each(|seed| rounds.add(dir.path(), seed, &AtomicBool::new(false)).unwrap());
+        let (floor, echo_us) = rounds.floor().unwrap();
+        assert!(echo_us > 0.0);
+        assert!(floor.bytes == 65_536 && floor.p50_us > 0.0 && floor.paced_p50_us > Some(0.0), "{floor:?}");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn an_interrupt_leaves_no_files() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let why = probe(dir.path(), Extent::Quick, "quick", 1, &AtomicBool::new(true)).unwrap_err();
+        assert!(why.starts_with("interrupted"), "{why}");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+        assert!(probe(&dir.path().join("none"), Extent::Quick, "quick", 1, &AtomicBool::new(false)).is_err());
+    }
+}

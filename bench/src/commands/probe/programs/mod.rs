@@ -1,0 +1,123 @@
+//! `corral-bench probe DIR --for PROGRAM`: measures the log of a program on a disk before the program is installed, and checks it
+//! against a limit if there is one.
+//!
+//! ```text
+//! table ─ log ─ limit ─ report
+//! ```
+//!
+//! **Invariant**: nothing is left in the directory.
+//!
+//! **Not here**: comparing I/O modes ([`crate::commands::probe`]).
+
+mod limit;
+mod log;
+mod report;
+mod table;
+
+pub(crate) use table::Program;
+
+use super::files::Files;
+use super::progress;
+use crate::cli::interrupt::{self, SecondInterrupt};
+use crate::cli::output::{Output, print_stderr};
+use crate::host::Machine;
+use crate::host::volume::VolumeGuard;
+use crate::statistics::histogram::histogram;
+use corral_engine::disk::durability::Durability;
+use hdrhistogram::Histogram;
+use limit::Decision;
+use log::Writer;
+use report::{Measured, ProgramReport};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The progress is shown, and the limit checked, at this interval.
+const STEP: Duration = Duration::from_millis(500);
+
+/// How long to measure.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Length {
+    usual: Duration,
+    /// While there are too few commits to check the limit.
+    longest: Duration,
+}
+
+impl Length {
+    pub(super) const QUICK: Length = Length { usual: Duration::from_secs(2), longest: Duration::from_secs(15) };
+    pub(super) const DEFAULT: Length = Length { usual: Duration::from_secs(10), longest: Duration::from_secs(60) };
+}
+
+/// Measures, and prints the report. `user_limit` replaces the limit of the program. Returns the exit code: 1 if the disk fails, and
+/// 2 if there is a limit but no verdict.
+///
+/// # Errors
+/// One line: why nothing could be measured.
+pub(super) fn run(
+    program: Program,
+    dir: &Path,
+    user_limit: Option<Duration>,
+    length: Length,
+    json: Option<&Path>,
+) -> Result<u8, String> {
+    let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
+    let _guard = VolumeGuard::start([dir], &stop)?;
+    let output = Output::open(json)?;
+    let needs = program.needs();
+    let limit = match (user_limit, needs.limit) {
+        (Some(limit), _) => Some((limit, "--p99".to_owned())),
+        (None, published) => published
+            .map(|(limit, source)| (limit, format!("the recommended maximum for the p99 sync latency ({source})"))),
+    };
+    let mut writer = Writer::create(needs.way, Files::make(dir, 1, &stop)?, &stop)?;
+    let latencies = measure(&mut writer, limit.as_ref().map(|(limit, _)| *limit), length, &stop)?;
+    let measured = Measured {
+        dir: &dir.display().to_string(),
+        latencies: &latencies,
+        commit: writer.description.clone(),
+        why_volatile: Durability::of(dir).volatile.map(|why| why.to_string()),
+        limit,
+    };
+    drop(writer);
+    let report = ProgramReport::new(&needs, measured, Machine::inspect().with_logs_in([dir]));
+    output.write(&report.table(), &report)?;
+    Ok(match report.fits {
+        Some(fits) => u8::from(!fits),
+        None if report.limit_us.is_some() => 2,
+        None => 0,
+    })
+}
+
+/// Commits for the usual time, and longer while the `limit` is undecided. Returns the latencies in ns.
+fn measure(
+    writer: &mut Writer<'_>,
+    limit: Option<Duration>,
+    Length { usual, longest }: Length,
+    stop: &AtomicBool,
+) -> Result<Histogram<u64>, String> {
+    let bar =
+        progress(usual.as_secs() as usize).with_message("seconds").with_finish(indicatif::ProgressFinish::AndClear);
+    let (mut latencies, mut elapsed, mut is_extended) = (histogram(), Duration::ZERO, false);
+    loop {
+        let step = writer.commit_for(STEP, stop)?;
+        if stop.load(Relaxed) {
+            return Err("interrupted before the measurement was complete".to_owned());
+        }
+        elapsed += Duration::from_nanos((step.mean() * step.len() as f64) as u64);
+        latencies += step;
+        bar.set_position(elapsed.as_secs());
+        // The sum of the latencies is rounded.
+        if elapsed + STEP / 2 < usual {
+            continue;
+        }
+        if elapsed >= longest || limit.is_none_or(|limit| Decision::of(&latencies, limit).fits().is_some()) {
+            return Ok(latencies);
+        }
+        if !std::mem::replace(&mut is_extended, true) {
+            let (commits, seconds) = (latencies.len(), longest.as_secs());
+            let text = format!("{commits} commits are too few to check the limit: measuring for up to {seconds} s");
+            bar.suspend(|| print_stderr(&text));
+            bar.set_length(seconds);
+        }
+    }
+}

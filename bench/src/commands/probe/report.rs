@@ -1,0 +1,543 @@
+//! The report of a probe. Its table and its JSON come from one [`ProbeReport`], which a saved file can be read into.
+//!
+//! **Invariants**: scripts rely on the names in the JSON. Every cell of the plan is in `cells` or `refused`,
+//! unless the run was interrupted. A field that released versions did not write has a default, so that their reports open.
+//!
+//! **Not here**: measuring; interpreting the results ([`super::verdict`]).
+
+use super::figures::{self, Figures, Floor, Measured};
+use super::plan::{Cell, STATES, State, size_name};
+use super::service_times::ServiceTimes;
+use crate::cli::table::Table;
+use crate::host::Machine;
+use crate::statistics::omission::StalledTime;
+use corral_engine::disk::LogIo;
+use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::filesystem::FileSystem;
+use serde::{Deserialize, Serialize};
+use std::fmt::Write;
+
+/// A cell by its names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct CellName {
+    pub mode: String,
+    pub io: String,
+    pub sync: String,
+    pub state: String,
+    pub bytes: usize,
+    pub depth: usize,
+}
+
+impl CellName {
+    fn of(cell: &Cell) -> CellName {
+        let Cell { io, sync, state, bytes, depth } = *cell;
+        let (io, sync, state) = (io.to_string(), sync.to_string(), state.name().to_owned());
+        CellName { mode: cell.mode(), io, sync, state, bytes, depth }
+    }
+
+    fn is_durable(&self) -> bool {
+        self.sync != "none"
+    }
+
+    /// The same with one commit in flight.
+    fn alone(&self) -> CellName {
+        CellName { depth: 1, ..self.clone() }
+    }
+}
+
+/// A cell and its figures.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct CellReport {
+    /// The cell.
+    #[serde(flatten)]
+    pub cell: CellName,
+    /// Its figures.
+    #[serde(flatten)]
+    pub figures: Figures,
+    /// Its p50 divided by the p50 of the baseline of its size.
+    pub p50_to_baseline: Option<f64>,
+}
+
+/// A cell that could not be measured.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Refused {
+    /// The cell.
+    #[serde(flatten)]
+    pub cell: CellName,
+    /// The reason.
+    pub why: String,
+}
+
+impl Refused {
+    /// `why` is the error of the system. If the write was smaller than the device's block, the reason says
+    /// so.
+    pub(crate) fn new(cell: &Cell, why: &str, device: Option<&BlockDevice>) -> Refused {
+        let block = device.and_then(|device| device.logical_block_bytes).unwrap_or(0);
+        let is_below = cell.io == LogIo::UringDirect && (cell.bytes as u64) < block;
+        let why = if is_below {
+            format!("smaller than the device's block size of {block} B ({why})")
+        } else {
+            why.to_owned()
+        };
+        Refused { cell: CellName::of(cell), why }
+    }
+}
+
+/// The options of the run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct Parameters {
+    pub extent: String,
+    pub rounds: usize,
+    /// Rounds of the fastest cells.
+    pub last_rounds: usize,
+    pub cell_ms: u64,
+    pub file_bytes: u64,
+    pub seed: u64,
+}
+
+/// The result of a probe.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ProbeReport {
+    /// Always `probe`.
+    pub benchmark: String,
+    /// The version of the names below.
+    #[serde(default)]
+    pub schema: u64,
+    /// The lowest latency of a durable commit of 4 KiB.
+    pub floor: Floor,
+    /// The p50 of a commit of 100 bytes through the server's log, in µs.
+    pub engine_p50_us: Option<f64>,
+    /// The p99 of the same, in µs.
+    pub engine_p99_us: Option<f64>,
+    /// The p50 of a TCP echo over loopback, in µs.
+    pub echo_p50_us: Option<f64>,
+    /// The p50 of a direct write of 4 KiB that is not made durable, in µs.
+    pub write_p50_us: Option<f64>,
+    /// The p50 of a flush of the device's cache, in µs.
+    pub flush_p50_us: Option<f64>,
+    /// True if making a write durable costs nothing ([`super::verdict`]).
+    pub flush_is_free: bool,
+    /// The time that durable commits spent in stalls, which the percentiles do not show.
+    #[serde(default)]
+    pub stalled_time: StalledTime,
+    /// Why a power loss deletes synced data there.
+    pub why_volatile: Option<String>,
+    /// The mode that a server picks by default.
+    pub auto: String,
+    /// The block size that a server picks by default, in bytes.
+    pub auto_block_bytes: usize,
+    /// What `predict` needs; `None` if something could not be measured.
+    pub service_times: Option<ServiceTimes>,
+    /// The lines at the end of the table, which interpret the figures.
+    pub verdict: Vec<String>,
+    /// The file system of the directory.
+    pub file_system: Option<FileSystem>,
+    /// The device below the file system.
+    pub block_device: Option<BlockDevice>,
+    /// The machine and the build.
+    pub environment: Machine,
+    /// Load of the machine before the run: the kernel's average over one minute.
+    pub load_average: String,
+    /// The options of the run.
+    pub parameters: Parameters,
+    /// True if an interrupt ended the run early.
+    pub interrupted: bool,
+    /// All measured cells.
+    pub cells: Vec<CellReport>,
+    /// The fastest cells and what they are compared with, measured again.
+    pub last_cells: Vec<CellReport>,
+    /// The cells that could not be measured.
+    pub refused: Vec<Refused>,
+}
+
+/// The figures of one cell.
+pub(crate) fn find(cells: &[CellReport], cell: Cell) -> Option<&Figures> {
+    named(cells, &CellName::of(&cell))
+}
+
+fn named<'a>(cells: &'a [CellReport], cell: &CellName) -> Option<&'a Figures> {
+    cells.iter().find(|one| one.cell == *cell).map(|one| &one.figures)
+}
+
+/// Measured cells for the report.
+pub(crate) fn cells(measured: &[Measured]) -> Vec<CellReport> {
+    let report = |one: &Measured| {
+        let baseline = figures::find(measured, Cell::baseline(one.cell.bytes));
+        let ratio = baseline.map(|baseline| one.figures.p50_us / baseline.p50_us);
+        let p50_to_baseline = ratio.map(|ratio| (ratio * 1000.0).round() / 1000.0);
+        CellReport { cell: CellName::of(&one.cell), figures: one.figures.clone(), p50_to_baseline }
+    };
+    measured.iter().map(report).collect()
+}
+
+fn line(out: &mut String, name: &str, text: &str) {
+    writeln!(out, "{name:<10} {text}").expect("a string grows");
+}
+
+impl ProbeReport {
+    /// The report for people.
+    pub(crate) fn table(&self) -> String {
+        let mut out = String::new();
+        self.put_head(&mut out);
+        let mut sizes: Vec<usize> = self.cells.iter().map(|one| one.cell.bytes).collect();
+        sizes.sort_unstable();
+        sizes.dedup();
+        for bytes in sizes {
+            self.put_states(&mut out, bytes);
+        }
+        self.put_details(&mut out);
+        self.put_depths(&mut out);
+        self.put_refused(&mut out);
+        out.push('\n');
+        let parts = [
+            ("write only", self.write_p50_us, "4 KiB with direct I/O, zeroed file, not durable"),
+            ("flush only", self.flush_p50_us, "fdatasync of a file without new data"),
+            ("TCP echo", self.echo_p50_us, "160 B over loopback to another thread and back"),
+        ];
+        for (name, us, what) in parts {
+            if let Some(us) = us {
+                line(&mut out, name, &format!("{us:.1} us  ({what})"));
+            }
+        }
+        out.push('\n');
+        for (name, text) in self.verdict.iter().filter_map(|text| text.split_once(": ")) {
+            line(&mut out, name, text);
+        }
+        out
+    }
+
+    fn put_head(&self, out: &mut String) {
+        if self.environment.build_profile == "debug" {
+            line(out, "WARNING", "this is a debug build, so the results are meaningless: use cargo build --release");
+        }
+        if self.interrupted {
+            line(out, "WARNING", "interrupted: some cells are missing or were measured too few times");
+        }
+        if let Some(warning) = self.stalled_time.warning() {
+            line(out, "WARNING", &format!("{warning}, which the percentiles do not show"));
+        }
+        if let Some(fs) = &self.file_system {
+            if let Some(why) = &self.why_volatile {
+                line(out, "WARNING", &format!("{} is VOLATILE: {why}", fs.dir));
+            }
+            if fs.is_served() {
+                let text = format!(
+                    "{} is on {}: the results depend on the file server, not on a local device",
+                    fs.dir, fs.kind
+                );
+                line(out, "WARNING", &text);
+            }
+            line(out, "directory", &format!("{}: {} on {} ({})", fs.dir, fs.kind, fs.device, fs.options));
+        }
+        match &self.block_device {
+            Some(device) => put_device(out, "device", device),
+            None => line(out, "device", "unknown (no block device, or the kernel does not report it)"),
+        }
+        line(out, "log", &format!("a server uses {} here, with blocks of {} B", self.auto, self.auto_block_bytes));
+        let m = &self.environment;
+        let machine = format!(
+            "corral-bench {} ({}), Linux {}, {} x {}",
+            m.client_version, m.build_profile, m.kernel, m.cores, m.cpu_model
+        );
+        line(out, "machine", &machine);
+        let p = &self.parameters;
+        let (rounds, last, ms, mib) = (p.rounds, p.last_rounds, p.cell_ms, p.file_bytes >> 20);
+        let cells = self.cells.len() + self.refused.len();
+        line(
+            out,
+            "measured",
+            &format!(
+                "{cells} cells in {rounds} rounds, the fastest in {last} more, {ms} ms each; files of {mib} MiB; \
+                 seed {}",
+                p.seed
+            ),
+        );
+    }
+
+    /// One size: the p50 of each mode, with one column per state of the file.
+    fn put_states(&self, out: &mut String, bytes: usize) {
+        let baseline = find(&self.cells, Cell::baseline(bytes));
+        let ratios = if baseline.is_some() { " (ratio to pwrite/fdatasync on a growing file)" } else { "" };
+        writeln!(out, "\n{}, one at a time: p50 us{ratios}", size_name(bytes)).expect("a string grows");
+        let mut table = Table::new().min_widths(&[0, 16, 16, 16, 16]);
+        table.row("", STATES.map(State::name));
+        let mut modes: Vec<&CellName> = Vec::new();
+        for cell in self.cells.iter().map(|one| &one.cell).filter(|cell| (cell.bytes, cell.depth) == (bytes, 1)) {
+            if !modes.iter().any(|known| known.mode == cell.mode) {
+                modes.push(cell);
+            }
+        }
+        for mode in modes {
+            let p50 = |state: State| {
+                let cell = CellName { state: state.name().to_owned(), ..mode.clone() };
+                match (named(&self.cells, &cell), baseline) {
+                    (Some(found), Some(to)) => format!("{:.1} ({:.2})", found.p50_us, found.p50_us / to.p50_us),
+                    (Some(found), None) => format!("{:.1}", found.p50_us),
+                    (None, _) => "-".to_owned(),
+                }
+            };
+            table.row(&name_of(mode), STATES.map(p50));
+        }
+        *out += &table.to_string();
+    }
+
+    /// All figures of all modes at the size of the floor on a zeroed file, and of the fastest cells.
+    fn put_details(&self, out: &mut String) {
+        let is_shown = |one: &&CellReport| {
+            let CellName { state, bytes, depth, .. } = &one.cell;
+            state == State::Zeroed.name() && (*bytes, *depth) == (self.floor.bytes, 1)
+        };
+        let size = size_name(self.floor.bytes);
+        let rows = sorted(self.cells.iter().filter(is_shown)).map(|one| (name_of(&one.cell), one)).collect();
+        self.put_rows(out, &format!("{size}, zeroed file, one at a time"), rows);
+        let name = |one: &CellReport| {
+            let mark = if self.is_best(&one.cell) { "* " } else { "  " };
+            format!("{mark}{}, {} file", name_of(&one.cell), one.cell.state)
+        };
+        let rows = sorted(self.last_cells.iter()).map(|one| (name(one), one)).collect();
+        self.put_rows(out, &format!("{size}, the fastest (* the best), measured again"), rows);
+    }
+
+    fn is_best(&self, cell: &CellName) -> bool {
+        let Floor { mode, state, bytes, .. } = &self.floor;
+        (&cell.mode, &cell.state, cell.bytes, cell.depth) == (mode, state, *bytes, 1)
+    }
+
+    /// The cells with more than one write in flight.
+    fn put_depths(&self, out: &mut String) {
+        let deep = self.cells.iter().map(|one| &one.cell).filter(|cell| cell.depth > 1);
+        let deep: Vec<CellName> = deep.map(CellName::alone).collect();
+        let position_of = |one: &CellReport| deep.iter().position(|cell| *cell == one.cell.alone());
+        let mut rows: Vec<&CellReport> = self.cells.iter().filter(|one| position_of(one).is_some()).collect();
+        // The sort is stable: cells that differ only in depth stand together, and the rest keeps the order of
+        // the plan.
+        rows.sort_by_key(|one| (position_of(one), one.cell.depth));
+        let name = |one: &CellReport| {
+            let CellName { state, bytes, depth, .. } = &one.cell;
+            let mode = name_of(&one.cell);
+            format!("{mode}, {}, {state}, {depth} in flight", size_name(*bytes))
+        };
+        if !rows.is_empty() {
+            self.put_rows(out, "more than one in flight", rows.into_iter().map(|one| (name(one), one)).collect());
+        }
+    }
+
+    fn put_rows(&self, out: &mut String, title: &str, rows: Vec<(String, &CellReport)>) {
+        let mut table = Table::new();
+        table.blank_row();
+        table.row(title, ["p50 us", "p90 us", "p99 us", "max us", "commits/s", "CPU us each"]);
+        for (name, one) in rows {
+            let f = &one.figures;
+            let latencies = [Some(f.p50_us), f.p90_us, f.p99_us, Some(f.max_us)];
+            let latencies = latencies.map(|us| us.map_or("-".to_owned(), |us| format!("{us:.1}")));
+            let costs = [format!("{:.0}", f.commits_per_s), format!("{:.1}", f.cpu_us_per_commit)];
+            table.row(&name, latencies.into_iter().chain(costs));
+        }
+        *out += &table.to_string();
+    }
+
+    /// The refused cells, grouped by reason, because many cells have the same one.
+    fn put_refused(&self, out: &mut String) {
+        let mut reasons: Vec<(&str, Vec<String>)> = Vec::new();
+        for Refused { cell, why } in &self.refused {
+            let what = format!("{} {}", cell.mode, size_name(cell.bytes));
+            match reasons.iter_mut().find(|(reason, _)| reason == why) {
+                Some((_, cells)) if cells.contains(&what) => {}
+                Some((_, cells)) => cells.push(what),
+                None => reasons.push((why, vec![what])),
+            }
+        }
+        if !reasons.is_empty() {
+            out.push_str("\nnot supported here\n");
+        }
+        for (why, cells) in reasons {
+            writeln!(out, "  {why}: {}", cells.join(", ")).expect("a string grows");
+        }
+    }
+}
+
+/// The fastest first, and those that are not durable last.
+fn sorted<'a>(rows: impl Iterator<Item = &'a CellReport>) -> impl Iterator<Item = &'a CellReport> {
+    let mut rows: Vec<&CellReport> = rows.collect();
+    rows.sort_by(|a, b| {
+        let unsafe_last = b.cell.is_durable().cmp(&a.cell.is_durable());
+        unsafe_last.then(a.figures.p50_us.total_cmp(&b.figures.p50_us))
+    });
+    rows.into_iter()
+}
+
+fn name_of(cell: &CellName) -> String {
+    if cell.is_durable() { cell.mode.clone() } else { format!("{} (unsafe)", cell.mode) }
+}
+
+fn put_device(out: &mut String, name: &str, device: &BlockDevice) {
+    let unknown = || "unknown".to_owned();
+    let bytes = |bytes: Option<u64>| bytes.map_or_else(unknown, |bytes| format!("{bytes} B"));
+    let known = |yes: &str, no: &str, is: Option<bool>| match is {
+        Some(true) => yes.to_owned(),
+        Some(false) => no.to_owned(),
+        None => format!("{yes}: unknown"),
+    };
+    let text = |text: &Option<String>| text.clone().unwrap_or_else(unknown);
+    let partition_note =
+        device.partition.as_ref().map_or(String::new(), |partition| format!(" (partition {partition})"));
+    let file = device.file.as_ref().map_or(String::new(), |file| format!(" (file {file})"));
+    let first = format!(
+        "{}{partition_note}{file}: model {}, driver {}, {}, scheduler {}",
+        device.name,
+        text(&device.model),
+        text(&device.driver),
+        known("rotational", "not rotational", device.rotational),
+        text(&device.scheduler)
+    );
+    line(out, name, &first);
+    let second = format!(
+        "blocks {} logical, {} physical; write cache: {}; {}",
+        bytes(device.logical_block_bytes),
+        bytes(device.physical_block_bytes),
+        text(&device.write_cache),
+        known("FUA", "no FUA", device.fua)
+    );
+    line(out, "", &second);
+    for below in &device.below {
+        put_device(out, "  on", below);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::figures::tests::measured;
+    use super::super::plan::FLOOR_BYTES;
+    use super::*;
+    use corral_engine::disk::LogSync;
+
+    fn report() -> ProbeReport {
+        let mut all = vec![
+            measured(LogIo::UringDirect, LogSync::Dsync, State::Grow, 190.0, 40.0),
+            measured(LogIo::UringDirect, LogSync::Dsync, State::Zeroed, 100.0, 27.0),
+            measured(LogIo::UringDirect, LogSync::None, State::Zeroed, 50.0, 20.0),
+            measured(LogIo::Pwrite, LogSync::Fdatasync, State::Grow, 200.0, 40.0),
+            measured(LogIo::Pwrite, LogSync::Fdatasync, State::Zeroed, 110.0, 42.0),
+        ];
+        let mut deep = all[1].clone();
+        deep.cell.depth = 8;
+        all.push(deep);
+        let file_system =
+            FileSystem { dir: "/x".into(), kind: "tmpfs".into(), device: "tmpfs".into(), options: "rw".into() };
+        let below = BlockDevice { name: "sda".into(), logical_block_bytes: Some(4096), ..BlockDevice::default() };
+        let device = BlockDevice { name: "dm-0".into(), below: vec![below.clone()], ..BlockDevice::default() };
+        let refused = |sync, bytes| {
+            let cell = Cell { io: LogIo::UringDirect, sync, state: State::Zeroed, bytes, depth: 1 };
+            Refused::new(&cell, "writing: Invalid argument (os error 22)", Some(&below))
+        };
+        ProbeReport {
+            benchmark: "probe".into(),
+            schema: crate::cli::output::SCHEMA,
+            floor: Floor {
+                mode: all[1].cell.mode(),
+                state: "zeroed".into(),
+                bytes: FLOOR_BYTES,
+                p50_us: 100.0,
+                p99_us: None,
+                paced_p50_us: Some(100.0),
+                mean_us: Some(105.0),
+                rounds_p50_us: vec![100.0],
+            },
+            engine_p50_us: Some(101.0),
+            engine_p99_us: None,
+            echo_p50_us: Some(16.0),
+            write_p50_us: Some(50.0),
+            flush_p50_us: None,
+            flush_is_free: false,
+            stalled_time: StalledTime::default(),
+            why_volatile: Some("tmpfs is in memory".into()),
+            auto: "uring-direct/dsync".into(),
+            auto_block_bytes: 4096,
+            service_times: None,
+            verdict: vec!["best mode: this one".into()],
+            file_system: Some(file_system),
+            block_device: Some(device),
+            environment: Machine::inspect(),
+            load_average: "0.50".into(),
+            parameters: Parameters {
+                extent: "quick".into(),
+                rounds: 3,
+                last_rounds: 9,
+                cell_ms: 80,
+                file_bytes: 32 << 20,
+                seed: 1,
+            },
+            interrupted: false,
+            cells: cells(&all),
+            last_cells: cells(&all[1..4]),
+            refused: vec![refused(LogSync::Dsync, 512), refused(LogSync::None, 512), refused(LogSync::Dsync, 512)],
+        }
+    }
+
+    #[test]
+    fn the_json_keeps_its_names() {
+        let json = serde_json::to_value(report()).unwrap();
+        let floor = serde_json::json!({
+            "mode": "uring-direct/dsync", "state": "zeroed", "bytes": 4096, "p50_us": 100.0, "p99_us": null,
+            "paced_p50_us": 100.0, "mean_us": 105.0, "rounds_p50_us": [100.0]
+        });
+        assert_eq!(json["floor"], floor);
+        assert_eq!((&json["echo_p50_us"], &json["benchmark"]), (&16.0.into(), &"probe".into()));
+        let cell = &json["cells"][0];
+        assert_eq!(
+            (&cell["io"], &cell["sync"], &cell["state"]),
+            (&"uring-direct".into(), &"dsync".into(), &"grow".into())
+        );
+        for (name, value) in [("p50_us", 190.0), ("p50_to_baseline", 0.95), ("cpu_us_per_commit", 40.0)] {
+            assert_eq!(cell[name], value, "{name}");
+        }
+        assert!(cell["max_us"].is_number() && cell["commits_per_s"].is_number());
+        assert_eq!(json["refused"][0]["bytes"], 512);
+        assert_eq!(json["block_device"]["below"][0]["logical_block_bytes"], 4096);
+        assert_eq!(json["file_system"]["file_system"], "tmpfs");
+    }
+
+    #[test]
+    fn a_saved_report_is_read_as_it_was() {
+        let json = serde_json::to_value(report()).unwrap();
+        let read: ProbeReport = serde_json::from_value(json.clone()).unwrap();
+        assert_eq!(serde_json::to_value(&read).unwrap(), json);
+        assert_eq!(read.table(), report().table());
+    }
+
+    #[test]
+    fn the_table_has_every_part_and_is_aligned() {
+        let table = report().table();
+        for part in [
+            "VOLATILE",
+            "directory  /x: tmpfs on tmpfs (rw)",
+            "device     dm-0: model unknown",
+            "  on       sda: model unknown",
+            "blocks 4096 B logical, unknown physical",
+            "log        a server uses uring-direct/dsync here, with blocks of 4096 B",
+            "uring-direct/dsync             190.0 (0.95)                -     100.0 (0.50)                -\n",
+            "uring-direct/none (unsafe)                -                -      50.0 (0.25)                -\n",
+            "\n* uring-direct/dsync, zeroed file",
+            "uring-direct/dsync, 4 KiB, zeroed, 8 in flight",
+            "  smaller than the device's block size of 4096 B (writing: Invalid argument (os error 22)): \
+             uring-direct/dsync 512 B, \
+             uring-direct/none 512 B\n",
+            "write only 50.0 us",
+            "best mode  this one\n",
+        ] {
+            assert!(table.contains(part), "{part} is not in\n{table}");
+        }
+        let width = |start: &str| {
+            let rows = table.lines().skip_while(|line| !line.starts_with(start)).take_while(|line| !line.is_empty());
+            let widths: Vec<usize> = rows.map(|row| row.len()).collect();
+            assert!(widths.iter().all(|width| *width == widths[0]) && widths.len() > 2, "{start}:\n{table}");
+        };
+        width("4 KiB, zeroed file, one at a time");
+        width("4 KiB, the fastest");
+        width("more than one in flight");
+        let details = table.lines().skip_while(|line| !line.starts_with("4 KiB, zeroed file")).nth(1).unwrap();
+        assert!(details.starts_with("uring-direct/dsync "), "{details}");
+    }
+}

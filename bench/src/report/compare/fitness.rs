@@ -1,0 +1,72 @@
+//! Which reports can be compared: complete and valid ones, each once.
+//!
+//! **Invariant**: a report that is left out is named, with the reason.
+//!
+//! **Not here**: reports that cannot be read ([`crate::report::saved`]).
+
+use crate::report::saved::{Figures, Saved};
+use std::path::Path;
+
+/// The reports of both sides that can be compared, and a line about each other one.
+#[derive(Debug, Default)]
+pub(crate) struct Fit {
+    pub before: Vec<Saved>,
+    pub after: Vec<Saved>,
+    pub left_out: Vec<String>,
+    /// What the other reports say about themselves.
+    pub warnings: Vec<String>,
+}
+
+impl Fit {
+    /// Selects the reports.
+    ///
+    /// # Errors
+    /// One line if one side has none.
+    pub(crate) fn of(before: Vec<(&Path, Saved)>, after: Vec<(&Path, Saved)>) -> Result<Fit, String> {
+        let mut fit = Fit::default();
+        let from_before = before.len();
+        let all: Vec<(&Path, Saved)> = before.into_iter().chain(after).collect();
+        let why = |at: usize| {
+            let (_, report) = &all[at];
+            let same = all[..at].iter().find(|(_, other)| other.json == report.json);
+            let same = same.map(|(name, _)| format!("is the same run as {}", name.display()));
+            same.or_else(|| why_unfit(&report.figures))
+        };
+        let reasons: Vec<Option<String>> = (0..all.len()).map(why).collect();
+        for (at, ((name, report), why)) in all.into_iter().zip(reasons).enumerate() {
+            let name = name.display();
+            if let Some(why) = why {
+                fit.left_out.push(format!("{name} {why}"));
+                continue;
+            }
+            fit.warnings.extend(warnings(&report).iter().map(|warning| format!("{name}: {warning}")));
+            if at < from_before { fit.before.push(report) } else { fit.after.push(report) }
+        }
+        for (side, name) in [(&fit.before, "before"), (&fit.after, "after")] {
+            if side.is_empty() {
+                return Err(format!("no run from {name} the change can be compared: {}", fit.left_out.join("; ")));
+            }
+        }
+        Ok(fit)
+    }
+}
+
+/// Why the figures of a run are not those that its options ask for.
+fn why_unfit(figures: &Figures) -> Option<String> {
+    match figures {
+        Figures::Load(load) if load.interrupted => Some(format!("was interrupted after {} s", load.seconds)),
+        Figures::Load(load) => load.problems.first().map(|problem| format!("is not valid: {}", problem.why)),
+        Figures::Sweep(sweep) if sweep.interrupted => Some("was interrupted before its search finished".to_owned()),
+        Figures::Sweep(sweep) => sweep.why_not_valid().map(|why| format!("is not valid: {why}")),
+        // Only complete rounds are in the report, also after an interrupt.
+        Figures::Disks(_) => None,
+    }
+}
+
+fn warnings(report: &Saved) -> Vec<String> {
+    match &report.figures {
+        Figures::Disks(disks) => disks.warnings.clone(),
+        Figures::Load(load) => load.omission_warning().into_iter().collect(),
+        Figures::Sweep(_) => Vec::new(),
+    }
+}

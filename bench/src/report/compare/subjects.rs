@@ -1,0 +1,93 @@
+//! What two sides of a comparison have in common: the same load, or the same configurations of disks.
+//!
+//! **Invariant**: if a side has several files, each file is one repeat, because the rounds of one run share the state
+//! of the machine. With one file on each side, its rounds are the repeats.
+//!
+//! **Not here**: statistics.
+
+use super::condition::Metric;
+use crate::commands::disks::Table;
+use crate::report::saved::{Figures, Saved};
+use std::collections::BTreeMap;
+
+/// A metric on one side.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Side {
+    /// The figure of each file, as its report shows it.
+    pub shown: Vec<f64>,
+    /// What is compared: the same, or the rounds of the only file.
+    pub repeats: Vec<f64>,
+}
+
+/// The metrics of a subject.
+pub(crate) type Metrics = BTreeMap<Metric, Side>;
+
+/// The subjects of one side by name, in the order of the reports. A load has one subject without a name.
+pub(crate) fn subjects(files: &[Saved], by_round: bool) -> Vec<(String, Metrics)> {
+    let mut subjects: Vec<(String, Metrics)> = Vec::new();
+    let mut indices: BTreeMap<String, usize> = BTreeMap::new();
+    for file in files {
+        for Figure { subject, metric, shown, rounds } in figures(file) {
+            let index = *indices.entry(subject).or_insert_with_key(|name| {
+                subjects.push((name.clone(), Metrics::new()));
+                subjects.len() - 1
+            });
+            let Some(shown) = shown else { continue };
+            let side = subjects[index].1.entry(metric).or_default();
+            side.shown.push(shown);
+            if by_round && !rounds.is_empty() { side.repeats.extend(rounds) } else { side.repeats.push(shown) }
+        }
+    }
+    subjects
+}
+
+/// A figure of a report, and its rounds if it has them.
+struct Figure {
+    subject: String,
+    metric: Metric,
+    shown: Option<f64>,
+    rounds: Vec<f64>,
+}
+
+fn figures(file: &Saved) -> Vec<Figure> {
+    let single = |metric, shown| Figure { subject: String::new(), metric, shown, rounds: Vec::new() };
+    match &file.figures {
+        Figures::Load(load) => {
+            let it = &load.latency_us;
+            let latencies =
+                [(Metric::P50, it.p50), (Metric::P90, it.p90), (Metric::P99, it.p99), (Metric::P99_9, it.p99_9)];
+            let all = latencies.into_iter().chain([(Metric::Ops, Some(load.ops_per_s))]);
+            all.map(|(metric, shown)| single(metric, shown)).collect()
+        }
+        Figures::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],
+        Figures::Disks(disks) => {
+            let rows = disks.tables.iter().flat_map(|table| table.rows.iter().map(move |row| (table, row)));
+            let figures = rows.flat_map(|(table, row)| {
+                let subject = format!("{}: {}", title(table), disks.stable_name(row.cell));
+                // Short rounds have no p99.
+                let p99s_us: Option<Vec<f64>> = row.rounds.p99_us.iter().copied().collect();
+                [
+                    (Metric::P50, Some(row.figures.p50_us), row.rounds.p50_us.clone()),
+                    (Metric::P99, row.figures.p99_us, p99s_us.unwrap_or_default()),
+                    (Metric::P99_9, row.figures.p99_9_us, Vec::new()),
+                    (Metric::Ops, Some(row.figures.ops_per_s), row.rounds.ops_per_s.clone()),
+                ]
+                .map(|(metric, shown, rounds)| Figure {
+                    subject: subject.clone(),
+                    metric,
+                    shown,
+                    rounds,
+                })
+            });
+            figures.collect()
+        }
+    }
+}
+
+/// The load and the scene, such as `1x1, 1000 nodes`.
+fn title(table: &Table) -> String {
+    let nodes = (table.nodes > 0).then(|| format!("{} nodes", table.nodes));
+    let noise = Some(&table.noise).filter(|noise| !matches!(noise.as_str(), "" | "none"));
+    let parts = [Some(table.load.clone()), nodes, noise.map(|noise| format!("noise: {noise}"))];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,190 @@
+//! The page of a load.
+//!
+//! **Not here**: drawing.
+
+use super::numbers::{listed, percentile, sentence, short, time};
+use super::page::{Lead, Page, Section};
+use super::rows::Rank;
+use super::table::{Table, number};
+use super::{budget, curves, environment, slow_writes, stalls, time_series};
+use crate::cli::numbers::counted;
+use crate::commands::load::observe::Server;
+use crate::commands::load::report::{Environment, Latency, LoadReport, Parameters, Steadiness};
+use crate::statistics::percentiles::points;
+use maud::html;
+use serde_json::Value;
+
+/// The page of a report.
+pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
+    let about = html! { "The fraction of requests that took at most this time. The curve ends where fewer \
+    than ten were slower." };
+    let sections = [
+        Some(latency(load)),
+        curves::section("Tail latency", about, vec![("all requests".into(), true, points(&load.percentiles_us))], 1),
+        time_series::section("Over time", steadiness(load), &load.intervals, &load.events),
+        stalls::section("", &load.longest_stalls),
+        budget::section(&[("this load".into(), Rank::Other, load.budget.clone())], &[]),
+        slow_writes::section("", load.servers.iter().flat_map(|server| &server.slowest_writes)),
+        environment::findings(&load.environment.machine),
+        Some(environment::section(&load.environment.machine, servers(&load.servers, &load.environment), json)),
+    ];
+    let (verdict, summary) = verdict(load);
+    let interrupted =
+        load.interrupted.then(|| "The run was interrupted. The results cover only the time before that.".to_owned());
+    let problems = load.problems.iter().map(|problem| {
+        // The figures of a server that failed are right.
+        let what = if problem.kind.is_failure() { "the server failed" } else { "these results are not valid" };
+        sentence(&format!("{what}: {}", problem.why))
+    });
+    let warnings = load.warnings.iter().map(|warning| sentence(warning));
+    Page {
+        origin: environment::origin("load", &load.environment.machine),
+        verdict,
+        lead: Lead::default(),
+        summary,
+        warnings: problems.chain(interrupted).chain(warnings).collect(),
+        sections: sections.into_iter().flatten().collect(),
+        command: load.command.clone(),
+    }
+}
+
+/// What the workload consists of.
+pub(super) fn operations(parameters: &Parameters) -> &'static str {
+    match parameters.workload.as_str() {
+        "set" | "create" | "sequential" => "writes",
+        "get" => "reads",
+        _ => "operations",
+    }
+}
+
+fn verdict(load: &LoadReport) -> (String, Vec<String>) {
+    let p = &load.environment.parameters;
+    let operations = operations(p);
+    let Some(done) = Some(load.ops_per_s).filter(|done| *done > 0.0) else {
+        return (format!("No {operations} succeeded"), vec![]);
+    };
+    // A short run has no p99, and perhaps nothing but a longest latency.
+    let it = &load.latency_us;
+    let high = [(it.p99, percentile(100.0)), (it.p90, percentile(10.0)), (it.max, "all".to_owned())];
+    let within = high.into_iter().find_map(|(us, share)| Some(format!(", {share} of them within {}", time(us?))));
+    let verdict = match p.rate {
+        Some(rate) if done < rate * 0.99 => {
+            format!("The server completed {} of the requested {} {operations} per second", short(done), short(rate))
+        }
+        _ => format!("{} {operations} per second{}", short(done), within.unwrap_or_default()),
+    };
+    let connections = counted(p.connections, "connection", "connections");
+    let pace = match p.rate {
+        Some(rate) => format!("open loop: {} requests per second scheduled over {connections}", short(rate)),
+        None => format!(
+            "closed loop: {connections}, always with {} in flight on each",
+            counted(p.outstanding, "request", "requests")
+        ),
+    };
+    let (size, seconds, warmup) = (&p.value_size, short(load.seconds), short(p.warmup_s));
+    let mut summary = vec![
+        sentence(&format!("{pace}, for {seconds} s after {warmup} s of warm-up. The value size is {size} bytes")),
+        format!("The workload is {}, on {}.", p.workload, p.tree_in_words()),
+    ];
+    if load.errors.total > 0 {
+        let kinds: Vec<String> =
+            load.errors.by_kind.iter().map(|(kind, count)| format!("{count} {}", kind.replace('_', " "))).collect();
+        summary.push(format!("Errors: {}.", listed(&kinds)));
+    }
+    let advice = load.servers.iter().find_map(Server::why_no_breakdown);
+    summary.extend(advice.map(|advice| format!("To see where the time went in the server, {advice}.")));
+    (verdict, summary)
+}
+
+fn latency(load: &LoadReport) -> Section {
+    let mut rows: Vec<(String, &Latency)> = Vec::new();
+    if load.latency_by_operation_us.len() > 1 {
+        rows.extend(load.latency_by_operation_us.iter().map(|(name, latency)| (name.clone(), latency)));
+    }
+    let all = if load.latency_from_send_us.is_some() { "all, from the scheduled time" } else { "all" };
+    rows.push((all.to_owned(), &load.latency_us));
+    rows.extend(load.latency_from_send_us.iter().map(|latency| ("all, from the send time".to_owned(), latency)));
+    let row = |(name, it): (String, &Latency)| {
+        let figures = [it.p50, it.p90, it.p99, it.p99_9, it.max].map(|us| number(us, 1));
+        (name == all, std::iter::once(name).chain(figures).collect())
+    };
+    Section {
+        heading: "Latency".into(),
+        about: html! {},
+        chart: html! {},
+        numbers: Some(Table {
+            caption: "Latency in µs".into(),
+            head: ["requests", "p50 µs", "p90 µs", "p99 µs", "p99.9 µs", "max µs"].map(str::to_owned).to_vec(),
+            rows: rows.into_iter().map(row).collect(),
+        }),
+        is_open: true,
+    }
+}
+
+/// Whether the latency stayed the same.
+fn steadiness(load: &LoadReport) -> String {
+    match load.steadiness {
+        Some(it @ Steadiness { change: None, .. }) => match it.words() {
+            Some(words) => format!("The run was not steady: {words}."),
+            None => "The latency was steady.".to_owned(),
+        },
+        Some(Steadiness { change: Some(change), from_s, .. }) => {
+            format!("From second {} on, latency was {} times as high as before.", short(from_s), short(change))
+        }
+        None => String::new(),
+    }
+}
+
+/// The lines about the servers in the section on the environment.
+pub(super) fn servers(servers: &[Server], environment: &Environment) -> Vec<(String, String)> {
+    let server = |it: &Server| {
+        let parts = [Some(&it.address), it.mode.as_ref(), it.version.as_ref()];
+        let head = ("Server".to_owned(), parts.into_iter().flatten().cloned().collect::<Vec<_>>().join(", "));
+        let line = |(label, text): (&str, String)| (sentence(label).trim_end_matches('.').to_owned(), text);
+        std::iter::once(head).chain(it.lines().into_iter().map(line)).collect::<Vec<_>>()
+    };
+    let generator = "the processor, memory and kernel above are those of the load generator";
+    let generator = (!environment.embedded).then(|| ("Client".to_owned(), generator.to_owned()));
+    generator.into_iter().chain(servers.iter().flat_map(server)).chain(storage(environment)).collect()
+}
+
+/// The disk of a server that the benchmark started itself.
+fn storage(environment: &Environment) -> Vec<(String, String)> {
+    let storage = environment.storage.as_ref();
+    storage.map(|it| ("Storage".to_owned(), format!("{} on {}", it.kind, it.device))).into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::commands::load::report::tests::report;
+    use crate::report::saved::{Figures, Saved};
+    use serde_json::{Value, json};
+
+    fn headline(change: impl FnOnce(&mut Value)) -> String {
+        let mut report = serde_json::to_value(report(Some(500.0), |_| ())).unwrap();
+        change(&mut report);
+        let Figures::Load(load) = Saved::parse(report.to_string().as_bytes()).unwrap().figures else { panic!() };
+        super::verdict(&load).0.replace('\u{202f}', " ")
+    }
+
+    #[test]
+    fn a_server_that_failed_has_valid_figures() {
+        let mut report = serde_json::to_value(report(Some(500.0), |_| ())).unwrap();
+        let problem = |kind: &str| json!({ "kind": kind, "why": "no reply" });
+        report["problems"] = json!([problem("outage"), problem("generator_busy")]);
+        let Figures::Load(load) = Saved::parse(report.to_string().as_bytes()).unwrap().figures else { panic!() };
+        let warnings = super::page(&load, &report).warnings;
+        assert_eq!(warnings[..2], ["The server failed: no reply.", "These results are not valid: no reply."]);
+    }
+
+    #[test]
+    fn the_headline_of_a_short_run_has_what_there_is() {
+        let without = |names: &'static [&str]| {
+            headline(move |report| names.iter().for_each(|name| report["latency_us"][*name] = json!(null)))
+        };
+        assert_eq!(without(&[]), "500 operations per second, 99 % of them within 990 µs");
+        assert_eq!(without(&["p99"]), "500 operations per second, 90 % of them within 900 µs");
+        assert_eq!(without(&["p99", "p90"]), "500 operations per second, all of them within 1 ms");
+        assert_eq!(headline(|report| report["ops_per_s"] = json!(0.0)), "No operations succeeded");
+    }
+}

@@ -1,0 +1,221 @@
+//! `corral-bench report`: a saved report as one HTML file that people can forward, with charts, their numbers, and how to get
+//! them again, or as a picture or a row of a Markdown table, which have only its main result.
+//!
+//! A page is drawn from the report itself, right after a run or when it was read from a file. So both pages are the same.
+//!
+//! ```text
+//! report ─┬─ disks ─┬─ budget, curves, matrix, … ─┬─ rows, lines   charts
+//!         ├─ load ──┤         sections of a page  └─ table         their numbers
+//!         └─ sweep ─┘
+//! report ─── best ──── card, markdown
+//! ```
+//!
+//! **Invariants**: the file loads nothing and needs no script. Drawing is pure: the same report gives the same
+//! bytes.
+//!
+//! **Not here**: measuring, and judging who won.
+
+mod axis;
+mod best;
+mod budget;
+pub(crate) mod card;
+mod curves;
+mod disks;
+mod environment;
+mod hosts;
+mod lines;
+mod load;
+mod markdown;
+mod matrix;
+mod numbers;
+mod page;
+mod rates;
+mod rows;
+mod slow_writes;
+mod stalls;
+mod sweep;
+mod table;
+mod time_series;
+mod verdict;
+
+use crate::cli::output::{Draw, PageFile, cannot_write, create, overwrite, print, print_stderr};
+use crate::commands::load::report::LoadReport;
+use crate::commands::load::report::sweep::SweepReport;
+use crate::report::saved::{Figures, Saved};
+use best::Best;
+use markdown::HEAD;
+use serde::Serialize;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+
+/// The options of `corral-bench report`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = format!("Table header for --row:\n\n{HEAD}\n|{}", "---|".repeat(HEAD.matches('|').count() - 1)))]
+pub(crate) struct ReportOptions {
+    /// A report that `load` or `disks` wrote with --json
+    pub file: PathBuf,
+
+    /// Write the HTML page to this file [default: the name of the report with the extension .html]
+    #[arg(long, value_name = "FILE")]
+    pub html: Option<PathBuf>,
+
+    /// Instead of HTML, print a `disks` report as one Markdown table row: its best Corral server with one write at a
+    /// time, with 95 % confidence intervals in parentheses
+    #[arg(long, conflicts_with = "html")]
+    pub row: bool,
+
+    /// Instead of HTML, write the result of --row to this file as a small SVG image, for a forum post or an issue
+    #[arg(long, value_name = "FILE", conflicts_with = "html")]
+    pub svg: Option<PathBuf>,
+}
+
+/// Shows a saved report. The outer error is a file that cannot be shown like that.
+pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String> {
+    let saved = Saved::read(&options.file)?;
+    if !options.row && options.svg.is_none() {
+        return Ok(write(options, &saved));
+    }
+    let file = options.file.display();
+    let Figures::Disks(disks) = &saved.figures else {
+        return Err(format!("{file} is a `load` report; --row and --svg require a `disks` report"));
+    };
+    let best = Best::of(disks).map_err(|why| format!("{file} {why}"))?;
+    if let Some(why) = best.unlike_others.as_ref().filter(|_| options.row) {
+        return Err(format!("{file} {why}"));
+    }
+    // Neither a row nor a picture has room for them.
+    disks.warnings.iter().for_each(|warning| print_stderr(&format!("WARNING: {warning}")));
+    let drawn = options.svg.as_ref().map_or(Ok(()), |name| write_card(name, options, &best));
+    Ok(drawn.and_then(|()| match options.row {
+        true => print(&format!("{}\n", markdown::row(&best))),
+        false => Ok(()),
+    }))
+}
+
+/// Writes a result as a picture. Prints the name of its file, unless standard output is for the row.
+fn write_card(name: &Path, options: &ReportOptions, best: &Best<'_>) -> Result<(), String> {
+    if name == options.file {
+        return Err(format!("{} is the report itself: choose another file with --svg", name.display()));
+    }
+    let file = create(name)?;
+    overwrite(&file, card::draw(best).as_bytes()).map_err(|error| cannot_write(name, &error))?;
+    if options.row { Ok(()) } else { print(&format!("{}\n", name.display())) }
+}
+
+/// Writes a saved report as a page and prints the name of its file.
+fn write(options: &ReportOptions, saved: &Saved) -> Result<(), String> {
+    let name = options.html.clone().unwrap_or_else(|| options.file.with_extension("html"));
+    if name == options.file {
+        return Err(format!("{} is the report itself: choose another file with --html", name.display()));
+    }
+    PageFile::open(&name)?.write(saved)?;
+    print(&format!("{}\n", name.display()))
+}
+
+impl Draw for Saved {
+    fn draw(&self) -> String {
+        let page = match &self.figures {
+            Figures::Disks(report) => disks::page(report, &self.json),
+            Figures::Load(report) => load::page(report, &self.json),
+            Figures::Sweep(report) => sweep::page(report, &self.json),
+        };
+        page.document()
+    }
+}
+
+impl Draw for crate::commands::disks::DisksReport {
+    fn draw(&self) -> String {
+        disks::page(self, &json(self)).document()
+    }
+}
+
+impl Draw for LoadReport {
+    fn draw(&self) -> String {
+        load::page(self, &json(self)).document()
+    }
+}
+
+impl Draw for SweepReport {
+    fn draw(&self) -> String {
+        sweep::page(self, &json(self)).document()
+    }
+}
+
+/// A page lists all facts that the JSON has, whatever their names are.
+fn json(report: &impl Serialize) -> Value {
+    serde_json::to_value(report).expect("a report is JSON")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// The reports that the commands write, as JSON.
+    fn reports() -> [Value; 2] {
+        let load = crate::commands::load::report::tests::report(Some(500.0), |_| ());
+        [serde_json::to_value(load).unwrap(), serde_json::to_value(crate::commands::disks::example()).unwrap()]
+    }
+
+    fn page(report: &Value) -> String {
+        Saved::parse(report.to_string().as_bytes()).unwrap().draw()
+    }
+
+    /// Changes every value in `json`, those in lists and objects included.
+    fn change(json: &mut Value, with: &dyn Fn(&mut Value)) {
+        match json {
+            Value::Array(items) => items.iter_mut().for_each(|item| change(item, with)),
+            Value::Object(fields) => fields.iter_mut().for_each(|(_, field)| change(field, with)),
+            _ => with(json),
+        }
+    }
+
+    #[test]
+    fn text_from_a_report_is_never_markup() {
+        for mut report in reports() {
+            // The benchmark and the tree are enumerations, and a report with other text in them is refused.
+            let benchmark = report["benchmark"].clone();
+            change(&mut report, &|value| {
+                if value.is_string() && value.as_str() != Some("flat") {
+                    *value = json!("</style><script>alert('1')</script>\"");
+                }
+            });
+            report["benchmark"] = benchmark;
+            let page = page(&report);
+            assert!(page.contains("&lt;script&gt;") && !page.contains("<script"), "{page}");
+        }
+    }
+
+    #[test]
+    fn the_page_of_a_large_comparison_is_small() {
+        let [_, mut report] = reports();
+        let (cell, row) = (report["cells"][1].clone(), report["tables"][0]["rows"][1].clone());
+        let numbered = |value: &Value, key: &str, number: Value| {
+            let mut value = value.clone();
+            value[key] = number;
+            value
+        };
+        report["cells"] = (0..1000).map(|nth| numbered(&cell, "mode", json!(format!("mode {nth}")))).collect();
+        report["tables"][0]["rows"] = (0..1000).map(|nth| numbered(&row, "cell", json!(nth))).collect();
+        let table = report["tables"][0].clone();
+        report["tables"] = ["1x1", "4x1", "10x1", "16x64"].map(|load| numbered(&table, "load", json!(load))).into();
+        let page = page(&report);
+        assert!(page.len() < 500_000 && page.contains("slowest"), "{} bytes", page.len());
+    }
+
+    #[test]
+    fn no_number_breaks_a_page() {
+        for report in reports() {
+            for number in [json!(0.0), json!(-5.5), json!(1e-300), json!(1e300)] {
+                let mut strange = report.clone();
+                change(&mut strange, &|value| {
+                    if value.is_f64() {
+                        *value = number.clone();
+                    }
+                });
+                let page = page(&strange);
+                assert!(!page.contains("NaN") && !page.contains("inf\"") && !page.contains("inf%"), "{number}: {page}");
+            }
+        }
+    }
+}

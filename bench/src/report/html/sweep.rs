@@ -1,0 +1,70 @@
+//! The page of a search for the highest rate that a server sustains.
+//!
+//! **Not here**: drawing; the search.
+
+use super::numbers::{sentence, short, time};
+use super::page::{Lead, Page};
+use super::{environment, load, rates};
+use crate::cli::numbers::counted;
+use crate::commands::load::report::sweep::{Point, SweepReport};
+use crate::statistics::median;
+use serde_json::Value;
+
+/// The page of a report.
+pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
+    let parameters = &sweep.environment.parameters;
+    let operations = load::operations(parameters);
+    let bound = time(sweep.p99_bound_us);
+    let verdict = match sweep.sustained_per_s {
+        _ if sweep.why_not_valid().is_some() => format!("The server's limit with a p99 within {bound} was not found"),
+        Some(rate) => format!("The server sustains {} {operations} per second with a p99 within {bound}", short(rate)),
+        None => format!("No tested rate of {operations} had a p99 within {bound}"),
+    };
+    let broken = sweep
+        .broken_per_s
+        .map(|rate| format!("At {} per second, the p99 exceeded the limit or the rate was not reached.", short(rate)));
+    let loads = counted(sweep.points.len(), "load", "loads");
+    let connections = counted(parameters.connections, "connection", "connections");
+    let summary = format!("Found with {loads} over {connections}, on {}.", parameters.tree_in_words());
+    let warnings = [
+        (
+            sweep.environment.machine.build_profile == "debug",
+            "This was a debug build. Its results are meaningless: use cargo build --release.",
+        ),
+        (sweep.interrupted, "The run was interrupted before the search finished."),
+    ];
+    let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned());
+    let not_valid = sweep.why_not_valid().map(|why| format!("these results are not valid: {why}"));
+    let warnings = not_valid.iter().chain(&sweep.warnings).map(|text| sentence(text)).chain(warnings);
+    // The search repeats a rate if it is close to the limit. All its loads together are one point.
+    let point = |loads: &[Point]| {
+        let middle = |pick: fn(&Point) -> Option<f64>| {
+            let all: Vec<f64> = loads.iter().filter_map(pick).collect();
+            (!all.is_empty()).then(|| median(all))
+        };
+        Some(rates::Point {
+            load: format!("{}/s", short(loads[0].asked_per_s)),
+            ops_per_s: middle(|it| Some(it.ops_per_s))?,
+            p50_us: middle(|it| it.latency_us.p50)?,
+            p99_us: middle(|it| it.latency_us.p99),
+        })
+    };
+    let mut loads = sweep.points.clone();
+    loads.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
+    let points = loads.chunk_by(|a, b| a.asked_per_s == b.asked_per_s).filter_map(point);
+    let curves = vec![("This server".to_owned(), true, points.collect())];
+    let sections = [
+        rates::section(curves, Some(sweep.p99_bound_us)),
+        environment::findings(&sweep.environment.machine),
+        Some(environment::section(&sweep.environment.machine, load::servers(&sweep.servers, &sweep.environment), json)),
+    ];
+    Page {
+        origin: environment::origin("load", &sweep.environment.machine),
+        verdict,
+        lead: Lead::default(),
+        summary: broken.into_iter().chain([summary]).collect(),
+        warnings: warnings.collect(),
+        sections: sections.into_iter().flatten().collect(),
+        command: sweep.command.clone(),
+    }
+}

@@ -1,0 +1,164 @@
+//! The time series of a run: latency and throughput.
+//!
+//! **Invariant**: a long run is summed up in at most [`INTERVALS`] parts, so that the page stays small.
+//!
+//! **Not here**: change-point detection ([`crate::statistics::change_points`]).
+
+use super::axis::Axis;
+use super::lines::{Chart, Line};
+use super::numbers::{per_second, short, time};
+use super::page::Section;
+use super::table::{NONE, Table, number};
+use crate::commands::load::events::Event;
+use crate::commands::load::report::Moment;
+use crate::statistics::median;
+use maud::html;
+
+/// Most parts of a time series. A steady run has as many intervals.
+const INTERVALS: usize = 180;
+/// From this length on, the axis has minutes, in seconds.
+const LONG: f64 = 600.0;
+
+/// A figure of an interval, if it has it.
+type Pick = fn(&Moment) -> Option<f64>;
+
+/// Sums up neighbours until at most [`INTERVALS`] are left. The median stands for the medians, and the highest value
+/// for the percentiles above.
+fn summed_up(intervals: &[Moment]) -> Vec<Moment> {
+    let size = intervals.len().div_ceil(INTERVALS).max(1);
+    let sum_up = |part: &[Moment]| {
+        let highest = |pick: Pick| part.iter().filter_map(pick).reduce(f64::max);
+        let medians: Vec<f64> = part.iter().filter_map(|it| it.p50_us).collect();
+        Moment {
+            at_s: part[0].at_s,
+            ops_per_s: part.iter().map(|it| it.ops_per_s).sum::<Option<f64>>().map(|sum| sum / part.len() as f64),
+            mean_us: None,
+            p50_us: (!medians.is_empty()).then(|| median(medians)),
+            p99_us: highest(|it| it.p99_us),
+            max_us: highest(|it| it.max_us),
+            errors: part.iter().map(|it| it.errors).sum(),
+        }
+    };
+    intervals.chunks(size).map(sum_up).collect()
+}
+
+/// The section of a run with at least two intervals. `about` is what happened, in sentences.
+pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events: &[Event]) -> Option<Section> {
+    let measured: Vec<Moment> =
+        intervals.iter().filter(|it| it.at_s >= 0.0 && it.ops_per_s.is_some()).cloned().collect();
+    let intervals = summed_up(&measured);
+    let (first, last) = (intervals.first()?, intervals.last().filter(|_| intervals.len() > 1)?);
+    let unit_s = if last.at_s >= LONG { 60.0 } else { 1.0 };
+    let moment: fn(f64) -> String =
+        if last.at_s >= LONG { |at| format!("{} min", short(at)) } else { |at| format!("{} s", short(at)) };
+    let x = Axis::exactly(first.at_s / unit_s, last.at_s / unit_s, false);
+    let ticks = x.ticks(6);
+    let latencies: [(&str, &'static str, Pick); 3] =
+        [("max", "max", |it| it.max_us), ("p99", "p99", |it| it.p99_us), ("p50", "p50", |it| it.p50_us)];
+    // The lines have a gap where nothing was answered.
+    let parts: Vec<&[Moment]> = intervals.split(|it| it.max_us.is_none()).filter(|part| !part.is_empty()).collect();
+    // A line must not hide that some intervals had too few requests for its percentile.
+    let lines = latencies.into_iter().filter_map(|(name, css_class, pick)| {
+        let points =
+            |part: &&[Moment]| part.iter().map(|it| Some((it.at_s / unit_s, pick(it)?))).collect::<Option<Vec<_>>>();
+        let points = parts.iter().map(points).collect::<Option<Vec<_>>>()?;
+        let last = points.len().saturating_sub(1);
+        let line = move |(nth, points)| Line { name: if nth == last { name } else { "" }, css_class, points };
+        Some(points.into_iter().enumerate().map(line))
+    });
+    let lines: Vec<Line<'_>> = lines.flatten().collect();
+    let y = Axis::log(lines.iter().flat_map(|line| &line.points).map(|(_, us)| *us));
+    let text = |it: &Moment| {
+        let us = latencies.iter().rev().filter_map(|(name, _, pick)| Some(format!("{name} {}", time(pick(it)?))));
+        let at = it.at_s / unit_s;
+        (at, format!("{}: {}", moment(at), us.collect::<Vec<_>>().join(", ")))
+    };
+    let latency = Chart {
+        title: "Latency over time".into(),
+        description: "p50, p99 and the maximum latency of each interval".into(),
+        x: (x, &ticks, moment),
+        y: (y, time),
+        lines,
+        bound: None,
+        events: events.iter().filter(|it| it.at_s >= 0.0).map(|it| (it.at_s / unit_s, it.what.clone())).collect(),
+        values: intervals.iter().map(text).collect(),
+    };
+    let rates: Vec<(f64, f64)> = intervals.iter().filter_map(|it| Some((it.at_s / unit_s, it.ops_per_s?))).collect();
+    let rate = Chart {
+        title: "Requests per second over time".into(),
+        description: "Successful replies in each interval".into(),
+        x: (x, &ticks, moment),
+        y: (Axis::linear(rates.iter().map(|it| it.1)), per_second),
+        values: rates.iter().map(|(at, rate)| (*at, format!("{}: {} per second", moment(*at), short(*rate)))).collect(),
+        lines: vec![Line { name: "", css_class: "own", points: rates }],
+        bound: None,
+        events: vec![],
+    };
+    let row = |(nth, it): (usize, &Moment)| {
+        let next = intervals.get(nth + 1).map_or(f64::INFINITY, |next| next.at_s);
+        let events = events.iter().filter(|event| it.at_s < event.at_s && event.at_s <= next);
+        let name = |event: &Event| match event.server.as_str() {
+            "" => event.what.clone(),
+            server => format!("{} ({server})", event.what),
+        };
+        let events: Vec<String> = events.map(name).collect();
+        let events = if events.is_empty() { NONE.to_owned() } else { events.join(", ") };
+        let latencies = [it.p50_us, it.p99_us, it.max_us].map(|us| number(us, 1));
+        let cells =
+            [vec![short(it.at_s), number(it.ops_per_s, 0)], latencies.into(), vec![it.errors.to_string(), events]];
+        (false, cells.concat())
+    };
+    Some(Section {
+        heading: heading.to_owned(),
+        about: html! { (about) },
+        chart: html! {
+            div.panels.single { @for (name, chart) in [("Latency", latency), ("Requests per second", rate)] { div.panel { h3 { (name) } (chart.draw()) } } }
+        },
+        numbers: Some(Table {
+            caption: "Intervals of the run".into(),
+            head: ["at s", "per second", "p50 µs", "p99 µs", "max µs", "errors", "events"].map(str::to_owned).to_vec(),
+            rows: intervals.iter().enumerate().map(row).collect(),
+        }),
+        is_open: false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_a_gap_in_the_lines() {
+        let interval = |nth: u32| {
+            let us = |us: f64| Some(us).filter(|_| nth != 4);
+            let ops_per_s = Some(if nth == 4 { 0.0 } else { 900.0 });
+            let (p50_us, p99_us, max_us) = (us(300.0), us(900.0), us(5_000.0));
+            Moment { at_s: nth.into(), ops_per_s, mean_us: None, p50_us, p99_us, max_us, errors: 0 }
+        };
+        let intervals: Vec<Moment> = (0..10).map(interval).collect();
+        let chart = section("Over time", "About.".into(), &intervals, &[]).unwrap().chart.into_string();
+        assert_eq!(["p50", "p99"].map(|name| chart.matches(&format!("polyline class=\"{name}\"")).count()), [2, 2]);
+        assert_eq!(chart.matches(">p50</text>").count(), 1, "{chart}");
+    }
+
+    #[test]
+    fn a_long_run_has_minutes_and_its_changes() {
+        let interval = |nth: u32| Moment {
+            at_s: f64::from(nth) * 10.0,
+            ops_per_s: Some(if nth < 72 { 30_000.0 } else { 4_000.0 }),
+            mean_us: None,
+            p50_us: Some(300.0),
+            p99_us: Some(900.0),
+            max_us: Some(5_000.0),
+            errors: 0,
+        };
+        let intervals: Vec<Moment> = (0..180).map(interval).collect();
+        let event = Event { at_s: 720.0, server: String::new(), what: "7.5 times slower".into() };
+        let section = section("Over time", "About.".into(), &intervals, &[event]).unwrap();
+        let chart = section.chart.into_string();
+        assert!(chart.contains(">10 min</text>") && chart.contains(">7.5 times slower</text>"), "{chart}");
+        assert!(chart.contains("12 min: 4,000 per second"), "{chart}");
+        let rows = section.numbers.unwrap().rows;
+        assert_eq!((rows.len(), rows[71].1[6].as_str(), rows[72].1[6].as_str()), (180, "7.5 times slower", NONE));
+    }
+}
