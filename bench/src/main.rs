@@ -27,6 +27,9 @@ mod commands;
 
 mod report;
 
+#[cfg(test)]
+mod calibration;
+
 use capture::CaptureOptions;
 use clap::{CommandFactory, Parser, Subcommand};
 use cli::output::print_stderr;
@@ -112,7 +115,7 @@ fn main() -> ExitCode {
     // The outer error is an invalid option (exit code 2). The inner error is a failed measurement (exit code
     // 1).
     let done = match &command {
-        Command::Disks(options) => options.plan().map(|plan| disks::run(options, plan).map(|()| 0)),
+        Command::Disks(options) => options.plan().map(|plan| disks::run(options, &plan).map(|()| 0)),
         Command::Doctor(options) => options.server().map(|server| doctor::run(options, &server)),
         Command::Load(options) => options.check().map(|()| load::run(options)),
         Command::Capture(options) => options.certificates().map(|both| capture::run(options, both).map(|()| 0)),

@@ -34,24 +34,24 @@ pub(crate) use run::process::{AttachedOptions, ServeOptions, attached};
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::numbers::grouped;
 use crate::cli::output::{Output, PageFile, print_stderr};
-use crate::commands::load::workload::Mix;
 use crate::host::volume::VolumeGuard;
 use crate::host::{IS_DEBUG, cpu_usage};
-use crate::statistics::rounds::{seed, shuffled};
-use analysis::report::{Failure, Parameters};
+use crate::statistics::rounds::seed;
+use analysis::report::Failure;
 use jiff::Timestamp;
 use plan::Server;
-use plan::order::passes;
 use plan::sampling::{Sampling, WRITES_PER_ROUND};
 use run::comparison::Comparison;
 use run::live::Live;
 use run::remote::Hosts;
-use run::visit::Round;
+use run::sites::Sites;
+use run::testbed::Testbed;
+use run::visit;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// Runs one server, or the agent on a host of an ensemble, until standard input ends.
@@ -60,7 +60,7 @@ pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
 }
 
 /// Runs the comparison and prints the report. An error is a one-line message.
-pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
+pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
     let options = &options.resolved();
     // Other hosts check and guard their own directories.
     let local_cells = if options.ensemble.hosts.is_empty() { plan.cells.as_slice() } else { &[] };
@@ -82,7 +82,7 @@ pub(crate) fn run(options: &DisksOptions, plan: Plan) -> Result<(), String> {
     if !options.no_html && page.is_none() && tempfile::tempfile_in(".").is_err() {
         print_stderr("cannot write the HTML report in this directory: choose a file with --html");
     }
-    let hosts = Hosts::connect(&options.ensemble, &plan, &stop)?;
+    let hosts = Hosts::connect(&options.ensemble, plan, &stop)?;
     let report = compare(options, plan, hosts.clone(), &stop);
     let why_lost = hosts.as_ref().and_then(|hosts| hosts.why_lost());
     // If every cell failed for the same reason, the error message is enough and no report is printed.
@@ -126,14 +126,13 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksRepo
     Ok(Some(page.name().to_owned()))
 }
 
-fn compare(options: &DisksOptions, plan: Plan, hosts: Option<Rc<Hosts>>, stop: &Arc<AtomicBool>) -> DisksReport {
+fn compare(options: &DisksOptions, plan: &Plan, hosts: Option<Rc<Hosts>>, stop: &Arc<AtomicBool>) -> DisksReport {
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let cpu_busy_percent = cpu_usage::busy_percent();
-    // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.
-    let has_slow_setup = plan.scenes.iter().any(|scene| scene.nodes > 0);
-    let passes = passes(options.rounds, plan.loads.len(), has_slow_setup);
+    let testbed = hosts.map_or_else(|| Testbed::Local(Sites::new(&plan.cells, plan.is_steady)), Testbed::Remote);
+    let mut comparison = Comparison::new(options, plan, testbed, seed(options.seed), stop);
+    let passes = comparison.passes();
     let loads_run: usize = passes.iter().map(|pass| pass.loads.len()).sum();
-    let mut comparison = Comparison::new(plan, hosts);
     // An entry is one cell (configuration) paired with one scene. These are the indices of the entries that can run.
     let all = comparison.entries();
     if !all.is_empty() {
@@ -156,32 +155,12 @@ fn compare(options: &DisksOptions, plan: Plan, hosts: Option<Rc<Hosts>>, stop: &
              and warm up each server"
         ));
     }
-    let seed = seed(options.seed);
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());
-    // Each round starts with a different fraction of the log segment already filled. The fractions are evenly spaced and in
-    // random order (stratified sampling), so that segment rollovers are sampled without bias.
-    let strata: Vec<usize> = (0..options.rounds).collect();
-    let strata = shuffled(&strata, 1, seed).remove(0);
-    for (pass, order) in passes.iter().zip(shuffled(&all, passes.len(), seed)) {
-        if stop.load(Relaxed) {
-            break;
-        }
-        let segment_used = (strata[pass.round] as f64 + 0.5) / options.rounds as f64;
-        let round = Round { seed: seed + pass.round as u64, segment_used };
-        comparison.add_pass(pass, &order, options, round, stop, &mut live);
-    }
-    comparison.stop_servers();
+    comparison.run(Some(&mut live), &mut |subject, round, kept, filling, results| {
+        visit::measure(subject, options, round, kept, filling, stop, results)
+    });
     live.end();
-    let parameters = Parameters {
-        rounds: comparison.rounds,
-        duration_s: min.as_secs_f64(),
-        max_duration_s: (max > min).then_some(max.as_secs_f64()),
-        warmup_s: options.warmup.as_secs_f64(),
-        workload: (options.workload != Mix::Set).then(|| options.workload.name().to_owned()),
-        tree: options.tree,
-        value_size: options.value_size,
-        seed,
-    };
+    let (environment, hosts) = comparison.testbed.machines();
     let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
-    DisksReport { cpu_busy_percent, ..comparison.report(parameters, load_average, stop.load(Relaxed)) }.with_warnings()
+    DisksReport { cpu_busy_percent, load_average, ..comparison.report(environment, hosts) }.with_warnings()
 }

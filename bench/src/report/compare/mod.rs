@@ -271,3 +271,13 @@ impl Comparison {
         out
     }
 }
+
+/// Whether the gate passes.
+#[cfg(test)]
+pub(crate) fn passes(condition: &str, before: Saved, after: Saved) -> bool {
+    let (condition, name): (Condition, _) = (condition.parse().unwrap(), Path::new(""));
+    Fit::of(vec![(name, before)], vec![(name, after)]).and_then(Comparison::new).is_ok_and(|it| {
+        let changes = || it.changes(condition.metric).map(|(_, change)| change);
+        changes().all(|it| !condition.holds(&it)) && changes().any(|it| it.interval.is_some())
+    })
+}

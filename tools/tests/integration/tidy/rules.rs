@@ -75,7 +75,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 6] = [
             "process",
         ],
     ),
-    ("bench", "", &["statistics", "cli", "host", "commands", "report"]),
+    ("bench", "", &["statistics", "cli", "host", "commands", "report", "calibration"]),
     ("bench", "commands/", &["powercut", "probe", "load", "capture", "disks", "doctor", "predict"]),
     ("bench", "report/", &["saved", "html", "compare"]),
     ("bench", "commands/disks/", &["plan", "analysis", "run"]),

@@ -14,11 +14,12 @@ use crate::host::origin::Origin;
 use crate::statistics::histogram::histogram;
 use crate::statistics::latencies::{Latencies, counts};
 use crate::statistics::{median, tenths};
+use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a cell did under one load in one round.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Round {
     p50_us: f64,
     /// `None` if there were too few writes.
@@ -54,6 +55,18 @@ struct Parts {
 const ROUND_MIN: u64 = 1_000;
 
 impl Round {
+    /// A round with these latencies in ns, of which there is at least one.
+    pub(crate) fn new(latencies: &Histogram<u64>, ops_per_s: f64) -> Round {
+        let at = |quantile| tenths(latencies.value_at_quantile(quantile) as f64 / 1e3);
+        Round {
+            p50_us: at(0.5),
+            p99_us: (latencies.len() >= ROUND_MIN).then(|| at(0.99)),
+            ops_per_s: tenths(ops_per_s),
+            latencies: counts(latencies),
+            ..Round::default()
+        }
+    }
+
     /// Sums up the loads of a round, which had at least one successful write.
     pub(crate) fn of(loads: &[Outcome]) -> Round {
         let (mut latencies, mut ops, mut seconds) = (histogram(), 0, 0.0);
@@ -70,10 +83,9 @@ impl Round {
             }
             log_segments = log_segments.into_iter().chain(report.log_segments()).reduce(|sum, more| sum + more);
         }
-        let at = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e3;
-        let p50_us = at(0.5);
+        let round = Round::new(&latencies, ops as f64 / seconds);
         let parts = loads.last().map(|Outcome { report, .. }| {
-            let part = |name: &str| report.server_p50_us(name).map(|us| us / p50_us);
+            let part = |name: &str| report.server_p50_us(name).map(|us| us / round.p50_us);
             Parts {
                 log: part("stage_log"),
                 device: part("log_write").map(|write| write + part("log_flush").unwrap_or(0.0)),
@@ -82,10 +94,6 @@ impl Round {
         });
         let servers = loads.iter().flat_map(|load| &load.report.servers);
         Round {
-            p50_us: tenths(p50_us),
-            p99_us: (latencies.len() >= ROUND_MIN).then(|| tenths(at(0.99))),
-            ops_per_s: tenths(ops as f64 / seconds),
-            latencies: counts(&latencies),
             stalls,
             origins,
             errors,
@@ -95,6 +103,7 @@ impl Round {
             // A problem of several loads in the same round is one.
             problems: loads.iter().flat_map(|load| load.report.doubts()).collect(),
             log_segments,
+            ..round
         }
     }
 }

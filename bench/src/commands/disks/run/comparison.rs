@@ -1,32 +1,39 @@
-//! A running comparison: measures pass by pass, and collects the results.
+//! Schedules the measurements of a comparison pass by pass, and collects their results.
 //!
-//! **Invariants**: a cell that failed once is not tried again, and has no results. A pass that is interrupted counts
-//! for nobody, except in a steady run, which compares nothing within rounds.
+//! **Invariants**: an interrupted pass counts for no cell, except in a steady run, which compares nothing within rounds.
 //!
-//! **Not here**: one measurement ([`super::visit`]); what the results say ([`crate::commands::disks::analysis::report`]).
+//! **Not here**: one measurement, which the caller supplies ([`super::visit`], or a simulated disk).
 
 use super::live::Live;
-use super::remote::Hosts;
 use super::servers::Servers;
-use super::sites::Sites;
 use super::testbed::Testbed;
-use super::visit::{self, Round, Subject};
+use super::visit::{Measurement, Round, Subject};
 use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
 use crate::commands::disks::analysis::advice::Advice;
 use crate::commands::disks::analysis::directory::DirReport;
-use crate::commands::disks::analysis::figures::{self, Series};
-use crate::commands::disks::analysis::hosts::MemberSample;
+use crate::commands::disks::analysis::figures::Series;
+use crate::commands::disks::analysis::hosts::{HostReport, MemberSample};
 use crate::commands::disks::analysis::names::Names;
 use crate::commands::disks::analysis::ranking::{self, CellReport, Table};
 use crate::commands::disks::analysis::report::{DisksReport, Failure, Parameters};
 use crate::commands::disks::analysis::steady::TimeSeries;
 use crate::commands::disks::plan::options::DisksOptions;
-use crate::commands::disks::plan::order::Pass;
-use crate::commands::disks::plan::{Cell, Load, Plan, Scene};
-use std::rc::Rc;
-use std::sync::Arc;
+use crate::commands::disks::plan::order::{Pass, passes};
+use crate::commands::disks::plan::sampling::Sampling;
+use crate::commands::disks::plan::{Plan, Scene};
+use crate::commands::load::progress::Progress;
+use crate::commands::load::workload::Mix;
+use crate::host::Machine;
+use crate::statistics::rounds::shuffled;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// A steady run has one round, but its floor needs several.
+const FLOORS_STEADY: u64 = 5;
+
+/// Measures a subject, as [`super::visit::measure`] does.
+pub(crate) type Measure<'a> =
+    dyn FnMut(Subject<'_>, Round, &mut Option<Servers>, Progress, &mut Vec<Measurement>) -> Result<(), String> + 'a;
 
 /// A cell in a scene, with its results under each load.
 #[derive(Debug)]
@@ -36,74 +43,67 @@ struct Entry {
     series: Vec<Series>,
     /// The members on other hosts, under each load.
     samples: Vec<Vec<MemberSample>>,
+    /// The results of the current pass.
+    pending: Vec<Measurement>,
+    /// Why it is not measured any more.
     failed: Option<String>,
     /// Servers that continue in the next round.
     kept: Option<Servers>,
 }
 
-/// What a pass has brought so far: the results of the entries that were measured, under each of its loads.
-#[derive(Debug, Default)]
-struct Brought {
-    results: Vec<(usize, Vec<figures::Round>)>,
-    samples: Vec<(usize, Vec<Vec<MemberSample>>)>,
-    time_series: Vec<TimeSeries>,
-    disturbed: usize,
-}
-
-/// The results so far.
+/// A comparison, and its results so far.
 #[derive(Debug)]
-pub(crate) struct Comparison {
-    cells: Vec<Cell>,
-    /// The same cells as the report shows them.
-    described: Vec<CellReport>,
-    scenes: Vec<Scene>,
-    loads: Vec<Load>,
-    is_steady: bool,
-    testbed: Testbed,
+pub(crate) struct Comparison<'a> {
+    options: &'a DisksOptions,
+    plan: &'a Plan,
+    /// The cells of the plan as the report shows them.
+    cells: Vec<CellReport>,
+    pub testbed: Testbed,
+    seed: u64,
+    stop: &'a AtomicBool,
     entries: Vec<Entry>,
     time_series: Vec<TimeSeries>,
-    /// Number of complete rounds of the main load.
-    pub rounds: usize,
+    /// The number of complete rounds of the main load.
+    rounds: usize,
     measurements: usize,
     disturbed: usize,
 }
 
-/// A steady run has one round, but its floor needs some.
-const FLOORS_STEADY: u64 = 5;
-
-impl Comparison {
-    /// Inspects the directories, on this machine unless there are `hosts`. Cells that cannot use theirs have failed already.
-    pub(crate) fn new(plan: Plan, hosts: Option<Rc<Hosts>>) -> Comparison {
-        let Plan { cells, scenes, loads, is_steady } = plan;
-        let testbed = hosts.map_or_else(|| Testbed::Local(Sites::new(&cells, is_steady)), Testbed::Remote);
-        let entry = |cell: usize, scene: &Scene| Entry {
+impl<'a> Comparison<'a> {
+    /// Cells that cannot use their directories have failed from the start.
+    pub(crate) fn new(
+        options: &'a DisksOptions,
+        plan: &'a Plan,
+        testbed: Testbed,
+        seed: u64,
+        stop: &'a AtomicBool,
+    ) -> Comparison<'a> {
+        let entry = |(cell, scene): (usize, &Scene)| Entry {
             cell,
             scene: *scene,
-            series: loads.iter().map(|_| Series::none()).collect(),
-            samples: vec![Vec::new(); loads.len()],
-            failed: testbed.why_unusable(&cells[cell]),
+            series: plan.loads.iter().map(|_| Series::none()).collect(),
+            samples: vec![Vec::new(); plan.loads.len()],
+            pending: Vec::new(),
+            failed: testbed.why_unusable(&plan.cells[cell]),
             kept: None,
         };
-        let entries = (0..cells.len()).flat_map(|cell| scenes.iter().map(move |scene| (cell, scene)));
-        let entries = entries.map(|(cell, scene)| entry(cell, scene)).collect();
-        let described = testbed.describe(&cells);
-        let (time_series, rounds, measurements, disturbed) = (Vec::new(), 0, 0, 0);
+        let entries = (0..plan.cells.len()).flat_map(|cell| plan.scenes.iter().map(move |scene| (cell, scene)));
         Comparison {
-            cells,
-            described,
-            scenes,
-            loads,
-            is_steady,
+            entries: entries.map(entry).collect(),
+            cells: testbed.describe(&plan.cells),
+            options,
+            plan,
             testbed,
-            entries,
-            time_series,
-            rounds,
-            measurements,
-            disturbed,
+            seed,
+            stop,
+            time_series: Vec::new(),
+            rounds: 0,
+            measurements: 0,
+            disturbed: 0,
         }
     }
 
-    /// What each pass measures, for [`Comparison::add_pass`].
+    /// The indices of the entries that can be measured.
     pub(crate) fn entries(&self) -> Vec<usize> {
         (0..self.entries.len()).filter(|at| self.entries[*at].failed.is_none()).collect()
     }
@@ -113,198 +113,143 @@ impl Comparison {
         self.testbed.dir_reports().into_iter().filter_map(|dir_report| dir_report.why_unusable)
     }
 
-    /// Measures everything once under the loads of `pass`, in this order.
-    pub(crate) fn add_pass(
-        &mut self,
-        pass: &Pass,
-        order: &[usize],
-        options: &DisksOptions,
-        round: Round,
-        stop: &Arc<AtomicBool>,
-        live: &mut Live,
-    ) {
-        let is_main = pass.loads.start == 0;
-        if is_main {
-            live.measures("the floor");
-            let times = if self.is_steady { FLOORS_STEADY } else { 1 };
-            (0..times).for_each(|time| self.testbed.measure_floors(round.seed + time, stop));
-        }
-        let loads = self.loads[pass.loads.clone()].to_vec();
-        let mut brought = Brought::default();
-        for at in order {
-            let Entry { cell, scene, failed, kept, .. } = &mut self.entries[*at];
-            let (index, scene) = (*cell, *scene);
-            live.measures(&names(&self.described, &self.testbed.dir_reports()).short(index));
-            let why_unusable = || self.testbed.why_unusable(&self.cells[index]);
-            if failed.is_none() {
-                *failed = why_unusable();
-            }
-            if failed.is_none() && !stop.load(Relaxed) {
-                let subject = Subject { testbed: &self.testbed, cell: &self.cells[index], scene, loads: &loads };
-                match visit::measure(subject, options, round, kept, live.filling(), stop) {
-                    // What a steady run has seen until an interrupt is a result, too.
-                    Ok(visit) if self.is_steady || !stop.load(Relaxed) => {
-                        let results = visit.outcomes.iter().map(|outcomes| figures::Round::of(outcomes)).collect();
-                        brought.results.push((*at, results));
-                        brought.samples.push((*at, visit.samples));
-                        brought.disturbed += visit.disturbed;
-                        if self.is_steady {
-                            let last =
-                                loads.iter().zip(&visit.outcomes).filter_map(|(load, all)| Some((load, all.last()?)));
-                            let time_series = last.map(|(load, outcome)| TimeSeries::of(index, scene, *load, outcome));
-                            brought.time_series.extend(time_series);
-                        }
-                    }
-                    Err(why) if !stop.load(Relaxed) => *failed = why_unusable().or(Some(why)),
-                    // An interrupt looks like a failure.
-                    _ => {}
-                }
-            }
-            live.visited();
-            if is_main && self.rounds == 0 {
-                self.show(&brought, live);
-            }
-        }
-        let is_complete = self.is_steady || !stop.load(Relaxed);
-        self.end_pass(pass, brought, is_complete);
-        if is_main && is_complete {
-            self.show(&Brought::default(), live);
-        }
+    /// All passes of the run.
+    pub(crate) fn passes(&self) -> Vec<Pass> {
+        // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.
+        let has_slow_setup = self.plan.scenes.iter().any(|scene| scene.nodes > 0);
+        passes(self.options.rounds, self.plan.loads.len(), has_slow_setup)
     }
 
-    /// Adds the results of a pass. One that is not complete has no results.
-    fn end_pass(&mut self, pass: &Pass, brought: Brought, is_complete: bool) {
-        if !is_complete {
-            return;
-        }
-        for (at, results) in brought.results {
-            self.measurements += results.len();
-            let series = &mut self.entries[at].series[pass.loads.clone()];
-            series.iter_mut().zip(results).for_each(|(series, round)| series.add(round));
-        }
-        for (at, samples) in brought.samples {
-            let all = &mut self.entries[at].samples[pass.loads.clone()];
-            all.iter_mut().zip(samples).for_each(|(all, samples)| all.extend(samples));
-        }
-        self.time_series.extend(brought.time_series);
-        self.disturbed += brought.disturbed;
-        self.rounds += usize::from(pass.loads.start == 0);
-    }
-
-    /// Shows how the cells do under the main load. Before the first round is complete, `brought` has their results.
-    fn show(&self, brought: &Brought, live: &mut Live) {
-        let scene = self.scenes[0];
-        let series = |at: usize| {
-            let new = brought.results.iter().find(|(measured, _)| *measured == at);
-            match new.and_then(|(_, results)| results.first()) {
-                Some(round) => {
-                    let mut series = Series::none();
-                    series.add(round.clone());
-                    series
-                }
-                None => self.entries[at].series[0].clone(),
+    /// Runs all passes, unless it is stopped.
+    pub(crate) fn run(&mut self, mut live: Option<&mut Live>, measure: &mut Measure<'_>) {
+        let (passes, rounds) = (self.passes(), self.options.rounds);
+        // Each round starts with a different fraction of the log segment already filled. The fractions are evenly spaced and in
+        // random order (stratified sampling), so that segment rollovers are sampled without bias.
+        let strata = shuffled(&(0..rounds).collect::<Vec<_>>(), 1, self.seed).remove(0);
+        for (pass, order) in passes.iter().zip(shuffled(&self.entries(), passes.len(), self.seed)) {
+            if self.stop.load(Relaxed) {
+                break;
             }
-        };
-        let of_scene = |at: &usize| self.entries[*at].scene == scene && self.entries[*at].failed.is_none();
-        let results = (0..self.entries.len()).filter(of_scene).map(|at| (self.entries[at].cell, series(at)));
-        let dir_reports = self.testbed.dir_reports();
-        let table = Table::new(scene, self.loads[0], results.collect(), &self.described, &dir_reports);
-        let names = names(&self.described, &dir_reports);
-        live.show(&table, &self.described, |cell| names.short(cell), self.rounds > 0);
-    }
-
-    /// Stops the servers that would continue in the next round.
-    pub(crate) fn stop_servers(&mut self) {
+            let segment_used = (strata[pass.round] as f64 + 0.5) / rounds as f64;
+            let round = Round { seed: self.seed.wrapping_add(pass.round as u64), segment_used };
+            let is_main = pass.loads.start == 0;
+            if is_main {
+                live.iter().for_each(|live| live.measures("the floor"));
+                let times = if self.plan.is_steady { FLOORS_STEADY } else { 1 };
+                (0..times).for_each(|time| self.testbed.measure_floors(round.seed.wrapping_add(time), self.stop));
+            }
+            for at in order {
+                self.visit(at, pass, round, live.as_deref(), measure);
+                live.iter_mut().filter(|_| is_main && self.rounds == 0).for_each(|live| self.show(live));
+            }
+            if self.plan.is_steady || !self.stop.load(Relaxed) {
+                self.end_pass(pass);
+                live.iter_mut().filter(|_| is_main).for_each(|live| self.show(live));
+            }
+        }
         self.entries.iter_mut().for_each(|entry| entry.kept = None);
     }
 
-    /// The report of the complete rounds, without its warnings.
-    pub(crate) fn report(self, parameters: Parameters, load_average: String, interrupted: bool) -> DisksReport {
-        let Comparison { described: cells, scenes, loads, testbed, mut entries, time_series, .. } = self;
-        let Comparison { rounds, measurements, disturbed, is_steady, .. } = self;
-        let ((environment, mut hosts), dir_reports) = (testbed.machines(), testbed.dir_reports());
-        let failure = |Entry { cell, scene, failed, .. }: &Entry| {
-            failed.as_ref().map(|why| Failure::new(*cell, *scene, why.clone()))
+    /// Measures one entry under the loads of `pass`.
+    fn visit(&mut self, at: usize, pass: &Pass, round: Round, live: Option<&Live>, measure: &mut Measure<'_>) {
+        let Entry { cell: index, scene, failed, kept, pending, .. } = &mut self.entries[at];
+        let (testbed, cell) = (&self.testbed, &self.plan.cells[*index]);
+        live.inspect(|live| live.measures(&names(&self.cells, &testbed.dir_reports()).short(*index)));
+        let subject =
+            Subject { testbed, cell, index: *index, scene: *scene, loads: &self.plan.loads[pass.loads.clone()] };
+        *failed = failed.take().or_else(|| testbed.why_unusable(cell));
+        if failed.is_none() && !self.stop.load(Relaxed) {
+            let result = measure(subject, round, kept, live.map_or_else(Progress::hidden, Live::filling), pending);
+            // An interrupt looks like a failure.
+            *failed =
+                result.err().filter(|_| !self.stop.load(Relaxed)).map(|why| testbed.why_unusable(cell).unwrap_or(why));
+        }
+        live.inspect(|live| live.visited());
+    }
+
+    /// Adds the results of a complete pass.
+    fn end_pass(&mut self, pass: &Pass) {
+        for entry in &mut self.entries {
+            for (load, measurement) in pass.loads.clone().zip(entry.pending.drain(..)) {
+                entry.series[load].add(measurement.round);
+                entry.samples[load].extend(measurement.members);
+                self.time_series.extend(measurement.time_series);
+                self.measurements += 1;
+                self.disturbed += usize::from(measurement.was_disturbed);
+            }
+        }
+        self.rounds += usize::from(pass.loads.start == 0);
+    }
+
+    /// Shows how the cells do under the main load, the current pass included.
+    fn show(&self, live: &mut Live) {
+        let scene = self.plan.scenes[0];
+        let result = |entry: &Entry| {
+            let mut series = entry.series[0].clone();
+            entry.pending.iter().take(1).for_each(|it| series.add(it.round.clone()));
+            (entry.cell, series)
         };
+        let results = self.entries.iter().filter(|entry| entry.scene == scene && entry.failed.is_none()).map(result);
+        let dir_reports = self.testbed.dir_reports();
+        let table = Table::new(scene, self.plan.loads[0], results.collect(), &self.cells, &dir_reports);
+        let names = names(&self.cells, &dir_reports);
+        live.show(&table, &self.cells, |cell| names.short(cell), self.rounds > 0);
+    }
+
+    /// The report of the complete passes, without its warnings.
+    pub(crate) fn report(self, environment: Machine, mut hosts: Vec<HostReport>) -> DisksReport {
+        let Comparison { options, plan, cells, mut entries, seed, .. } = self;
+        let dir_reports = self.testbed.dir_reports();
+        let failure = |entry: &Entry| Some(Failure::new(entry.cell, entry.scene, entry.failed.clone()?));
         let failures = entries.iter().filter_map(failure).collect();
-        entries.retain(|entry| entry.failed.is_none() && rounds > 0);
+        entries.retain(|entry| entry.failed.is_none());
         for Entry { cell, scene, samples, .. } in &entries {
-            for (load, samples) in loads.iter().zip(samples) {
+            for (load, samples) in plan.loads.iter().zip(samples) {
                 hosts.iter_mut().enumerate().for_each(|(at, host)| host.add_member(at, *cell, *scene, *load, samples));
             }
         }
-        let mut table = |scene: Scene, at: usize| {
+        let table = |(scene, at): (Scene, usize)| {
             let results = entries.iter_mut().filter(|entry| entry.scene == scene);
-            let results = results.map(|entry| (entry.cell, std::mem::replace(&mut entry.series[at], Series::none())));
-            Table::new(scene, loads[at], results.collect(), &cells, &dir_reports)
+            let results = results.map(|entry| (entry.cell, entry.series.remove(0)));
+            Table::new(scene, plan.loads[at], results.collect(), &cells, &dir_reports)
         };
-        let tables = scenes.iter().flat_map(|scene| (0..loads.len()).map(|at| (*scene, at)));
-        let tables: Vec<Table> = tables.map(|(scene, at)| table(scene, at)).collect();
+        let tables = plan.scenes.iter().flat_map(|scene| (0..plan.loads.len()).map(|at| (*scene, at)));
+        let tables: Vec<Table> = tables.map(table).collect();
+        let Sampling { min, max } = options.sampling();
         DisksReport {
             benchmark: "disks".to_owned(),
             warnings: Vec::new(),
             schema: SCHEMA,
-            command: command_line::repeat(Some(parameters.seed)),
+            command: command_line::repeat(Some(seed)),
             // A single configuration was compared with nothing.
-            advice: Advice::of(&cells, &tables).filter(|_| !is_steady || cells.len() > 1),
-            time_series,
+            advice: Advice::of(&cells, &tables).filter(|_| !plan.is_steady || cells.len() > 1),
+            time_series: self.time_series,
             floors: ranking::floors(&cells, &dir_reports),
             tables,
             cells,
             failures,
             environment,
             hosts,
-            load_average,
+            load_average: String::new(),
             cpu_busy_percent: None,
-            parameters,
-            measurements,
-            disturbed,
-            interrupted,
+            parameters: Parameters {
+                rounds: self.rounds,
+                duration_s: min.as_secs_f64(),
+                max_duration_s: (max > min).then_some(max.as_secs_f64()),
+                warmup_s: options.warmup.as_secs_f64(),
+                workload: (options.workload != Mix::Set).then(|| options.workload.name().to_owned()),
+                tree: options.tree,
+                value_size: options.value_size,
+                seed,
+            },
+            measurements: self.measurements,
+            disturbed: self.disturbed,
+            interrupted: self.stop.load(Relaxed),
             dir_reports,
         }
     }
 }
 
-/// The names of the cells.
 fn names<'a>(cells: &'a [CellReport], dir_reports: &'a [DirReport]) -> Names<'a> {
     Names::new(cells, dir_reports.iter().map(|dir_report| dir_report.dir.as_path()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::commands::disks::analysis::figures::tests::round;
-    use crate::commands::disks::analysis::report::tests::cell;
-    use crate::commands::disks::plan::noise::Noise;
-
-    #[test]
-    fn only_complete_rounds_count() {
-        let scene = Scene { nodes: 0, noise: Noise::None };
-        let loads = vec!["1x1".parse().unwrap(), "16x64".parse().unwrap()];
-        let plan = Plan { cells: vec![cell("pwrite", "dsync")], scenes: vec![scene], loads, is_steady: false };
-        let mut comparison = Comparison::new(plan, None);
-        let brought =
-            |us| Brought { results: vec![(0, vec![round(&[(us, 2000)])])], disturbed: 1, ..Brought::default() };
-        let pass = |loads| Pass { round: 0, loads };
-        comparison.end_pass(&pass(0..1), brought(100.0), true);
-        comparison.end_pass(&pass(0..1), brought(9000.0), false);
-        let figures = comparison.entries[0].series[0].figures().unwrap();
-        assert_eq!((comparison.rounds, comparison.measurements, comparison.disturbed), (1, 1, 1));
-        assert_eq!((figures.writes, figures.max_us.round()), (2000, 100.0));
-        assert_eq!(comparison.entries[0].series[1].figures(), None, "the other load has not been measured yet");
-        comparison.end_pass(&pass(1..2), brought(70.0), true);
-        assert!(comparison.rounds == 1 && comparison.entries[0].series[1].figures().is_some());
-    }
-
-    #[test]
-    fn a_cell_without_a_directory_is_left_out_from_the_beginning() {
-        let scene = Scene { nodes: 0, noise: Noise::None };
-        let [missing, here] =
-            ["/no/such", "."].map(|dir| Cell { log_dir: dir.into(), data_dir: dir.into(), ..cell("pwrite", "dsync") });
-        let loads = vec!["1x1".parse().unwrap()];
-        let comparison =
-            Comparison::new(Plan { cells: vec![missing, here], scenes: vec![scene], loads, is_steady: false }, None);
-        assert_eq!(comparison.entries(), [1]);
-        assert!(comparison.unusable().all(|why| why.starts_with("cannot use /no/such: ")));
-    }
 }

@@ -91,14 +91,14 @@ fn mounted(dir: &Path) -> Option<u64> {
 
 /// All directories that some cells use.
 #[derive(Debug, Default)]
-pub(super) struct Sites {
+pub(crate) struct Sites {
     sites: Vec<Site>,
     log_dirs: Vec<PathBuf>,
 }
 
 impl Sites {
     /// Inspects the directories of `cells`. Measures nothing yet.
-    pub(super) fn new(cells: &[Cell], is_steady: bool) -> Sites {
+    pub(crate) fn new(cells: &[Cell], is_steady: bool) -> Sites {
         let mut sites: Vec<Site> = once(cells.iter().flat_map(Cell::dirs)).into_iter().map(Site::new).collect();
         if is_steady {
             sites.iter_mut().for_each(|site| site.needs(ROOM_FOR_LONG));
@@ -199,11 +199,7 @@ mod tests {
         assert_eq!([with("pwrite", "auto"), with("pwrite", "none")], ["pwrite/fdatasync", "pwrite/none"]);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
     use std::fs;
     use std::os::unix::fs::symlink;
 

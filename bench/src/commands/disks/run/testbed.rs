@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicBool;
 
 /// The machines with the directories under test.
 #[derive(Debug)]
-pub(super) enum Testbed {
+pub(crate) enum Testbed {
     Local(Sites),
     Remote(Rc<Hosts>),
 }
@@ -38,7 +38,7 @@ impl Testbed {
     }
 
     /// This machine, and the other hosts.
-    pub(super) fn machines(&self) -> (Machine, Vec<HostReport>) {
+    pub(crate) fn machines(&self) -> (Machine, Vec<HostReport>) {
         match self {
             Testbed::Local(sites) => (sites.machine(), Vec::new()),
             Testbed::Remote(hosts) => (Machine::inspect(), hosts.reports()),

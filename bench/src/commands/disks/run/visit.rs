@@ -14,29 +14,30 @@
 
 use super::servers::Servers;
 use super::testbed::Testbed;
+use crate::commands::disks::analysis::figures;
 use crate::commands::disks::analysis::hosts::MemberSample;
-use crate::commands::disks::analysis::steady;
+use crate::commands::disks::analysis::steady::{self, TimeSeries};
 use crate::commands::disks::plan::options::DisksOptions;
 use crate::commands::disks::plan::{Cell, Load, Scene, Server};
 use crate::commands::load;
 use crate::commands::load::options::{LoadOptions, RunOptions};
 use crate::commands::load::progress::Progress;
-use crate::commands::load::report::Outcome;
 use crate::commands::load::workload::layout::Layout;
 use crate::commands::load::workload::{Mix, PRODUCTION_MULTIS};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The result of a visit.
-#[derive(Debug)]
-pub(crate) struct Visit {
-    /// The outcomes of each load, in order.
-    pub outcomes: Vec<Vec<Outcome>>,
-    /// The members on other hosts, under each load.
-    pub samples: Vec<Vec<MemberSample>>,
-    /// Number of loads before which the disks did not become idle: another program used them.
-    pub disturbed: usize,
+/// The result of one load.
+#[derive(Debug, Default)]
+pub(crate) struct Measurement {
+    pub round: figures::Round,
+    /// The members on other hosts.
+    pub members: Vec<MemberSample>,
+    /// Only in a steady run.
+    pub time_series: Option<TimeSeries>,
+    /// True if the disks did not become idle before it, because another program used them.
+    pub was_disturbed: bool,
 }
 
 /// How long Apache's server is warmed up, with many requests at once.
@@ -53,26 +54,29 @@ pub(crate) struct Round {
 
 /// What a visit measures: `cell` on `testbed` in `scene`, under each of `loads`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Subject<'a> {
+pub(crate) struct Subject<'a> {
     pub testbed: &'a Testbed,
     pub cell: &'a Cell,
+    /// Its index in the plan.
+    pub index: usize,
     pub scene: Scene,
     pub loads: &'a [Load],
 }
 
 /// Measures a subject. `kept` has the servers that continue from the round before. `filling` shows the progress while the tree
-/// is filled.
+/// is filled. Each load adds its result to `results`.
 ///
 /// # Errors
 /// One line: why this cell cannot be measured.
-pub(super) fn measure(
-    Subject { testbed, cell, scene, loads }: Subject<'_>,
+pub(crate) fn measure(
+    Subject { testbed, cell, index, scene, loads }: Subject<'_>,
     options: &DisksOptions,
     round: Round,
     kept: &mut Option<Servers>,
     filling: Progress,
     stop: &Arc<AtomicBool>,
-) -> Result<Visit, String> {
+    results: &mut Vec<Measurement>,
+) -> Result<(), String> {
     let is_java = matches!(cell.server, Server::Apache(_));
     let is_new = kept.is_none();
     let servers = kept.take().map_or_else(|| testbed.start(cell, scene), Ok)?;
@@ -110,10 +114,9 @@ pub(super) fn measure(
             if is_deep { base.clone() } else { LoadOptions { workload: options.workload, ..LoadOptions::plain() } };
         run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..warm_up })?;
     }
-    let mut visit = Visit { outcomes: Vec::new(), samples: Vec::new(), disturbed: 0 };
     let sampling = options.sampling();
     for load in loads {
-        visit.disturbed += usize::from(!servers.settle(cell)?);
+        let was_disturbed = !servers.settle(cell)?;
         let run_options = LoadOptions::plain().run;
         let interval = options.steady.as_ref().map_or(run_options.interval, |_| steady::interval(sampling.min));
         let plain = LoadOptions {
@@ -147,13 +150,19 @@ pub(super) fn measure(
         if ops == 0 {
             return Err(explain(format!("no write succeeded under the load {load}")));
         }
-        visit.outcomes.push(outcomes);
-        visit.samples.push(samples);
+        let steady = outcomes.last().filter(|_| options.steady.is_some());
+        let time_series = steady.map(|outcome| TimeSeries::of(index, scene, *load, outcome));
+        results.push(Measurement {
+            round: figures::Round::of(&outcomes),
+            members: samples,
+            time_series,
+            was_disturbed,
+        });
     }
     if is_java {
         *kept = Some(servers);
     } else {
         servers.stop()?;
     }
-    Ok(visit)
+    Ok(())
 }

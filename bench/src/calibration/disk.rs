@@ -1,0 +1,124 @@
+//! Seeded models of disks, and their true latencies. Times are in seconds.
+//!
+//! **Invariant**: the truth is computed without the code under test.
+
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use rand_distr::{Exp1, StandardNormal};
+
+/// How the latency of a commit behaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Model {
+    Constant,
+    /// Its logarithm has a standard deviation of 0.5.
+    LogNormal,
+    /// One commit in ten takes ten times as long.
+    Bimodal,
+    /// The disk freezes for 250 ms in every second.
+    Freezes,
+    /// It stalls for 500 ms at random times, on average every 8 s.
+    RareStalls,
+    /// The latency triples over the first 40 s of load.
+    Declines,
+    /// After 15 s of load, commits take eight times as long.
+    Throttled,
+    /// Commits take fifty times as long.
+    VerySlow,
+    /// A measurement fails midway through the run. With every second seed, all later ones fail, too.
+    Fails,
+}
+
+impl Model {
+    pub(super) const ALL: [Model; 9] = [
+        Model::Constant,
+        Model::LogNormal,
+        Model::Bimodal,
+        Model::Freezes,
+        Model::RareStalls,
+        Model::Declines,
+        Model::Throttled,
+        Model::VerySlow,
+        Model::Fails,
+    ];
+}
+
+/// A model, and the median latency from which it starts.
+pub(super) type Spec = (Model, f64);
+
+/// A disk during a run.
+pub(super) struct Disk {
+    spec: Spec,
+    random: SmallRng,
+    /// The time that it has spent under load.
+    pub busy: f64,
+    next_stall: f64,
+}
+
+impl Disk {
+    pub(super) fn new(spec: Spec, seed: u64) -> Disk {
+        Disk { spec, random: SmallRng::seed_from_u64(seed), busy: 0.0, next_stall: f64::INFINITY }
+    }
+
+    /// Begins a load after an idle period of unknown length.
+    pub(super) fn resume(&mut self) {
+        self.next_stall = self.busy
+            + match self.spec.0 {
+                Model::Freezes => self.random.random_range(0.0..0.75),
+                Model::RareStalls => 8.0 * self.random.sample::<f64, _>(Exp1),
+                _ => f64::INFINITY,
+            };
+    }
+
+    /// The latency of the next commit, on a host that is slower by this factor.
+    pub(super) fn commit(&mut self, noise: f64) -> f64 {
+        let (model, base) = self.spec;
+        let jitter = self.random.random_range(0.9..1.1);
+        let mut latency = base
+            * noise
+            * match model {
+                Model::Constant => 1.0,
+                Model::LogNormal => log_normal(&mut self.random, 0.5),
+                Model::Bimodal if self.random.random_bool(0.1) => 10.0 * jitter,
+                Model::Declines => (1.0 + self.busy / 20.0).min(3.0) * jitter,
+                Model::Throttled if self.busy > 15.0 => 8.0 * jitter,
+                Model::VerySlow => 50.0 * jitter,
+                _ => jitter,
+            };
+        if self.busy + latency > self.next_stall {
+            let (stall, gap) =
+                if model == Model::Freezes { (0.25, 0.75) } else { (0.5, 8.0 * self.random.sample::<f64, _>(Exp1)) };
+            latency += stall;
+            self.next_stall += stall + gap;
+        }
+        self.busy += latency;
+        latency
+    }
+}
+
+pub(super) fn log_normal(random: &mut SmallRng, deviation: f64) -> f64 {
+    (deviation * random.sample::<f64, _>(StandardNormal)).exp()
+}
+
+/// The metrics of the decision rule under sustained load: the p99 and the mean for writes that arrive at random times, and the
+/// median of the commits.
+pub(super) fn truth(spec: Spec) -> [f64; 3] {
+    let mut disk = Disk { busy: 600.0, ..Disk::new(spec, 1) };
+    disk.resume();
+    let commits: Vec<f64> = std::iter::from_fn(|| (disk.busy < 700.0).then(|| disk.commit(1.0))).collect();
+    let at = |mut values: Vec<f64>, quantile: f64| {
+        let rank = (values.len() as f64 * quantile) as usize;
+        *values.select_nth_unstable_by(rank, f64::total_cmp).1
+    };
+    let median = at(commits.clone(), 0.5);
+    let (mut end, mut arrival, mut waits) = (0.0, 0.0, Vec::new());
+    for latency in commits {
+        end += latency;
+        while arrival < end {
+            // A write waits for the rest of a slow commit, and then takes the usual time.
+            waits.push((end - arrival + median).min(latency));
+            arrival += 0.005 * disk.random.sample::<f64, _>(Exp1);
+        }
+    }
+    let mean = waits.iter().sum::<f64>() / waits.len() as f64;
+    [at(waits, 0.99), mean, median]
+}

@@ -1,0 +1,174 @@
+//! Measures how often the verdicts of `disks` and `compare` are wrong, on simulated disks whose truth is known.
+//!
+//! Each test is a row of the table in the manual. It runs a small sample unless `CORRAL_CALIBRATION_SEEDS` is set. With 1,000 seeds
+//! or more, every scenario must meet the target by itself, and otherwise all of them together.
+
+mod disk;
+mod simulation;
+
+use crate::cli::numbers::time;
+use crate::commands::disks::{Conclusion, DisksReport};
+use crate::report::compare;
+use crate::report::saved::{Figures, Saved};
+use crate::statistics::histogram::histogram;
+use disk::{Model, truth};
+use serde_json::json;
+use simulation::Simulation;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The median latency of most disks, in seconds.
+const BASE: f64 = 0.001;
+const FULL_SEEDS: u64 = 1_000;
+const ONE_DISK: &str = "/a --log-io auto --log-sync auto";
+
+/// The number of seeds for each scenario.
+fn seed_count() -> u64 {
+    std::env::var("CORRAL_CALIBRATION_SEEDS").map_or(2, |count| count.parse().expect("a number of seeds"))
+}
+
+/// Every model without and with noise, each with seeds of its own.
+fn scenarios() -> impl Iterator<Item = (Model, bool, Range<u64>)> {
+    let all = Model::ALL.into_iter().flat_map(|model| [(model, false), (model, true)]);
+    all.zip(0..).map(|((model, is_noisy), nth)| (model, is_noisy, nth << 20..(nth << 20) + seed_count()))
+}
+
+/// The errors and the trials of each scenario.
+#[derive(Default)]
+struct Errors(BTreeMap<String, (u32, u32)>);
+
+impl Errors {
+    fn count(&mut self, scenario: &str, is_noisy: bool, is_wrong: bool) {
+        let counts = self.0.entry(format!("{scenario}{}", if is_noisy { ", noisy" } else { "" })).or_default();
+        *counts = (counts.0 + u32::from(is_wrong), counts.1 + 1);
+    }
+
+    /// Prints the error rates, and returns the one to which the target applies, in percent.
+    #[expect(clippy::print_stdout, reason = "the rates are the result")]
+    fn rate(&self, what: &str) -> f64 {
+        let percent = |(errors, trials): (u32, u32)| f64::from(errors) * 100.0 / f64::from(trials);
+        let total = self.0.values().fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+        let mut rates: Vec<(f64, &String)> = self.0.iter().map(|(name, counts)| (percent(*counts), name)).collect();
+        rates.sort_by(|a, b| b.0.total_cmp(&a.0));
+        let worst: Vec<String> = rates.iter().take(3).map(|(rate, name)| format!("{rate:.1} % ({name})")).collect();
+        println!("{what}: {:.2} % of {}; the worst scenarios: {}", percent(total), total.1, worst.join(", "));
+        if seed_count() >= FULL_SEEDS { rates[0].0 } else { percent(total) }
+    }
+}
+
+fn claims_a_difference(report: &DisksReport) -> bool {
+    let Conclusion { headline, details, caveat } = Conclusion::of(report, time);
+    let text = format!("{headline} {details:?} {caveat:?}");
+    ["is the fastest", "is the best", "times as fast", "significantly worse"].iter().any(|claim| text.contains(claim))
+}
+
+fn has_caveat(report: &DisksReport) -> bool {
+    Conclusion::of(report, time).caveat.is_some() || report.warnings.iter().any(|it| it.contains("stalls make"))
+}
+
+#[test]
+fn equal_disks_are_seldom_called_different() {
+    let mut errors = Errors::default();
+    for (model, is_noisy, seeds) in scenarios() {
+        let mut simulation = Simulation::new("/a /b", &[(model, BASE); 2], is_noisy);
+        seeds
+            .for_each(|seed| errors.count(&format!("{model:?}"), is_noisy, claims_a_difference(&simulation.run(seed))));
+    }
+    assert!(errors.rate("one of two equal disks is called significantly better") <= 5.0);
+}
+
+#[test]
+fn a_much_worse_disk_is_not_recommended_without_a_caveat() {
+    let mut errors = Errors::default();
+    let speeds = [BASE, BASE * 2.5];
+    let truths = Model::ALL.map(|model| speeds.map(|speed| truth((model, speed))));
+    for (first, is_noisy, seeds) in scenarios() {
+        for second in Model::ALL.into_iter().skip(first as usize) {
+            let variant = |(a, b): (usize, usize)| {
+                let ratios = truths[first as usize][a].into_iter().zip(truths[second as usize][b]).map(|(a, b)| a / b);
+                // The first metric that differs materially decides.
+                let ratio = ratios.into_iter().find(|ratio| ratio.max(1.0 / ratio) >= 1.5)?;
+                let specs = [(first, speeds[a]), (second, speeds[b])];
+                (ratio.max(1.0 / ratio) >= 2.0)
+                    .then(|| (usize::from(ratio < 1.0), Simulation::new("/a /b", &specs, is_noisy)))
+            };
+            let mut variants: Vec<_> = [(0, 1), (1, 0), (0, 0)].into_iter().filter_map(variant).collect();
+            for (seed, at) in seeds.clone().zip((0..variants.len()).cycle()) {
+                let (worse, simulation) = &mut variants[at];
+                // The parity of a seed decides how a disk fails, so it must not select the variant.
+                let report = simulation.run(seed * 2 + seed / 2 % 2);
+                let is_advised =
+                    report.advice.as_ref().is_some_and(|it| it.cell == *worse || !it.alternatives.is_empty());
+                errors.count(&format!("{first:?} and {second:?}"), is_noisy, is_advised && !has_caveat(&report));
+            }
+        }
+    }
+    assert!(errors.rate("a disk that is twice as bad is recommended without a caveat") <= 1.0);
+}
+
+#[test]
+fn a_difference_of_30_percent_is_found() {
+    let (mut missed, mut intervals) = (Errors::default(), Errors::default());
+    for (model, is_noisy, seeds) in scenarios() {
+        let mut simulation = Simulation::new("/a /b", &[(model, BASE), (model, BASE * 1.3)], is_noisy);
+        for report in seeds.map(|seed| simulation.run(seed)) {
+            let interval = report.tables[0].ratio(1, 0, &report.cells).and_then(|ratio| ratio.interval);
+            missed.count(&format!("{model:?}"), is_noisy, interval.is_none_or(|(low, _)| low <= 1.0));
+            interval.inspect(|interval| intervals.count(&format!("{model:?}"), is_noisy, misses(*interval, 1.3)));
+        }
+    }
+    let missed = missed.rate("a difference of 30 % in the median is missed");
+    assert!(intervals.rate("the interval of a ratio misses the true value") <= 10.0 && missed <= 10.0);
+}
+
+/// Histograms have three significant digits.
+fn misses((low, high): (f64, f64), truth: f64) -> bool {
+    !(low / 1.002..=high * 1.002).contains(&truth)
+}
+
+#[test]
+fn the_intervals_of_percentiles_contain_the_true_value() {
+    let mut errors = Errors::default();
+    for ((model, is_noisy, seeds), load) in scenarios().flat_map(|it| [(it.clone(), "1x1"), (it, "500/s")]) {
+        let mut simulation = Simulation::new(&format!("{ONE_DISK} --load {load}"), &[(model, BASE)], is_noisy);
+        simulation.population = Some(histogram());
+        let rows: Vec<_> = seeds.flat_map(|seed| simulation.run(seed).tables.remove(0).rows).collect();
+        for (nth, quantile) in [0.5, 0.99, 0.999].into_iter().enumerate() {
+            let truth_us = simulation.population.as_ref().unwrap().value_at_quantile(quantile) as f64 / 1e3;
+            let figures = rows.iter().map(|row| &row.figures);
+            for interval in figures.filter_map(|it| [it.p50_interval_us, it.p99_interval_us, it.p99_9_interval_us][nth])
+            {
+                errors.count(&format!("{model:?}, {load}, {quantile}"), is_noisy, misses(interval, truth_us));
+            }
+        }
+    }
+    assert!(errors.rate("the interval of a percentile misses the true value") <= 10.0);
+}
+
+#[test]
+fn the_gate_does_not_pass_three_times_its_threshold() {
+    let (mut errors, mut unchanged) = (Errors::default(), Errors::default());
+    for (model, is_noisy, seeds) in scenarios() {
+        let mut simulations = [1.0, 1.0, 1.3, 4.0]
+            .map(|factor| Simulation::new(&format!("{ONE_DISK} --load 1x1"), &[(model, BASE * factor)], is_noisy));
+        for seed in seeds {
+            let [before, same, slower, much_slower] = [0, 1, 2, 3].map(|nth| Saved {
+                json: json!({"benchmark": "disks", "command": nth}),
+                figures: Figures::Disks(Box::new(simulations[nth].run(seed + ((nth as u64) << 32)))),
+            });
+            for (condition, after) in [
+                ("p50 > 10%", &slower),
+                ("p99 > 10%", &slower),
+                ("p99 > 100%", &much_slower),
+                ("ops < -25%", &much_slower),
+            ] {
+                let passes = |after: &Saved| compare::passes(condition, before.clone(), after.clone());
+                errors.count(&format!("{model:?}, {condition}"), is_noisy, passes(after));
+                unchanged.count("all models", is_noisy, !passes(&same));
+            }
+        }
+    }
+    // A gate that never passes would meet the target, too.
+    let unchanged = unchanged.rate("the gate fails or cannot decide without a regression");
+    assert!(errors.rate("the gate passes a regression of three times its threshold") <= 1.0 && unchanged <= 75.0);
+}
