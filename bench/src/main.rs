@@ -13,8 +13,8 @@
 //! - [`commands`]: the measurements;
 //! - [`report`]: reads, presents and compares their results.
 //!
-//! Exit codes: 0 if it measured something, 1 if the measurement failed, 2 for invalid options. `load` has more
-//! of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk exceeds its limit, and `compare` if
+//! Exit codes: 0 if it measured something, 1 if the measurement failed, 2 for invalid options. `load` and
+//! `compare` have more of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk exceeds its limit, and `compare` if
 //! a condition holds. Errors are one line on stderr.
 
 mod statistics;
@@ -89,7 +89,7 @@ enum Command {
 /// What to type first. All options are in `--help`.
 const FIRST: &str = "\
 corral-bench disks                   find the fastest I/O mode for the log (first result in 20 s, all in 3 min)
-corral-bench disks DIR DIR           compare two disks (1 min)
+corral-bench disks DIR DIR           compare two disks (2 min)
 corral-bench probe --quick DIR...    measure the minimum durable write latency of each disk (5 s each)
 corral-bench load --hosts HOST:2181  benchmark a running server (12 s)
 corral-bench --help                  list all commands
@@ -115,7 +115,9 @@ fn main() -> ExitCode {
     // The outer error is an invalid option (exit code 2). The inner error is a failed measurement (exit code
     // 1).
     let done = match &command {
-        Command::Disks(options) => options.plan().map(|plan| disks::run(options, &plan).map(|()| 0)),
+        Command::Disks(options) => {
+            options.plan().map(|plan| disks::run(options, &plan, report::text::render).map(|()| 0))
+        }
         Command::Doctor(options) => options.server().map(|server| doctor::run(options, &server)),
         Command::Load(options) => options.check().map(|()| load::run(options)),
         Command::Capture(options) => options.certificates().map(|both| capture::run(options, both).map(|()| 0)),
@@ -124,7 +126,7 @@ fn main() -> ExitCode {
         Command::Predict(options) => options.source().map(|source| predict::run(options, source).map(|()| 0)),
         Command::Powercut(options) => powercut::run(options).map(Ok),
         Command::Report(options) => html::run(options).map(|done| done.map(|()| 0)),
-        Command::Compare(options) => compare::run(options).map(|met| met.map(|()| 0)),
+        Command::Compare(options) => compare::run(options),
         Command::Serve(options) => Ok(disks::serve(options).map(|()| 0)),
         Command::Attached(options) => Ok(disks::attached(options).map(|()| 0)),
     };

@@ -7,8 +7,9 @@ mod disk;
 mod simulation;
 
 use crate::cli::numbers::time;
-use crate::commands::disks::{Conclusion, DisksReport};
+use crate::commands::disks::DisksReport;
 use crate::report::compare;
+use crate::report::model::DisksModel;
 use crate::report::saved::{Figures, Saved};
 use crate::statistics::histogram::histogram;
 use disk::{Model, truth};
@@ -23,6 +24,7 @@ const FULL_SEEDS: u64 = 1_000;
 const ONE_DISK: &str = "/a --log-io auto --log-sync auto";
 
 /// The number of seeds for each scenario.
+#[expect(clippy::disallowed_methods, reason = "the full run asks for more seeds")]
 fn seed_count() -> u64 {
     std::env::var("CORRAL_CALIBRATION_SEEDS").map_or(2, |count| count.parse().expect("a number of seeds"))
 }
@@ -57,13 +59,12 @@ impl Errors {
 }
 
 fn claims_a_difference(report: &DisksReport) -> bool {
-    let Conclusion { headline, details, caveat } = Conclusion::of(report, time);
-    let text = format!("{headline} {details:?} {caveat:?}");
-    ["is the fastest", "is the best", "times as fast", "significantly worse"].iter().any(|claim| text.contains(claim))
+    let text = format!("{:?}", DisksModel::new(report, time).conclusion);
+    ["times as fast", "significantly steadier", "significantly worse"].iter().any(|claim| text.contains(claim))
 }
 
 fn has_caveat(report: &DisksReport) -> bool {
-    Conclusion::of(report, time).caveat.is_some() || report.warnings.iter().any(|it| it.contains("stalls make"))
+    !DisksModel::new(report, time).conclusion.caveats.is_empty()
 }
 
 #[test]
@@ -112,8 +113,13 @@ fn a_difference_of_30_percent_is_found() {
     for (model, is_noisy, seeds) in scenarios() {
         let mut simulation = Simulation::new("/a /b", &[(model, BASE), (model, BASE * 1.3)], is_noisy);
         for report in seeds.map(|seed| simulation.run(seed)) {
-            let interval = report.tables[0].ratio(1, 0, &report.cells).and_then(|ratio| ratio.interval);
-            missed.count(&format!("{model:?}"), is_noisy, interval.is_none_or(|(low, _)| low <= 1.0));
+            let table = &report.tables[0];
+            let interval =
+                report.rule(table).ratio(table.row(1).unwrap(), table.row(0).unwrap()).and_then(|ratio| ratio.interval);
+            // If the disks fail for good, there must be no verdict.
+            if report.failures.is_empty() {
+                missed.count(&format!("{model:?}"), is_noisy, interval.is_none_or(|(low, _)| low <= 1.0));
+            }
             interval.inspect(|interval| intervals.count(&format!("{model:?}"), is_noisy, misses(*interval, 1.3)));
         }
     }
@@ -121,9 +127,9 @@ fn a_difference_of_30_percent_is_found() {
     assert!(intervals.rate("the interval of a ratio misses the true value") <= 10.0 && missed <= 10.0);
 }
 
-/// Histograms have three significant digits.
+/// Allows for the resolution of the simulated histograms.
 fn misses((low, high): (f64, f64), truth: f64) -> bool {
-    !(low / 1.002..=high * 1.002).contains(&truth)
+    !(low / 1.004..=high * 1.004).contains(&truth)
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::commands::disks::run::testbed::Testbed;
 use crate::commands::disks::run::visit::Measurement;
 use crate::commands::disks::{DisksOptions, DisksReport, Load, Plan};
 use crate::host::Machine;
-use crate::statistics::histogram::histogram;
+
 use crate::{Cli, Command};
 use clap::Parser;
 use hdrhistogram::Histogram;
@@ -48,41 +48,65 @@ impl Simulation {
         let mut random = SmallRng::seed_from_u64(!seed);
         let mut disks: Vec<Disk> = self.specs.iter().map(|spec| Disk::new(*spec, random.random())).collect();
         let mut visits_left: Vec<i32> = disks.iter().map(|_| random.random_range(4..10)).collect();
-        let (noise_seed, stop, mut latencies) = (random.random::<u64>(), AtomicBool::new(false), histogram());
+        let (noise_seed, stop, mut latencies) = (random.random::<u64>(), AtomicBool::new(false), Recorder::default());
         let mut comparison = Comparison::new(&self.options, &self.plan, Testbed::Local(Sites::default()), seed, &stop);
-        comparison.run(None, &mut |subject, round, _, _, results| {
+        comparison.run(None, |_| (), &mut |subject, round, _, _, results| {
             let (disk, left) = (&mut disks[subject.index], &mut visits_left[subject.index]);
             *left -= 1;
             if self.specs[subject.index].0 == Model::Fails && (*left == 0 || *left < 0 && seed % 2 == 1) {
                 return Err("the server was killed".to_owned());
             }
             let shared = log_normal(&mut SmallRng::seed_from_u64(noise_seed ^ round.seed), SHARED_NOISE);
-            for load in subject.loads {
+            for (load, sampling) in subject.loads.iter().zip(subject.samplings) {
                 let noise = if self.is_noisy { shared * log_normal(&mut random, OWN_NOISE) } else { 1.0 };
                 let (mut elapsed, mut replies) = (Duration::ZERO, 0);
-                latencies.reset();
-                while let Some(duration) = self.options.sampling().next(replies, elapsed) {
+
+                while let Some(duration) = sampling.next(replies, elapsed) {
                     replies += generate(*load, disk, noise, duration.as_secs_f64(), &mut latencies);
                     elapsed += duration;
                 }
+                let latencies = latencies.take();
                 if let Some(all) =
                     self.population.as_mut().filter(|_| subject.index == 0 && *load == self.plan.loads[0])
                 {
-                    for it in latencies.iter_recorded() {
-                        all.saturating_record_n(it.value_iterated_to(), (it.count_at_value() << 32) / latencies.len());
-                    }
+                    let total: u64 = latencies.iter().map(|(_, count)| count).sum();
+                    latencies.iter().for_each(|(ns, count)| all.saturating_record_n(*ns, (count << 32) / total));
                 }
-                let round = Round::new(&latencies, replies as f64 / elapsed.as_secs_f64());
+                let round = Round::new(&latencies, replies, elapsed.as_secs_f64());
                 results.push(Measurement { round, ..Measurement::default() });
             }
             Ok(())
         });
-        comparison.report(Machine::default(), Vec::new()).with_warnings()
+        comparison.report(Machine::default(), Vec::new()).concluded()
+    }
+}
+
+/// A histogram with a resolution of 0.4 %. Scanning an HdrHistogram would take most of the time of a simulated run.
+#[derive(Default)]
+struct Recorder(Vec<u64>);
+
+impl Recorder {
+    /// A bucket is the exponent of a float and the first eight bits of its mantissa.
+    const SHIFT: u32 = 15;
+    const FIRST: u32 = 1e-5_f32.to_bits() >> Self::SHIFT;
+
+    fn record(&mut self, seconds: f64, count: u64) {
+        let bucket = ((seconds as f32).to_bits() >> Self::SHIFT).saturating_sub(Self::FIRST) as usize;
+        if bucket >= self.0.len() {
+            self.0.resize(bucket + 1, 0);
+        }
+        self.0[bucket] += count;
+    }
+
+    /// The latencies in ns, each with its count.
+    fn take(&mut self) -> Vec<(u64, u64)> {
+        let buckets = (Self::FIRST..).zip(self.0.drain(..)).filter(|(_, count)| *count > 0);
+        buckets.map(|(bucket, count)| ((f32::from_bits(bucket << Self::SHIFT) * 1e9) as u64, count)).collect()
     }
 }
 
 /// Runs a load against a server with group commit. Returns the number of replies within `seconds`.
-fn generate(load: Load, disk: &mut Disk, noise: f64, seconds: f64, latencies: &mut Histogram<u64>) -> u64 {
+fn generate(load: Load, disk: &mut Disk, noise: f64, seconds: f64, latencies: &mut Recorder) -> u64 {
     disk.resume();
     let (mut now, mut due, mut replies) = (0.0_f64, 0.0, 0);
     while due < seconds {
@@ -93,10 +117,42 @@ fn generate(load: Load, disk: &mut Disk, noise: f64, seconds: f64, latencies: &m
                 Load::Closed { connections, outstanding } => ((connections * outstanding) as u64, now),
                 Load::Open(rate) => (1, due + 1.0 / rate),
             };
-            latencies.saturating_record_n(((now - due) * 1e9) as u64, count);
+            latencies.record(now - due, count);
             replies += if now < seconds { count } else { 0 };
             due = next;
         }
     }
     replies
+}
+
+#[test]
+fn a_failed_measurement_is_repeated_and_erases_no_round() {
+    let mut simulation =
+        Simulation::new("/a /b --duration 1s", &[(Model::Fails, 0.001), (Model::Constant, 0.005)], false);
+    let [once, for_good] = [0, 1].map(|seed| simulation.run(seed));
+    let rounds = |report: &DisksReport| report.tables[0].row(0).unwrap().rounds.p50_us.len();
+    assert_eq!((rounds(&once), once.retries.len(), once.advice.unwrap().cell), (10, 1, 0));
+    assert!((2..8).contains(&rounds(&for_good)) && for_good.failures.len() == 1 && for_good.advice.is_none());
+}
+
+#[test]
+fn an_interrupted_pass_counts_for_no_cell() {
+    let Simulation { options, plan, .. } = Simulation::new("/a /b --load 1x1", &[], false);
+    let (stop, mut visits) = (AtomicBool::new(false), 0);
+    let mut comparison = Comparison::new(&options, &plan, Testbed::Local(Sites::default()), 1, &stop);
+    comparison.run(None, |_| (), &mut |_, _, _, _, results| {
+        visits += 1;
+        stop.store(visits == 6, std::sync::atomic::Ordering::Relaxed);
+        results.push(Measurement { round: Round::new(&[(1_000, 10)], 10, 1.0), ..Measurement::default() });
+        Ok(())
+    });
+    let report = comparison.report(Machine::default(), Vec::new());
+    assert_eq!((report.parameters.rounds, report.measurements, report.interrupted), (2, 4, true));
+}
+
+#[test]
+fn a_steady_run_recommends_the_disk_that_keeps_its_speed() {
+    let report =
+        Simulation::new("/a /b --steady 30s", &[(Model::Throttled, 0.001), (Model::Constant, 0.003)], false).run(1);
+    assert_eq!((report.tables[0].rows[0].cell, report.advice.unwrap().cell), (0, 1));
 }

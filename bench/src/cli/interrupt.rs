@@ -3,8 +3,11 @@
 //! **Not here**: the code that checks the flag. Each part of a run checks it within one request or write.
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
+
+/// The last signal that was received, or 0.
+static RECEIVED: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 
 /// Effect of a second interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,10 +18,10 @@ pub(crate) enum SecondInterrupt {
     EndsTheProcess,
 }
 
-/// Registers handlers for SIGINT, SIGTERM and SIGHUP. Returns the flag that they set.
+/// Registers handlers for SIGINT, SIGTERM and, except under nohup, SIGHUP. Returns the flag that they set.
 pub(crate) fn listen(second: SecondInterrupt) -> Result<Arc<AtomicBool>, String> {
     let stop = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM, SIGHUP] {
+    for signal in [SIGINT, SIGTERM].into_iter().chain((!ignores_hangup()).then_some(SIGHUP)) {
         let registered = match second {
             SecondInterrupt::HasNoEffect => Ok(()),
             SecondInterrupt::EndsTheProcess => {
@@ -26,8 +29,20 @@ pub(crate) fn listen(second: SecondInterrupt) -> Result<Arc<AtomicBool>, String>
             }
         };
         registered
-            .and_then(|()| signal_hook::flag::register(signal, stop.clone()))
+            .and_then(|()| signal_hook::flag::register_usize(signal, RECEIVED.clone(), signal as usize))
+            .and_then(|_| signal_hook::flag::register(signal, stop.clone()))
             .map_err(|error| format!("cannot install signal handlers: {error}"))?;
     }
     Ok(stop)
+}
+
+/// Names the signal that has interrupted the run, if any.
+pub(crate) fn cause() -> Option<String> {
+    signal_hook::low_level::signal_name(RECEIVED.load(Relaxed) as i32).map(|name| format!("received {name}"))
+}
+
+fn ignores_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) != 0)
 }

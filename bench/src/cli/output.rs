@@ -9,7 +9,7 @@
 use serde::Serialize;
 use std::fmt::Display;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -43,6 +43,15 @@ impl Output {
             Some(file) if file == Path::new("-") || is_stdout(file) => Json::Stdout,
             Some(file) => Json::File(file.to_owned(), create(file)?),
         }))
+    }
+
+    /// Saves the report so far if the JSON goes to a regular file. The final write reports any error.
+    pub(crate) fn checkpoint<T: Serialize>(&self, report: impl FnOnce() -> T) {
+        if let Json::File(_, file) = &self.0
+            && file.metadata().is_ok_and(|metadata| metadata.is_file())
+        {
+            let _ = overwrite(file, &serde_json::to_vec(&report()).expect("a report is JSON"));
+        }
     }
 
     /// Writes the report. An error is one line.
@@ -100,6 +109,7 @@ pub(crate) fn create(file: &Path) -> Result<File, String> {
 pub(crate) fn overwrite(mut file: &File, bytes: &[u8]) -> io::Result<()> {
     if file.metadata()?.is_file() {
         file.set_len(0)?; // Pipes and devices have no length.
+        file.rewind()?;
     }
     file.write_all(bytes)
 }

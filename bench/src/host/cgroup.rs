@@ -28,14 +28,10 @@ pub(crate) struct Cgroup {
 impl Cgroup {
     /// Reads the limits.
     pub(crate) fn read(root: &Root) -> Cgroup {
-        let mounts = root.text("/proc/self/mountinfo").unwrap_or_default();
-        let groups = root.text("/proc/self/cgroup").unwrap_or_default();
         let mut limits = Cgroup::default();
-        for folder in folders(&mounts, &groups) {
+        for folder in groups(root) {
             let read = |file: &str| root.text(&format!("{folder}/{file}"));
-            let old_quota = || Some(format!("{} {}", read("cpu.cfs_quota_us")?, read("cpu.cfs_period_us")?));
-            let quota = read("cpu.max").or_else(old_quota).and_then(|text| cores(&text));
-            if let Some(cores) = quota
+            if let Some(cores) = cpu_cores(read)
                 && limits.cpu_cores.is_none_or(|least| cores < least)
             {
                 limits.cpu_cores = Some(cores);
@@ -44,11 +40,29 @@ impl Cgroup {
             let memory = read("memory.max").or_else(|| read("memory.limit_in_bytes"));
             let memory = memory.and_then(|text| text.parse().ok()).filter(|bytes| *bytes < UNLIMITED_BYTES);
             limits.memory_bytes = limits.memory_bytes.into_iter().chain(memory).min();
-            limits.io.extend(read("io.max").iter().flat_map(|text| text.lines()).map(str::to_owned));
-            limits.io.extend(throttled(THROTTLES.map(|(file, name)| (name, read(file)))));
+            limits.io.extend(io_limits(read));
         }
         limits
     }
+}
+
+/// The directories of this process's groups and of all groups above them.
+pub(super) fn groups(root: &Root) -> Vec<String> {
+    let [mounts, groups] =
+        ["/proc/self/mountinfo", "/proc/self/cgroup"].map(|file| root.text(file).unwrap_or_default());
+    folders(&mounts, &groups)
+}
+
+/// The CPU quota of the group whose files `read` returns.
+pub(super) fn cpu_cores(read: impl Fn(&str) -> Option<String>) -> Option<f64> {
+    let old_quota = || Some(format!("{} {}", read("cpu.cfs_quota_us")?, read("cpu.cfs_period_us")?));
+    cores(&read("cpu.max").or_else(old_quota)?)
+}
+
+/// Its I/O limits, as lines of `io.max`.
+pub(super) fn io_limits(read: impl Fn(&str) -> Option<String>) -> Vec<String> {
+    let old = throttled(THROTTLES.map(|(file, name)| (name, read(file))));
+    read("io.max").unwrap_or_default().lines().map(str::to_owned).chain(old).collect()
 }
 
 /// The first version has a file for each limit. The second names are those in `io.max`.
@@ -73,7 +87,6 @@ fn throttled(limits: [(&str, Option<String>); 4]) -> Vec<String> {
 /// The first version writes "no limit" as a number near 2^63.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
-/// The folders of this process's groups and of all groups above them.
 fn folders(mounts: &str, groups: &str) -> Vec<String> {
     let mut folders = Vec::new();
     for mount in mounts.lines() {

@@ -7,6 +7,7 @@
 //! cpu_usage        how busy its CPUs are
 //! idle, origin     what it does while something is measured
 //! hardware, raid   the state of a disk after a measurement, and the latency of each RAID member during it
+//! quota            whether a cgroup has throttled a measurement
 //! placement        the NUMA node on which a server of the benchmark runs
 //! scratch, volume  temporary directories, and the free space that a run leaves to live_servers
 //! messages         the facts on which messages between hosts depend, which another host may learn
@@ -32,6 +33,7 @@ mod messages;
 mod network;
 pub(crate) mod origin;
 pub(crate) mod placement;
+pub(crate) mod quota;
 pub(crate) mod raid;
 mod root;
 pub(crate) mod scratch;
@@ -39,6 +41,7 @@ pub(crate) mod storage;
 mod storage_findings;
 mod system;
 pub(crate) mod volume;
+pub(crate) mod zfs;
 
 pub(crate) use messages::MessageFacts;
 

@@ -79,11 +79,11 @@ impl Placement {
     }
 }
 
-/// Calls `start`, which starts a server, on the CPUs of [`Placement::of_server`].
+/// Calls `start`, which starts a server or its load generator, on the CPUs of [`Placement::of_server`].
 ///
 /// # Errors
 /// One line: the error of `start`, or why the kernel refused the affinity.
-pub(crate) fn start_server<T>(
+pub(crate) fn near_log<T>(
     dir: &Path,
     settings: &[String],
     start: impl FnOnce() -> Result<T, String>,

@@ -4,8 +4,9 @@
 
 use super::device::{DeviceSettings, with_those_below};
 use super::root::Root;
+use super::zfs;
 use corral_engine::disk::block::BlockDevice;
-use corral_engine::disk::durability::Durability;
+use corral_engine::disk::durability::{Durability, Volatile};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_engine::disk::in_place;
 use rustix::fs::statvfs;
@@ -54,6 +55,9 @@ impl Storage {
             free_files: (system.f_files > 0).then_some(system.f_favail),
         });
         storage.copies_on_write |= in_place::copies_in(dir);
+        if storage.file_system.as_ref().is_some_and(zfs::ignores_syncs) {
+            storage.durability.volatile = Some(Volatile::Unflushed(zfs::SYNC_DISABLED.to_owned()));
+        }
         storage
     }
 

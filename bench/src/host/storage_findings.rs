@@ -76,7 +76,10 @@ fn mounted_unsafely(storage: &Storage) -> Vec<Finding> {
             "no-barriers",
             format!("{device} is mounted with {option}"),
             "the kernel does not flush the disk's cache: a power loss deletes acknowledged writes",
-            format!("remove {option} from the options of {device} in /etc/fstab, and mount it again"),
+            match option == super::zfs::SYNC_DISABLED {
+                true => format!("zfs set sync=standard {device}"),
+                false => format!("remove {option} from the options of {device} in /etc/fstab, and mount it again"),
+            },
         )),
         None => {}
     }

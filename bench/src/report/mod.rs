@@ -2,6 +2,12 @@
 
 pub(crate) mod saved;
 
+pub(crate) mod model;
+
+pub(crate) mod text;
+
+mod markdown;
+
 pub(crate) mod html;
 
 pub(crate) mod compare;

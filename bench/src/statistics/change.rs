@@ -12,6 +12,7 @@ use super::median;
 
 /// A change at this level of confidence: two-sided, normal distribution.
 const DEVIATIONS: f64 = 1.96;
+const WIDE_DEVIATIONS: f64 = 2.576;
 /// More repeats than this would add nothing but time.
 const REPEATS_MAX: usize = 1000;
 
@@ -22,6 +23,8 @@ pub(crate) struct Change {
     pub ratio: f64,
     /// The interval that the ratio lies in with 95 % confidence; `None` if there are too few repeats for one.
     pub interval: Option<(f64, f64)>,
+    /// The same with 99 % confidence, or with as much as the repeats allow.
+    pub wide_interval: Option<(f64, f64)>,
 }
 
 impl Change {
@@ -34,9 +37,11 @@ impl Change {
         let mut ratios: Vec<f64> = after.iter().flat_map(|a| before.iter().map(move |b| a - b)).collect();
         ratios.sort_by(f64::total_cmp);
         let last = ratios.len().checked_sub(1)?;
-        let skip = ranks_to_skip(before.len(), after.len());
-        let interval = skip.map(|skip| (ratios[skip].exp(), ratios[last - skip].exp()));
-        Some(Change { ratio: median(ratios).exp(), interval })
+        let skip = |deviations| ranks_to_skip(before.len(), after.len(), deviations);
+        let ends = |skip: usize| (ratios[skip].exp(), ratios[last - skip].exp());
+        let interval = skip(DEVIATIONS).map(ends);
+        let wide_interval = interval.map(|_| ends(skip(WIDE_DEVIATIONS).unwrap_or(0)));
+        Some(Change { ratio: median(ratios).exp(), interval, wide_interval })
     }
 
     /// True if the repeats show that the figure changed, in whichever direction.
@@ -47,9 +52,9 @@ impl Change {
 
 /// The number of ratios to leave out at each end of the sorted list: the critical value of the rank-sum test, from its
 /// normal approximation. `None` if there are too few repeats.
-fn ranks_to_skip(before: usize, after: usize) -> Option<usize> {
+fn ranks_to_skip(before: usize, after: usize, deviations: f64) -> Option<usize> {
     let (m, n) = (before as f64, after as f64);
-    let skip = m * n / 2.0 - 0.5 - DEVIATIONS * (m * n * (m + n + 1.0) / 12.0).sqrt();
+    let skip = m * n / 2.0 - 0.5 - deviations * (m * n * (m + n + 1.0) / 12.0).sqrt();
     (skip >= 0.0).then_some(skip as usize)
 }
 
@@ -62,10 +67,10 @@ mod tests {
     #[test]
     fn the_critical_values_are_those_of_printed_tables() {
         for (before, after, value) in [(4, 4, 0), (3, 5, 0), (4, 5, 1), (5, 5, 2), (6, 6, 5), (7, 7, 8), (10, 10, 23)] {
-            assert_eq!(ranks_to_skip(before, after), Some(value), "{before} and {after} repeats");
+            assert_eq!(ranks_to_skip(before, after, DEVIATIONS), Some(value), "{before} and {after} repeats");
         }
         for (before, after) in [(1, 1), (3, 3), (2, 7), (1, 30)] {
-            assert_eq!(ranks_to_skip(before, after), None, "{before} and {after} repeats are too few");
+            assert_eq!(ranks_to_skip(before, after, DEVIATIONS), None, "{before} and {after} repeats are too few");
         }
     }
 

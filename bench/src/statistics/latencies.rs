@@ -6,64 +6,119 @@
 //!
 //! **Invariants**: no I/O, no randomness. A percentile is `None` if fewer than [`ABOVE_MIN`] requests decide it.
 //!
-//! **Not here**: comparing several of them ([`crate::statistics`], [`crate::statistics::tails`]).
+//! **Not here**: comparing several of them ([`crate::statistics`]).
 
-use super::histogram::histogram;
-use super::percentiles::{ABOVE_MIN, curve_us};
-use super::tenths;
+use super::percentiles::{ABOVE_MIN, curve_of};
+use super::{median, tenths};
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 
 /// With fewer rounds, their differences say too little.
 const ROUNDS_MIN: usize = 4;
-/// Latencies that differ by less than this are one group.
-const ALIKE: f64 = 1.01;
 
-/// The distribution of the latencies of one round: groups of about the same latency, the fastest first.
+/// The distribution of the latencies of one round.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Round {
-    /// The highest latency of a group in ns, and the number of requests that took as long or longer.
-    groups: Vec<(u64, u64)>,
+pub(crate) struct Distribution {
+    /// In ascending order.
+    buckets: Vec<Bucket>,
+    median_ns: u64,
 }
 
-impl Round {
-    /// From ascending latencies in ns, each with its number of requests.
-    pub(crate) fn new(latencies: impl Iterator<Item = (u64, u64)>) -> Round {
-        let (mut groups, mut begin) = (Vec::<(u64, u64)>::new(), 0.0);
-        for (ns, count) in latencies {
-            match groups.last_mut().filter(|_| ns as f64 <= begin * ALIKE) {
-                Some((highest, counted)) => (*highest, *counted) = (ns, *counted + count),
-                None => {
-                    groups.push((ns, count));
-                    begin = ns as f64;
-                }
+/// A latency, with the number and the total time of the requests that took at least as long.
+#[derive(Clone, Copy, Debug, Default)]
+struct Bucket {
+    ns: u64,
+    count: u64,
+    total_ns: f64,
+}
+
+impl Distribution {
+    /// From the [`counts`] of at least one request.
+    pub(crate) fn new(counts: &[(u64, u64)]) -> Distribution {
+        let sum = |above: &mut Bucket, &(ns, count): &(u64, u64)| {
+            *above = Bucket { ns, count: above.count + count, total_ns: above.total_ns + ns as f64 * count as f64 };
+            Some(*above)
+        };
+        let mut all =
+            Distribution { buckets: counts.iter().rev().scan(Bucket::default(), sum).collect(), median_ns: 0 };
+        all.buckets.reverse();
+        all.median_ns = all.quantile_ns(0.5);
+        all
+    }
+
+    fn at_least(&self, ns: u64) -> Bucket {
+        self.buckets.get(self.buckets.partition_point(|bucket| bucket.ns < ns)).copied().unwrap_or_default()
+    }
+
+    fn counts(&self) -> impl Iterator<Item = (u64, u64)> {
+        let above = self.buckets.iter().skip(1).map(|bucket| bucket.count).chain([0]);
+        self.buckets.iter().zip(above).map(|(bucket, above)| (bucket.ns, bucket.count - above))
+    }
+
+    /// The number of requests.
+    pub(crate) fn len(&self) -> u64 {
+        self.buckets[0].count
+    }
+
+    pub(crate) fn quantile_ns(&self, quantile: f64) -> u64 {
+        let above = self.len() - (self.len() as f64 * quantile).ceil() as u64;
+        self.buckets[self.buckets.partition_point(|bucket| bucket.count > above).saturating_sub(1)].ns
+    }
+
+    /// The share of the latencies that are at least `ns`.
+    fn share_from(&self, ns: u64, weight: Weight) -> f64 {
+        let Bucket { count, total_ns, .. } = self.at_least(ns);
+        match weight {
+            Weight::Count => count as f64 / self.len() as f64,
+            Weight::Duration => {
+                (total_ns - count as f64 * ns.saturating_sub(self.median_ns) as f64) / self.buckets[0].total_ns.max(1.0)
             }
         }
-        let mut slower = 0;
-        for (_, count) in groups.iter_mut().rev() {
-            slower += *count;
-            *count = slower;
+    }
+
+    fn mean_ns(&self, weight: Weight) -> f64 {
+        let wait = |(ns, count): (u64, u64)| {
+            let (ns, usual) = (ns as f64, ns.min(self.median_ns) as f64);
+            count as f64 * ((ns * ns - usual * usual) / 2.0 + usual * ns)
+        };
+        match weight {
+            Weight::Count => self.buckets[0].total_ns / self.len() as f64,
+            Weight::Duration => self.counts().map(wait).sum::<f64>() / self.buckets[0].total_ns.max(1.0),
         }
-        Round { groups }
     }
+}
 
-    /// Number of requests that took about as long as this or longer.
-    fn count_from(&self, ns: u64) -> u64 {
-        let at = self.groups.partition_point(|(highest, _)| *highest < ns);
-        self.groups.get(at).map_or(0, |(_, count)| *count)
-    }
+/// How much a request counts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Weight {
+    /// Once. In an open loop, this is what a request that arrives at a random time experiences.
+    Count,
+    /// In proportion to its latency, which corrects a closed loop for coordinated omission. A request that arrives during a slow
+    /// one is assumed to wait for the rest of it and then to take the median, but no longer than the slow one in total.
+    Duration,
+}
 
-    /// The share of requests that took about as long as this or longer.
-    pub(crate) fn share_from(&self, ns: u64) -> f64 {
-        self.count_from(ns) as f64 / self.count_from(0).max(1) as f64
-    }
+/// The p99 and the mean of these rounds, in µs.
+pub(crate) fn p99_and_mean_us(rounds: &[Distribution], weight: Weight) -> (f64, f64) {
+    let mean_ns = rounds.iter().map(|round| round.mean_ns(weight)).sum::<f64>() / rounds.len() as f64;
+    (us(quantile_ns(rounds, 0.99, weight)), tenths(mean_ns / 1e3))
+}
 
-    /// The latencies in ns, each with its share of the requests.
-    pub(crate) fn shares(&self) -> impl Iterator<Item = (u64, f64)> {
-        let all = self.count_from(0).max(1) as f64;
-        let slower = self.groups.iter().skip(1).map(|(_, count)| *count).chain([0]);
-        self.groups.iter().zip(slower).map(move |((ns, count), slower)| (*ns, (count - slower) as f64 / all))
+/// A quantile of these rounds, by bisection.
+fn quantile_ns(rounds: &[Distribution], quantile: f64, weight: Weight) -> u64 {
+    let (mut low, mut high) = (0, max_ns(rounds));
+    // `1 - quantile` is not exact.
+    let allowed = (1.0 - quantile + 1e-12) * rounds.len() as f64;
+    while low < high {
+        let middle = low.midpoint(high);
+        let above: f64 = rounds.iter().map(|round| round.share_from(middle + 1, weight)).sum();
+        if above <= allowed { high = middle } else { low = middle + 1 }
     }
+    low
+}
+
+fn max_ns(rounds: &[Distribution]) -> u64 {
+    rounds.iter().map(|round| round.quantile_ns(1.0)).max().unwrap_or(0)
 }
 
 /// The latencies in a histogram in ascending order, each with its number of requests. They take much less memory.
@@ -72,90 +127,92 @@ pub(crate) fn counts(latencies: &Histogram<u64>) -> Vec<(u64, u64)> {
 }
 
 /// The latencies of all rounds together.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Latencies {
-    /// In ns.
-    weighted: Histogram<u64>,
     /// Number of latencies.
     pub count: u64,
-    /// The same round by round.
-    pub rounds: Vec<Round>,
+    pub rounds: Vec<Distribution>,
 }
 
 impl Latencies {
-    /// Total weight of a round.
-    const ROUND: u128 = 1 << 40;
-
-    /// No latencies yet.
-    pub(crate) fn none() -> Latencies {
-        Latencies { weighted: histogram(), count: 0, rounds: Vec::new() }
-    }
-
     /// Adds a round with at least one latency.
     pub(crate) fn add(&mut self, round: &Histogram<u64>) {
-        self.add_counts(&counts(round));
+        self.push(Distribution::new(&counts(round)));
     }
 
-    /// Adds a round from its [`counts`].
-    pub(crate) fn add_counts(&mut self, round: &[(u64, u64)]) {
-        let all: u64 = round.iter().map(|(_, count)| count).sum();
-        for (ns, count) in round {
-            let weight = Self::ROUND * u128::from(*count) / u128::from(all);
-            self.weighted.saturating_record_n(*ns, weight as u64);
-        }
-        self.count += all;
-        self.rounds.push(Round::new(round.iter().copied()));
+    pub(crate) fn push(&mut self, round: Distribution) {
+        self.count += round.len();
+        self.rounds.push(round);
+    }
+
+    fn quantile_ns(&self, quantile: f64) -> u64 {
+        quantile_ns(&self.rounds, quantile, Weight::Count)
     }
 
     /// The median in µs.
     pub(crate) fn p50_us(&self) -> f64 {
-        us(self.weighted.value_at_quantile(0.5))
+        us(self.quantile_ns(0.5))
     }
 
     /// The mean in µs.
     pub(crate) fn mean_us(&self) -> f64 {
-        tenths(self.weighted.mean() / 1e3)
+        p99_and_mean_us(&self.rounds, Weight::Count).1
     }
 
-    /// A percentile in µs; `None` if too few latencies lie above it, or are as high.
+    /// A percentile in µs; `None` if too few latencies lie above it, or are about as high.
     pub(crate) fn percentile_us(&self, quantile: f64) -> Option<f64> {
-        let ns = self.weighted.value_at_quantile(quantile);
-        // `1 - quantile` is not exact.
+        self.percentile_ns(quantile).map(us)
+    }
+
+    fn percentile_ns(&self, quantile: f64) -> Option<u64> {
+        let ns = self.quantile_ns(quantile);
         let above = self.count as f64 * (1.0 - quantile) + 1e-6;
-        let as_high = self.rounds.iter().map(|round| round.count_from(ns)).sum::<u64>() as f64;
-        (above.min(as_high) >= ABOVE_MIN).then(|| us(ns))
+        let as_high = self.rounds.iter().map(|round| round.at_least(ns - ns / 100).count).sum::<u64>() as f64;
+        (above.min(as_high) >= ABOVE_MIN).then_some(ns)
     }
 
     /// The 95 % confidence interval of a percentile, in µs. `None` if there are too few rounds for one.
     ///
     /// The share of slow requests differs from round to round. That gives an interval for the mean share, and the latencies
-    /// that belong to its ends (Woodruff's method, on a logarithmic scale because most shares are small).
+    /// that belong to its ends (Woodruff's method, on a logarithmic scale because most shares are small). That method fails
+    /// if a few rounds hold the whole tail, so the interval is extended at both ends. It reaches down to the lower quartile of the rounds,
+    /// because the next run may have no stall. It reaches up to what a slower round than the measured ones would show, given
+    /// how much their medians vary.
     pub(crate) fn interval_us(&self, quantile: f64) -> Option<(f64, f64)> {
-        let ns = self.weighted.value_at_quantile(quantile);
-        let shares: Vec<f64> = self.rounds.iter().map(|round| round.share_from(ns)).collect();
-        let (rounds, slower) = (shares.len() as f64, 1.0 - quantile);
-        let mean = shares.iter().sum::<f64>() / rounds;
-        if shares.len() < ROUNDS_MIN || mean <= 0.0 {
+        if self.rounds.len() < ROUNDS_MIN {
             return None;
         }
-        let variance = shares.iter().map(|share| (share - mean).powi(2)).sum::<f64>() / (rounds - 1.0);
-        let factor = (deviations(rounds - 1.0) * (variance / rounds).sqrt() / mean).exp();
-        let at = |slower: f64| us(self.weighted.value_at_quantile(1.0 - slower.min(1.0)));
-        Some((at(slower * factor), at(slower / factor)))
+        let each = |value: &dyn Fn(&Distribution) -> f64| self.rounds.iter().map(value).collect::<Vec<f64>>();
+        let (ns, rounds, slower) = (self.quantile_ns(quantile), self.rounds.len() as f64, 1.0 - quantile);
+        let errors = deviations(rounds - 1.0) / rounds.sqrt();
+        let (share, deviation) = mean_and_deviation(&each(&|round| round.share_from(ns, Weight::Count)));
+        let factor = (errors * deviation / share).exp();
+        let at = |slower: f64| self.quantile_ns((1.0 - slower).max(1e-9));
+        let mut by_round = each(&|round| round.quantile_ns(quantile) as f64);
+        by_round.sort_by(f64::total_cmp);
+        let (quartile_ns, typical_ns) = (by_round[by_round.len() / 4] as u64, median(by_round));
+        let (_, spread) = mean_and_deviation(&each(&|round| (round.median_ns.max(1) as f64).ln()));
+        // Tukey's approximation of the normal quantile, and then the upper tolerance bound of a normal sample.
+        let normal = 4.91 * (quantile.powf(0.14) - slower.powf(0.14));
+        let upper = normal + errors * (1.0 + normal * normal / 2.0).sqrt();
+        let [low, high] = [-errors, upper].map(|count| (typical_ns * (count * spread).exp()) as u64);
+        Some((us(at(slower * factor).min(low).min(quartile_ns)), us(at(slower / factor).max(high))))
     }
 
-    /// The curve of all percentiles ([`curve_us`]).
+    /// The curve of all percentiles ([`super::percentiles`]).
     pub(crate) fn curve_us(&self) -> BTreeMap<String, f64> {
-        let mut curve = curve_us(&self.weighted, self.count);
-        let exists = |name: &str| name.parse().is_ok_and(|it: f64| self.percentile_us(it / 100.0).is_some());
-        curve.retain(|name, _| exists(name));
-        curve
+        curve_of(self.count, |quantile| self.percentile_ns(quantile))
     }
 
     /// The highest latency in µs.
     pub(crate) fn max_us(&self) -> f64 {
-        us(self.weighted.max())
+        us(max_ns(&self.rounds))
     }
+}
+
+fn mean_and_deviation(values: &[f64]) -> (f64, f64) {
+    let mean = values.iter().sum::<f64>() / values.len() as f64;
+    (mean, (values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / (values.len() - 1) as f64).sqrt())
 }
 
 fn us(ns: u64) -> f64 {
@@ -176,6 +233,7 @@ fn deviations(freedom: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::statistics::histogram::histogram;
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
@@ -187,7 +245,7 @@ mod tests {
     }
 
     fn all(rounds: &[Histogram<u64>]) -> Latencies {
-        let mut all = Latencies::none();
+        let mut all = Latencies::default();
         rounds.iter().for_each(|round| all.add(round));
         all
     }
@@ -198,6 +256,21 @@ mod tests {
         assert_eq!((both.p50_us().round(), both.percentile_us(0.9).unwrap().round()), (100.0, 5001.0));
         assert_eq!((both.count, both.percentile_us(0.99), both.max_us().round()), (999, None, 5001.0));
         assert!((2540.0..2560.0).contains(&both.mean_us()), "{}", both.mean_us());
+    }
+
+    #[test]
+    fn a_freeze_counts_by_its_duration() {
+        let frozen = all(&[round(&[(1_000, 750), (250_000, 1)])]);
+        let in_ms = |weight| <[f64; 2]>::from(p99_and_mean_us(&frozen.rounds, weight)).map(|us| (us / 1e3).round());
+        assert_eq!([in_ms(Weight::Count), in_ms(Weight::Duration)], [[1.0, 1.0], [241.0, 32.0]]);
+    }
+
+    #[test]
+    fn the_interval_does_not_rest_on_one_stall() {
+        let mut rounds = vec![round(&[(1_000, 2_000)]); 5];
+        rounds.push(round(&(2..900).map(|ms| (ms * 1_000, 1)).chain([(1_000, 1_100)]).collect::<Vec<_>>()));
+        let (low, high) = all(&rounds).interval_us(0.999).unwrap();
+        assert!(low < 1_001.0 && high > 890_000.0, "{low} to {high}");
     }
 
     #[test]

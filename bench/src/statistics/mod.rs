@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! rounds     everything is measured once in each round
-//! histogram ─ percentiles ─ latencies ─ tails     tail latency
+//! histogram ─ percentiles ─ latencies             tail latency
 //!             few_rounds ─ ranking, change        typical latency
 //!             change_points                       level shifts in a time series
 //!             trends                              drift and short collapses
@@ -21,13 +21,12 @@ pub(crate) mod latencies;
 pub(crate) mod omission;
 pub(crate) mod percentiles;
 pub(crate) mod rounds;
-pub(crate) mod tails;
 pub(crate) mod trends;
 
 mod few_rounds;
 mod ranking;
 
-pub(crate) use ranking::{Candidate, ERROR, Ranking, Ratio, compare, rank, ranks_to_skip};
+pub(crate) use ranking::{Candidate, Ranking, Ratio, compare, rank};
 
 /// The median. For an even number of values, the mean of the two in the middle.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {

@@ -17,16 +17,21 @@ const STEPS: [u32; 5] = [10, 7, 5, 3, 2];
 /// Latencies in µs by percentile, from `"50"` to at most `"99.999"`. `latencies` is in ns, and stands for `count`
 /// requests.
 pub(crate) fn curve_us(latencies: &Histogram<u64>, count: u64) -> BTreeMap<String, f64> {
+    curve_of(count, |quantile| Some(latencies.value_at_quantile(quantile).min(latencies.max())))
+}
+
+/// The same for any distribution. `at` returns the latency of a quantile in ns, if it is known.
+pub(super) fn curve_of(count: u64, at: impl Fn(f64) -> Option<u64>) -> BTreeMap<String, f64> {
     let decades = [10_000, 1_000, 100, 10, 1].into_iter();
     let slower_ppm = decades.flat_map(|decade| STEPS.map(|step| step * decade)).chain([200_000, 300_000, 500_000]);
     let points = slower_ppm.filter(|ppm| count as f64 * f64::from(*ppm) / 1e6 >= ABOVE_MIN);
     let point = |ppm: u32| {
         let percentile = 100.0 - f64::from(ppm) / 1e4;
-        let ns = latencies.value_at_quantile(percentile / 100.0).min(latencies.max());
+        let ns = at(percentile / 100.0)?;
         let name = format!("{percentile:.4}");
-        (name.trim_end_matches('0').trim_end_matches('.').to_owned(), (ns as f64 / 100.0).round() / 10.0)
+        Some((name.trim_end_matches('0').trim_end_matches('.').to_owned(), (ns as f64 / 100.0).round() / 10.0))
     };
-    points.map(point).collect()
+    points.filter_map(point).collect()
 }
 
 /// The points of such a curve, as `(one request in so many is slower, latency in µs)`.

@@ -9,14 +9,15 @@
 //! **Invariants**: no I/O, no randomness. The family-wise error rate, which is the probability that one candidate wins
 //! although another is as fast, is at most [`ERROR`], however many candidates are compared.
 //!
-//! **Not here**: measuring, formatting; tail latency ([`super::tails`]).
+//! **Not here**: measuring, formatting; tail latency ([`super::latencies`]).
 
 use super::few_rounds::FewRounds;
 use super::median;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The chance of a false winner in one comparison.
-pub(crate) const ERROR: f64 = 0.05;
+const ERROR: f64 = 0.05;
 
 /// How many times as long one candidate takes as another.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -67,7 +68,7 @@ pub(crate) fn rank(candidates: &[Candidate<'_>]) -> Option<Ranking> {
     let mut best = able.iter().copied().min_by(|a, b| candidates[*a].time.total_cmp(&candidates[*b].time))?;
     let mut beaten = Vec::new();
     loop {
-        let ratios = compare(candidates, best);
+        let ratios = compare(candidates, best, ERROR);
         // The lowest time over all rounds can belong to one that is slower in most of them.
         let faster = able.iter().copied().filter(|at| ratios[*at].ratio < 1.0 && !beaten.contains(at));
         let Some(next) = faster.min_by(|a, b| ratios[*a].ratio.total_cmp(&ratios[*b].ratio)) else {
@@ -78,16 +79,23 @@ pub(crate) fn rank(candidates: &[Candidate<'_>]) -> Option<Ranking> {
     }
 }
 
-/// Compares each candidate with this one.
-pub(crate) fn compare(candidates: &[Candidate<'_>], to: usize) -> Vec<Ratio> {
-    let able: Vec<&[f64]> =
-        candidates.iter().filter(|candidate| candidate.may_win).map(|candidate| candidate.rounds).collect();
+/// Compares each candidate with this one, in the rounds that both have completed. `error` is the family-wise error rate.
+pub(crate) fn compare(candidates: &[Candidate<'_>], to: usize, error: f64) -> Vec<Ratio> {
+    let able = || candidates.iter().filter(|candidate| candidate.may_win).map(|candidate| candidate.rounds);
     let to = candidates[to].rounds;
     // Each candidate can become a false winner, and the chances add up.
-    let error = ERROR / able.len().max(2) as f64;
-    let skip = ranks_to_skip(to.len(), error);
-    let few = if skip.is_none() { FewRounds::of(&able, error) } else { None };
-    candidates.iter().map(|candidate| ratio(candidate.rounds, to, skip, few)).collect()
+    let error = error / able().count().max(2) as f64;
+    let test = |rounds: &usize| match ranks_to_skip(*rounds, error) {
+        None => (None, FewRounds::of(&able().filter_map(|times| times.get(..*rounds)).collect::<Vec<_>>(), error)),
+        skip => (skip, None),
+    };
+    let mut tests = BTreeMap::new();
+    let compared = |candidate: &Candidate<'_>| {
+        let rounds = candidate.rounds.len().min(to.len());
+        let (skip, few) = *tests.entry(rounds).or_insert_with_key(test);
+        ratio(&candidate.rounds[..rounds], &to[..rounds], skip, few)
+    };
+    candidates.iter().map(compared).collect()
 }
 
 /// The ratio of two series of equal length. `skip` is the result of [`ranks_to_skip`]. If that is `None`, `few` decides.
@@ -109,7 +117,7 @@ fn ratio(times: &[f64], to: &[f64], skip: Option<usize>, few: Option<FewRounds>)
 ///
 /// That chance is the distribution of Wilcoxon's signed-rank sum. Each rank from 1 to `rounds` is in the sum or not,
 /// with equal chances.
-pub(crate) fn ranks_to_skip(rounds: usize, error: f64) -> Option<usize> {
+fn ranks_to_skip(rounds: usize, error: f64) -> Option<usize> {
     let mut chance = vec![0.0; rounds * (rounds + 1) / 4 + 1];
     chance[0] = 1.0;
     for rank in 1..=rounds {

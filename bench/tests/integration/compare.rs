@@ -126,7 +126,10 @@ fn a_condition_decides_the_exit_code() {
     let (code, text) = compare_groups(dir.path(), &["p99 > 60%"], &before, &after);
     assert_eq!(code, Some(0), "{text}");
     let (code, text) = compare_groups(dir.path(), &["p99 > 1%"], &before, &four(dir.path(), "c", 1020.0));
-    assert!(code == Some(0) && text.contains("not significant"), "{code:?} {text}");
+    assert!(
+        code == Some(3) && text.contains("not significant") && text.contains("may be anywhere from"),
+        "{code:?} {text}"
+    );
 }
 
 #[test]
@@ -167,6 +170,8 @@ fn only_complete_and_valid_runs_count_and_each_once() {
     assert_eq!(lines[0], "LEFT OUT   copy.json is the same run as a0.json");
     assert!(lines[1].starts_with("LEFT OUT   interrupted.json was interrupted after 0."), "{text}");
     assert_eq!(lines[2], "LEFT OUT   invalid.json is not valid: the generator was busy");
+    let (code, text) = compare_groups(dir.path(), &["p99 > 500%"], &after, &more);
+    assert!(code == Some(3) && text.contains("cannot decide: interrupted.json was interrupted"), "{text}");
     // One run that is given four times is one repeat.
     let same = vec![before[1].clone(); 4];
     let (code, text) = compare_groups(dir.path(), &["p99 > 10%"], &same, &after);

@@ -234,8 +234,11 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
     verdicts.for_each(drop);
     let output = finish(run);
     let (table, _) = text(&output);
-    assert!(output.status.success() && table.contains("interrupted: some rounds are missing"), "{table}");
-    assert!(table.lines().next().unwrap().contains(" at 1x1") && table.contains("\n* pwrite/"), "{table}");
+    assert!(
+        output.status.success() && table.contains("interrupted: some rounds are missing (received SIGINT)"),
+        "{table}"
+    );
+    assert!(table.starts_with("This disk commits a write in ") && table.contains("\n* pwrite/"), "{table}");
     assert!(left_in(dir.path()).is_empty());
 }
 
@@ -255,6 +258,26 @@ fn a_steady_run_has_a_course_and_a_picture_of_it() {
     let summary = series["summary"].as_str().unwrap();
     assert!(table.contains("\nover time  10x1, auto/auto (") && table.contains(summary), "{table}");
     assert!(fs::read_to_string(page).unwrap().contains(" over time</h2>"));
+}
+
+#[test]
+fn a_run_survives_a_hangup_under_nohup_and_its_report_survives_a_kill() {
+    let dir = temp_dir();
+    let mut nohup = Command::new("sh");
+    nohup.args(["-c", "trap '' HUP; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_corral-bench"), "disks"]).args(TINY);
+    nohup.args("--log-io pwrite --log-sync dsync --rounds 1000 --json report.json".split(' ')).arg(dir.path());
+    let run = Process::spawn(nohup.current_dir(dir.path()).stderr(Stdio::null()));
+    let after = |rounds: u64| {
+        eventually_within(4 * WAIT_MAX, "another round is saved", || {
+            let report: Value = serde_json::from_slice(&fs::read(dir.path().join("report.json")).ok()?).ok()?;
+            Some(report).filter(|report| report["parameters"]["rounds"].as_u64() > Some(rounds))
+        })
+    };
+    let rounds = after(0)["parameters"]["rounds"].as_u64().unwrap();
+    signal(run.id(), libc::SIGHUP);
+    assert_eq!(after(rounds)["why_interrupted"], "the process was killed, or is still running");
+    drop(run);
+    wait_until("the server exits by itself", || servers_below(dir.path(), CORRAL) == 0);
 }
 
 #[test]

@@ -2,11 +2,13 @@
 
 use crate::{BURST, expire, page};
 use corral_engine::disk::filesystem::FileSystem;
-use corral_testkit::bench::{children, finish, interrupt, load_at, measure, server, text};
+use corral_testkit::bench::{children, finish, interrupt, load_at, measure, outcome, server, text};
+use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::own_certificate::certify;
 use corral_testkit::stub::Stub;
 use corral_testkit::{Process, eventually, temp_dir, temp_root, wait_until};
 use serde_json::Value;
+use std::io::{BufRead, BufReader};
 
 #[test]
 fn runs_with_the_same_root_leave_each_other_alone() {
@@ -141,4 +143,28 @@ fn the_report_has_the_host_and_disk_of_the_server_or_says_how_to_get_them() {
     for advice in ["host, disk and settings (add envi,conf to 4lw.commands.whitelist)", "add mntr,slow,hist to 4lw"] {
         assert!(shown.iter().all(|text| text.contains(advice)), "{advice}: {}", shown[0]);
     }
+}
+
+#[test]
+fn a_sweep_whose_server_dies_reports_the_steps_so_far() {
+    let (server, _dir) = server(&[]);
+    let mut sweep =
+        Process::spawn(&mut load_at(&[server.address], "--sweep --p99 10s --rate 64 --duration 300ms --json -"));
+    let mut lines = BufReader::new(sweep.stderr.take().unwrap()).lines().map(Result::unwrap);
+    lines.find(|line| line.contains("64 requests/s")).unwrap();
+    server.kill();
+    let (code, report, _) = outcome(&finish(sweep));
+    assert!(
+        code == Some(3) && report["points"][0]["asked_per_s"] == 64.0 && report["incomplete"].is_string(),
+        "{report}"
+    );
+}
+
+#[test]
+fn a_load_needs_no_ephemeral_node() {
+    let mut ensemble = Ensemble::new(2, 0);
+    ensemble.set("localSessionsEnabled=true");
+    ensemble.start_all(&Implementation::Corral);
+    let (_, report, table) = outcome(&load_at(&[ensemble.address(1)], "--duration 200ms --json -").output().unwrap());
+    assert!(report["errors"]["total"] == 0 && table.contains("localSessionsUpgradingEnabled"), "{table}");
 }

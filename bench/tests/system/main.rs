@@ -2,4 +2,5 @@
 
 mod doctor;
 mod hosts;
+mod quotas;
 mod volumes;

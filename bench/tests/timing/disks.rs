@@ -19,14 +19,14 @@ fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
     let text = String::from_utf8(output.stdout).unwrap();
     let fits = |line: &str| line.chars().count() <= 100 || line.starts_with("zoo.cfg ");
     assert!(text.lines().count() <= 30 && text.lines().all(fits), "{text}");
-    assert!(text.starts_with("With pwrite/fdatasync, a write takes ") && !text.contains("best"), "{text}");
+    assert!(text.starts_with("This disk commits a write in ") && !text.contains("best"), "{text}");
 
     let report: Value = serde_json::from_slice(&std::fs::read(dir.path().join("report.json")).unwrap()).unwrap();
     let (table, row) = (&report["tables"][0], &report["tables"][0]["rows"][0]);
     assert!(row["p50_us"].as_f64() > Some(2_000.0) && row["writes"].as_u64() >= Some(1_000), "{text}");
     assert!(row["rounds"]["p50_us"].as_array().unwrap().len() == 1 && table["best_tail"].is_null(), "{table}");
     let line = text.lines().find(|line| line.starts_with("  pwrite/fdatasync ")).unwrap();
-    let [_, _, p99, _, max, _] = line.split_whitespace().collect::<Vec<_>>()[..] else { panic!("{text}") };
+    let [_, _, p99, _, _, max, _] = line.split_whitespace().collect::<Vec<_>>()[..] else { panic!("{text}") };
     assert!(p99 != "-" && max.replace(',', "") == format!("{:.0}", row["max_us"].as_f64().unwrap()), "{text}");
 }
 

@@ -15,6 +15,7 @@ fn the_report_names_the_slow_disk() {
     let report = lab.report();
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(words.contains("bench@zk2 has a slow disk in") && words.contains("(/dev/loop"), "{text}");
+    assert!(report["advice"]["cell"] == 0 && report["advice"]["alternatives"][0].is_null(), "{text}");
     let is_shared = |host: &str| report["warnings"].to_string().contains(&format!("{host}: the directories"));
     assert_eq!(["zk1", "zk2", "zk3"].map(is_shared), [true, false, true], "{text}");
     assert!(fs::read_to_string(lab.path("report.html")).unwrap().contains("zk2 has a slow disk in"));

@@ -2,6 +2,7 @@
 //!
 //! The bounds hold for an optimized build, one test at a time, on an idle machine. The tests with slow disks need root.
 
+mod calibration;
 mod disks;
 mod ensemble;
 mod faults;

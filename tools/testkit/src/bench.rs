@@ -71,6 +71,7 @@ pub fn outcome(output: &Output) -> (Option<i32>, Value, String) {
         let expected = match problems(&report).as_slice() {
             _ if report["interrupted"] == true => 130,
             [] => 0,
+            ["quota", ..] => 3,
             kinds if kinds.iter().any(|kind| ["outage", "errors", "server"].contains(kind)) => 4,
             _ => 3,
         };

@@ -4,7 +4,7 @@
 //! It needs root. The test gets its own mount namespace.
 
 use crate::namespaces::isolate_mounts;
-use crate::{Process, external, succeed, temp_dir, wait_until};
+use crate::{Process, external, signal, succeed, temp_dir, wait_until};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -45,6 +45,13 @@ impl SlowDisk {
 
     pub fn path(&self) -> &Path {
         &self.at
+    }
+
+    /// Calls `act` while the disk completes no request.
+    pub fn frozen(&self, act: impl FnOnce()) {
+        signal(self.servers[0].id(), libc::SIGSTOP);
+        act();
+        signal(self.servers[0].id(), libc::SIGCONT);
     }
 
     /// Starts a server, and waits until it has written its `pid_file`.

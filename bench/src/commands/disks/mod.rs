@@ -8,23 +8,22 @@
 //! [`plan`] defines what to measure, [`mod@run`] measures it, and [`analysis`] draws the conclusions.
 //!
 //! **Invariants**: a cell that fails is reported with its reason, and the others go on. No process is left behind,
-//! however the run ends, and no directory unless it is killed. An interrupt ends the run early, with a report of the
-//! complete rounds.
+//! however the run ends, and no directory unless it is killed. A run that ends early reports the complete rounds
+//! and the cause. The JSON file is rewritten after each pass, so that it survives a kill.
 
 pub(crate) mod analysis;
 pub(crate) mod plan;
 pub(crate) mod run;
 
 pub(crate) use analysis::advice::Advice;
-pub(crate) use analysis::conclusion::Conclusion;
 pub(crate) use analysis::directory::DirReport;
-pub(crate) use analysis::figures::{Figures, NO_ROLLOVER};
+pub(crate) use analysis::figures::{Figures, NO_ROLLOVER, Row};
 pub(crate) use plan::options::DisksOptions;
 pub(crate) use plan::{Load, Plan};
 // `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
 // program so that it is killed when the benchmark exits.
 pub(crate) use analysis::hosts::{HostReport, MemberReport, members};
-pub(crate) use analysis::ranking::{Row, Table};
+pub(crate) use analysis::ranking::{Standing, Table};
 pub(crate) use analysis::report::DisksReport;
 #[cfg(test)]
 pub(crate) use analysis::report::tests::report as example;
@@ -59,8 +58,13 @@ pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
     options.agent.map_or_else(|| run::process::serve(options), run::remote::run_agent)
 }
 
-/// Runs the comparison and prints the report. An error is a one-line message.
-pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
+/// Runs the comparison and prints the report. `render` returns its text, given `--verbose` and the path of the HTML report.
+/// An error is a one-line message.
+pub(crate) fn run(
+    options: &DisksOptions,
+    plan: &Plan,
+    render: fn(&DisksReport, bool, Option<&Path>) -> String,
+) -> Result<(), String> {
     let options = &options.resolved();
     // Other hosts check and guard their own directories.
     let local_cells = if options.ensemble.hosts.is_empty() { plan.cells.as_slice() } else { &[] };
@@ -73,7 +77,7 @@ pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
         }
     }
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
-    let _guard = VolumeGuard::start(local_cells.iter().flat_map(plan::Cell::dirs), &stop)?;
+    let mut guard = VolumeGuard::start(local_cells.iter().flat_map(plan::Cell::dirs), &stop)?;
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
     }
@@ -83,14 +87,17 @@ pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
         print_stderr("cannot write the HTML report in this directory: choose a file with --html");
     }
     let hosts = Hosts::connect(&options.ensemble, plan, &stop)?;
-    let report = compare(options, plan, hosts.clone(), &stop);
+    let report = compare(options, plan, hosts.clone(), &output, &stop);
     let why_lost = hosts.as_ref().and_then(|hosts| hosts.why_lost());
+    let out_of_space = guard.finish().inspect(|why| print_stderr(why));
+    let why_interrupted = why_lost.clone().or(out_of_space).or_else(interrupt::cause).filter(|_| report.interrupted);
+    let report = DisksReport { why_interrupted, ..report }.concluded();
     // If every cell failed for the same reason, the error message is enough and no report is printed.
     let has_one_reason = report.failures.windows(2).all(|two| two[0].why == two[1].why);
     let prints_report = report.has_figures() || report.interrupted || !has_one_reason;
     let written = write_page(options, page, &report);
     let page = written.as_ref().ok().and_then(Option::as_deref);
-    let text = if prints_report { report.for_terminal(options.verbose, page) } else { String::new() };
+    let text = if prints_report { render(&report, options.verbose, page) } else { String::new() };
     output.write(&text, &report)?;
     written?;
     why_lost.map_or(Ok(()), Err)?;
@@ -126,41 +133,52 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksRepo
     Ok(Some(page.name().to_owned()))
 }
 
-fn compare(options: &DisksOptions, plan: &Plan, hosts: Option<Rc<Hosts>>, stop: &Arc<AtomicBool>) -> DisksReport {
+fn compare(
+    options: &DisksOptions,
+    plan: &Plan,
+    hosts: Option<Rc<Hosts>>,
+    output: &Output,
+    stop: &Arc<AtomicBool>,
+) -> DisksReport {
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let cpu_busy_percent = cpu_usage::busy_percent();
     let testbed = hosts.map_or_else(|| Testbed::Local(Sites::new(&plan.cells, plan.is_steady)), Testbed::Remote);
     let mut comparison = Comparison::new(options, plan, testbed, seed(options.seed), stop);
     let passes = comparison.passes();
-    let loads_run: usize = passes.iter().map(|pass| pass.loads.len()).sum();
+
     // An entry is one cell (configuration) paired with one scene. These are the indices of the entries that can run.
     let all = comparison.entries();
     if !all.is_empty() {
         // The report repeats this warning, but that can be an hour later.
         comparison.unusable().for_each(|why| print_stderr(&format!("WARNING: skipped: {why}")));
     }
-    let Sampling { min, max } = options.sampling();
+    let total = |each: fn(&Sampling) -> Duration| {
+        let round: f64 = plan.samplings.iter().map(|sampling| each(sampling).as_secs_f64()).sum();
+        analysis::steady::format_run_duration(round * (options.rounds * all.len()) as f64)
+    };
+    let (least, most) = (total(|sampling| sampling.min), total(|sampling| sampling.max));
     if options.steady.is_some() {
-        let seconds = min.as_secs_f64() * (passes.len() * all.len()) as f64;
-        print_stderr(&format!(
-            "this takes {}; press Ctrl-C to stop early with a report",
-            analysis::steady::format_run_duration(seconds)
-        ));
-    } else if max > min && !all.is_empty() {
-        let total =
-            |each: Duration| analysis::steady::format_run_duration(each.as_secs_f64() * (loads_run * all.len()) as f64);
-        let (writes, least, most) = (grouped(WRITES_PER_ROUND as f64, 0), total(min), total(max));
+        print_stderr(&format!("this takes {least}; press Ctrl-C to stop early with a report"));
+    } else if most != least {
+        let writes = grouped(WRITES_PER_ROUND as f64, 0);
         print_stderr(&format!(
             "the loads take {least}, or up to {most} on slow disks ({writes} writes per round), plus the time to start \
              and warm up each server"
         ));
     }
+    let report = |comparison: &Comparison<'_>| {
+        let (environment, hosts) = comparison.testbed.machines();
+        let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
+        DisksReport { cpu_busy_percent, load_average, ..comparison.report(environment, hosts) }
+    };
+    let checkpoint = |comparison: &Comparison<'_>| {
+        let why_interrupted = Some("the process was killed, or is still running".to_owned());
+        output.checkpoint(|| DisksReport { interrupted: true, why_interrupted, ..report(comparison) }.concluded());
+    };
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());
-    comparison.run(Some(&mut live), &mut |subject, round, kept, filling, results| {
+    comparison.run(Some(&mut live), checkpoint, &mut |subject, round, kept, filling, results| {
         visit::measure(subject, options, round, kept, filling, stop, results)
     });
     live.end();
-    let (environment, hosts) = comparison.testbed.machines();
-    let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
-    DisksReport { cpu_busy_percent, load_average, ..comparison.report(environment, hosts) }.with_warnings()
+    report(&comparison)
 }

@@ -40,6 +40,8 @@ const LOCK: &str = "lock-";
 const RUN: &str = "run-";
 /// The name of the marker of a reusable tree. Its data is the description of the tree.
 const REUSABLE: &str = "reusable";
+/// Why a run has no lock.
+pub(crate) const NO_LOCK: &str = "the server refuses ephemeral nodes without localSessionsUpgradingEnabled=true";
 const EPHEMERAL: i32 = 1;
 /// Pause between two attempts to get the lock's session back.
 const RETRY: Duration = Duration::from_secs(1);
@@ -47,6 +49,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A run's claim on its nodes. It ends when it is released or the process ends.
 #[derive(Debug)]
 pub(crate) struct Claim {
+    /// False if the server refuses ephemeral nodes.
+    pub is_locked: bool,
     root: String,
     path: String,
     release: Sender<()>,
@@ -60,12 +64,14 @@ impl Claim {
         let id = client.session().id.0;
         let lock = format!("{root}/{LOCK}{id:x}");
         // Another run may remove the root as soon as it is empty, so it may have to be created again.
-        while let Err(error) = create_root(&mut client, root).and_then(|()| create_lock(&mut client, &lock)) {
-            if error.code() != Some(ErrorCode::NoNode) {
-                return Err(error);
+        let is_locked = loop {
+            match create_root(&mut client, root).and_then(|()| create_lock(&mut client, &lock)) {
+                Err(error) if error.code() == Some(ErrorCode::NoNode) => {}
+                Err(error) if error.code() == Some(ErrorCode::EphemeralOnLocalSession) => break false,
+                result => break result.map(|()| true)?,
             }
-        }
-        Ok(Claim::hold(client, hosts, root, format!("{root}/{RUN}{id:x}"), lock))
+        };
+        Ok(Claim { is_locked, ..Claim::hold(client, hosts, root, format!("{root}/{RUN}{id:x}"), lock) })
     }
 
     /// Locks a tree below the root of `wanted` that is marked as the one it needs. Returns `None` if no such tree is free.
@@ -101,7 +107,7 @@ impl Claim {
         let (release, released) = mpsc::channel();
         let hosts = hosts.to_vec();
         let keeper = thread::spawn(move || keep_alive(client, &hosts, &lock, &released));
-        Claim { root: root.to_owned(), path, release, keeper }
+        Claim { is_locked: true, root: root.to_owned(), path, release, keeper }
     }
 
     /// The path of the run's node. It does not exist yet, unless the tree was adopted.

@@ -32,7 +32,7 @@ pub(crate) fn start(
     all.extend(is_reduced.then(|| format!("preAllocSize={}", segment >> 10)));
     all.extend_from_slice(settings);
     let options = EmbeddedOptions { dir: dir.to_owned(), settings: all };
-    let server = placement::start_server(dir, &options.settings, || Embedded::start(&options))
+    let server = placement::near_log(dir, &options.settings, || Embedded::start(&options))
         .map_err(|why| format!("the embedded server did not start: {why}"))?;
     let warning = is_reduced.then(|| {
         format!(

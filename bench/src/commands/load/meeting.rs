@@ -72,6 +72,9 @@ impl<'a> Meeting<'a> {
         let claim = claim::clean(hosts, &root, None, &Progress::hidden(), stop, |_, _| ())
             .and_then(|()| Ok(Claim::stake(hosts, &root)?));
         let claim = claim.map_err(|error| cannot(&error))?;
+        if !claim.is_locked {
+            return Err(format!("cannot coordinate with the other workers: {}", claim::NO_LOCK));
+        }
         let mut meeting =
             Meeting { hosts, client: RefCell::default(), claim, workers: Vec::new(), loads: Cell::new(0), stop };
         let met = meeting

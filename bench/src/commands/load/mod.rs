@@ -168,8 +168,7 @@ fn load_once(
         let text = hdr::percentiles(&latencies);
         output::overwrite(&file, text.as_bytes()).map_err(|error| output::cannot_write(name, &error))?;
     }
-    written?;
-    page.map_or(Ok(()), |page| page.write(&report))?;
+    written.and(page.map_or(Ok(()), |page| page.write(&report)))?;
     if let Some(why) = log_error {
         return Err(why.into());
     }
@@ -177,7 +176,7 @@ fn load_once(
         print_stderr(&format!("NOT VALID: {why}"));
         return Ok(NOT_VALID);
     }
-    let worst = report.problems.iter().max_by_key(|problem| problem.kind.is_failure());
+    let worst = report.quota().or(report.problems.iter().max_by_key(|problem| problem.kind.is_failure()));
     Ok(match worst {
         _ if report.interrupted => INTERRUPTED,
         None => 0,
@@ -199,10 +198,9 @@ fn find_rate(
 ) -> Result<u8, Failure> {
     let search = |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, bound, &run.progress, stop));
     let (mut report, Incidents { server_failed, out_of_space, warnings }) = with_workers(options, stop, search)?;
-    report.incomplete = out_of_space.filter(|_| report.interrupted).or(report.incomplete);
+    report.incomplete = out_of_space.filter(|_| report.interrupted).or(server_failed.clone()).or(report.incomplete);
     report.warnings = warnings;
-    output.write(&report.table(), &report)?;
-    page.map_or(Ok(()), |page| page.write(&report))?;
+    output.write(&report.table(), &report).and(page.map_or(Ok(()), |page| page.write(&report)))?;
     match server_failed {
         Some(why) => Err(why.into()),
         None if report.interrupted && report.incomplete.is_none() => Ok(INTERRUPTED),

@@ -74,7 +74,7 @@ pub(crate) struct LoadOptions {
     pub connections: usize,
 
     /// Requests in flight on each connection: exactly this number in a closed loop, at most this number with
-    /// --rate [default: 1, with --rate or --sweep 64]
+    /// --rate [default: 1, with --rate 64, and with --sweep as many as each rate needs]
     #[arg(long, value_name = "N", value_parser = parse_count::<1_000_000>)]
     pub outstanding: Option<usize>,
 
@@ -175,7 +175,7 @@ pub(crate) struct LoadOptions {
 pub(crate) struct RunOptions {
     /// Servers, `host[:port],…`; connections are spread over them. Without this option, a server is started
     /// in this process, on a free loopback port. Its data is in a new directory that is removed at the end
-    #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = parse_host, display_order = 0)]
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = parse_server, display_order = 0)]
     pub hosts: Vec<String>,
 
     #[command(flatten)]
@@ -294,6 +294,12 @@ impl LoadOptions {
         self.outstanding.unwrap_or(if self.rate.is_some() || self.sweep { 64 } else { 1 })
     }
 
+    /// The same load as an open loop. Unless `--outstanding` is given, it allows enough requests in flight for twice this latency.
+    pub(crate) fn at_rate(&self, rate: f64, latency: Duration) -> LoadOptions {
+        let needed = (2.0 * rate * latency.as_secs_f64() / self.connections as f64).clamp(64.0, 100_000.0);
+        LoadOptions { rate: Some(rate), outstanding: self.outstanding.or(Some(needed as usize)), ..self.clone() }
+    }
+
     /// Share of reads in the mixed workload, with the default filled in.
     pub(crate) fn read_ratio(&self) -> f64 {
         self.read_ratio.unwrap_or(0.8)
@@ -337,6 +343,15 @@ impl RunOptions {
             return Err("--session-timeout must be greater than 0".into());
         }
         self.client.security().map(drop)
+    }
+}
+
+fn parse_server(text: &str) -> Result<String, String> {
+    match text.find('/').filter(|at| parse_host(&text[..*at]).is_ok()) {
+        Some(at) => {
+            Err(format!("a chroot is not supported: use --root {}/corral-bench", text[at..].trim_end_matches('/')))
+        }
+        None => parse_host(text),
     }
 }
 

@@ -35,6 +35,7 @@ use super::workload::Workload;
 use crate::host::Machine;
 use crate::host::origin::watch::Watch;
 use crate::host::placement::Placement;
+use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_net::Endpoint;
@@ -90,6 +91,12 @@ impl Run<'_> {
         let claim =
             adopted.map_or_else(|| Claim::stake(self.hosts, &options.run.root), Ok).map_err(|error| cannot(&error))?;
         if !self.embedded {
+            if !claim.is_locked {
+                self.progress.print_above(&format!(
+                    "WARNING: {}, so --clean could remove the nodes of this run",
+                    claim::NO_LOCK
+                ));
+            }
             self.name_leftovers();
         }
         let workload = Arc::new(Workload::new(options.shape(), &claim.path()));
@@ -146,7 +153,10 @@ impl Prepared<'_> {
     /// Runs a load, from the connections to the last replies. `options` may differ from those of the run, but
     /// not in the nodes.
     pub(crate) fn load(&self, options: &LoadOptions) -> Result<Outcome, String> {
-        Ok(Outcome::new(self.measure(options)?, self.environment(options)))
+        let (measured, quota) = self.measure(options)?;
+        let mut outcome = Outcome::new(measured, self.environment(options));
+        outcome.report.was_throttled(quota);
+        Ok(outcome)
     }
 
     /// The environment of a load with these options.
@@ -171,7 +181,8 @@ impl Prepared<'_> {
         }
     }
 
-    fn measure(&self, options: &LoadOptions) -> Result<Measured, String> {
+    /// Also returns the cgroup quota that throttled the load, if any.
+    fn measure(&self, options: &LoadOptions) -> Result<(Measured, Option<String>), String> {
         let Run { hosts, stop, progress, meeting, .. } = self.run;
         let mut servers: Vec<Server> = hosts.iter().map(observe::identify).collect();
         let mut log_file = options.run.hlog.as_deref().map(LogFile::create).transpose()?;
@@ -234,8 +245,9 @@ impl Prepared<'_> {
         collector.follow(from);
         let (cpu_before, late) = (cpu(), clock.now().saturating_sub(from));
         let began = Timestamp::now() - Duration::from_nanos(late);
+        let quota = QuotaMeter::start();
         collector.follow(window.end);
-        let cpu_after = cpu();
+        let (cpu_after, quota) = (cpu(), quota.exhausted());
         let after = observe::read(hosts, TIMEOUT);
         collector.finish();
         let TimeSeriesCollector { mut moments, texts, events, log_error, .. } = collector;
@@ -269,7 +281,7 @@ impl Prepared<'_> {
         });
         events.extend(started);
         events.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
-        Ok(Measured {
+        let measured = Measured {
             tally,
             window,
             interrupted,
@@ -281,7 +293,8 @@ impl Prepared<'_> {
             record,
             log_error,
             incomplete,
-        })
+        };
+        Ok((measured, quota))
     }
 
     /// Watches what the machine counts, if the servers run on it. `now` is the time in seconds.

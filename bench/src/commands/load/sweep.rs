@@ -30,7 +30,7 @@ pub(crate) fn sweep(
     let (mut servers, mut incomplete) = (Vec::new(), None);
     while let Some(rate) = search::next(&steps, options.rate.unwrap_or(FIRST)) {
         let seed = options.seed.wrapping_add(points.len() as u64);
-        let report = match prepared.load(&LoadOptions { rate: Some(rate), seed, ..options.clone() }) {
+        let report = match prepared.load(&LoadOptions { seed, ..options.at_rate(rate, bound) }) {
             Ok(Outcome { report, .. }) => report,
             Err(why) if points.is_empty() => return Err(why),
             // The steps so far are still reported.
@@ -38,11 +38,10 @@ pub(crate) fn sweep(
                 interrupted = true;
                 break;
             }
-            Err(why) if options.workers.is_some() => {
+            Err(why) => {
                 incomplete = Some(why);
                 break;
             }
-            Err(why) => return Err(why),
         };
         servers = report.servers.iter().cloned().map(Server::identity).collect();
         interrupted = report.interrupted || stop.load(Relaxed);

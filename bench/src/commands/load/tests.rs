@@ -236,3 +236,35 @@ fn a_sweep_finds_the_capacity_of_the_server() {
     assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)), "{steps:?}");
     assert!(report.table().contains("requests/s at p99 <= 500,000 us"), "{}", report.table());
 }
+
+#[test]
+fn replies_after_the_end_of_the_window_count_as_answers() {
+    let report = run("--duration 2s --rate 300", Faults::default(), |sent| sent + 150);
+    assert_eq!((report.requests.answered, problems(&report), report.fell_behind()), (600, vec![], false));
+}
+
+#[test]
+fn a_growing_backlog_is_valid_but_not_sustained() {
+    let mut free_at = 0;
+    let report = run("--duration 2s --rate 300", Faults::default(), |sent| {
+        free_at = sent.max(free_at) + 4;
+        free_at
+    });
+    let point = report::sweep::Point::new(&report, 300.0, Duration::from_secs(1));
+    assert_eq!((problems(&report), point.held), (vec![], false));
+}
+
+#[test]
+fn a_sweep_does_not_take_its_limit_of_requests_in_flight_for_the_servers() {
+    let bound = Duration::from_millis(100);
+    let step = |outstanding: usize| {
+        let arguments = format!("--duration 1s --rate 4000 --connections 1 --outstanding {outstanding}");
+        let point = report::sweep::Point::new(&run(&arguments, Faults::default(), |sent| sent + 30), 4_000.0, bound);
+        (point.held, point.limit)
+    };
+    assert_eq!(step(64), (false, Some("--outstanding 64 held requests back; raise or omit it".to_owned())));
+    assert_eq!(
+        step(LoadOptions { connections: 1, ..LoadOptions::plain() }.at_rate(4_000.0, bound).outstanding()),
+        (true, None)
+    );
+}

@@ -40,7 +40,7 @@ pub(crate) struct Repeats {
 impl Repeats {
     /// No repeats yet.
     pub(crate) fn none() -> Repeats {
-        Repeats { p50s_us: Vec::new(), latencies: Latencies::none(), counts: Vec::new(), seconds: 0.0, cpu_us: 0.0 }
+        Repeats { p50s_us: Vec::new(), latencies: Latencies::default(), counts: Vec::new(), seconds: 0.0, cpu_us: 0.0 }
     }
 
     /// Adds a repeat with at least one commit.

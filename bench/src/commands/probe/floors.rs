@@ -1,4 +1,4 @@
-//! Which of several disks has the lowest floor: `corral-bench probe DIR DIR…`, and a line of the verdict of `disks`.
+//! Which of several disks has the lowest floor: `corral-bench probe DIR DIR…`, and a part of the report of `disks`.
 //!
 //! **Invariants**: the disks are measured alternately and compared within rounds. Volatile storage is not compared.
 //!
@@ -10,11 +10,12 @@ use super::{FloorRounds, progress};
 use crate::cli::numbers::cell;
 use crate::cli::output::{SCHEMA, as_text};
 use crate::cli::table::Table;
-use crate::host::Machine;
+use crate::host::quota::QuotaMeter;
+use crate::host::storage::Storage;
+use crate::host::{Machine, zfs};
 use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::shuffled;
 use crate::statistics::{Candidate, Ratio, rank};
-use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -48,7 +49,7 @@ pub(crate) fn compare(floors: &[(&Path, &Floor)]) -> Vec<DiskFloor> {
 }
 
 /// What [`compare`] has found, in one line.
-pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
+fn verdict(floors: &[DiskFloor]) -> Option<String> {
     let (fastest, others) = floors.split_first()?;
     let (dir, p50_us) = (fastest.dir.display(), fastest.p50_us);
     let (slower, equal): (Vec<_>, Vec<_>) = others.iter().partition(|floor| floor.to_fastest.is_slower());
@@ -104,6 +105,8 @@ pub(super) struct FloorsReport {
     floors: Vec<DiskFloor>,
     seed: u64,
     interrupted: bool,
+    /// The cgroup quota that throttled the run. The disks are not compared then.
+    limit: Option<String>,
     environment: Machine,
 }
 
@@ -129,7 +132,7 @@ impl FloorsReport {
     ) -> Result<FloorsReport, String> {
         let mut measured: Vec<FloorRounds> = dirs.iter().map(|_| FloorRounds::new(FLOOR_BYTES)).collect();
         let turns = shuffled(&(0..dirs.len()).collect::<Vec<_>>(), rounds, seed).concat();
-        let bar = progress(turns.len());
+        let (bar, quota) = (progress(turns.len()), QuotaMeter::start());
         let ended = turns.into_iter().zip(0..).take_while(|_| !stop.load(Relaxed)).try_for_each(|(at, turn)| {
             bar.set_message(dirs[at].display().to_string());
             bar.set_position(turn);
@@ -141,16 +144,26 @@ impl FloorsReport {
             ended?;
         }
         let dir_report = |(dir, rounds): (&PathBuf, &FloorRounds)| {
-            let why_volatile = Durability::of(dir).volatile.map(|why| why.to_string());
+            let why_volatile = Storage::inspect(dir).durability.volatile.map(|why| why.to_string());
             let (floor, stalled_time) = (rounds.floor()?.0, rounds.stalled_time());
             Some(DirReport { dir: as_text(dir), storage: FileSystem::of(dir), floor, stalled_time, why_volatile })
         };
         let dir_reports: Option<Vec<DirReport>> = dirs.iter().zip(&measured).map(dir_report).collect();
         let dir_reports = dir_reports.ok_or("interrupted before the first round was complete")?;
-        let durable = dir_reports.iter().filter(|dir_report| dir_report.why_volatile.is_none());
+        let limit = quota.exhausted();
+        let durable = dir_reports.iter().filter(|dir_report| dir_report.why_volatile.is_none() && limit.is_none());
         let floors = compare(&durable.map(|dir_report| (&*dir_report.dir, &dir_report.floor)).collect::<Vec<_>>());
         let environment = Machine::inspect().with_logs_in(dirs.iter().map(PathBuf::as_path));
-        Ok(FloorsReport { benchmark: "floors", schema: SCHEMA, dir_reports, floors, seed, interrupted, environment })
+        Ok(FloorsReport {
+            benchmark: "floors",
+            schema: SCHEMA,
+            dir_reports,
+            floors,
+            seed,
+            interrupted,
+            limit,
+            environment,
+        })
     }
 
     /// For the terminal.
@@ -174,12 +187,14 @@ impl FloorsReport {
 
     fn warnings(&self) -> Vec<String> {
         let durable = self.dir_reports.iter().filter(|it| it.why_volatile.is_none());
-        let mut lines = shared_disks(durable.filter_map(|it| Some((&*it.dir, &*it.storage.as_ref()?.device))));
+        let mut lines =
+            shared_disks(durable.filter_map(|it| Some((&*it.dir, zfs::device_or_pool(it.storage.as_ref()?)))));
         for DirReport { dir, why_volatile, stalled_time, .. } in &self.dir_reports {
-            let stalls = stalled_time.warning();
+            let stalls = stalled_time.warning().filter(|_| self.limit.is_none());
             lines.extend(stalls.map(|stalls| format!("in {}, {stalls}; the floor is only a median", dir.display())));
             lines.extend(why_volatile.iter().map(|why| format!("nothing in {} is durable: {why}", dir.display())));
         }
+        lines.extend(self.limit.iter().map(|why| format!("no verdict: {why}")));
         lines.extend(self.interrupted.then(|| "interrupted, so the results are based on fewer rounds".to_owned()));
         lines
     }

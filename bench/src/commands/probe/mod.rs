@@ -40,12 +40,13 @@ pub(crate) use service_times::{ServiceTimes, WakeUp};
 
 use crate::cli::interrupt;
 use crate::cli::output::{Output, SCHEMA, print_stderr};
+use crate::host::quota::QuotaMeter;
+use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::host::{IS_DEBUG, Machine};
 use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::{seed, shuffled};
 use corral_engine::disk::block::BlockDevice;
-use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;
 use figures::{Figures, Floor, Measured, best, finalists, write_only};
 use files::Files;
@@ -154,12 +155,14 @@ pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<
     let mut files = Files::make(dir, seed, stop)?;
     let auto = files.log_mode()?;
     let plan = Plan::short(ServiceTimes::items((auto.io, auto.sync)));
-    let bar = progress(plan.len());
+    let (bar, quota) = (progress(plan.len()), QuotaMeter::start());
     let results = Results::of(&plan, seed, &mut files, stop, &bar);
     bar.finish_and_clear();
     match ServiceTimes::of(&results, (auto.io, auto.sync)) {
         _ if stop.load(Relaxed) => Err("interrupted before everything was measured".into()),
-        Some(times) => Ok(times),
+        Some(times) => {
+            quota.exhausted().map_or(Ok(times), |why| Err(format!("cannot measure {}: {why}", dir.display())))
+        }
         None => Err(why_no_floor(&results, dir)),
     }
 }
@@ -193,13 +196,14 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load_average = load_average.split(' ').next().unwrap_or_default().to_owned();
     let auto = files.log_mode()?;
-    let bar = progress(survey.len());
+    let (bar, quota) = (progress(survey.len()), QuotaMeter::start());
     let first = Results::of(&survey, seed, &mut files, stop, &bar);
     let finalists = finalists(&first.measured(), (auto.io, auto.sync));
     let mode = (auto.io, auto.sync);
     let plan = (survey, Plan::last(extent, &finalists).with(ServiceTimes::items(mode)));
     bar.inc_length(plan.1.len() as u64);
     let results = Results::of(&plan.1, seed, &mut files, stop, &bar);
+    let limit = quota.exhausted();
     bar.set_message("removing the files");
     let file_bytes = files.bytes();
     drop(files);
@@ -209,11 +213,11 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     }
     let between: Vec<_> = results.cells().into_iter().filter(|(cell, _)| finalists.contains(cell)).collect();
     let (best, ratios) = best(&between).ok_or_else(|| why_no_floor(&first, dir))?;
-    let service_times = ServiceTimes::of(&results, mode);
+    let service_times = ServiceTimes::of(&results, mode).filter(|_| limit.is_none());
     let is_compared = |one: &Measured| (one.cell.bytes, one.cell.depth) == (FLOOR_BYTES, 1);
     let (survey, mut last) = (first.measured(), results.measured());
     last.retain(is_compared);
-    let durability = Durability::new(file_system.as_ref(), block_device.as_ref());
+    let durability = Storage::inspect(dir).durability;
     let why_volatile = durability.volatile.as_ref().map(ToString::to_string);
     let figures = |item| results.figures(item);
     let (engine, flush, echo) = (figures(Item::Engine), figures(Item::Flush), figures(Item::Echo));
@@ -253,7 +257,11 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         why_volatile: why_volatile.clone(),
         auto: facts.auto.to_owned(),
         auto_block_bytes: auto.block.bytes(),
-        verdict: facts.lines().iter().map(|(name, text)| format!("{name}: {text}")).collect(),
+        verdict: match &limit {
+            Some(why) => vec![format!("no verdict: {why}")],
+            None => facts.lines().iter().map(|(name, text)| format!("{name}: {text}")).collect(),
+        },
+        limit,
         refused: refused.collect(),
         file_system,
         service_times,

@@ -132,6 +132,8 @@ pub(crate) struct ProbeReport {
     pub service_times: Option<ServiceTimes>,
     /// The lines at the end of the table, which interpret the figures.
     pub verdict: Vec<String>,
+    /// The cgroup quota that throttled the run. The results then say nothing about the disk.
+    pub limit: Option<String>,
     /// The file system of the directory.
     pub file_system: Option<FileSystem>,
     /// The device below the file system.
@@ -215,7 +217,7 @@ impl ProbeReport {
         if self.interrupted {
             line(out, "WARNING", "interrupted: some cells are missing or were measured too few times");
         }
-        if let Some(warning) = self.stalled_time.warning() {
+        if let Some(warning) = self.stalled_time.warning().filter(|_| self.limit.is_none()) {
             line(out, "WARNING", &format!("{warning}, which the percentiles do not show"));
         }
         if let Some(fs) = &self.file_system {
@@ -433,6 +435,7 @@ mod tests {
             Refused::new(&cell, "writing: Invalid argument (os error 22)", Some(&below))
         };
         ProbeReport {
+            limit: None,
             benchmark: "probe".into(),
             schema: crate::cli::output::SCHEMA,
             floor: Floor {

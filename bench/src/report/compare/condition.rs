@@ -15,13 +15,15 @@ pub(crate) enum Metric {
     P50,
     P90,
     P99,
+    CorrectedP99,
     P99_9,
     Ops,
 }
 
 impl Metric {
     /// All of them, in the order of the table.
-    pub(crate) const ALL: [Metric; 5] = [Metric::P50, Metric::P90, Metric::P99, Metric::P99_9, Metric::Ops];
+    pub(crate) const ALL: [Metric; 6] =
+        [Metric::P50, Metric::P90, Metric::P99, Metric::CorrectedP99, Metric::P99_9, Metric::Ops];
 }
 
 impl fmt::Display for Metric {
@@ -30,6 +32,7 @@ impl fmt::Display for Metric {
             Metric::P50 => "p50",
             Metric::P90 => "p90",
             Metric::P99 => "p99",
+            Metric::CorrectedP99 => "corrected-p99",
             Metric::P99_9 => "p99.9",
             Metric::Ops => "ops",
         })
@@ -41,16 +44,25 @@ impl fmt::Display for Metric {
 pub(crate) struct Condition {
     /// The metric.
     pub metric: Metric,
-    is_above: bool,
+    pub is_above: bool,
     percent: f64,
 }
 
 impl Condition {
     /// Whether the change is beyond the limit. Without an interval, nobody knows.
     pub(crate) fn holds(&self, change: &Change) -> bool {
-        let percent = (change.ratio - 1.0) * 100.0;
-        let is_beyond = if self.is_above { percent > self.percent } else { percent < self.percent };
-        is_beyond && change.is_certain()
+        self.excess(change.ratio) > 0.0 && change.is_certain()
+    }
+
+    /// True if a ratio is not beyond twice the limit.
+    pub(crate) fn tolerates(&self, ratio: f64) -> bool {
+        self.excess(ratio) <= self.percent.abs()
+    }
+
+    /// By how many percentage points a ratio is beyond the limit.
+    pub(crate) fn excess(&self, ratio: f64) -> f64 {
+        let difference = (ratio - 1.0) * 100.0 - self.percent;
+        if self.is_above { difference } else { -difference }
     }
 }
 
@@ -94,7 +106,7 @@ mod tests {
     #[test]
     fn a_change_that_can_be_chance_does_not_count() {
         let condition: Condition = "p99 > 10%".parse().unwrap();
-        let change = |ratio, interval| Change { ratio, interval };
+        let change = |ratio, interval| Change { ratio, interval, wide_interval: interval };
         assert!(condition.holds(&change(1.2, Some((1.05, 1.3)))));
         assert!(!condition.holds(&change(1.2, Some((0.9, 1.5)))) && !condition.holds(&change(1.05, Some((1.01, 1.1)))));
         assert!(!condition.holds(&change(9.0, None)), "without repeats, any change can be chance");

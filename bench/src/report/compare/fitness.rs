@@ -13,6 +13,8 @@ pub(crate) struct Fit {
     pub before: Vec<Saved>,
     pub after: Vec<Saved>,
     pub left_out: Vec<String>,
+    /// The runs and the parts of runs that have no valid result, with the reason. They keep a gate from passing.
+    pub gaps: Vec<String>,
     /// What the other reports say about themselves.
     pub warnings: Vec<String>,
 }
@@ -35,6 +37,11 @@ impl Fit {
         let reasons: Vec<Option<String>> = (0..all.len()).map(why).collect();
         for (at, ((name, report), why)) in all.into_iter().zip(reasons).enumerate() {
             let name = name.display();
+            fit.gaps.extend(
+                why_unfit(&report.figures)
+                    .or_else(|| why_incomplete(&report.figures))
+                    .map(|why| format!("{name} {why}")),
+            );
             if let Some(why) = why {
                 fit.left_out.push(format!("{name} {why}"));
                 continue;
@@ -61,6 +68,17 @@ fn why_unfit(figures: &Figures) -> Option<String> {
         // Only complete rounds are in the report, also after an interrupt.
         Figures::Disks(_) => None,
     }
+}
+
+/// Why a comparison of disks lacks a valid result for some of its cells.
+fn why_incomplete(figures: &Figures) -> Option<String> {
+    let Figures::Disks(disks) = figures else { return None };
+    let failed = (0..disks.cells.len()).filter_map(|cell| Some((cell, disks.why_unreliable(cell)?)));
+    let failed = failed.chain(disks.retries.iter().map(|it| (it.cell, it.why.clone())));
+    let failed = failed.map(|(cell, why)| format!("has a failed measurement of {}: {why}", disks.stable_name(cell)));
+    let limits =
+        disks.tables.iter().filter_map(|it| Some(format!("is not valid at {}: {}", it.title(), it.limit.as_ref()?)));
+    failed.chain(limits).chain(disks.interrupted.then(|| "was interrupted".to_owned())).next()
 }
 
 fn warnings(report: &Saved) -> Vec<String> {

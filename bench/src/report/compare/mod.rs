@@ -3,17 +3,18 @@
 //!
 //! ```text
 //! files ─ saved ─ fitness ─┬─ differences   of the machines and the settings
-//!                          └─ subjects ─ change ─ table, conditions
+//!                          └─ subjects ─ change ─ table, gate
 //! ```
 //!
 //! **Invariants**: differences in the machines or the settings, and runs that are left out, are listed before any
-//! result. A condition holds only for a statistically significant change.
+//! result.
 //!
 //! **Not here**: comparing configurations within one run (`disks` does that).
 
 mod condition;
 mod differences;
 mod fitness;
+mod gate;
 mod subjects;
 mod workloads;
 
@@ -25,10 +26,11 @@ use crate::statistics::change::Change;
 use crate::statistics::median;
 use condition::{Condition, Metric};
 use fitness::Fit;
+use gate::{Gate, Verdict, percent};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use subjects::{Metrics, Side, subjects};
+use subjects::{Line, Metrics, Side, Subject, subjects};
 use workloads::Workload;
 
 /// Says what changed between two reports of `load` or of `disks`
@@ -40,9 +42,13 @@ use workloads::Workload;
                   rounds are the repeats. Testing a change for significance requires at least four repeats on \
                   each side. Interrupted runs, invalid runs and duplicate files of the same run are left out.\n\n\
                   A condition compares the change in p50, p90, p99, p99.9 or ops (per second) with a limit: 'p99 \
-                  > 10%' or 'ops < -5%'. It holds only if the change is also statistically significant. With too \
-                  few repeats, it cannot be evaluated.\n\n\
-                  Exit codes: 0 if no condition holds, 1 if one holds, 2 for invalid files or options."
+                  > 10%' or 'ops < -5%'. It holds if the change is beyond the limit and statistically significant. It is \
+                  refuted if the change is within the limit, and its confidence interval excludes twice the limit. \
+                  Reports of `disks` also have corrected-p99, which counts stalls by their duration; a condition on \
+                  the p99 also holds if it holds for that.\n\n\
+                  Exit codes: 0 if every condition is refuted for every cell, 1 if one holds, 2 for invalid files or \
+                  options or too few repeats, and 3 if the gate cannot decide: a run is invalid, a cell or a \
+                  percentile is missing, or the runs vary too much."
 )]
 pub(crate) struct CompareOptions {
     /// JSON reports from before the change
@@ -67,8 +73,11 @@ pub(crate) struct CompareOptions {
     pub names: Option<String>,
 }
 
-/// Compares the files and prints the result. The outer error is bad input, and the inner one a condition that holds.
-pub(crate) fn run(options: &CompareOptions) -> Result<Result<(), String>, String> {
+/// The exit code of a gate that can neither pass nor fail.
+const UNDECIDED: u8 = 3;
+
+/// Compares the files, prints the result and returns the exit code. The outer error is bad input, and the inner one a condition that holds.
+pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String> {
     let (before, after) = match (options.before.as_slice(), options.after.as_slice()) {
         ([before, after], []) => (std::slice::from_ref(before), std::slice::from_ref(after)),
         (before, after) if !after.is_empty() => (before, after),
@@ -82,29 +91,28 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<(), String>, String
     }
     let fit = Fit::of(read(before)?, read(after)?)?;
     if let Some(svg) = &options.svg {
-        return by_workload(options, svg, &fit);
+        return by_workload(options, svg, &fit).map(|done| done.map(|()| 0));
     }
     let comparison = Comparison::new(fit)?;
-    if let Some(unknown) = options.fail_if.iter().find(|it| comparison.changes(it.metric).next().is_none()) {
-        return Err(format!("\"{unknown}\" cannot be checked: the reports do not have {} in common", unknown.metric));
-    }
+    let verdict = comparison.gate().check(&options.fail_if);
     if let Err(why) = print(&comparison.text()) {
         return Ok(Err(why));
     }
-    let met = options.fail_if.iter().filter_map(|condition| {
-        let met = comparison.changes(condition.metric).filter(|(_, change)| condition.holds(change));
-        let met: Vec<String> = met.map(|(name, change)| format!("{}{name}", percent(change.ratio))).collect();
-        (!met.is_empty()).then(|| format!("{condition} holds: {}", met.join(", ")))
-    });
-    let met: Vec<String> = met.collect();
-    if !met.is_empty() {
-        return Ok(Err(met.join("; ")));
-    }
-    let is_decided = |condition: &&Condition| comparison.changes(condition.metric).any(|(_, it)| it.interval.is_some());
-    if let Some(undecided) = options.fail_if.iter().find(|condition| !is_decided(condition)) {
-        return Err(format!("\"{undecided}\" cannot be decided: it needs at least four repeats on each side"));
-    }
-    Ok(Ok(()))
+    Ok(match verdict? {
+        Verdict::Pass => Ok(0),
+        Verdict::Fail(why) => Err(why),
+        Verdict::Undecided(why) => {
+            print_stderr(&format!("cannot decide: {why}"));
+            Ok(UNDECIDED)
+        }
+    })
+}
+
+/// Whether the gate passes two reports.
+#[cfg(test)]
+pub(crate) fn passes(condition: &str, before: Saved, after: Saved) -> bool {
+    let comparison = Fit::of(vec![(Path::new("a"), before)], vec![(Path::new("b"), after)]).and_then(Comparison::new);
+    comparison.and_then(|it| it.gate().check(&[condition.parse()?])) == Ok(Verdict::Pass)
 }
 
 /// Writes the chart to `svg`, and prints the table.
@@ -128,29 +136,6 @@ fn read(files: &[PathBuf]) -> Result<Vec<(&Path, Saved)>, String> {
 /// If nothing has enough repeats, a change of this size is listed.
 const NOTABLE: f64 = 0.1;
 
-/// A metric of a subject on both sides.
-#[derive(Debug)]
-struct Line {
-    metric: Metric,
-    before: Side,
-    after: Side,
-    change: Change,
-}
-
-/// The metrics that both sides have.
-fn lines(before: Metrics, mut after: Metrics) -> Vec<Line> {
-    let line = |(metric, before): (Metric, Side)| {
-        let after = after.remove(&metric)?;
-        Some(Line { metric, change: Change::between(&before.repeats, &after.repeats)?, before, after })
-    };
-    before.into_iter().filter_map(line).collect()
-}
-
-/// A change such as `+8.6 %`.
-fn percent(ratio: f64) -> String {
-    format!("{:+.1} %", (ratio - 1.0) * 100.0)
-}
-
 /// What two sides have in common, and what not.
 #[derive(Debug)]
 struct Comparison {
@@ -159,14 +144,18 @@ struct Comparison {
     differences: Vec<String>,
     /// Names of subjects that only one side has.
     alone: Vec<String>,
-    subjects: Vec<(String, Vec<Line>)>,
+    subjects: Vec<Subject>,
+    /// The runs and cells that are not compared, with the reason.
+    gaps: Vec<String>,
+    /// The number of reports on each side.
+    files: [usize; 2],
     /// True if the rounds of one run on each side are the repeats.
     by_round: bool,
 }
 
 impl Comparison {
     fn new(fit: Fit) -> Result<Comparison, String> {
-        let Fit { before, after, left_out, warnings } = fit;
+        let Fit { before, after, left_out, warnings, mut gaps } = fit;
         let (before, after) = (before.as_slice(), after.as_slice());
         let kind = |file: &Saved| file.json["benchmark"].as_str().unwrap_or_default().to_owned();
         let first = kind(&before[0]);
@@ -183,14 +172,16 @@ impl Comparison {
         let (mut alone, mut both) = (Vec::new(), Vec::new());
         for (name, before) in was {
             match is.remove(&name) {
-                Some(after) => both.push((name, lines(before, after))),
+                Some(after) => both.push(Subject { name, before, after }),
                 None => alone.push(format!("only before: {name}")),
             }
         }
         alone.extend(is.into_keys().map(|name| format!("only after: {name}")));
         if both.is_empty() {
-            return Err("the reports have no configuration in common".into());
+            let why = gaps.first().map_or(String::new(), |why| format!(": {why}"));
+            return Err(format!("the reports have no configuration in common{why}"));
         }
+        gaps.extend(alone.iter().map(|name| format!("a cell was measured {name}")));
         let left_out = left_out.into_iter().map(|why| format!("LEFT OUT   {why}"));
         let warnings = warnings.into_iter().map(|warning| format!("WARNING    {warning}"));
         let remarks = left_out.chain(warnings).collect();
@@ -200,16 +191,14 @@ impl Comparison {
             differences: differences::differences(before, after),
             alone,
             subjects: both,
+            gaps,
+            files: [before.len(), after.len()],
             by_round,
         })
     }
 
-    /// The changes of one metric, with the names of their subjects for a sentence.
-    fn changes(&self, metric: Metric) -> impl Iterator<Item = (String, Change)> {
-        let of = |name: &str| if name.is_empty() { String::new() } else { format!(" in {name}") };
-        self.subjects.iter().flat_map(move |(name, lines)| {
-            lines.iter().filter(move |line| line.metric == metric).map(move |line| (of(name), line.change))
-        })
+    fn gate(&self) -> Gate<'_> {
+        Gate { subjects: &self.subjects, gaps: &self.gaps, files: self.files }
     }
 
     /// The comparison for people. With many figures, only those that changed are listed.
@@ -220,15 +209,20 @@ impl Comparison {
         if self.differences.is_empty() {
             line("same machine and settings on both sides");
         }
-        let all = || self.subjects.iter().flat_map(|(name, lines)| lines.iter().map(move |it| (name.as_str(), it)));
+        let lines: Vec<(&str, Line<'_>)> = self
+            .subjects
+            .iter()
+            .flat_map(|it| Metric::ALL.into_iter().filter_map(|metric| Some((it.name.as_str(), it.line(metric)?))))
+            .collect();
+        let all = || lines.iter().map(|(name, line)| (*name, line));
         // The number of figures that can be told from chance.
         let known = all().filter(|(_, it)| it.change.interval.is_some()).count();
         let is_notable = |change: &Change| match change.interval {
             Some(_) => change.is_certain(),
             None => known == 0 && (change.ratio - 1.0).abs() > NOTABLE,
         };
-        let is_listed = |it: &Line| self.subjects.len() == 1 || is_notable(&it.change);
-        let listed: Vec<(&str, &Line)> = all().filter(|(_, it)| is_listed(it)).collect();
+        let is_listed = |it: &Line<'_>| self.subjects.len() == 1 || is_notable(&it.change);
+        let listed: Vec<(&str, &Line<'_>)> = all().filter(|(_, it)| is_listed(it)).collect();
         let mut table = Table::new().align_left(&[0, 1, 6]);
         table.row("", ["", "before", "after", "change", "95% CI"]);
         let mut above = "";
@@ -243,7 +237,7 @@ impl Comparison {
             };
             let (metric, change) = (format!("{}{unit}", it.metric), percent(it.change.ratio));
             let cells =
-                [&metric, &middle(&it.before), &middle(&it.after), &change, interval.as_deref().unwrap_or("-"), word];
+                [&metric, &middle(it.before), &middle(it.after), &change, interval.as_deref().unwrap_or("-"), word];
             table.row(if *name == above { "" } else { name }, cells);
             above = name;
         }
@@ -272,12 +266,41 @@ impl Comparison {
     }
 }
 
-/// Whether the gate passes.
 #[cfg(test)]
-pub(crate) fn passes(condition: &str, before: Saved, after: Saved) -> bool {
-    let (condition, name): (Condition, _) = (condition.parse().unwrap(), Path::new(""));
-    Fit::of(vec![(name, before)], vec![(name, after)]).and_then(Comparison::new).is_ok_and(|it| {
-        let changes = || it.changes(condition.metric).map(|(_, change)| change);
-        changes().all(|it| !condition.holds(&it)) && changes().any(|it| it.interval.is_some())
-    })
+mod tests {
+    use super::*;
+    use crate::commands::disks::DisksReport;
+    use crate::report::model::tests::{in_dir, measured};
+
+    /// The verdict on two disks, of which the second now has this median and this slowest write.
+    fn verdict(latencies: (f64, f64), change: fn(&mut DisksReport)) -> String {
+        let run = |b| measured(&[in_dir("/a"), in_dir("/b")], &[("1x1", &[(100.0, 200.0), b])]);
+        let (before, mut after) = (run((200.0, 300.0)), run(latencies));
+        change(&mut after);
+        let side = |name, report| {
+            let json = serde_json::to_vec(&DisksReport { benchmark: "disks".into(), schema: 1, ..report }).unwrap();
+            vec![(Path::new(name), Saved::parse(&json).unwrap())]
+        };
+        let comparison = Comparison::new(Fit::of(side("old", before), side("new", after)).unwrap()).unwrap();
+        format!("{:?}", comparison.gate().check(&["p99 > 100%".parse().unwrap()]).unwrap())
+    }
+
+    #[test]
+    fn the_gate_passes_only_if_it_has_evaluated_every_cell() {
+        let (same, no_p99) =
+            ((201.0, 300.0), |report: &mut DisksReport| report.tables[0].rows[1].figures.p99_us = None);
+        for (found, start) in [
+            (verdict(same, |_| ()), "Pass"),
+            (verdict((54_000.0, 60_000.0), no_p99), "Fail(\"p99 > 100% holds: at least +2"),
+            (verdict((200.0, 250_000.0), |_| ()), "Fail(\"p99 > 100% holds: +"),
+            (verdict(same, no_p99), "Undecided(\"p99 > 100% in 1x1: /b: a run has no p99"),
+            (verdict(same, |it| it.tables[0].rows.truncate(1)), "Undecided(\"a cell was measured only before: 1x1: /b"),
+            (
+                verdict(same, |it| it.tables[0].rows[1].figures.errors = 999),
+                "Undecided(\"new has a failed measurement of /b",
+            ),
+        ] {
+            assert!(found.starts_with(start), "{found}");
+        }
+    }
 }

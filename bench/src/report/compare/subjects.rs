@@ -8,6 +8,7 @@
 use super::condition::Metric;
 use crate::commands::disks::Table;
 use crate::report::saved::{Figures, Saved};
+use crate::statistics::change::Change;
 use std::collections::BTreeMap;
 
 /// A metric on one side.
@@ -21,6 +22,31 @@ pub(crate) struct Side {
 
 /// The metrics of a subject.
 pub(crate) type Metrics = BTreeMap<Metric, Side>;
+
+/// A load or a cell that both sides have.
+#[derive(Debug)]
+pub(crate) struct Subject {
+    pub name: String,
+    pub before: Metrics,
+    pub after: Metrics,
+}
+
+/// A metric of a subject on both sides.
+#[derive(Debug)]
+pub(crate) struct Line<'a> {
+    pub metric: Metric,
+    pub before: &'a Side,
+    pub after: &'a Side,
+    pub change: Change,
+}
+
+impl Subject {
+    /// `None` unless both sides have the metric.
+    pub(crate) fn line(&self, metric: Metric) -> Option<Line<'_>> {
+        let (before, after) = (self.before.get(&metric)?, self.after.get(&metric)?);
+        Some(Line { metric, before, after, change: Change::between(&before.repeats, &after.repeats)? })
+    }
+}
 
 /// The subjects of one side by name, in the order of the reports. A load has one subject without a name.
 pub(crate) fn subjects(files: &[Saved], by_round: bool) -> Vec<(String, Metrics)> {
@@ -61,7 +87,8 @@ fn figures(file: &Saved) -> Vec<Figure> {
         }
         Figures::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],
         Figures::Disks(disks) => {
-            let rows = disks.tables.iter().flat_map(|table| table.rows.iter().map(move |row| (table, row)));
+            let tables = disks.tables.iter().filter(|table| table.limit.is_none());
+            let rows = tables.flat_map(|table| table.rows.iter().map(move |row| (table, row)));
             let figures = rows.flat_map(|(table, row)| {
                 let subject = format!("{}: {}", title(table), disks.stable_name(row.cell));
                 // Short rounds have no p99.
@@ -69,6 +96,7 @@ fn figures(file: &Saved) -> Vec<Figure> {
                 [
                     (Metric::P50, Some(row.figures.p50_us), row.rounds.p50_us.clone()),
                     (Metric::P99, row.figures.p99_us, p99s_us.unwrap_or_default()),
+                    (Metric::CorrectedP99, row.figures.corrected_p99_us, row.rounds.corrected_p99_us.clone()),
                     (Metric::P99_9, row.figures.p99_9_us, Vec::new()),
                     (Metric::Ops, Some(row.figures.ops_per_s), row.rounds.ops_per_s.clone()),
                 ]

@@ -95,7 +95,7 @@ pub(super) fn table(workloads: &[Workload<'_>], names: [&str; 2]) -> String {
          |---|---:|---:|---:|---:|---:|\n"
     );
     for it in workloads {
-        let Change { ratio, interval } = it.throughput;
+        let Change { ratio, interval, .. } = it.throughput;
         let interval = interval.map_or_else(String::new, |(low, high)| format!(" ({low:.1}–{high:.1})"));
         let [p50, p99] = [it.medians(|run| run.latency_us.p50), it.medians(|run| run.latency_us.p99)]
             .map(|both| both.map(|us| cell(us, 0)).join(" / "));

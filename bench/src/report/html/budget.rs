@@ -9,6 +9,7 @@ use super::numbers::time;
 use super::page::Section;
 use super::rows::{self, Rank, Row, Segment};
 use super::table::{Table, number};
+use crate::commands::disks::Standing;
 use crate::commands::load::budget::Part;
 use maud::html;
 
@@ -56,7 +57,7 @@ pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
         let of = |column: &&str| number(parts.iter().find(|it| it.part == **column).map(|it| it.us), 1);
         let sum = number(Some(parts.iter().map(|it| it.us).sum()), 1);
         (
-            matches!(rank, Rank::Fastest | Rank::Alone),
+            matches!(rank, Rank::Cell(Standing::Best | Standing::Alone)),
             std::iter::once(name.clone()).chain(columns.iter().map(of)).chain([sum]).collect(),
         )
     });

@@ -3,12 +3,12 @@
 //! **Invariants**: it is one SVG file that loads nothing. It brings its own background, so it can be read on any page, and follows the
 //! reader's light or dark colours. Text from the machine is escaped, and cut where it would leave the picture.
 //!
-//! **Not here**: which result that is ([`super::best`]).
+//! **Not here**: which result that is ([`crate::report::model::best`]).
 
 use super::axis::Axis;
-use super::best::Best;
 use super::numbers::time;
 use super::table::NONE;
+use crate::report::model::best::Best;
 use maud::{PreEscaped, html};
 
 const WIDTH: f64 = 480.0;

@@ -5,22 +5,20 @@
 //! **Invariant**: the page has at most [`CHARTED`] rows in a chart and about [`LISTED`] rows in all tables together,
 //! so that it stays small. The fastest come first.
 //!
-//! **Not here**: drawing; the top of the page ([`super::verdict`]); the judgement, which the report already has.
+//! **Not here**: drawing; what the result means ([`crate::report::model`]).
 
 use super::axis::Axis;
-use super::numbers::{per_second, percentile, sentence, short, time};
-use super::page::{Page, Section};
+use super::numbers::{SPACE, per_second, percentile, sentence, short, time};
+use super::page::{KeyFigure, Lead, Page, Section};
 use super::rows::{self, Rank, Row, Spread};
 use super::table::{NONE, Table, number};
-use super::verdict::{Verdict, floor};
 use super::{budget, curves, environment, matrix, rates, slow_writes, stalls, time_series};
 use crate::cli::numbers::{counted, grouped};
 use crate::commands::disks::analysis::modes;
 use crate::commands::disks::plan::noise;
-use crate::commands::disks::{
-    self, Advice, Conclusion, DirReport, DisksReport, Figures, NO_ROLLOVER, Phase, TimeSeries,
-};
+use crate::commands::disks::{self, DirReport, DisksReport, Figures, NO_ROLLOVER, Phase, TimeSeries};
 use crate::commands::load::events::Event;
+use crate::report::model::{Conclusion, DisksModel};
 use crate::statistics::percentiles::points;
 use maud::html;
 use serde_json::Value;
@@ -34,14 +32,15 @@ const PICTURES: usize = 6;
 
 /// The page of a report.
 pub(crate) fn page(disks: &DisksReport, json: &Value) -> Page {
+    let model = DisksModel::new(disks, time);
     let comparisons: Vec<Comparison<'_>> =
-        disks.tables.iter().filter(|table| !table.rows.is_empty()).map(|table| Comparison { disks, table }).collect();
+        disks.deciding_tables().into_iter().map(|table| Comparison { disks, table }).collect();
     let main = comparisons.first();
     let mut sections: Vec<Option<Section>> = disks.time_series.iter().flat_map(|it| over_time(disks, it)).collect();
     sections.extend(comparisons.iter().map(Comparison::section).map(Some));
     let single = comparisons.iter().find(|it| it.table.closed() == Some((1, 1)));
     sections.extend([
-        settings(disks),
+        settings(&model),
         main.and_then(Comparison::budget),
         single.or(main).and_then(Comparison::matrix),
         main.and_then(Comparison::curves),
@@ -52,19 +51,14 @@ pub(crate) fn page(disks: &DisksReport, json: &Value) -> Page {
         environment::findings(&disks.environment),
         Some(environment::section(&disks.environment, dir_reports(disks), json)),
     ]);
-    let found = main.and_then(|main| Verdict::of(disks, main.table));
-    let conclusion = Conclusion::of(disks, time);
-    let verdict = match (disks.time_series.as_slice(), &found) {
-        ([only], Some(_)) => sentence(&only.summary).trim_end_matches('.').to_owned(),
-        _ => conclusion.headline.clone(),
-    };
-    let mut lead = found.as_ref().map(|found| found.lead(&conclusion)).unwrap_or_default();
+    let mut lead = lead(&model);
     let modes = disks.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
     let has_closed_loop = disks.tables.iter().any(|table| table.closed().is_some());
     let loads = has_closed_loop.then(|| "NxM is a load of N connections with M writes in flight on each".to_owned());
     let mut words: Vec<String> = loads.into_iter().chain(disks.corral_modes()).collect();
     words.extend(modes::explained(modes.map(String::as_str)));
-    words.extend(found.map(|_| {
+    words.push("The corrected p99 counts stalls by their duration".to_owned());
+    words.extend(model.subject.map(|_| {
         format!(
             "Ranges are {} confidence intervals. Those of ratios to the best are \
              family-wise: the level applies to all configurations together",
@@ -75,10 +69,10 @@ pub(crate) fn page(disks: &DisksReport, json: &Value) -> Page {
     lead.remarks.extend((!words.is_empty()).then(|| ("Legend", format!("{}.", words.join(". ")))));
     Page {
         origin: environment::origin("disks", &disks.environment),
-        verdict,
+        verdict: model.conclusion.headline,
         lead,
         summary: Vec::new(),
-        warnings: warnings(disks),
+        warnings: model.warnings.iter().map(|warning| sentence(warning)).collect(),
         sections: sections.into_iter().flatten().collect(),
         command: disks.command.clone(),
     }
@@ -96,14 +90,7 @@ impl Comparison<'_> {
     }
 
     fn rank(&self, row: &disks::Row) -> Rank {
-        match () {
-            () if self.is_winner(row) && !self.table.is_contested(&self.disks.cells) => Rank::Alone,
-            () if self.is_winner(row) => Rank::Fastest,
-            () if self.table.as_good.contains(&row.cell) => Rank::AsGood,
-            () if self.table.longer_tail.contains(&row.cell) => Rank::StallsMore,
-            () if self.disks.cells[row.cell].why_not_durable.is_some() => Rank::Volatile,
-            () => Rank::Other,
-        }
+        Rank::Cell(self.table.standing(row.cell, &self.disks.cells))
     }
 
     /// The load in words.
@@ -191,10 +178,6 @@ impl Comparison<'_> {
     }
 
     fn figures(&self) -> Table {
-        let to_winner = |it: &disks::Row| match it.to_winner {
-            Some(ratio) if !self.is_winner(it) => ratio.with_interval('–'),
-            _ => NONE.to_owned(),
-        };
         let with_interval = |us: Option<f64>, interval: Option<(f64, f64)>| {
             let ends = interval.map(|(low, high)| format!(" ({}–{})", grouped(low, 0), grouped(high, 0)));
             number(us, 0) + &ends.unwrap_or_default()
@@ -205,8 +188,9 @@ impl Comparison<'_> {
             let cells = vec![
                 self.disks.full_name(it.cell),
                 number(Some(found.p50_us), 1),
+                number(found.corrected_p99_us, 0),
                 number(Some(found.ops_per_s), 0),
-                to_winner(it),
+                self.table.versus_best(it, '–').unwrap_or_else(|| NONE.to_owned()),
                 number(it.to_floor, 2),
                 with_interval(found.p99_us, found.p99_interval_us),
                 stalls(found.p99_stalls),
@@ -224,6 +208,7 @@ impl Comparison<'_> {
         let head = [
             "configuration",
             "p50 µs",
+            "corrected p99 µs",
             "writes/s",
             "vs best (95% CI)",
             "× floor",
@@ -322,23 +307,45 @@ fn over_time(disks: &DisksReport, it: &TimeSeries) -> [Option<Section>; 2] {
     [series, stalls::section(&format!("{name}. "), &it.longest_stalls)]
 }
 
+/// The metrics and the sentences below the headline.
+fn lead(model: &DisksModel<'_>) -> Lead {
+    let Conclusion { caveats, details, .. } = &model.conclusion;
+    let remarks = [("Caveat", caveats.join(" ")), ("Result", details.join(" "))];
+    let remarks = remarks.into_iter().filter(|(_, text)| !text.is_empty()).chain(model.remarks.clone()).collect();
+    let Some((_, disks::Row { cell, figures: it, .. })) = model.subject else {
+        return Lead { figures: Vec::new(), remarks };
+    };
+    let times = [
+        ("Median write".to_owned(), Some(it.p50_us), it.p50_interval_us),
+        (format!("{} within", percentile(100.0)), it.p99_us, it.p99_interval_us),
+        (format!("{} within", percentile(1e3)), it.p99_9_us, it.p99_9_interval_us),
+        ("Slowest write".to_owned(), Some(it.max_us).filter(|_| it.p99_9_us.is_none()), None),
+    ];
+    let times = times.into_iter().filter_map(|(name, us, interval)| {
+        let note = interval.map(|(low, high)| format!("{} to {}", time(low), time(high)));
+        Some(KeyFigure { name, value: time(us?), note: note.unwrap_or_default() })
+    });
+    let dir_report =
+        model.report.dir_reports.iter().find(|it| model.report.cells[*cell].log_dirs == [it.dir.as_path()]);
+    let floor = dir_report.and_then(floor).map(|(append, _)| KeyFigure {
+        name: "The disk alone".to_owned(),
+        value: time(append),
+        note: format!("4{SPACE}KiB, durable"),
+    });
+    Lead { figures: times.chain(floor).collect(), remarks }
+}
+
+/// The floor of a directory: the durable append and the TCP echo, in µs.
+fn floor(dir_report: &DirReport) -> Option<(f64, f64)> {
+    Some((dir_report.floor.as_ref()?.p50_us, dir_report.echo_p50_us?))
+}
+
 /// What goes into `zoo.cfg`.
-fn settings(disks: &DisksReport) -> Option<Section> {
-    let advice @ Advice { cell, zoo_cfg, is_best_everywhere, .. } =
-        disks.advice.as_ref().filter(|_| !disks.has_too_few_rounds())?;
-    let name = disks.full_name(*cell);
-    let default = disks.sufficient_default(*cell).filter(|_| !zoo_cfg.is_empty() && *is_best_everywhere);
-    Some(Section {
-        heading: if disks.has_choice() { "Recommended settings" } else { "Settings" }.into(),
-        about: html! {
-            @if zoo_cfg.is_empty() && !disks.has_choice() { "Nothing to set: this is the default configuration." }
-            @else if zoo_cfg.is_empty() { "Nothing to set: the default, " (name) ", is as good as any." }
-            @else { "Add these lines to zoo.cfg." }
-            @if let Some(either) = advice.either() { " Use either " (either) "." }
-            @if let Some(mode) = default { " The default mode, " (mode) ", is as good as any." }
-            @if !is_best_everywhere { " This applies to the first load. Other loads have a different winner." }
-        },
-        chart: html! { @if !zoo_cfg.is_empty() { pre tabindex="0" { code { (zoo_cfg.join("\n")) } } } },
+fn settings(model: &DisksModel<'_>) -> Option<Section> {
+    (!model.zoo_cfg.is_empty()).then(|| Section {
+        heading: if model.report.has_choice() { "Recommended settings" } else { "Settings" }.into(),
+        about: html! { "These lines are for zoo.cfg." },
+        chart: html! { pre tabindex="0" { code { (model.zoo_cfg.join("\n")) } } },
         numbers: None,
         is_open: false,
     })
@@ -361,19 +368,11 @@ fn throughput(comparisons: &[Comparison<'_>]) -> Option<Section> {
     rates::section(main.pictured().into_iter().take(PICTURES).map(curve).collect(), None)
 }
 
-fn warnings(disks: &DisksReport) -> Vec<String> {
-    let volatile = disks.dir_reports.iter().filter_map(|dir_report| {
-        let why = dir_report.why_volatile.as_ref()?;
-        Some(format!("Nothing in {} is durable: {why}.", dir_report.dir.display()))
-    });
-    disks.warnings.iter().map(|warning| sentence(warning)).chain(volatile).collect()
-}
-
 fn failures(disks: &DisksReport) -> Option<Section> {
     let lines: Vec<(String, String)> =
         disks.failures.iter().take(LISTED).map(|it| (disks.full_name(it.cell), it.why.clone())).collect();
     (!disks.failures.is_empty()).then(|| Section {
-        heading: "Not measured".into(),
+        heading: "Failed".into(),
         about: html! {},
         chart: environment::list(&lines),
         numbers: None,

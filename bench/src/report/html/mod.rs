@@ -7,7 +7,7 @@
 //! report ─┬─ disks ─┬─ budget, curves, matrix, … ─┬─ rows, lines   charts
 //!         ├─ load ──┤         sections of a page  └─ table         their numbers
 //!         └─ sweep ─┘
-//! report ─── best ──── card, markdown
+//! model ──── card
 //! ```
 //!
 //! **Invariants**: the file loads nothing and needs no script. Drawing is pure: the same report gives the same
@@ -16,7 +16,6 @@
 //! **Not here**: measuring, and judging who won.
 
 mod axis;
-mod best;
 mod budget;
 pub(crate) mod card;
 mod curves;
@@ -25,7 +24,6 @@ mod environment;
 mod hosts;
 mod lines;
 mod load;
-mod markdown;
 mod matrix;
 mod numbers;
 mod page;
@@ -36,14 +34,13 @@ mod stalls;
 mod sweep;
 mod table;
 mod time_series;
-mod verdict;
 
+use super::markdown::{self, HEAD};
+use super::model::{DisksModel, best::Best};
 use crate::cli::output::{Draw, PageFile, cannot_write, create, overwrite, print, print_stderr};
 use crate::commands::load::report::LoadReport;
 use crate::commands::load::report::sweep::SweepReport;
 use crate::report::saved::{Figures, Saved};
-use best::Best;
-use markdown::HEAD;
 use serde::Serialize;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -59,7 +56,7 @@ pub(crate) struct ReportOptions {
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 
-    /// Instead of HTML, print a `disks` report as one Markdown table row: its best Corral server with one write at a
+    /// Instead of HTML, print a `disks` report as one Markdown table row: its recommended Corral server with one write at a
     /// time, with 95 % confidence intervals in parentheses
     #[arg(long, conflicts_with = "html")]
     pub row: bool,
@@ -79,12 +76,18 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
     let Figures::Disks(disks) = &saved.figures else {
         return Err(format!("{file} is a `load` report; --row and --svg require a `disks` report"));
     };
-    let best = Best::of(disks).map_err(|why| format!("{file} {why}"))?;
+    let model = DisksModel::new(disks, crate::cli::numbers::time);
+    let best = Best::of(&model).map_err(|why| format!("{file} {why}"))?;
     if let Some(why) = best.unlike_others.as_ref().filter(|_| options.row) {
         return Err(format!("{file} {why}"));
     }
     // Neither a row nor a picture has room for them.
-    disks.warnings.iter().for_each(|warning| print_stderr(&format!("WARNING: {warning}")));
+    model
+        .conclusion
+        .caveats
+        .iter()
+        .chain(&model.warnings)
+        .for_each(|warning| print_stderr(&format!("WARNING: {warning}")));
     let drawn = options.svg.as_ref().map_or(Ok(()), |name| write_card(name, options, &best));
     Ok(drawn.and_then(|()| match options.row {
         true => print(&format!("{}\n", markdown::row(&best))),
@@ -173,10 +176,10 @@ mod tests {
     #[test]
     fn text_from_a_report_is_never_markup() {
         for mut report in reports() {
-            // The benchmark and the tree are enumerations, and a report with other text in them is refused.
+            // The benchmark, the tree and the criterion are enumerations, and a report with other text in them is refused.
             let benchmark = report["benchmark"].clone();
             change(&mut report, &|value| {
-                if value.is_string() && value.as_str() != Some("flat") {
+                if value.is_string() && !matches!(value.as_str(), Some("flat" | "p99")) {
                     *value = json!("</style><script>alert('1')</script>\"");
                 }
             });

@@ -7,6 +7,7 @@
 //! **Not here**: the text of the page, and which rows there are.
 
 use super::axis::Axis;
+use crate::commands::disks::Standing;
 use maud::{Markup, html};
 
 /// Labels on an axis. More would touch each other on a phone.
@@ -28,18 +29,9 @@ pub(crate) struct Spread {
 /// What a row is in its comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rank {
-    /// The row that matters most.
-    Fastest,
-    /// There is no other row.
-    Alone,
-    /// It may be as fast.
-    AsGood,
-    /// It may be as fast, but stalls more.
-    StallsMore,
-    /// Nothing special.
+    Cell(Standing),
+    /// It is not compared with others.
     Other,
-    /// It cannot win, because it is not durable.
-    Volatile,
     /// The least time that a write needs.
     Floor,
 }
@@ -48,11 +40,8 @@ impl Rank {
     /// The words behind the name.
     fn note(self) -> &'static str {
         match self {
-            Rank::Fastest => "fastest",
-            Rank::AsGood => "not significantly slower",
-            Rank::StallsMore => "not significantly slower, but higher tail latency",
-            Rank::Alone | Rank::Other => "",
-            Rank::Volatile => "not durable",
+            Rank::Cell(standing) => standing.legend().1,
+            Rank::Other => "",
             Rank::Floor => "without a server",
         }
     }
@@ -60,9 +49,9 @@ impl Rank {
     /// Its CSS class.
     fn css_class(self) -> &'static str {
         match self {
-            Rank::Fastest | Rank::Alone => "main",
-            Rank::AsGood | Rank::StallsMore | Rank::Other => "",
-            Rank::Volatile | Rank::Floor => "faint",
+            Rank::Cell(Standing::Best | Standing::Alone) => "main",
+            Rank::Cell(Standing::NotDurable | Standing::Excluded) | Rank::Floor => "faint",
+            Rank::Cell(_) | Rank::Other => "",
         }
     }
 }
@@ -245,7 +234,7 @@ mod tests {
     use super::*;
 
     fn row<T>(marks: T) -> Row<T> {
-        Row { name: "<a> & b".into(), rank: Rank::Fastest, text: "p50 1".into(), marks }
+        Row { name: "<a> & b".into(), rank: Rank::Cell(Standing::Best), text: "p50 1".into(), marks }
     }
 
     #[test]

@@ -77,7 +77,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 6] = [
     ),
     ("bench", "", &["statistics", "cli", "host", "commands", "report", "calibration"]),
     ("bench", "commands/", &["powercut", "probe", "load", "capture", "disks", "doctor", "predict"]),
-    ("bench", "report/", &["saved", "html", "compare"]),
+    ("bench", "report/", &["saved", "model", "text", "markdown", "html", "compare"]),
     ("bench", "commands/disks/", &["plan", "analysis", "run"]),
 ];
 

@@ -3,7 +3,7 @@
 //! **Invariants**: every round has the same weight in the percentiles. They are missing if too few writes decide them.
 //! Writes per second and the parts of a write's time are medians of the rounds. Times are in µs.
 //!
-//! **Not here**: running, the comparison of cells ([`crate::statistics`], [`crate::statistics::tails`]), formatting.
+//! **Not here**: running, the comparison of cells ([`crate::statistics`]), formatting.
 
 use crate::commands::disks::plan::Load;
 use crate::commands::load::budget::Part;
@@ -12,21 +12,17 @@ use crate::commands::load::slow_writes::{SlowWrite, slowest};
 use crate::commands::load::stalls::behind;
 use crate::host::origin::Origin;
 use crate::statistics::histogram::histogram;
-use crate::statistics::latencies::{Latencies, counts};
-use crate::statistics::{median, tenths};
-use hdrhistogram::Histogram;
+use crate::statistics::latencies::{Distribution, Latencies, Weight, counts, p99_and_mean_us};
+use crate::statistics::{Ratio, median, tenths};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a cell did under one load in one round.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Round {
-    p50_us: f64,
-    /// `None` if there were too few writes.
-    p99_us: Option<f64>,
     ops_per_s: f64,
-    /// The latencies in ns, as in [`counts`].
-    latencies: Vec<(u64, u64)>,
+    seconds: f64,
+    latencies: Distribution,
     /// The longest wait in each stall, in ns.
     stalls: Vec<u64>,
     /// How many long stalls came from each origin.
@@ -38,6 +34,8 @@ pub(crate) struct Round {
     parts: Option<Parts>,
     slowest_writes: Vec<SlowWrite>,
     problems: BTreeSet<Kind>,
+    /// The quota or the load generator, if one of them limited the measurement.
+    pub limit: Option<String>,
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
     log_segments: Option<u64>,
 }
@@ -55,16 +53,14 @@ struct Parts {
 const ROUND_MIN: u64 = 1_000;
 
 impl Round {
-    /// A round with these latencies in ns, of which there is at least one.
-    pub(crate) fn new(latencies: &Histogram<u64>, ops_per_s: f64) -> Round {
-        let at = |quantile| tenths(latencies.value_at_quantile(quantile) as f64 / 1e3);
-        Round {
-            p50_us: at(0.5),
-            p99_us: (latencies.len() >= ROUND_MIN).then(|| at(0.99)),
-            ops_per_s: tenths(ops_per_s),
-            latencies: counts(latencies),
-            ..Round::default()
-        }
+    /// A round with these [`counts`] of latencies, of which there is at least one, and this number of replies within `seconds`.
+    pub(crate) fn new(latencies: &[(u64, u64)], replies: u64, seconds: f64) -> Round {
+        let ops_per_s = tenths(replies as f64 / seconds).max(0.1);
+        Round { ops_per_s, seconds, latencies: Distribution::new(latencies), ..Round::default() }
+    }
+
+    fn percentile_us(&self, quantile: f64) -> f64 {
+        tenths(self.latencies.quantile_ns(quantile) as f64 / 1e3)
     }
 
     /// Sums up the loads of a round, which had at least one successful write.
@@ -83,9 +79,9 @@ impl Round {
             }
             log_segments = log_segments.into_iter().chain(report.log_segments()).reduce(|sum, more| sum + more);
         }
-        let round = Round::new(&latencies, ops as f64 / seconds);
+        let round = Round::new(&counts(&latencies), ops, seconds);
         let parts = loads.last().map(|Outcome { report, .. }| {
-            let part = |name: &str| report.server_p50_us(name).map(|us| us / round.p50_us);
+            let part = |name: &str| report.server_p50_us(name).map(|us| us / round.percentile_us(0.5));
             Parts {
                 log: part("stage_log"),
                 device: part("log_write").map(|write| write + part("log_flush").unwrap_or(0.0)),
@@ -102,6 +98,7 @@ impl Round {
             slowest_writes: slowest(servers.flat_map(|server| server.slowest_writes.iter().cloned())),
             // A problem of several loads in the same round is one.
             problems: loads.iter().flat_map(|load| load.report.doubts()).collect(),
+            limit: loads.iter().find_map(|load| load.report.limit()),
             log_segments,
             ..round
         }
@@ -118,6 +115,11 @@ pub(crate) struct Rounds {
     pub p99_us: Vec<Option<f64>>,
     /// The throughput of each round.
     pub ops_per_s: Vec<f64>,
+    /// See [`Figures::corrected_p99_us`].
+    #[serde(default)]
+    pub corrected_p99_us: Vec<f64>,
+    #[serde(default)]
+    pub corrected_mean_us: Vec<f64>,
 }
 
 impl Rounds {
@@ -131,10 +133,12 @@ impl Rounds {
 }
 
 /// The results of one cell under one load, one in each complete round.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Series {
-    /// What the report has of them.
-    pub rounds: Rounds,
+    rounds: Rounds,
+    seconds: f64,
+    /// One for each round that had one.
+    limits: Vec<String>,
     latencies: Latencies,
     stalls: Vec<u64>,
     origins: BTreeMap<Origin, u64>,
@@ -150,28 +154,14 @@ pub(crate) struct Series {
 const CPU_MIN_US: f64 = 100_000.0;
 
 impl Series {
-    /// No rounds yet.
-    pub(crate) fn none() -> Series {
-        Series {
-            rounds: Rounds::default(),
-            latencies: Latencies::none(),
-            stalls: Vec::new(),
-            origins: BTreeMap::new(),
-            errors: 0,
-            cpu: (0.0, 0),
-            parts: Vec::new(),
-            slowest_writes: Vec::new(),
-            problems: BTreeMap::new(),
-            log_segments: None,
-        }
-    }
-
     /// Adds a round.
     pub(crate) fn add(&mut self, round: Round) {
-        self.rounds.p50_us.push(round.p50_us);
-        self.rounds.p99_us.push(round.p99_us);
+        self.rounds.p50_us.push(round.percentile_us(0.5));
+        self.rounds.p99_us.push((round.latencies.len() >= ROUND_MIN).then(|| round.percentile_us(0.99)));
         self.rounds.ops_per_s.push(round.ops_per_s);
-        self.latencies.add_counts(&round.latencies);
+        self.latencies.push(round.latencies);
+        self.seconds += round.seconds;
+        self.limits.extend(round.limit);
         self.stalls.extend(round.stalls);
         round.origins.into_iter().for_each(|(origin, count)| *self.origins.entry(origin).or_default() += count);
         self.errors += round.errors;
@@ -184,13 +174,21 @@ impl Series {
         }
     }
 
-    /// The latencies of each round.
-    pub(crate) fn latencies(&self) -> &[crate::statistics::latencies::Round] {
-        &self.latencies.rounds
+    /// The row of `cell` under `load`; `None` if there are no rounds.
+    pub(crate) fn row(&self, cell: usize, load: Load) -> Option<Row> {
+        let weight = if matches!(load, Load::Open(_)) { Weight::Count } else { Weight::Duration };
+        let (corrected_p99_us, corrected_mean_us) =
+            self.latencies.rounds.chunks(1).map(|round| p99_and_mean_us(round, weight)).unzip();
+        let rounds = Rounds { corrected_p99_us, corrected_mean_us, ..self.rounds.clone() };
+        Some(Row { cell, figures: self.figures(weight)?, to_winner: None, to_floor: None, rounds })
     }
 
-    /// The figures; `None` if there are no rounds.
-    pub(crate) fn figures(&self) -> Option<Figures> {
+    /// What limited at least a quarter of the rounds, other than the server and its disk.
+    pub(crate) fn limit(&self) -> Option<&String> {
+        self.limits.first().filter(|_| self.limits.len() * 4 >= self.rounds.p50_us.len())
+    }
+
+    fn figures(&self, weight: Weight) -> Option<Figures> {
         if self.rounds.p50_us.is_empty() {
             return None;
         }
@@ -204,8 +202,12 @@ impl Series {
         let p99_9_us = self.latencies.percentile_us(0.999);
         let interval = |us: Option<f64>, quantile| us.and_then(|_| self.latencies.interval_us(quantile));
         let stalls = |us: Option<f64>| us.map(|us| behind(&self.stalls, us));
+        let (corrected_p99_us, corrected_mean_us) = Some(p99_and_mean_us(&self.latencies.rounds, weight)).unzip();
         Some(Figures {
             p50_us,
+            corrected_p99_us,
+            corrected_mean_us,
+            seconds: Some(tenths(self.seconds)),
             p99_us,
             p99_9_us,
             p50_interval_us: interval(Some(p50_us), 0.5),
@@ -239,6 +241,22 @@ impl Series {
     }
 }
 
+/// One cell in a table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Row {
+    /// Index into the report's cells.
+    pub cell: usize,
+    /// Its figures.
+    #[serde(flatten)]
+    pub figures: Figures,
+    /// The time of a write, compared with the winner.
+    pub to_winner: Option<Ratio>,
+    /// With one request at a time: the p50 divided by the floor plus an echo.
+    pub to_floor: Option<f64>,
+    /// The figures of each round.
+    pub rounds: Rounds,
+}
+
 /// The figures of a cell under one load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the names say it")]
@@ -246,6 +264,12 @@ pub(crate) struct Figures {
     pub p50_us: f64,
     pub p99_us: Option<f64>,
     pub p99_9_us: Option<f64>,
+    /// The p99 and the mean for a write that arrives at a random time, so that stalls count by their duration also in a closed loop.
+    /// They and `seconds` are missing in the reports of earlier versions.
+    pub corrected_p99_us: Option<f64>,
+    pub corrected_mean_us: Option<f64>,
+    /// The measured time of all rounds.
+    pub seconds: Option<f64>,
     /// The intervals in which these percentiles lie in 95 % of all runs; `None` if there are too few rounds for one.
     pub p50_interval_us: Option<(f64, f64)>,
     pub p99_interval_us: Option<(f64, f64)>,
@@ -304,52 +328,47 @@ pub(crate) mod tests {
         latencies_us.iter().for_each(|(us, count)| latencies.record_n((us * 1e3) as u64, *count).unwrap());
         let (p50_us, _) = latencies_us[0];
         Round {
-            p50_us,
-            p99_us: (latencies.len() >= ROUND_MIN).then(|| latencies.value_at_quantile(0.99) as f64 / 1e3),
             ops_per_s: 1e6 / p50_us,
-            latencies: counts(&latencies),
             stalls: vec![latencies.max()],
             origins: [(Origin::Device, 1)].into(),
             errors: 0,
             cpu: (123_400.0, 100_000),
             parts: Some(Parts { log: Some(0.5), device: None, budget: vec![Part { part: "log".into(), us: p50_us }] }),
-            slowest_writes: Vec::new(),
-            problems: BTreeSet::new(),
-            log_segments: None,
+            ..Round::new(&counts(&latencies), 1, 1.0)
         }
     }
 
     /// Rounds with these p50s, of `count` writes each.
     pub(crate) fn series(p50s_us: &[f64], count: u64) -> Series {
-        let mut series = Series { slowest_writes: slow_writes::tests::example(), ..Series::none() };
+        let mut series = Series { slowest_writes: slow_writes::tests::example(), ..Series::default() };
         p50s_us.iter().for_each(|p50_us| series.add(round(&[(*p50_us, count)])));
         series
     }
 
     #[test]
     fn one_disturbed_round_does_not_change_the_medians() {
-        let found = series(&[100.0, 9000.0, 104.0], 3000).figures().unwrap();
+        let found = series(&[100.0, 9000.0, 104.0], 3000).figures(Weight::Count).unwrap();
         assert_eq!((found.p50_us.round(), found.ops_per_s.round()), (104.0, 9615.0));
         assert!((found.max_us / 9000.0 - 1.0).abs() < 0.01 && found.p99_us > Some(8000.0), "{found:?}");
         assert_eq!((found.p99_9_us, found.cpu_us_per_op, found.device_p50_us), (None, Some(1.23), None));
         assert_eq!((found.log_p50_us.unwrap().round(), found.budget[0].us), (52.0, 104.0));
-        assert_eq!(Series::none().figures(), None);
+        assert_eq!(Series::default().figures(Weight::Count), None);
     }
 
     #[test]
     fn a_few_steps_of_the_cpu_clock_are_no_mean() {
-        let with = |cpu| Series { cpu, ..series(&[100.0], 900) }.figures().unwrap().cpu_us_per_op;
+        let with = |cpu| Series { cpu, ..series(&[100.0], 900) }.figures(Weight::Count).unwrap().cpu_us_per_op;
         assert_eq!((with((0.0, 60)), with((20_000.0, 60)), with((180_000.0, 2_000))), (None, None, Some(90.0)));
     }
 
     #[test]
     fn the_tail_has_an_interval_and_the_number_of_its_stalls() {
-        let mut series = Series::none();
+        let mut series = Series::default();
         for nth in 0..10 {
             let slow = if nth < 3 { 60_000.0 } else { 150.0 };
             series.add(round(&[(100.0, 1900), (slow, 100)]));
         }
-        let found = series.figures().unwrap();
+        let found = series.figures(Weight::Count).unwrap();
         assert_eq!((found.p99_us.map(|us| (us / 1e3).round()), found.p99_stalls), (Some(60.0), Some(3)));
         let (low, high) = found.p99_interval_us.unwrap();
         assert!(low < 151.0 && high > 59_000.0, "three of ten rounds stalled: {low} to {high}");
@@ -358,7 +377,8 @@ pub(crate) mod tests {
 
     #[test]
     fn the_tail_does_not_depend_on_whether_a_server_reports_rollovers() {
-        let with = |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.figures().unwrap();
+        let with =
+            |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.figures(Weight::Count).unwrap();
         let (zookeeper, corral) = (with(None), with(Some(0)));
         assert!(corral.p99_9_us.is_some() && corral.missed_rollover() && !zookeeper.missed_rollover(), "{corral:?}");
         assert_eq!(Figures { log_segments: None, ..corral }, zookeeper);
@@ -369,6 +389,6 @@ pub(crate) mod tests {
         let mut series = series(&[100.0, 200.0], 10);
         series.rounds.ops_per_s = vec![500_000.0, 250_000.0];
         assert_eq!(series.rounds.times_us("16x64".parse().unwrap()), [2.0, 4.0]);
-        assert_eq!(series.rounds.times_us("1x1".parse().unwrap()), [100.0, 200.0]);
+        assert_eq!(series.rounds.times_us("1x1".parse().unwrap()), series.rounds.p50_us);
     }
 }

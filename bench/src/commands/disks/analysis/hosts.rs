@@ -185,7 +185,23 @@ pub(crate) fn slow_disks(hosts: &[HostReport]) -> Vec<String> {
     hosts.iter().take(1).flat_map(|host| &host.dir_reports).flat_map(|it| slow_disks_of(hosts, &it.dir)).collect()
 }
 
-fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
+/// The highest floor of a directory among the hosts, which determines the latency once other members have failed.
+fn slowest_us(hosts: &[HostReport], dir: &Path) -> Option<f64> {
+    hosts.iter().filter_map(|host| Some(host.dir_report(dir)?.floor.as_ref()?.p50_us)).reduce(f64::max)
+}
+
+/// One line if `dir` has a slow disk on some host, and all disks of one of the `others` are much faster than that one.
+pub(super) fn avoidable_slow_disk<'a>(
+    hosts: &[HostReport],
+    dir: &Path,
+    others: impl Iterator<Item = &'a Path>,
+) -> Option<String> {
+    let best_us = others.filter_map(|other| slowest_us(hosts, other)).reduce(f64::min)?;
+    (slowest_us(hosts, dir)? >= best_us * SLOW_RATIO).then(|| slow_disks_of(hosts, dir).into_iter().next())?
+}
+
+/// One line for each host on which the disk of `dir` is slow.
+pub(super) fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
     let durable =
         hosts.iter().filter_map(|host| Some((host, host.dir_report(dir).filter(|it| it.why_volatile.is_none())?)));
     let disks: Vec<(&HostReport, &DirReport, &Floor)> =
@@ -220,11 +236,11 @@ fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::host::storage::Storage;
 
-    fn hosts(floors: [&[f64]; 3]) -> Vec<HostReport> {
+    pub(crate) fn hosts(floors: [&[f64]; 3]) -> Vec<HostReport> {
         let host = |(at, rounds): (usize, &[f64])| {
             let floor = Floor { p50_us: median(rounds.to_vec()), rounds_p50_us: rounds.to_vec(), ..Floor::default() };
             let dir_report = DirReport { floor: Some(floor), ..DirReport::new("/log".as_ref(), Storage::default()) };

@@ -40,9 +40,9 @@ impl<'a> Names<'a> {
         self.name(cell, "", |dir| self.letter_of(dir))
     }
 
-    /// A name that does not depend on whether ZooKeeper was measured, too.
+    /// A name that does not depend on whether ZooKeeper was measured, too, or on the mode that `auto` has selected.
     pub(crate) fn stable(&self, cell: usize) -> String {
-        self.by_mode(cell, &self.picked(cell), path)
+        self.by_mode(cell, "", path)
     }
 
     fn picked(&self, cell: usize) -> String {
@@ -56,8 +56,7 @@ impl<'a> Names<'a> {
     /// `call` gives the name of a directory beside a mode.
     fn name(&self, cell: usize, picked: &str, call: impl Fn(&Path) -> String) -> String {
         let it = &self.cells[cell];
-        let shares_dirs =
-            self.cells.iter().all(|other| (&other.log_dirs, &other.data_dir) == (&it.log_dirs, &it.data_dir));
+        let shares_dirs = self.cells.iter().all(|other| it.shares_dirs(other));
         let server = match it.zookeeper_settings() {
             Some(settings) => format!("ZooKeeper{settings}"),
             None if self.cells.iter().all(|cell| cell.zookeeper_settings().is_none()) => {

@@ -1,25 +1,26 @@
-//! The result of a comparison, and the warnings about it. Its tables ([`super::tables`]), its JSON and its page come from one
+//! The result of a comparison, and the warnings about it. Its JSON and all its presentations come from one
 //! [`DisksReport`], which is also what a saved file is read into.
 //!
-//! **Invariants**: scripts rely on the names in the JSON. Every cell is in `cells`. A cell that failed is in `failures`
-//! and has no results. A field that released versions did not write has a default, so that their reports open.
+//! **Invariants**: scripts rely on the names in the JSON. Every cell is in `cells`. A cell that failed is in `failures`,
+//! and keeps its completed rounds. A field that released versions did not write has a default, so that their reports open.
 //!
 //! **Not here**: measuring; comparing the cells ([`super::ranking`]).
 
 use super::advice::Advice;
 use super::directory::DirReport;
+use super::figures::Row;
 use super::hosts::{HostReport, slow_disks};
 use super::names::Names;
-use super::ranking::{CellReport, Row, Table};
+use super::ranking::{CellReport, Table};
 use super::steady::TimeSeries;
 use crate::cli::numbers::short;
 use crate::commands::disks::plan::sampling::WRITES_PER_ROUND;
-use crate::commands::disks::plan::{Scene, once};
+use crate::commands::disks::plan::{Criterion, Scene, once};
 use crate::commands::load::report::Kind;
 use crate::commands::load::stalls::length_needed;
 use crate::commands::load::workload::layout::Layout;
 use crate::commands::probe::floors::{self, DiskFloor};
-use crate::host::Machine;
+use crate::host::{Machine, zfs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -62,6 +63,7 @@ pub(crate) struct Parameters {
     pub tree: Layout,
     pub value_size: usize,
     pub seed: u64,
+    pub rank_by: Criterion,
 }
 
 impl Parameters {
@@ -83,7 +85,7 @@ impl Parameters {
 }
 
 /// The result of a comparison.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DisksReport {
     /// Always `disks`.
     pub benchmark: String,
@@ -100,13 +102,17 @@ pub(crate) struct DisksReport {
     /// How each cell did over time, with `--steady`.
     #[serde(default, rename = "courses")]
     pub time_series: Vec<TimeSeries>,
-    /// The configuration to use; `None` if no durable Corral server was measured.
+    /// The configuration to use; `None` if no durable Corral server was measured, or for the reason in `why_no_advice`.
     pub advice: Option<Advice>,
+    pub why_no_advice: Option<String>,
     /// The disks of the logs by their speed, if there are several.
     #[serde(default)]
     pub floors: Vec<DiskFloor>,
     /// The cells that could not be measured, and why.
     pub failures: Vec<Failure>,
+    /// The measurements that failed once, and succeeded on a new server.
+    #[serde(default)]
+    pub retries: Vec<Failure>,
     /// The directories, with the floor of each.
     #[serde(rename = "places")]
     pub dir_reports: Vec<DirReport>,
@@ -128,9 +134,11 @@ pub(crate) struct DisksReport {
     /// See `measurements`.
     #[serde(default)]
     pub disturbed: usize,
-    /// True if an interrupt ended the run early.
+    /// True if the run ended early.
     #[serde(default)]
     pub interrupted: bool,
+    /// The cause of that: a signal, a lost host, or a volume that ran low on space.
+    pub why_interrupted: Option<String>,
 }
 
 /// Rather than more rounds than this, a run should have longer loads.
@@ -147,7 +155,8 @@ const WRITES_FOR_P99_9: f64 = 10_000.0;
 const MARGIN: f64 = 1.2;
 
 /// What the load generator can say about a measurement. The asked rate is a matter of single cells.
-const DOUBTS: [(Kind, &str); 5] = [
+const DOUBTS: [(Kind, &str); 6] = [
+    (Kind::Quota, "a cgroup quota throttled the run"),
     (Kind::GeneratorBusy, "the load generator was the bottleneck, so the servers may be faster"),
     (Kind::GeneratorLate, "the load generator sent writes late, and the delay is included in their latencies"),
     (Kind::SharedCores, "the servers and the load generator competed for CPUs, so the servers may be faster"),
@@ -269,27 +278,21 @@ impl DisksReport {
         has_zookeeper.then(|| format!("Corral runs with {mode}{picked}"))
     }
 
-    /// Returns true if some table has no intervals, so that all of its cells count as equal.
+    /// Returns true if some table has no intervals, so that nothing in it is significant.
     pub(crate) fn has_too_few_rounds(&self) -> bool {
-        // What is not durable cannot win, however many rounds there are.
-        let is_durable = |row: &&Row| self.cells[row.cell].why_not_durable.is_none();
+        let may_win = |row: &&Row| self.cells[row.cell].why_excluded.is_none();
         let is_unsure = |row: &Row| row.to_winner.is_some_and(|ratio| ratio.interval.is_none());
         self.tables.iter().any(|table| {
-            let durable = || table.rows.iter().filter(is_durable);
+            let durable = || table.durable(&self.cells).filter(may_win);
             durable().count() > 1 && durable().any(is_unsure)
         })
     }
 
     /// Finds the conditions that make the figures misleading.
-    pub(crate) fn with_warnings(mut self) -> DisksReport {
+    pub(super) fn with_warnings(mut self) -> DisksReport {
         let busy = self.cpu_busy_percent.unwrap_or(0.0);
         let (disturbed, all) = (self.disturbed, self.measurements);
-        let too_few = match self.time_series.is_empty() {
-            true => "too few rounds to detect significant differences: use more --rounds",
-            false => {
-                "--steady measures each cell only once, which is too little for a comparison: omit it to compare cells"
-            }
-        };
+        let cause = self.why_interrupted.as_ref().map_or(String::new(), |why| format!(" ({why})"));
         let warnings = [
             (
                 self.environment.build_profile == "debug",
@@ -306,17 +309,24 @@ impl DisksReport {
                      when the machine is idle, or use more --rounds"
                 ),
             ),
-            (self.interrupted, "interrupted: some rounds are missing".to_owned()),
-            (self.has_too_few_rounds(), too_few.to_owned()),
+            (self.interrupted, format!("interrupted: some rounds are missing{cause}")),
+            (
+                self.has_too_few_rounds() && self.time_series.is_empty(),
+                "too few rounds to detect significant differences: use more --rounds".to_owned(),
+            ),
         ];
         let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning);
-        self.warnings = slow_disks(&self.hosts)
-            .into_iter()
-            .chain(warnings)
-            .chain(self.shared_disks())
-            .chain(self.doubts())
-            .collect();
-        self.warnings.extend(self.tables.iter().filter_map(super::omission::warning));
+        self.warnings =
+            slow_disks(&self.hosts)
+                .into_iter()
+                .chain(warnings)
+                .chain(self.shared_disks())
+                .chain(self.dir_reports.iter().filter_map(|it| zfs::warning(it.file_system.as_ref()?)))
+                .chain(self.retries.iter().map(|it| {
+                    format!("a measurement of {} failed and was repeated: {}", self.full_name(it.cell), it.why)
+                }))
+                .chain(self.doubts())
+                .collect();
         self
     }
 
@@ -336,7 +346,7 @@ impl DisksReport {
     fn shared_among(&self, dir_reports: &[DirReport]) -> Vec<String> {
         let device = |dir: &PathBuf| {
             let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
-            dir_report.file_system.as_ref().filter(|_| dir_report.why_volatile.is_none()).map(|it| it.device.as_str())
+            dir_report.file_system.as_ref().filter(|_| dir_report.why_volatile.is_none()).map(zfs::device_or_pool)
         };
         // A log and its snapshots, or the members of an ensemble, may share a disk.
         let single = || self.cells.iter().filter(|cell| cell.log_dirs.len() == 1);
@@ -365,6 +375,11 @@ impl DisksReport {
         (it.is_default && has_others && !it.mode.contains(' ')).then_some(it.mode.as_str())
     }
 
+    /// The name of a cell in wide tables.
+    pub(crate) fn name(&self, cell: usize) -> String {
+        self.names().short(cell)
+    }
+
     /// The name of a cell outside of tables.
     pub(crate) fn full_name(&self, cell: usize) -> String {
         self.names().full(cell)
@@ -385,8 +400,12 @@ impl DisksReport {
             let lists = [&table.as_good, &table.longer_tail, &table.lower_p99_9, &table.tail_as_good];
             rows.chain(table.winner).chain(table.best_tail).chain(lists.into_iter().flatten().copied())
         });
-        let others =
-            self.failures.iter().map(|failure| failure.cell).chain(self.advice.iter().map(|advice| advice.cell));
+        let others = self
+            .failures
+            .iter()
+            .chain(&self.retries)
+            .map(|failure| failure.cell)
+            .chain(self.advice.iter().map(|advice| advice.cell));
         let others = others.chain(self.time_series.iter().map(|series| series.cell));
         let others = others.chain(self.hosts.iter().flat_map(|host| &host.members).map(|member| member.cell));
         let strange = tables.chain(others).find(|at| *at >= self.cells.len());
@@ -428,21 +447,19 @@ pub(crate) mod tests {
         let rounds = |p50: f64| series(&[p50, p50 + 3.0, p50 + 1.0, p50 + 2.0, p50, p50, p50, p50 + 1.0], 500);
         let mut equal = [120.0; 8];
         (equal[3], equal[5]) = (130.0, 110.0);
-        let results = vec![(0, rounds(40.0)), (1, rounds(119.0)), (2, series(&equal, 500)), (3, rounds(150.0))];
+        let results = [rounds(40.0), rounds(119.0), series(&equal, 500), rounds(150.0)];
+        let results: Vec<_> = results.iter().enumerate().collect();
         let (scene, load) = (Scene { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap());
+        let mut table = Table::new(scene, load, &results, &cells, &[]);
+        table.rank(&cells, Criterion::P99, 1);
         DisksReport {
             benchmark: "disks".into(),
             schema: crate::cli::output::SCHEMA,
             command: "corral-bench disks --seed 17".into(),
-            warnings: vec![],
-            tables: vec![Table::new(scene, load, results, &cells, &[])],
-            time_series: vec![],
-            advice: None,
-            floors: vec![],
+            tables: vec![table],
             cells,
             failures: vec![Failure::new(4, scene, "no such luck".into())],
-            dir_reports: vec![],
-            hosts: vec![],
+
             environment: Machine::inspect(),
             load_average: "0.10".into(),
             cpu_busy_percent: Some(2.0),
@@ -455,8 +472,7 @@ pub(crate) mod tests {
                 ..Parameters::default()
             },
             measurements: 40,
-            disturbed: 0,
-            interrupted: false,
+            ..DisksReport::default()
         }
     }
 
@@ -566,10 +582,7 @@ pub(crate) mod tests {
             longest_stalls,
         });
         let warnings = steady.with_warnings().warnings.concat();
-        assert!(
-            warnings.contains("--steady measures") && !warnings.contains("use more"),
-            "it refuses --rounds: {warnings}"
-        );
+        assert!(!warnings.contains("use more"), "it refuses --rounds: {warnings}");
         report.tables[0].rows.truncate(2);
         assert!(!warns(&report), "the first one is not durable, and the second one has won");
     }

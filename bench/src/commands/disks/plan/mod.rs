@@ -14,6 +14,7 @@ pub(crate) mod order;
 pub(crate) mod sampling;
 
 use noise::Noise;
+use sampling::Sampling;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -224,6 +225,17 @@ impl fmt::Display for Load {
     }
 }
 
+/// A metric of the decision rule. They are in the order in which it applies them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Criterion {
+    #[default]
+    P99,
+    Mean,
+    #[value(alias = "p50")]
+    Median,
+}
+
 /// Everything that a comparison measures: each cell in each scene, under each load.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names say it")]
@@ -232,6 +244,8 @@ pub(crate) struct Plan {
     pub scenes: Vec<Scene>,
     /// The first one is the main load.
     pub loads: Vec<Load>,
+    /// How long each of them runs in a round.
+    pub samplings: Vec<Sampling>,
     /// True if each cell is measured once, for long, to see how it does over time.
     pub is_steady: bool,
 }

@@ -7,7 +7,7 @@
 use super::ensemble::EnsembleOptions;
 use super::noise::Noise;
 use super::sampling::Sampling;
-use super::{Axes, Load, Plan, Scene, Server, once};
+use super::{Axes, Criterion, Load, Plan, Scene, Server, once};
 use crate::cli::arguments::{parse_count, parse_duration, parse_setting, parse_value_size};
 use crate::commands::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE, KEYS_MAX};
 use crate::commands::load::workload::Mix;
@@ -43,7 +43,7 @@ const MEASUREMENTS_MAX: usize = 1000;
 #[derive(Clone, Debug, clap::Args)]
 #[command(
     args_override_self = true,
-    after_help = "With several directories, this command finds the fastest disk. With one or none, it finds the \
+    after_help = "With several directories, this command finds the best disk. With one or none, it finds the \
                   best I/O mode for the log, in a few minutes. The first load is measured first, so after \
                   about 20 seconds on a fast disk you can press Ctrl-C and still get a result.\n\n\
                   Values may be comma-separated lists. Each combination of directories, --log-io, --log-sync and \
@@ -53,7 +53,7 @@ const MEASUREMENTS_MAX: usize = 1000;
                   Cells are compared within rounds. The column 'vs best (95% CI)' is a cell's ratio to the best \
                   cell, with a 95 % family-wise confidence interval. Family-wise means that the level applies to \
                   the comparison as a whole: a cell is named the sole winner by chance in at most 5 % of runs. \
-                  With six cells, each individual interval is therefore a 98 % interval. The mark = means not \
+                  The mark = means not \
                   significantly different from the best. Its absence is weaker evidence: one of several \
                   equivalent cells may be reported as slower by chance.\n\n\
                   Exit codes: 0 if at least one cell was measured, 1 if none was or a host was lost, 2 for invalid options. The \
@@ -145,6 +145,11 @@ pub(crate) struct DisksOptions {
         conflicts_with_all = ["rounds", "duration", "max_duration"])]
     pub steady: Option<Steady>,
 
+    /// The first metric that decides between cells: p99, mean or median. The later ones break ties. The p99 and the mean count
+    /// stalls by their duration; the median ignores them, and stands for the throughput if many writes are in flight
+    #[arg(long, value_enum, value_name = "METRIC", default_value = "p99", hide_possible_values = true)]
+    pub rank_by: Criterion,
+
     /// Read options from this TOML file. Its keys are the long names of these options, and server settings
     #[arg(long, value_name = "FILE")]
     pub matrix: Option<PathBuf>,
@@ -154,7 +159,7 @@ pub(crate) struct DisksOptions {
     pub rounds: usize,
 
     /// Duration of each load in each round. A p99 requires 1,000 writes across all rounds, and a p99.9 10,000 [default: 400ms,
-    /// extended up to --max-duration]
+    /// and up to 4s for the first load of few cells; extended up to --max-duration]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub duration: Option<Duration>,
 
@@ -307,7 +312,11 @@ impl DisksOptions {
         for cell in &cells {
             config::load(None, &cell.settings(), &host_defaults()).map_err(|error| error.to_string())?;
         }
-        Ok(Plan { cells, scenes, loads, is_steady: self.steady.is_some() })
+        let mut samplings = vec![self.resolved().sampling(); loads.len()];
+        if self.duration.is_none() && !loads[0].compares_throughput() {
+            samplings[0] = samplings[0].for_main_load(cells.len() * scenes.len());
+        }
+        Ok(Plan { cells, scenes, loads, samplings, is_steady: self.steady.is_some() })
     }
 
     fn loads(&self) -> Vec<Load> {
@@ -394,6 +403,11 @@ mod tests {
         };
         assert_eq!([millis(&[]), millis(&["--rounds", "3"])], [(400, 6_000); 2]);
         assert_eq!([millis(&["--duration", "100ms"]), millis(&["--max-duration", "100ms"])], [(100, 100); 2]);
+        let first = |arguments: &[&str]| plan(arguments).unwrap().samplings[0].min.as_millis();
+        assert_eq!(
+            [first(&[]), first(&["/a", "/b"]), first(&["/a", "/b", "--duration", "1s"]), first(&["--steady", "1s"])],
+            [400, 4_000, 1_000, 1_000]
+        );
         assert_eq!(millis(&["--duration", "1s", "--max-duration", "1m"]), (1_000, 60_000));
     }
 

@@ -18,6 +18,11 @@ const OVERRUN_FACTOR_MAX: u32 = 10;
 /// An extension is slightly longer than the rate so far requires, so that one is usually enough.
 const MARGIN: f64 = 1.1;
 
+/// The duration of a round in a default run of three minutes, and the part of it that each cell needs besides its main load.
+const ROUND: Duration = Duration::from_millis(16_800);
+const OVERHEAD: Duration = Duration::from_millis(2_400);
+const MAIN_LOAD_MAX: Duration = Duration::from_secs(4);
+
 /// The bounds on the duration of a measurement. They are equal if it is fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sampling {
@@ -26,6 +31,12 @@ pub(crate) struct Sampling {
 }
 
 impl Sampling {
+    /// Gives the main load the time that a round with so few cells leaves. The longer it runs, the rarer the stalls that it finds.
+    pub(crate) fn for_main_load(self, cells: usize) -> Sampling {
+        let share = (ROUND / cells.max(1) as u32).saturating_sub(OVERHEAD);
+        Sampling { min: share.min(MAIN_LOAD_MAX).clamp(self.min, self.max), ..self }
+    }
+
     /// How much longer to run the load, after it has completed `writes` in `elapsed`. `None` if the measurement is complete.
     pub(crate) fn next(self, writes: u64, elapsed: Duration) -> Option<Duration> {
         if elapsed.is_zero() {

@@ -1,6 +1,7 @@
 //! Schedules the measurements of a comparison pass by pass, and collects their results.
 //!
-//! **Invariants**: an interrupted pass counts for no cell, except in a steady run, which compares nothing within rounds.
+//! **Invariants**: an interrupted pass counts for no cell, except in a steady run, which compares nothing within rounds. A failed
+//! measurement is repeated once. If that fails too, the cell is not measured any more, and keeps its completed rounds.
 //!
 //! **Not here**: one measurement, which the caller supplies ([`super::visit`], or a simulated disk).
 
@@ -10,7 +11,7 @@ use super::testbed::Testbed;
 use super::visit::{Measurement, Round, Subject};
 use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
-use crate::commands::disks::analysis::advice::Advice;
+
 use crate::commands::disks::analysis::directory::DirReport;
 use crate::commands::disks::analysis::figures::Series;
 use crate::commands::disks::analysis::hosts::{HostReport, MemberSample};
@@ -63,6 +64,7 @@ pub(crate) struct Comparison<'a> {
     stop: &'a AtomicBool,
     entries: Vec<Entry>,
     time_series: Vec<TimeSeries>,
+    retries: Vec<Failure>,
     /// The number of complete rounds of the main load.
     rounds: usize,
     measurements: usize,
@@ -81,7 +83,7 @@ impl<'a> Comparison<'a> {
         let entry = |(cell, scene): (usize, &Scene)| Entry {
             cell,
             scene: *scene,
-            series: plan.loads.iter().map(|_| Series::none()).collect(),
+            series: plan.loads.iter().map(|_| Series::default()).collect(),
             samples: vec![Vec::new(); plan.loads.len()],
             pending: Vec::new(),
             failed: testbed.why_unusable(&plan.cells[cell]),
@@ -97,6 +99,7 @@ impl<'a> Comparison<'a> {
             seed,
             stop,
             time_series: Vec::new(),
+            retries: Vec::new(),
             rounds: 0,
             measurements: 0,
             disturbed: 0,
@@ -120,8 +123,8 @@ impl<'a> Comparison<'a> {
         passes(self.options.rounds, self.plan.loads.len(), has_slow_setup)
     }
 
-    /// Runs all passes, unless it is stopped.
-    pub(crate) fn run(&mut self, mut live: Option<&mut Live>, measure: &mut Measure<'_>) {
+    /// Runs all passes, unless it is stopped. It calls `checkpoint` after each.
+    pub(crate) fn run(&mut self, mut live: Option<&mut Live>, checkpoint: impl Fn(&Self), measure: &mut Measure<'_>) {
         let (passes, rounds) = (self.passes(), self.options.rounds);
         // Each round starts with a different fraction of the log segment already filled. The fractions are evenly spaced and in
         // random order (stratified sampling), so that segment rollovers are sampled without bias.
@@ -144,6 +147,7 @@ impl<'a> Comparison<'a> {
             }
             if self.plan.is_steady || !self.stop.load(Relaxed) {
                 self.end_pass(pass);
+                checkpoint(self);
                 live.iter_mut().filter(|_| is_main).for_each(|live| self.show(live));
             }
         }
@@ -155,14 +159,22 @@ impl<'a> Comparison<'a> {
         let Entry { cell: index, scene, failed, kept, pending, .. } = &mut self.entries[at];
         let (testbed, cell) = (&self.testbed, &self.plan.cells[*index]);
         live.inspect(|live| live.measures(&names(&self.cells, &testbed.dir_reports()).short(*index)));
-        let subject =
-            Subject { testbed, cell, index: *index, scene: *scene, loads: &self.plan.loads[pass.loads.clone()] };
+        let (loads, samplings) = (&self.plan.loads[pass.loads.clone()], &self.plan.samplings[pass.loads.clone()]);
+        let subject = Subject { testbed, cell, index: *index, scene: *scene, loads, samplings };
         *failed = failed.take().or_else(|| testbed.why_unusable(cell));
         if failed.is_none() && !self.stop.load(Relaxed) {
-            let result = measure(subject, round, kept, live.map_or_else(Progress::hidden, Live::filling), pending);
-            // An interrupt looks like a failure.
-            *failed =
-                result.err().filter(|_| !self.stop.load(Relaxed)).map(|why| testbed.why_unusable(cell).unwrap_or(why));
+            let mut attempt = || {
+                let why =
+                    measure(subject, round, kept, live.map_or_else(Progress::hidden, Live::filling), pending).err()?;
+                // What a steady run has measured until then is its only result.
+                pending.retain(|_| self.plan.is_steady);
+                // An interrupt looks like a failure.
+                (!self.stop.load(Relaxed)).then(|| testbed.why_unusable(cell).unwrap_or(why))
+            };
+            *failed = attempt();
+            if failed.is_some() && !self.plan.is_steady && testbed.why_unusable(cell).is_none() && attempt().is_none() {
+                self.retries.extend(failed.take().map(|why| Failure::new(*index, *scene, why)));
+            }
         }
         live.inspect(|live| live.visited());
     }
@@ -189,49 +201,50 @@ impl<'a> Comparison<'a> {
             entry.pending.iter().take(1).for_each(|it| series.add(it.round.clone()));
             (entry.cell, series)
         };
-        let results = self.entries.iter().filter(|entry| entry.scene == scene && entry.failed.is_none()).map(result);
+        let results: Vec<_> =
+            self.entries.iter().filter(|entry| entry.scene == scene && entry.failed.is_none()).map(result).collect();
+        let results: Vec<_> = results.iter().map(|(cell, series)| (*cell, series)).collect();
         let dir_reports = self.testbed.dir_reports();
-        let table = Table::new(scene, self.plan.loads[0], results.collect(), &self.cells, &dir_reports);
+        let mut table = Table::new(scene, self.plan.loads[0], &results, &self.cells, &dir_reports);
+        table.rank(&self.cells, self.options.rank_by, self.plan.scenes.len() * self.plan.loads.len());
         let names = names(&self.cells, &dir_reports);
         live.show(&table, &self.cells, |cell| names.short(cell), self.rounds > 0);
     }
 
-    /// The report of the complete passes, without its warnings.
-    pub(crate) fn report(self, environment: Machine, mut hosts: Vec<HostReport>) -> DisksReport {
-        let Comparison { options, plan, cells, mut entries, seed, .. } = self;
+    /// The report of the complete passes, without its conclusions.
+    pub(crate) fn report(&self, environment: Machine, mut hosts: Vec<HostReport>) -> DisksReport {
+        let Comparison { options, plan, ref cells, ref entries, seed, .. } = *self;
         let dir_reports = self.testbed.dir_reports();
         let failure = |entry: &Entry| Some(Failure::new(entry.cell, entry.scene, entry.failed.clone()?));
         let failures = entries.iter().filter_map(failure).collect();
-        entries.retain(|entry| entry.failed.is_none());
-        for Entry { cell, scene, samples, .. } in &entries {
+
+        for Entry { cell, scene, samples, .. } in entries {
             for (load, samples) in plan.loads.iter().zip(samples) {
                 hosts.iter_mut().enumerate().for_each(|(at, host)| host.add_member(at, *cell, *scene, *load, samples));
             }
         }
         let table = |(scene, at): (Scene, usize)| {
-            let results = entries.iter_mut().filter(|entry| entry.scene == scene);
-            let results = results.map(|entry| (entry.cell, entry.series.remove(0)));
-            Table::new(scene, plan.loads[at], results.collect(), &cells, &dir_reports)
+            let results = entries.iter().filter(|entry| entry.scene == scene);
+            let results: Vec<_> = results.map(|entry| (entry.cell, &entry.series[at])).collect();
+            Table::new(scene, plan.loads[at], &results, cells, &dir_reports)
         };
         let tables = plan.scenes.iter().flat_map(|scene| (0..plan.loads.len()).map(|at| (*scene, at)));
         let tables: Vec<Table> = tables.map(table).collect();
         let Sampling { min, max } = options.sampling();
         DisksReport {
             benchmark: "disks".to_owned(),
-            warnings: Vec::new(),
+
             schema: SCHEMA,
             command: command_line::repeat(Some(seed)),
-            // A single configuration was compared with nothing.
-            advice: Advice::of(&cells, &tables).filter(|_| !plan.is_steady || cells.len() > 1),
-            time_series: self.time_series,
-            floors: ranking::floors(&cells, &dir_reports),
+            time_series: self.time_series.clone(),
+            retries: self.retries.clone(),
+            floors: ranking::floors(cells, &dir_reports),
             tables,
-            cells,
+            cells: cells.clone(),
             failures,
             environment,
             hosts,
-            load_average: String::new(),
-            cpu_busy_percent: None,
+
             parameters: Parameters {
                 rounds: self.rounds,
                 duration_s: min.as_secs_f64(),
@@ -240,12 +253,14 @@ impl<'a> Comparison<'a> {
                 workload: (options.workload != Mix::Set).then(|| options.workload.name().to_owned()),
                 tree: options.tree,
                 value_size: options.value_size,
+                rank_by: options.rank_by,
                 seed,
             },
             measurements: self.measurements,
             disturbed: self.disturbed,
             interrupted: self.stop.load(Relaxed),
             dir_reports,
+            ..DisksReport::default()
         }
     }
 }

@@ -4,15 +4,14 @@
 //! **Invariants**: everything goes to standard error, and nothing of it stays on a terminal. The table fits into a window: lines are
 //! cut, and so are long tables.
 //!
-//! **Not here**: the statistical comparison ([`crate::commands::disks::analysis::ranking`], [`crate::commands::disks::analysis::verdict`]).
+//! **Not here**: the statistical comparison ([`crate::commands::disks::analysis::ranking`]).
 
 #![expect(clippy::disallowed_methods, reason = "a line says when it was written")]
 
-use crate::cli::numbers::{cell, grouped};
+use crate::cli::numbers::{cell, counted, grouped};
 use crate::cli::output::print_stderr;
 use crate::cli::table;
 use crate::commands::disks::analysis::ranking::{CellReport, Table};
-use crate::commands::disks::analysis::tables::{mark, to_winner};
 use crate::commands::load::progress::Progress;
 use indicatif::{HumanDuration, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use std::fmt;
@@ -80,7 +79,7 @@ impl Live {
         name: impl Fn(usize) -> String,
         is_complete: bool,
     ) {
-        let verdict = table.verdict(cells, &name).filter(|_| is_complete && !self.is_steady);
+        let verdict = interim_result(table, cells, &name).filter(|_| is_complete && !self.is_steady);
         if self.is_terminal {
             // A narrow window cuts the end of a line.
             let end = verdict.map(|verdict| [String::new(), verdict, "Ctrl-C ends the run with a report".to_owned()]);
@@ -109,14 +108,33 @@ impl Live {
     }
 }
 
+/// The best cell so far; `None` if there is none.
+fn interim_result(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Option<String> {
+    let winner = table.row(table.winner?)?;
+    let value = match table.compares_throughput() {
+        true => format!("{} writes/s", grouped(winner.figures.ops_per_s, 0)),
+        false => format!("{} us", grouped(winner.figures.p50_us, 1)),
+    };
+    Some(match (name(winner.cell), table.as_good.len()) {
+        (name, _) if !table.is_contested(cells) => format!("{name}: {value}"),
+        (name, 0) => format!("{name} is ahead with {value}"),
+        (name, equal) => format!("{name} is ahead with {value}; {} may be as good", counted(equal, "other", "others")),
+    })
+}
+
 /// The table as lines, the fastest cell first.
 fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Vec<String> {
     let mut text = table::Table::new().align_left(&[0, 4]);
     text.row(&table.title(), ["p50 us", "p99 us", "writes/s", "vs best (95% CI)"]);
     for row in table.rows.iter().take(ROWS_MAX) {
         let it = &row.figures;
-        let columns = [grouped(it.p50_us, 1), cell(it.p99_us, 0), grouped(it.ops_per_s, 0), to_winner(table, row)];
-        text.row(&format!("{} {}", mark(table, row.cell, cells), name(row.cell)), columns);
+        let columns = [
+            grouped(it.p50_us, 1),
+            cell(it.p99_us, 0),
+            grouped(it.ops_per_s, 0),
+            table.versus_best(row, '-').unwrap_or_default(),
+        ];
+        text.row(&format!("{} {}", table.standing(row.cell, cells).legend().0, name(row.cell)), columns);
     }
     let more = (table.rows.len() > ROWS_MAX).then(|| format!("  and {} more", table.rows.len() - ROWS_MAX));
     text.to_string().lines().map(str::to_owned).chain(more).collect()

@@ -40,7 +40,7 @@ pub(crate) struct ServeOptions {
 /// Runs a server until standard input ends.
 pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
     let embedded = EmbeddedOptions { dir: options.dir.clone().unwrap_or_default(), settings: options.settings.clone() };
-    let server = placement::start_server(&embedded.dir, &options.settings, || Embedded::start(&embedded))?;
+    let server = placement::near_log(&embedded.dir, &options.settings, || Embedded::start(&embedded))?;
     let mut out = io::stdout();
     writeln!(out, "{}", server.address()).and_then(|()| out.flush()).map_err(|error| error.to_string())?;
     // The content of standard input does not matter, only its end.
@@ -74,7 +74,7 @@ pub(crate) fn attached(options: &AttachedOptions) -> Result<(), String> {
         let error = Command::new(program).args(&options.command[1..]).exec();
         Err(format!("cannot start {}: {error}", program.display()))
     };
-    options.log_dir.as_ref().map_or_else(exec, |dir| placement::start_server(dir, &[], exec))
+    options.log_dir.as_ref().map_or_else(exec, |dir| placement::near_log(dir, &[], exec))
 }
 
 /// Time limit for the end of a server. After it, the server is killed.

@@ -18,12 +18,14 @@ use crate::commands::disks::analysis::figures;
 use crate::commands::disks::analysis::hosts::MemberSample;
 use crate::commands::disks::analysis::steady::{self, TimeSeries};
 use crate::commands::disks::plan::options::DisksOptions;
+use crate::commands::disks::plan::sampling::Sampling;
 use crate::commands::disks::plan::{Cell, Load, Scene, Server};
 use crate::commands::load;
 use crate::commands::load::options::{LoadOptions, RunOptions};
 use crate::commands::load::progress::Progress;
 use crate::commands::load::workload::layout::Layout;
 use crate::commands::load::workload::{Mix, PRODUCTION_MULTIS};
+use crate::host::placement;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -43,6 +45,9 @@ pub(crate) struct Measurement {
 /// How long Apache's server is warmed up, with many requests at once.
 const WARM_UP: Duration = Duration::from_secs(15);
 
+/// An open loop may have enough writes in flight for this latency.
+const OPEN_LOOP_LATENCY: Duration = Duration::from_millis(500);
+
 /// What differs between rounds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Round {
@@ -61,6 +66,7 @@ pub(crate) struct Subject<'a> {
     pub index: usize,
     pub scene: Scene,
     pub loads: &'a [Load],
+    pub samplings: &'a [Sampling],
 }
 
 /// Measures a subject. `kept` has the servers that continue from the round before. `filling` shows the progress while the tree
@@ -69,7 +75,7 @@ pub(crate) struct Subject<'a> {
 /// # Errors
 /// One line: why this cell cannot be measured.
 pub(crate) fn measure(
-    Subject { testbed, cell, index, scene, loads }: Subject<'_>,
+    Subject { testbed, cell, index, scene, loads, samplings }: Subject<'_>,
     options: &DisksOptions,
     round: Round,
     kept: &mut Option<Servers>,
@@ -84,7 +90,11 @@ pub(crate) fn measure(
     // If a server failed, its last line is the cause of the client's error.
     let explain = |why: String| servers.last_line().map_or(why.clone(), |line| format!("{why} ({line})"));
     let progress = || if options.steady.is_some() { Progress::start() } else { Progress::hidden() };
-    let run = |load: &LoadOptions| load::against(&servers.hosts, load, progress(), stop).map_err(explain);
+    let run = |load: &LoadOptions| {
+        let run = || load::against(&servers.hosts, load, progress(), stop).map_err(explain);
+        // The generator shares the NUMA node of a single local server, so that its distance is the same for all disks.
+        if pids.len() == 1 { placement::near_log(&cell.log_dir, &cell.settings(), run) } else { run() }
+    };
     // All loads share the deep tree. The flat tree only takes up memory, and each load has its own hot keys beside it.
     let is_deep = options.tree == Layout::Deep;
     let mut base = LoadOptions {
@@ -114,8 +124,7 @@ pub(crate) fn measure(
             if is_deep { base.clone() } else { LoadOptions { workload: options.workload, ..LoadOptions::plain() } };
         run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..warm_up })?;
     }
-    let sampling = options.sampling();
-    for load in loads {
+    for (load, sampling) in loads.iter().zip(samplings) {
         let was_disturbed = !servers.settle(cell)?;
         let run_options = LoadOptions::plain().run;
         let interval = options.steady.as_ref().map_or(run_options.interval, |_| steady::interval(sampling.min));
@@ -131,12 +140,12 @@ pub(crate) fn measure(
             }
             // The rate is that of the writes.
             Load::Open(rate) if options.workload == Mix::Production => {
-                LoadOptions { rate: Some(rate / PRODUCTION_MULTIS), ..plain }
+                plain.at_rate(rate / PRODUCTION_MULTIS, OPEN_LOOP_LATENCY)
             }
-            Load::Open(rate) => LoadOptions { rate: Some(rate), ..plain },
+            Load::Open(rate) => plain.at_rate(rate, OPEN_LOOP_LATENCY),
         };
         let (mut outcomes, mut samples, mut ops, mut elapsed) = (Vec::new(), Vec::new(), 0, Duration::ZERO);
-        servers.with_noise(scene.noise, cell, || {
+        let ended = servers.with_noise(scene.noise, cell, || {
             while let Some(duration) = sampling.next(ops, elapsed).filter(|_| !stop.load(Relaxed)) {
                 let (outcome, members) = servers.observe(|| run(&LoadOptions { duration, ..load_options.clone() }))?;
                 samples.extend(members);
@@ -146,9 +155,9 @@ pub(crate) fn measure(
                 outcomes.push(outcome);
             }
             Ok(())
-        })?;
+        });
         if ops == 0 {
-            return Err(explain(format!("no write succeeded under the load {load}")));
+            return ended.and(Err(explain(format!("no write succeeded under the load {load}"))));
         }
         let steady = outcomes.last().filter(|_| options.steady.is_some());
         let time_series = steady.map(|outcome| TimeSeries::of(index, scene, *load, outcome));
@@ -158,6 +167,7 @@ pub(crate) fn measure(
             time_series,
             was_disturbed,
         });
+        ended?;
     }
     if is_java {
         *kept = Some(servers);

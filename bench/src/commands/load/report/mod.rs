@@ -453,6 +453,7 @@ impl LoadReport {
         }
         warnings.extend(verdict::shared_cores(self));
         warnings.extend(self.omission_warning());
+        warnings.extend(self.backlog_warning());
         warnings.extend(self.stalls.words(self.seconds));
         warnings.extend(self.steadiness.and_then(|steadiness| steadiness.words()));
         warnings

@@ -1,6 +1,6 @@
 //! The report of a sweep: the sustained rate, and the latency over the throughput.
 
-use super::{Environment, Latency, LoadReport};
+use super::{Environment, Latency, LoadReport, Parameters};
 use crate::cli::command_line;
 use crate::cli::numbers::{cell, grouped, rate};
 use crate::cli::output::SCHEMA;
@@ -19,6 +19,8 @@ pub(crate) struct Point {
     pub held: bool,
     /// True if the load generator was the limit, or sent requests too late.
     pub generator_was_limit: bool,
+    /// A quota or an option that may have failed the step in place of the server.
+    pub limit: Option<String>,
     pub latency_us: Latency,
     pub errors: u64,
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
@@ -29,11 +31,23 @@ impl Point {
     /// The point of a load with this asked `rate`.
     pub(crate) fn new(report: &LoadReport, rate: f64, bound: Duration) -> Point {
         let is_within = report.latency_us.p99_or_max().is_some_and(|us| us <= bound.as_secs_f64() * 1e6);
+        let Parameters { connections, outstanding, .. } = report.environment.parameters;
+        // The server met the bound for the requests that it received, and more of them could have been in flight within it.
+        let from_send_us = report.latency_from_send_us.as_ref().and_then(Latency::p99_or_max);
+        let was_held_back = from_send_us.is_some_and(|us| {
+            us <= bound.as_secs_f64() * 1e6 && rate * us / 1e6 >= (connections * outstanding) as f64 / 2.0
+        });
+        let limit = report.quota().map(|problem| problem.why.clone());
+        let limit = limit
+            .or(was_held_back.then(|| format!("--outstanding {outstanding} held requests back; raise or omit it")));
         Point {
             asked_per_s: rate,
             ops_per_s: report.ops_per_s,
-            held: is_within && report.problems.iter().all(|problem| problem.kind.is_generators()),
-            generator_was_limit: report.problems.iter().any(|problem| problem.kind.is_generators()),
+            held: is_within
+                && !report.fell_behind()
+                && report.problems.iter().all(|problem| problem.kind.is_generators()),
+            generator_was_limit: limit.is_some() || report.problems.iter().any(|problem| problem.kind.is_generators()),
+            limit,
             latency_us: report.latency_us.clone(),
             errors: report.errors.total,
             log_segments: report.log_segments(),
@@ -68,7 +82,7 @@ pub(crate) struct SweepReport {
     /// True if the load generator was the limit where the bound broke. The server may sustain more then.
     pub generator_was_limit: bool,
     pub interrupted: bool,
-    /// Why the search could not go on: a worker is missing, or the volume ran low on space.
+    /// Why the search could not go on: the server or a worker is gone, or the volume ran low on space.
     #[serde(default)]
     pub incomplete: Option<String>,
     /// Conditions that make the figures misleading.
@@ -119,7 +133,8 @@ impl SweepReport {
                 rate(high)
             )
         });
-        self.incomplete.clone().or(bottleneck)
+        let mut failed = self.points.iter().filter(|point| Some(point.asked_per_s) == self.broken_per_s && !point.held);
+        self.incomplete.clone().or_else(|| failed.find_map(|point| point.limit.clone())).or(bottleneck)
     }
 
     /// The result in one sentence.

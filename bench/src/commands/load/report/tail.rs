@@ -1,6 +1,6 @@
 //! Estimates how reproducible the tail latency of a load is, from the number of separate stalls behind it.
 //!
-//! **Not here**: telling stalls apart ([`crate::commands::load::stalls`]); loads in rounds ([`crate::statistics::tails`]).
+//! **Not here**: telling stalls apart ([`crate::commands::load::stalls`]); loads in rounds ([`crate::statistics::latencies`]).
 
 use super::Latency;
 use crate::commands::load::stalls::{ENOUGH, behind, length_needed};

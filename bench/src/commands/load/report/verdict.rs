@@ -4,8 +4,9 @@
 //!
 //! **Not here**: the exit codes ([`crate::commands::load`]).
 
-use super::{Latency, LoadReport};
+use super::{Latency, LoadReport, Parameters};
 use crate::cli::numbers::{grouped, rate};
+use crate::commands::load::measure::Requests;
 use serde::{Deserialize, Serialize};
 
 /// The generator cannot do more when its busiest thread used this share of a core.
@@ -18,6 +19,8 @@ const LATE_US: f64 = 1_000.0;
 const LATE_SHARE: f64 = 0.1;
 /// The share of the asked rate that must be achieved.
 const ACHIEVED_SHARE: f64 = 0.99;
+/// With this share of `--outstanding` in flight on average, requests often have to wait for a free slot.
+const FULL_SHARE: f64 = 0.8;
 /// A time without any reply is an outage if it lasts longer than this, and longer than it takes until this
 /// number of requests are due.
 const OUTAGE_MS: f64 = 1_000.0;
@@ -45,6 +48,8 @@ pub(crate) enum Kind {
     Server,
     /// The run was stopped before it could fill the volume of its own server.
     Space,
+    /// A cgroup's CPU or I/O quota throttled the generator or a server.
+    Quota,
     /// One that only a newer version knows.
     #[serde(other)]
     Other,
@@ -89,13 +94,11 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
     if report.longest_silence_ms as f64 > outage_ms {
         add(Kind::Outage, format!("no connection got a reply for {} ms", grouped(report.longest_silence_ms as f64, 0)));
     }
-    if let (Some(asked), Some(share)) = (parameters.rate, report.achieved_share) {
-        // A few requests may be in flight when the time ends, however low the rate is.
-        let missing = report.requests.due.saturating_sub(report.ops);
-        if share < ACHIEVED_SHARE && missing > parameters.connections as u64 {
-            let (asked, share) = (rate(asked), share * 100.0);
-            add(Kind::MissedRate, format!("only {share:.1} % of the target {asked} requests/s were answered"));
-        }
+    // A reply counts however late it arrives.
+    let Requests { due, answered, .. } = report.requests;
+    if let Some(asked) = parameters.rate.filter(|_| report.falls_short(answered as f64)) {
+        let (asked, share) = (rate(asked), answered as f64 * 100.0 / due as f64);
+        add(Kind::MissedRate, format!("only {share:.1} % of the target {asked} requests/s were answered"));
     }
     if let Some(share) = report.generator.cpu_share.filter(|share| *share >= BUSY_SHARE) {
         let why = format!(
@@ -120,22 +123,79 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
 }
 
 impl LoadReport {
+    /// Adds that a cgroup quota throttled the run, if it did. That explains the other problems, so it comes first.
+    pub(crate) fn was_throttled(&mut self, why: Option<String>) {
+        if let Some(why) = why {
+            self.problems.insert(0, Problem { kind: Kind::Quota, why });
+            self.warnings = self.find_warnings();
+        }
+    }
+
+    pub(crate) fn quota(&self) -> Option<&Problem> {
+        self.problems.iter().find(|problem| problem.kind == Kind::Quota)
+    }
+
+    /// The limit of this host or of the generator that the run measured instead of the server.
+    pub(crate) fn limit(&self) -> Option<String> {
+        let is_busy = self.problems.iter().any(|problem| problem.kind == Kind::GeneratorBusy);
+        self.quota()
+            .map(|it| it.why.clone())
+            .or(is_busy.then(|| "the load generator's CPU was the bottleneck".to_owned()))
+    }
+
+    /// True if this number of replies is clearly less than the requests that were due.
+    fn falls_short(&self, replies: f64) -> bool {
+        let due = self.requests.due as f64;
+        replies < due * ACHIEVED_SHARE && due - replies > self.environment.parameters.connections as f64
+    }
+
+    /// True if the backlog of an open loop grew during the run, so that its rate cannot be sustained.
+    pub(crate) fn fell_behind(&self) -> bool {
+        let (parameters, median_s) = (&self.environment.parameters, self.latency_us.p50.unwrap_or(0.0) / 1e6);
+        // Without a warm-up, no replies make up for the requests in flight at the end. A growing backlog ends at twice the median.
+        let in_flight_s = if parameters.warmup_s < median_s { 1.5 * median_s } else { 0.0 };
+        parameters.rate.is_some_and(|rate| {
+            self.falls_short(self.ops as f64) && self.requests.due as f64 > self.ops as f64 + rate * in_flight_s
+        })
+    }
+
+    /// A warning if an open loop did not keep its schedule.
+    pub(super) fn backlog_warning(&self) -> Option<String> {
+        let Parameters { connections, outstanding, .. } = self.environment.parameters;
+        // Little's law.
+        let in_flight = self.ops_per_s * self.latency_from_send_us.as_ref()?.mean? / 1e6;
+        match in_flight >= FULL_SHARE * (connections * outstanding) as f64 {
+            true => Some(format!(
+                "--outstanding {outstanding} held requests back, so the server may be faster than measured: raise it"
+            )),
+            false => self
+                .fell_behind()
+                .then(|| "a backlog remained at the end, so the server may not sustain this rate".to_owned()),
+        }
+    }
+
     /// A warning if the percentiles of a closed loop hide its stalls.
     pub(crate) fn omission_warning(&self) -> Option<String> {
-        let stalls = self.stalled_time?.warning()?;
+        let stalls = self.stalled_time?.warning().filter(|_| self.quota().is_none())?;
         Some(format!("{stalls}, which the percentiles of a closed loop hide (coordinated omission): use --rate"))
     }
 
     /// Everything that makes these figures doubtful.
     pub(crate) fn doubts(&self) -> Vec<Kind> {
         let shared = shared_cores(self).map(|_| Kind::SharedCores);
-        self.problems.iter().map(|problem| problem.kind).chain(shared).collect()
+        self.problems
+            .iter()
+            .map(|problem| problem.kind)
+            .chain(shared)
+            .chain(self.fell_behind().then_some(Kind::MissedRate))
+            .collect()
     }
 }
 
 /// A warning if the load generator often waited for a core.
 pub(super) fn shared_cores(report: &LoadReport) -> Option<String> {
-    let share = report.generator.core_wait_share.filter(|share| *share >= CORE_WAIT_SHARE)?;
+    let share =
+        report.generator.core_wait_share.filter(|share| *share >= CORE_WAIT_SHARE && report.quota().is_none())?;
     Some(format!(
         "the load generator waited for a core {:.0} % of the time because of CPU contention on this machine: the \
          server may be faster than measured",

@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn the_table_has_all_round_trips_and_both_hosts() {
         let measured = |us: u64| {
-            let (mut latencies, mut round) = (Latencies::none(), histogram());
+            let (mut latencies, mut round) = (Latencies::default(), histogram());
             round.record_n(us * 1_000, 2_000).unwrap();
             (0..5).for_each(|_| latencies.add(&round));
             latencies

@@ -65,7 +65,7 @@ struct Connection {
 pub(super) fn measure(host: &str, round: Duration, seed: u64) -> Result<(MessageFacts, Vec<Latencies>), String> {
     let (mut connection, facts) = connect(host)?;
     let time = round / ITEMS.len() as u32;
-    let mut latencies = ITEMS.map(|_| Latencies::none());
+    let mut latencies = ITEMS.map(|_| Latencies::default());
     for order in shuffled(&ITEMS, ROUNDS, seed) {
         for item in order {
             let measured = match item.per_s {

@@ -21,9 +21,10 @@ use super::progress;
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::{Output, print_stderr};
 use crate::host::Machine;
+use crate::host::quota::QuotaMeter;
+use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::statistics::histogram::histogram;
-use corral_engine::disk::durability::Durability;
 use hdrhistogram::Histogram;
 use limit::Decision;
 use log::Writer;
@@ -70,12 +71,17 @@ pub(super) fn run(
             .map(|(limit, source)| (limit, format!("the recommended maximum for the p99 sync latency ({source})"))),
     };
     let mut writer = Writer::create(needs.way, Files::make(dir, 1, &stop)?, &stop)?;
+    let quota = QuotaMeter::start();
     let latencies = measure(&mut writer, limit.as_ref().map(|(limit, _)| *limit), length, &stop)?;
     let measured = Measured {
         dir: &dir.display().to_string(),
         latencies: &latencies,
         commit: writer.description.clone(),
-        why_volatile: Durability::of(dir).volatile.map(|why| why.to_string()),
+        why_invalid: stop
+            .load(Relaxed)
+            .then(|| "the measurement was interrupted".to_owned())
+            .or_else(|| quota.exhausted()),
+        why_volatile: Storage::inspect(dir).durability.volatile.map(|why| why.to_string()),
         limit,
     };
     drop(writer);
@@ -83,7 +89,7 @@ pub(super) fn run(
     output.write(&report.table(), &report)?;
     Ok(match report.fits {
         Some(fits) => u8::from(!fits),
-        None if report.limit_us.is_some() => 2,
+        None if report.limit_us.is_some() || stop.load(Relaxed) => 2,
         None => 0,
     })
 }
@@ -101,7 +107,9 @@ fn measure(
     loop {
         let step = writer.commit_for(STEP, stop)?;
         if stop.load(Relaxed) {
-            return Err("interrupted before the measurement was complete".to_owned());
+            return Some(latencies)
+                .filter(|it| !it.is_empty())
+                .ok_or("interrupted before anything was measured".to_owned());
         }
         elapsed += Duration::from_nanos((step.mean() * step.len() as f64) as u64);
         latencies += step;

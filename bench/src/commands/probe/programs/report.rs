@@ -24,7 +24,7 @@ pub(super) struct ProgramReport {
     pub schema: u64,
     pub program: String,
     pub dir: String,
-    /// Whether the disk is good enough; `None` without a limit, or with too few commits to check it.
+    /// Whether the disk is good enough; `None` without a limit, with too few commits to check it, or under throttling.
     pub fits: Option<bool>,
     /// The same in a sentence.
     pub verdict: String,
@@ -62,6 +62,8 @@ pub(super) struct Measured<'a> {
     pub commit: String,
     /// Why a power loss deletes what is synced there.
     pub why_volatile: Option<String>,
+    /// Why the latencies say nothing about the disk.
+    pub why_invalid: Option<String>,
     /// The limit, and where it comes from.
     pub limit: Option<(Duration, String)>,
 }
@@ -86,7 +88,7 @@ fn disk_class(mean_us: f64) -> &'static str {
 impl ProgramReport {
     pub(super) fn new(needs: &Needs, measured: Measured<'_>, environment: Machine) -> ProgramReport {
         let Needs { name, .. } = *needs;
-        let Measured { dir, latencies, commit, why_volatile, limit } = measured;
+        let Measured { dir, latencies, commit, why_volatile, why_invalid, limit } = measured;
         let us = |ns: u64| tenths(ns as f64 / 1e3);
         let (changes, mean_us, max_us) = (latencies.len(), latencies.mean() / 1e3, us(latencies.max()));
         let p99_us = |of: &Histogram<u64>| (changes >= P99_COMMITS).then(|| us(of.value_at_quantile(0.99)));
@@ -94,11 +96,16 @@ impl ProgramReport {
         let rate = grouped(commits_per_s, usize::from(commits_per_s < 10.0));
         let limit_us = limit.as_ref().map(|(limit, _)| limit.as_micros() as f64);
         let decision = limit.as_ref().map(|(limit, _)| Decision::of(latencies, *limit));
-        let fits = if why_volatile.is_some() { Some(false) } else { decision.and_then(Decision::fits) };
+        let fits = if why_volatile.is_some() {
+            Some(false)
+        } else {
+            decision.and_then(Decision::fits).filter(|_| why_invalid.is_none())
+        };
         let is = format!("{dir} is {} for {name}", if fits == Some(true) { "fast enough" } else { "too slow" });
         let limit_ms = limit_us.map(ms).unwrap_or_default();
         let verdict = match (why_volatile, decision) {
             (Some(why), _) => format!("{dir} is not suitable for {name}: {why}, so a power loss deletes its log"),
+            _ if let Some(why) = &why_invalid => format!("no verdict for {dir}: {why}"),
             (None, None) => {
                 format!("{dir} gives one client of {name} {rate} commits per second, which is {disk_class}")
             }
@@ -180,7 +187,14 @@ mod tests {
         latencies.record_n(us * 1_000, count).unwrap();
         let why_volatile = why_volatile.map(str::to_owned);
         let limit = limit_ms.map(|ms| (Duration::from_millis(ms), "--p99".to_owned()));
-        let measured = Measured { dir: "/disk", latencies: &latencies, commit: "256 B".into(), why_volatile, limit };
+        let measured = Measured {
+            dir: "/disk",
+            latencies: &latencies,
+            commit: "256 B".into(),
+            why_volatile,
+            why_invalid: None,
+            limit,
+        };
         ProgramReport::new(&Program::Redis.needs(), measured, Machine::inspect())
     }
 

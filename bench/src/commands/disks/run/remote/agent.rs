@@ -26,6 +26,7 @@ use crate::commands::disks::run::sites::Sites;
 use crate::host::Machine;
 use crate::host::idle::Disks;
 use crate::host::origin::watch::Watch;
+use crate::host::quota::QuotaMeter;
 use crate::host::volume::VolumeGuard;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -74,7 +75,7 @@ pub(super) enum Action {
     Disturb(Noise),
     /// Starts sampling the kernel's counters.
     Watch,
-    /// Stops sampling. Returns the record, whose times are in seconds since [`Action::Watch`].
+    /// Stops sampling. Returns the record, whose times are in seconds since [`Action::Watch`], and any exhausted quota.
     Record,
 }
 
@@ -88,7 +89,7 @@ pub(super) struct Facts {
 
 /// A member, and what runs beside it. The member is dropped last.
 struct Running {
-    watch: Option<Watch>,
+    watch: Option<(Watch, QuotaMeter)>,
     neighbour: Option<Neighbour>,
     cell: Cell,
     member: Member,
@@ -178,10 +179,12 @@ impl Running {
             }
             Action::Watch => {
                 let (watched, began) = (slice::from_ref(&self.member.watched), Instant::now());
-                self.watch = Some(Watch::start(watched, move || began.elapsed().as_secs_f64()));
+                self.watch = Some((Watch::start(watched, move || began.elapsed().as_secs_f64()), QuotaMeter::start()));
                 reply(())
             }
-            Action::Record => reply(self.watch.take().map(Watch::end).unwrap_or_default()),
+            Action::Record => {
+                reply(self.watch.take().map(|(watch, quota)| (watch.end(), quota.exhausted())).unwrap_or_default())
+            }
         }
     }
 }

@@ -239,7 +239,14 @@ impl Ensemble {
         };
         let starts = self.hosts.links.iter().map(watch).collect::<Result<Vec<Timestamp>, String>>()?;
         let mut outcome = load()?;
-        let records: Vec<Record> = self.ask(&Action::Record)?;
+        // What the clients have measured survives the loss of a host, which ends the run.
+        let Ok(replies) = self.ask::<(Record, Option<String>)>(&Action::Record) else {
+            return Ok((outcome, Vec::new()));
+        };
+        let (records, quotas): (Vec<_>, Vec<_>) = replies.into_iter().unzip();
+        for (link, quota) in self.hosts.links.iter().zip(quotas) {
+            outcome.report.was_throttled(quota.map(|why| printable(&format!("on host {}, {why}", link.name))));
+        }
         let member = |(host, (record, start)): (usize, (Record, Timestamp))| {
             let record = record.delayed(start.duration_since(outcome.began).as_secs_f64());
             let origins = outcome.unattributed_stalls.iter().map(|stall| stall.origin_in(&record).0).collect();

@@ -3,9 +3,9 @@
 //! **Invariants**: it is one line with as many cells as [`HEAD`], whatever the report says. Text from the machine and the user
 //! stands in code spans, so it is never markup, a link or a mention.
 //!
-//! **Not here**: which result that is ([`super::best`]); the page ([`super::page`]).
+//! **Not here**: which result that is ([`super::model::best`]).
 
-use super::best::{Best, Percentile};
+use super::model::best::{Best, Percentile};
 use crate::cli::numbers::{cell, grouped};
 
 /// The head of the table. Times are in µs.
@@ -56,7 +56,7 @@ mod tests {
 
     fn of(report: &Value) -> Result<String, String> {
         let Figures::Disks(disks) = Saved::parse(report.to_string().as_bytes())?.figures else { panic!() };
-        Best::of(&disks).map(|best| row(&best))
+        Best::of(&crate::report::model::DisksModel::new(&disks, crate::cli::numbers::time)).map(|best| row(&best))
     }
 
     #[test]

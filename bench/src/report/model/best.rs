@@ -1,7 +1,8 @@
 //! The result of a comparison of disks in short: its winner, and the disk below it. For those who collect results of many machines.
 //!
-//! **Not here**: how it is shown, as a row ([`super::markdown`]) or as a picture ([`super::card`]).
+//! **Not here**: how it is shown, as a Markdown row or as a picture.
 
+use super::DisksModel;
 use crate::commands::disks::{DisksReport, Row, Table};
 use crate::commands::load::workload::layout::Layout;
 
@@ -11,7 +12,7 @@ const ROW_BYTES: usize = 100;
 /// A percentile in µs, and the interval in which it lies in 95 % of all runs.
 pub(crate) type Percentile = (Option<f64>, Option<(f64, f64)>);
 
-/// The best Corral server with one write at a time. Without such a load, that of the first one. A table with noise comes last.
+/// The recommended Corral server with one write at a time. Without such a load, that of the first one. A table with noise comes last.
 #[derive(Clone, Debug)]
 pub(crate) struct Best<'a> {
     /// The model of the disk, or its driver.
@@ -34,16 +35,18 @@ pub(crate) struct Best<'a> {
 }
 
 impl Best<'_> {
-    /// Selects the winner.
+    /// Selects the subject of the conclusion.
     ///
     /// # Errors
     /// The end of a sentence that begins with the name of the file: why the report has no winner.
-    pub(crate) fn of(disks: &DisksReport) -> Result<Best<'_>, String> {
+    pub(crate) fn of<'a>(model: &DisksModel<'a>) -> Result<Best<'a>, String> {
+        let disks = model.report;
+        disks.why_no_advice.as_ref().map_or(Ok(()), |why| Err(format!("has no verdict, because {why}")))?;
         let is_fit = |row: &&Row| disks.cells[row.cell].is_corral && disks.cells[row.cell].why_not_durable.is_none();
         let mut tables: Vec<&Table> = disks.tables.iter().collect();
         tables.sort_by_key(|table| (table.closed() != Some((1, 1)), table.is_noisy()));
         let best = tables.into_iter().find_map(|table| {
-            let winner = table.row(table.winner?);
+            let winner = table.row(table.winner.and(model.subject)?.1.cell);
             Some((table, winner.into_iter().chain(&table.rows).find(is_fit)?))
         });
         let (table, Row { cell, figures, .. }) = best.ok_or("has no measurement of a durable Corral server")?;
@@ -89,13 +92,17 @@ mod tests {
     use super::*;
     use crate::commands::disks::example;
 
+    fn best(disks: &DisksReport) -> Best<'_> {
+        Best::of(&DisksModel::new(disks, crate::cli::numbers::time)).unwrap()
+    }
+
     #[test]
     fn a_row_is_that_of_a_corral_server_with_the_usual_load() {
         let mut disks = example();
-        let unlike = |disks: &DisksReport| Best::of(disks).unwrap().unlike_others.unwrap_or_default();
-        assert_eq!((Best::of(&disks).unwrap().mode, &*unlike(&disks)), ("uring-direct/dsync", ""));
+        let unlike = |disks: &DisksReport| best(disks).unlike_others.unwrap_or_default();
+        assert_eq!((best(&disks).mode, &*unlike(&disks)), ("uring-direct/dsync", ""));
         disks.cells[1].is_corral = false;
-        assert_eq!(Best::of(&disks).unwrap().mode, "pwrite/dsync", "another server has won");
+        assert_eq!(best(&disks).mode, "pwrite/dsync", "another server has won");
         let calm = disks.tables[0].clone();
         disks.tables[0].noise = "writer".to_owned();
         assert_eq!(unlike(&disks), "has the noise writer and not none, which a table row requires");

@@ -3,18 +3,19 @@
 //! **Invariants**: it has at most [`LINES_MAX`] lines of [`WIDTH`] characters. Only what is meant to be copied, the path of the
 //! HTML report and the lines for `zoo.cfg`, is never shortened. Whatever is left out is counted.
 //!
-//! **Not here**: the full report ([`super::tables`]); the sentences ([`super::conclusion`]).
+//! **Not here**: the full report ([`super::full`]); the sentences ([`crate::report::model`]).
 
-use super::conclusion::Conclusion;
-use super::names::letter;
-use super::ranking::{Row, Table};
-use super::report::DisksReport;
-use super::tables::{DOUBTFUL, MARKS, head, latencies, mark, to_winner};
-use crate::cli::numbers::{counted, grouped, time};
+use super::full::{CORRECTED, DOUBTFUL, head, latencies};
+use crate::cli::numbers::{counted, grouped};
 use crate::cli::table::{self, elided, printable};
-use std::path::{Path, PathBuf};
+use crate::commands::disks::analysis::names::letter;
+use crate::commands::disks::plan::once;
+use crate::commands::disks::{Row, Table};
+use crate::report::model::Conclusion;
+use crate::report::model::DisksModel;
+use std::path::PathBuf;
 
-const LINES_MAX: usize = 30;
+pub(super) const LINES_MAX: usize = 30;
 const WIDTH: usize = 100;
 /// The most lines of each part. Together they leave room for a table of [`ROWS_MIN`] rows.
 const CONCLUSION_MAX: usize = 7;
@@ -25,28 +26,18 @@ const ROWS_MIN: usize = 3;
 /// If a name is longer than this, the tables use letters for the directories.
 const NAME_MAX: usize = 34;
 /// The width of a label such as `WARNING`, with the space after it.
-const LABEL: usize = 11;
+pub(super) const LABEL: usize = 11;
 
-impl DisksReport {
-    /// What the command prints. `page` is the path of the HTML report.
-    pub(crate) fn for_terminal(&self, verbose: bool, page: Option<&Path>) -> String {
-        let page = page.map(|page| format!("{:LABEL$}{}", "page", printable(&page.to_string_lossy())));
-        let lines = match verbose {
-            true => [self.conclusion_lines(), vec![String::new(), self.text().trim_end().to_owned()]].concat(),
-            false => self.summary(LINES_MAX - usize::from(page.is_some())),
-        };
-        lines.into_iter().chain(page).map(|line| line + "\n").collect()
-    }
-
-    fn summary(&self, lines_max: usize) -> Vec<String> {
-        let advice = self.advice_lines().into_iter().enumerate().map(|(nth, line)| {
+impl DisksModel<'_> {
+    pub(super) fn summary(&self, lines_max: usize) -> Vec<String> {
+        let advice = self.zoo_cfg.iter().cloned().enumerate().map(|(nth, line)| {
             let line = if line.starts_with('#') { elided(&line, WIDTH - LABEL) } else { line };
             format!("{:LABEL$}{}", if nth == 0 { "zoo.cfg" } else { "" }, printable(&line))
         });
         let top = [limited(self.conclusion_lines(), CONCLUSION_MAX), limited(advice.collect(), ADVICE_MAX)].concat();
         let warnings = self.warning_lines();
         let available = lines_max.saturating_sub(top.len() + warnings.len());
-        let tables: Vec<&Table> = self.tables.iter().filter(|table| !table.rows.is_empty()).collect();
+        let tables: Vec<&Table> = self.report.tables.iter().filter(|table| !table.rows.is_empty()).collect();
         let longest = tables.iter().map(|table| table.rows.len()).max().unwrap_or(0).clamp(ROWS_MIN, LINES_MAX);
         // Rows are dropped before whole tables are.
         let all_tables = (ROWS_MIN..=longest).rev().map(|rows| (tables.len(), rows));
@@ -55,17 +46,13 @@ impl DisksReport {
         [top, candidates.find(|lines| lines.len() <= available).unwrap_or_default(), warnings].concat()
     }
 
-    fn conclusion_lines(&self) -> Vec<String> {
-        if !self.time_series.is_empty() {
-            let names = self.names();
-            let each =
-                self.time_series.iter().map(|it| format!("{} at {}: {}.", names.plain(it.cell), it.load, it.summary));
-            return each.flat_map(|text| wrapped("", &text)).collect();
-        }
-        let Conclusion { headline, details, caveat } = Conclusion::of(self, time);
-        // The caveat comes before the details, which are the first to be cut.
-        let paragraphs = [Some(headline + "."), caveat, Some(details.join(" "))];
-        paragraphs.iter().flatten().flat_map(|text| wrapped("", text)).collect()
+    pub(super) fn conclusion_lines(&self) -> Vec<String> {
+        let Conclusion { headline, caveats, details } = &self.conclusion;
+        // The caveats come before the details, which are the first to be cut.
+        [format!("{headline}."), [&caveats[..], details].concat().join(" ")]
+            .iter()
+            .flat_map(|text| wrapped("", text))
+            .collect()
     }
 
     /// The first `count` tables with at most `rows_max` rows each, and their legend.
@@ -75,7 +62,7 @@ impl DisksReport {
         }
         let shown: Vec<(&Table, Vec<&Row>)> =
             tables[..count].iter().map(|it| (*it, self.main_rows(it, rows_max))).collect();
-        let (names, rows) = (self.names(), || shown.iter().flat_map(|(_, rows)| rows));
+        let (names, rows) = (self.report.names(), || shown.iter().flat_map(|(_, rows)| rows));
         let has_letters = rows().any(|row| names.plain(row.cell).chars().count() > NAME_MAX)
             && rows().any(|row| names.plain(row.cell) != names.lettered(row.cell));
         let mut text = table::Table::new();
@@ -83,19 +70,19 @@ impl DisksReport {
             let has_ratios = table.winner.is_some() && table.rows.len() > 1;
             let ratio = if has_ratios { "vs best (95% CI)" } else { "" };
             text.blank_row();
-            text.row(&head(table), ["p50 us", "p99 us", "p99.9 us", "max us", "writes/s", ratio]);
+            text.row(&head(table), ["p50 us", "p99 us", "corr. p99", "p99.9 us", "max us", "writes/s", ratio]);
             for row in rows {
                 let name = if has_letters { names.lettered(row.cell) } else { names.plain(row.cell) };
-                let rest = [grouped(row.figures.ops_per_s, 0), to_winner(table, row)];
+                let rest = [grouped(row.figures.ops_per_s, 0), table.versus_best(row, '-').unwrap_or_default()];
                 let cells = latencies(&row.figures).into_iter().chain(rest);
-                text.row(&format!("{} {name}", mark(table, row.cell, &self.cells)), cells);
+                text.row(&format!("{} {name}", table.standing(row.cell, &self.report.cells).legend().0), cells);
             }
         }
         text.fit(WIDTH);
         let is_used = |dir: &PathBuf| {
-            rows().map(|row| &self.cells[row.cell]).any(|it| it.log_dirs.contains(dir) || it.data_dir == *dir)
+            rows().map(|row| &self.report.cells[row.cell]).any(|it| it.log_dirs.contains(dir) || it.data_dir == *dir)
         };
-        let dirs = self.dir_reports.iter().enumerate().filter(|(_, it)| has_letters && is_used(&it.dir));
+        let dirs = self.report.dir_reports.iter().enumerate().filter(|(_, it)| has_letters && is_used(&it.dir));
         let dirs = dirs.map(|(at, it)| format!("{}: {}", letter(at), it.dir.display()));
         let omitted = tables.iter().map(|table| table.rows.len()).sum::<usize>() - rows().count();
         let more = match omitted {
@@ -109,10 +96,12 @@ impl DisksReport {
 
     /// At most `count` rows in the order of the table. Those that the conclusion is about have priority, then the durable ones.
     fn main_rows<'a>(&self, table: &'a Table, count: usize) -> Vec<&'a Row> {
-        let pair = self.corral_and_zookeeper();
-        let named = [table.winner, self.advice.as_ref().map(|advice| advice.cell), pair.map(|(_, peer)| peer)];
+        let pair = self.report.corral_and_zookeeper();
+        let named = [table.winner, self.report.advice.as_ref().map(|advice| advice.cell), pair.map(|(_, peer)| peer)];
         let mut rows: Vec<(usize, &Row)> = table.rows.iter().enumerate().collect();
-        rows.sort_by_key(|(_, row)| (!named.contains(&Some(row.cell)), self.cells[row.cell].why_not_durable.is_some()));
+        rows.sort_by_key(|(_, row)| {
+            (!named.contains(&Some(row.cell)), self.report.cells[row.cell].why_not_durable.is_some())
+        });
         rows.truncate(count);
         rows.sort_by_key(|(at, _)| *at);
         rows.into_iter().map(|(_, row)| row).collect()
@@ -121,30 +110,27 @@ impl DisksReport {
     /// Explains the marks that occur in these rows.
     fn legend(&self, shown: &[(&Table, Vec<&Row>)]) -> Vec<String> {
         let rows = || shown.iter().flat_map(|(table, rows)| rows.iter().map(move |row| (*table, *row)));
-        let is_used = |it: char| rows().any(|(table, row)| mark(table, row.cell, &self.cells) == it);
-        let marks = MARKS.iter().filter(|(it, _)| is_used(*it)).map(|(it, meaning)| format!("{it} {meaning}"));
+        let marks = once(rows().map(|(table, row)| table.standing(row.cell, &self.report.cells).legend()));
+        let marks =
+            marks.into_iter().filter(|(mark, _)| *mark != ' ').map(|(mark, meaning)| format!("{mark} {meaning}"));
         let cells: Vec<String> = rows().flat_map(|(_, row)| latencies(&row.figures)).collect();
         let doubtful =
             cells.iter().any(|cell| cell.ends_with(DOUBTFUL)).then(|| format!("{DOUBTFUL} based on few stalls"));
-        let missing = cells.iter().any(|cell| cell == "-").then(|| match self.options_for_p99_9() {
+        let missing = cells.iter().any(|cell| cell == "-").then(|| match self.report.options_for_p99_9() {
             Some(options) => format!("- too few samples (try {options})"),
             None => "- too few samples".to_owned(),
         });
         let load = shown.iter().any(|(table, _)| table.closed().is_some());
         let load = load.then(|| "NxM: N connections with M writes in flight on each".to_owned());
-        let has_ratios = shown.iter().any(|(table, _)| table.is_contested(&self.cells));
-        let paired = has_ratios.then(|| "ratios are paired by round".to_owned());
-        marks.chain(doubtful).chain(missing).chain(load).chain(paired).collect()
+
+        marks.chain(doubtful).chain(missing).chain([format!("corr. p99: {CORRECTED}")]).chain(load).collect()
     }
 
     fn warning_lines(&self) -> Vec<String> {
-        let volatile = self.dir_reports.iter().filter_map(|it| {
-            Some(format!("nothing in {} is durable: {}", it.dir.display(), it.why_volatile.as_ref()?))
-        });
-        let failures = self.failure_lines().into_iter().map(|text| ("failed", text));
-        let all = failures.chain(volatile.chain(self.warnings.iter().cloned()).map(|text| ("WARNING", text)));
+        let failures = self.failures.iter().map(|text| ("failed", text));
+        let all = failures.chain(self.warnings.iter().map(|text| ("WARNING", text)));
         let mut all: Vec<Vec<String>> =
-            all.map(|(label, text)| limited(wrapped(label, &text), WARNINGS_MAX / 2)).collect();
+            all.map(|(label, text)| limited(wrapped(label, text), WARNINGS_MAX / 2)).collect();
         let count = all.len();
         while all.iter().map(Vec::len).sum::<usize>() + usize::from(all.len() < count) > WARNINGS_MAX {
             all.pop();
@@ -197,14 +183,16 @@ fn limited(mut lines: Vec<String>, count: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::conclusion::tests::{in_dir, measured, zookeeper};
-    use super::super::report::tests::{cell, report};
+    use super::super::render;
     use super::*;
+    use crate::commands::disks::DisksReport;
+    use crate::commands::disks::analysis::report::tests::{cell, report};
     use crate::commands::disks::plan::Cell;
+    use crate::report::model::tests::{in_dir, measured, zookeeper};
 
     /// The summary, which must fit on one screen.
     fn summary(report: &DisksReport) -> String {
-        let text = report.for_terminal(false, Some("report.html".as_ref()));
+        let text = render(report, false, Some("report.html".as_ref()));
         assert!(text.lines().count() <= 30 && text.lines().all(|line| line.chars().count() <= 100), "{text}");
         assert!(text.ends_with("\npage       report.html\n"), "{text}");
         text
@@ -219,17 +207,14 @@ mod tests {
     #[test]
     fn the_answer_comes_first_and_every_mark_is_explained() {
         let text = summary(&report());
-        assert!(
-            text.starts_with("uring-direct/dsync ties with pwrite/dsync for the fastest at 1x1: a write"),
-            "{text}"
-        );
+        assert!(text.starts_with("This disk commits a write in 119 us"), "{text}");
         for part in
             ["\n* uring-direct/dsync ", "* best", "! not durable", "- too few samples (try --", "a/b: no such luck"]
         {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
-        let verbose = report().for_terminal(true, None);
-        assert!(verbose.lines().next() == text.lines().next() && verbose.ends_with(&report().text()), "{verbose}");
+        let verbose = render(&report(), true, None);
+        assert!(verbose.lines().next() == text.lines().next() && verbose.contains("\nwinner (*) "), "{verbose}");
     }
 
     #[test]
@@ -245,7 +230,7 @@ mod tests {
     fn a_large_comparison_fits_and_keeps_the_rows_of_its_conclusion() {
         let dir = |nth: usize| format!("/mnt/{}/{nth}", "long".repeat(10));
         let cells: Vec<Cell> = (0..9).map(|nth| in_dir(&dir(nth))).chain([zookeeper(&dir(0))]).collect();
-        let latencies: Vec<(f64, f64)> = (1..=10).map(|nth| (f64::from(nth) * 1e5, 9e6)).collect();
+        let latencies: Vec<(f64, f64)> = (1..=10).map(|nth| (f64::from(nth) * 1e4, f64::from(nth) * 9e4)).collect();
         for loads in [1, 3, 9] {
             let names: Vec<String> = (1..=loads).map(|connections| format!("{connections}x1")).collect();
             let mut report = measured(&cells, &names.iter().map(|name| (&**name, &latencies[..])).collect::<Vec<_>>());

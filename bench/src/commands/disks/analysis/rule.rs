@@ -1,0 +1,184 @@
+//! The decision rule, which says which of several cells are the best under one load.
+//!
+//! A cell loses to another one if its corrected p99 is [`MATERIAL`] times as high and the rounds repeat that. The same then applies
+//! to the corrected means of the remaining cells. Of those that still remain, the fastest wins, together with all that are not
+//! significantly slower. Speed is the median latency, or the throughput if many writes are in flight.
+//!
+//! **Invariants**: no I/O, no randomness. Two cells are compared in the rounds that both have completed. The error rates apply to
+//! a whole run, however many cells and loads it has. Rows from a file may hold any values.
+
+use super::figures::Row;
+use crate::commands::disks::plan::{Criterion, Load};
+use crate::statistics::{Candidate, Ratio, compare, rank};
+
+/// Tail latency varies so much that a smaller factor is no reason to choose a disk.
+pub(crate) const MATERIAL: f64 = 1.5;
+/// The probabilities with which one of several equal cells is called significantly faster, and significantly steadier.
+const SPEED_ERROR: f64 = 0.03;
+const TAIL_ERROR: f64 = 0.02;
+/// The p-value of three rounds against none. Rare stalls miss most rounds, so they would never decide if they had to be significant.
+const REPEATED: f64 = 0.125;
+
+/// How well the rounds support a difference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Evidence {
+    /// It is reported, but decides nothing.
+    Weak,
+    /// It decides, with a caveat.
+    Repeated,
+    Significant,
+}
+
+/// A material difference in a metric that counts stalls.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gap {
+    pub criterion: Criterion,
+    pub worse_us: f64,
+    pub better_us: f64,
+    pub evidence: Evidence,
+}
+
+/// The rule for one load.
+#[derive(Clone, Debug)]
+pub(crate) struct Rule<'a> {
+    /// The first metric that decides.
+    pub criterion: Criterion,
+    pub load: Load,
+    /// The durable cells under this load.
+    pub rows: Vec<&'a Row>,
+    /// The number of loads and scenes in the run.
+    pub tables: usize,
+}
+
+impl<'a> Rule<'a> {
+    /// The best of these rows, the fastest first. It is empty only if `pool` is.
+    pub(crate) fn best(&self, mut pool: Vec<&'a Row>) -> Vec<&'a Row> {
+        for criterion in [Criterion::P99, Criterion::Mean].into_iter().filter(|it| *it >= self.criterion) {
+            let loses = |row, to| self.gap_in(criterion, row, to).is_some_and(|gap| gap.evidence > Evidence::Weak);
+            pool = pool.iter().copied().filter(|row| !pool.iter().any(|other| loses(row, other))).collect();
+        }
+        let Some(fastest) = self.fastest(&pool) else { return pool };
+        let ratios = pool.iter().copied().zip(self.ratios(&pool, fastest));
+        // A single round has no confidence interval.
+        let is_slower = |ratio: &Ratio| ratio.is_slower() || ratio.interval.is_none() && ratio.ratio >= MATERIAL;
+        let mut equal: Vec<_> = ratios.filter(|(row, ratio)| row.cell != fastest.cell && !is_slower(ratio)).collect();
+        equal.sort_by(|a, b| a.1.ratio.total_cmp(&b.1.ratio));
+        [fastest].into_iter().chain(equal.into_iter().map(|(row, _)| row)).collect()
+    }
+
+    /// The best-supported metric in which `row` is materially worse than `other`.
+    pub(crate) fn gap(&self, row: &Row, other: &Row) -> Option<Gap> {
+        let gaps = [Criterion::Mean, Criterion::P99].into_iter().filter_map(|it| self.gap_in(it, row, other));
+        gaps.max_by_key(|gap| gap.evidence)
+    }
+
+    /// `None` unless `row` is materially worse. The test is McNemar's: it counts the rounds in which only one of the two
+    /// cells was above a threshold between their overall values.
+    pub(crate) fn gap_in(&self, criterion: Criterion, row: &Row, other: &Row) -> Option<Gap> {
+        let ((worse_us, own), (better_us, others)) = (metric(criterion, row)?, metric(criterion, other)?);
+        if better_us <= 0.0 || worse_us < better_us * MATERIAL {
+            return None;
+        }
+        let threshold = (worse_us * better_us).sqrt();
+        let count = |high: &[f64], low: &[f64]| {
+            high.iter().zip(low).filter(|(a, b)| **a > threshold && **b <= threshold).count()
+        };
+        let (agree, disagree) = (count(own, others), count(others, own));
+        let cells = self.rows.len().max(2);
+        let p_value = sign_test(agree, disagree) * (cells * (cells - 1) / 2) as f64;
+        let evidence = match () {
+            () if p_value * (2 * self.tables) as f64 <= TAIL_ERROR => Evidence::Significant,
+            () if p_value <= REPEATED || agree == own.len().min(others.len()) => Evidence::Repeated,
+            () => Evidence::Weak,
+        };
+        Some(Gap { criterion, worse_us, better_us, evidence })
+    }
+
+    /// How many times as long `row` takes as `to`.
+    pub(crate) fn ratio(&self, row: &Row, to: &Row) -> Option<Ratio> {
+        self.ratios(&[row], to).pop()
+    }
+
+    /// The same for several rows. It is empty if their rounds are invalid.
+    pub(crate) fn ratios(&self, rows: &[&Row], to: &Row) -> Vec<Ratio> {
+        // The durable rows come last. They only determine the confidence level and the pooled variance.
+        let Some(times) = self.times(&[rows, &[to], &self.rows].concat()) else { return Vec::new() };
+        let candidates =
+            times.iter().enumerate().map(|(at, rounds)| Candidate { may_win: at > rows.len(), time: 0.0, rounds });
+        let mut ratios = compare(&candidates.collect::<Vec<_>>(), rows.len(), SPEED_ERROR / self.tables as f64);
+        ratios.truncate(rows.len());
+        ratios
+    }
+
+    fn fastest(&self, rows: &[&'a Row]) -> Option<&'a Row> {
+        let times = self.times(rows)?;
+        let candidates = rows.iter().zip(&times).map(|(row, rounds)| Candidate {
+            may_win: true,
+            time: row.figures.time_us(self.load),
+            rounds,
+        });
+        Some(rows[rank(&candidates.collect::<Vec<_>>())?.best])
+    }
+
+    fn times(&self, rows: &[&Row]) -> Option<Vec<Vec<f64>>> {
+        let is_valid = |times: &Vec<f64>| !times.is_empty() && times.iter().all(|us| us.is_normal() && *us > 0.0);
+        rows.iter().map(|row| Some(row.rounds.times_us(self.load)).filter(is_valid)).collect()
+    }
+}
+
+/// The value of a metric over all rounds, and in each.
+fn metric(criterion: Criterion, Row { figures, rounds, .. }: &Row) -> Option<(f64, &[f64])> {
+    Some(match criterion {
+        Criterion::P99 => (figures.corrected_p99_us?, &rounds.corrected_p99_us),
+        Criterion::Mean => (figures.corrected_mean_us?, &rounds.corrected_mean_us),
+        Criterion::Median => (figures.p50_us, &rounds.p50_us),
+    })
+}
+
+/// The probability that a fair coin disagrees at most so often.
+fn sign_test(agree: usize, disagree: usize) -> f64 {
+    let all = agree + disagree;
+    let first = 0.5_f64.powi(all as i32);
+    let terms = (1..=disagree).scan(first, |term, nth| {
+        *term *= (all + 1 - nth) as f64 / nth as f64;
+        Some(*term)
+    });
+    first + terms.sum::<f64>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::figures::{Series, tests::round};
+    use super::*;
+
+    /// The best of two cells. Each has a median in µs, and freezes for 250 ms so often in so many of ten rounds.
+    fn best(criterion: Criterion, cells: [(f64, u64, usize); 2]) -> Vec<usize> {
+        let load = "1x1".parse().unwrap();
+        let rows = [0, 1].map(|cell| {
+            let ((us, freezes, rounds), mut series) = (cells[cell], Series::default());
+            let latencies = [(us, (3e6 / us) as u64), (250_000.0, freezes)];
+            (0..10).for_each(|nth| series.add(round(&latencies[..=usize::from(nth < rounds)])));
+            series.row(cell, load).unwrap()
+        });
+        let rule = Rule { criterion, load, rows: rows.iter().collect(), tables: 1 };
+        rule.best(rule.rows.clone()).iter().map(|row| row.cell).collect()
+    }
+
+    #[test]
+    fn the_steadier_cell_wins_if_the_stalls_repeat() {
+        let winners = [10, 3, 2].map(|rounds| best(Criterion::P99, [(2_000.0, 4, rounds), (7_000.0, 0, 0)]));
+        assert_eq!(winners, [[1], [1], [0]]);
+        assert_eq!(best(Criterion::Median, [(2_000.0, 4, 10), (7_000.0, 0, 0)]), [0]);
+        assert_eq!(best(Criterion::P99, [(2_000.0, 4, 10); 2]), [0, 1]);
+    }
+
+    #[test]
+    fn with_the_same_p99_the_cell_that_is_frozen_for_longer_loses() {
+        assert_eq!(best(Criterion::P99, [(1_000.0, 8, 10), (2_000.0, 1, 10)]), [1]);
+    }
+
+    #[test]
+    fn the_sign_test_is_binomial() {
+        assert_eq!([sign_test(0, 0), sign_test(3, 0), sign_test(8, 2)], [1.0, 0.125, 56.0 / 1024.0]);
+    }
+}

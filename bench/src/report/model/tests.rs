@@ -1,0 +1,173 @@
+//! Tests the conclusions that are drawn from given latencies.
+
+use super::{Conclusion, DisksModel};
+use crate::cli::numbers::time;
+use crate::commands::disks::analysis::figures::{Series, tests::round};
+use crate::commands::disks::analysis::hosts::tests::hosts;
+use crate::commands::disks::analysis::ranking::CellReport;
+use crate::commands::disks::analysis::report::Failure;
+use crate::commands::disks::analysis::report::tests::{cell, report};
+use crate::commands::disks::plan::noise::Noise;
+use crate::commands::disks::plan::{Cell, Criterion, Scene, Server, once};
+use crate::commands::disks::{DirReport, DisksReport, Table};
+use crate::host::storage::Storage;
+
+const SCENE: Scene = Scene { nodes: 0, noise: Noise::None };
+
+pub(crate) fn in_dir(dir: &str) -> Cell {
+    Cell { log_dir: dir.into(), data_dir: dir.into(), ..cell("auto", "auto") }
+}
+
+pub(crate) fn zookeeper(dir: &str) -> Cell {
+    Cell { server: Server::Apache("/jars".into()), settings: Vec::new(), ..in_dir(dir) }
+}
+
+/// A report of ten rounds. Each load has the median of each cell, and the latency of its slowest write in each round.
+pub(crate) fn measured(cells: &[Cell], loads: &[(&str, &[(f64, f64)])]) -> DisksReport {
+    unranked(cells, loads).concluded()
+}
+
+fn unranked(cells: &[Cell], loads: &[(&str, &[(f64, f64)])]) -> DisksReport {
+    let dir_report = |dir| DirReport { why_volatile: None, ..DirReport::new(dir, Storage::default()) };
+    let dir_reports = once(cells.iter().flat_map(Cell::dirs)).into_iter().map(dir_report).collect();
+    let cells: Vec<CellReport> = cells.iter().map(|cell| CellReport::new(cell, None, None)).collect();
+    let table = |(load, latencies): &(&str, &[(f64, f64)])| {
+        let mut all = vec![Series::default(); latencies.len()];
+        for (at, (p50_us, slow_us)) in latencies.iter().enumerate() {
+            // Neighbouring cells take turns in being 4 % slower.
+            let noises = (0..10).map(|nth| if (nth + at) % 2 == 0 { 1.0 } else { 1.04 });
+            noises.for_each(|noise| all[at].add(round(&[(p50_us * noise, 1_999), (*slow_us, 1)])));
+        }
+        Table::new(SCENE, load.parse().unwrap(), &Vec::from_iter(all.iter().enumerate()), &cells, &[])
+    };
+    DisksReport {
+        tables: loads.iter().map(table).collect(),
+        cells,
+        dir_reports,
+        parameters: report().parameters,
+        ..DisksReport::default()
+    }
+}
+
+fn two_disks(latencies: [(f64, f64); 2]) -> DisksReport {
+    unranked(&[in_dir("/a"), in_dir("/b")], &[("1x1", &latencies)])
+}
+
+fn text(report: &DisksReport) -> String {
+    let Conclusion { headline, caveats, details } = DisksModel::new(report, time).conclusion;
+    [vec![headline], caveats, details].concat().join("|")
+}
+
+#[track_caller]
+fn assert_concludes(report: DisksReport, advised: Option<usize>, start: &str) {
+    let report = report.concluded();
+    assert!(text(&report).starts_with(start), "{}", text(&report));
+    assert_eq!(report.advice.map(|advice| advice.cell), advised);
+}
+
+#[test]
+fn one_disk_is_described_in_plain_words() {
+    let mut report = unranked(&[cell("pwrite", "dsync"), cell("pwrite", "fsync")], &[("1x1", &[(250.0, 900.0); 2])]);
+    report.cells[1].is_default = true;
+    assert_concludes(
+        report,
+        Some(1),
+        "This disk commits a write in 260 us (p99 260 us)|The default settings are as fast as any.|",
+    );
+}
+
+#[test]
+fn the_first_load_decides_and_another_winner_is_named() {
+    let loads: [(_, &[_]); 2] = [("1x1", &[(200.0, 900.0), (100.0, 900.0)]), ("16x64", &[(10.0, 90.0), (12.0, 90.0)])];
+    let start = "/b commits a write in 104 us (p99 104 us), 2.00 times as fast as /a (95% CI 1.92-2.08)|At 16x64, /a commits 98,100 writes/s";
+    assert_concludes(unranked(&[in_dir("/a"), in_dir("/b")], &loads), Some(1), start);
+}
+
+#[test]
+fn the_steadier_disk_is_recommended_with_both_numbers() {
+    let mut report = two_disks([(400.0, 250_000.0), (1_000.0, 2_000.0)]);
+    let start = "/b is significantly steadier than /a: its corrected p99 is 1.04 ms against 240 ms, although its median is 1.04 ms against 416 us|Stalls";
+    assert_concludes(report.clone(), Some(1), start);
+    report.parameters.rank_by = Criterion::Median;
+    let start = "/a commits a write in 416 us (p99 416 us, corrected p99 240 ms), 2.50 times as fast as /b (95% CI 2.40-2.60), but its corrected p99 is 240 ms against 1.04 ms|At 1x1, /a stalled more";
+    assert_concludes(report, Some(0), start);
+}
+
+#[test]
+fn a_failed_disk_loses_only_by_its_results() {
+    let with = |cell| DisksReport {
+        failures: vec![Failure::new(cell, SCENE, "killed".into())],
+        ..two_disks([(100.0, 200.0), (900.0, 999.0)])
+    };
+    assert_concludes(with(0), None, "There is no recommendation, because /a was not measured completely (killed)");
+    assert_concludes(with(1), Some(0), "/a commits a write in 104 us (p99 104 us), and /b is ruled out: killed|");
+    let mut never_measured = with(1);
+    never_measured.tables[0].rows.pop();
+    assert_concludes(never_measured, None, "There is no recommendation, because /b ");
+}
+
+#[test]
+fn a_limit_of_the_host_gives_no_verdict() {
+    let mut report = two_disks([(100.0, 200.0), (900.0, 999.0)]);
+    report.tables[0].limit = Some("of a quota".into());
+    assert_eq!(report.clone().concluded().tables[0].winner, None);
+    assert_concludes(report, None, "There is no recommendation, because of a quota");
+}
+
+#[test]
+fn a_slow_disk_on_one_host_rules_out_its_directory_unless_the_others_are_as_slow() {
+    let with = |other_us: f64| {
+        let mut all = hosts([&[100.0; 6], &[8_000.0; 6], &[100.0; 6]]);
+        for (host, mut other) in all.iter_mut().zip(hosts([&[other_us; 6]; 3])) {
+            host.dir_reports[0].dir = "/a".into();
+            host.dir_reports.push(DirReport { dir: "/b".into(), ..other.dir_reports.remove(0) });
+        }
+        DisksReport { hosts: all, ..two_disks([(100.0, 200.0), (other_us, other_us)]) }
+    };
+    assert_concludes(
+        with(120.0),
+        Some(1),
+        "/b commits a write in 120 us (p99 125 us), and /a is ruled out: host zk2 has a slow disk",
+    );
+    let text = text(&with(9_000.0).concluded());
+    assert!(text.starts_with("/a commits") && text.contains("|Even with this choice, host zk2"), "{text}");
+}
+
+#[test]
+fn the_snapshot_comparison_states_its_result() {
+    let with = |stall_us| {
+        let cells = [in_dir("/a"), Cell { data_dir: "/b".into(), ..in_dir("/a") }];
+        let mut report =
+            unranked(&cells, &[("1x1", &[(100.0, 200.0); 2]), ("1x1", &[(100.0, stall_us), (100.0, 200.0)])]);
+        report.tables[1].noise = Noise::Snapshots.name().into();
+        report
+    };
+    assert_concludes(with(50_000.0), Some(1), "Snapshots need a separate disk: ");
+    assert_concludes(with(200.0), Some(0), "A separate disk for snapshots shows no clear benefit: ");
+}
+
+#[test]
+fn with_zookeeper_the_headline_has_the_ratio_of_every_load() {
+    let loads: [(_, &[_]); 3] = [
+        ("1x1", &[(100.0, 900.0); 2]),
+        ("16x64", &[(10.0, 90.0), (130.0, 900.0)]),
+        ("500/s", &[(200.0, 900.0), (100.0, 900.0)]),
+    ];
+    let mut report = measured(&[in_dir("/a"), zookeeper("/a")], &loads);
+    assert_eq!(
+        DisksModel::new(&report, time).conclusion.headline,
+        "Corral is 1.00 times as fast as ZooKeeper at 1x1 (not significant), 13 times as fast at 16x64 and 0.50 times \
+             as fast at 500/s"
+    );
+    assert!(text(&report).contains("12.5 to 13.5 (throughput)"), "{}", text(&report));
+    // A saved report can have any rounds.
+    report.tables.iter_mut().for_each(|table| table.rows[0].rounds.p50_us.clear());
+    assert!(text(&report).starts_with("Corral is 13 times as fast as ZooKeeper at 16x64|"), "{}", text(&report));
+}
+
+#[test]
+fn corral_is_compared_with_zookeeper_on_the_same_disk() {
+    let cells = [in_dir("/a"), in_dir("/b"), zookeeper("/a"), zookeeper("/b")];
+    let report = measured(&cells, &[("1x1", &[300.0, 100.0, 400.0, 500.0].map(|us| (us, 900.0)))]);
+    assert!(text(&report).starts_with("Corral in /b is 5.00 times as fast as ZooKeeper in /b at 1x1|"));
+}

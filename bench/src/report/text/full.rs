@@ -1,0 +1,293 @@
+//! The full report of a comparison as text: the directories, one table for each scene and load, and the winners.
+//!
+//! **Not here**: what the report says ([`crate::report::model`]); the default output ([`super::summary`]).
+
+use crate::cli::numbers::{cell, counted, grouped};
+use crate::cli::table;
+use crate::commands::disks::analysis::figures::{Figures, NO_ROLLOVER};
+use crate::commands::disks::analysis::modes;
+use crate::commands::disks::analysis::names::letter;
+use crate::commands::disks::analysis::steady::{TimeSeries, format_run_duration};
+use crate::commands::disks::plan::{Load, once};
+use crate::commands::disks::{Row, Standing, Table};
+use crate::commands::load::slow_writes;
+use crate::commands::load::stalls::ENOUGH;
+use crate::report::model::DisksModel;
+use std::fmt::{Arguments, Write};
+
+pub(super) const CORRECTED: &str = "p99 with stalls counted by their duration";
+/// Mark behind a percentile that rests on few stalls.
+pub(super) const DOUBTFUL: &str = "?";
+
+impl DisksModel<'_> {
+    /// The full report for people.
+    pub(super) fn text(&self) -> String {
+        let mut out = String::new();
+        self.put_head(&mut out);
+        write!(out, "{}{}", self.results(), self.tails()).expect("a string grows");
+        for series in &self.report.time_series {
+            write!(out, "\n{}", series.table(&self.report.name(series.cell))).expect("a string grows");
+        }
+        self.put_slowest_writes(&mut out);
+        out += &crate::commands::disks::analysis::hosts::text(&self.report.hosts, |cell| self.report.name(cell));
+        self.put_end(&mut out);
+        out
+    }
+
+    fn put_head(&self, out: &mut String) {
+        let mut line = |name: &str, text: Arguments<'_>| writeln!(out, "{name:<10} {text}").expect("a string grows");
+        let (m, p) = (&self.report.environment, &self.report.parameters);
+        let (cells, writes, rounds, seconds, seed) =
+            (self.report.cells.len(), p.writes_in_words(), p.rounds, p.duration_s, p.seed);
+        let extent = match self.report.time_series.is_empty() {
+            true => format!(
+                "{} in {}, each load {}",
+                counted(cells, "cell", "cells"),
+                counted(rounds, "round", "rounds"),
+                p.duration_in_words()
+            ),
+            false => format!("{} with each cell", format_run_duration(seconds)),
+        };
+        line("disks", format_args!("{writes}; {extent}; seed {seed}"));
+        line(
+            if self.report.hosts.is_empty() { "machine" } else { "generator" },
+            format_args!(
+                "Linux {}, {} x {}, load average {}; corral {} ({})",
+                m.kernel, m.cores, m.cpu_model, self.report.load_average, m.client_version, m.build_profile
+            ),
+        );
+        for (at, dir_report) in self.report.dir_reports.iter().enumerate() {
+            let name =
+                if self.report.dir_reports.len() > 1 { format!("dir {}", letter(at)) } else { "directory".to_owned() };
+            line(&name, format_args!("{}", dir_report.line()));
+        }
+        let modes = self.report.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
+        modes::explained(modes.map(String::as_str)).iter().for_each(|words| line("modes", format_args!("{words}")));
+        self.report.corral_modes().iter().for_each(|words| line("modes", format_args!("{words}")));
+        self.warnings.iter().for_each(|warning| line("WARNING", format_args!("{warning}")));
+    }
+
+    fn results(&self) -> table::Table {
+        let mut text = table::Table::new();
+        for table in self.report.tables.iter().filter(|table| !table.rows.is_empty()) {
+            text.blank_row();
+            text.row(
+                &head(table),
+                [
+                    "p50 us",
+                    "p99 us",
+                    "corr. p99",
+                    "p99.9 us",
+                    "max us",
+                    "writes/s",
+                    "CPU us",
+                    "x floor",
+                    "vs best (95% CI)",
+                ],
+            );
+            for row @ Row { figures, .. } in &table.rows {
+                let (rate, cpu) = (grouped(figures.ops_per_s, 0), cell(figures.cpu_us_per_op, 2));
+                let cells = latencies(figures).into_iter().chain([
+                    rate,
+                    cpu,
+                    cell(row.to_floor, 2),
+                    table.versus_best(row, '-').unwrap_or_default(),
+                ]);
+                text.row(
+                    &format!(
+                        "{} {}",
+                        table.standing(row.cell, &self.report.cells).legend().0,
+                        self.report.name(row.cell)
+                    ),
+                    cells,
+                );
+            }
+        }
+        text
+    }
+
+    /// How far the high percentiles can be trusted: their intervals, and the stalls that they are based on.
+    fn tails(&self) -> table::Table {
+        let mut text = table::Table::new();
+        let is_known = |row: &Row| row.figures.p99_interval_us.is_some();
+        for table in self.report.tables.iter().filter(|table| table.rows.iter().any(is_known)) {
+            text.blank_row();
+            text.row(
+                &format!("tail latency, {}", table.title()),
+                ["p99 us (95% CI)", "stalls", "p99.9 us (95% CI)", "stalls"],
+            );
+            for row in &table.rows {
+                let it = &row.figures;
+                let [p99_stalls, p99_9_stalls] =
+                    [it.p99_stalls, it.p99_9_stalls].map(|count| cell(count.map(|count| count as f64), 0));
+                let (p99, p99_9) =
+                    (with_interval(it.p99_us, it.p99_interval_us), with_interval(it.p99_9_us, it.p99_9_interval_us));
+                text.row(&format!("  {}", self.report.name(row.cell)), [p99, p99_stalls, p99_9, p99_9_stalls]);
+            }
+        }
+        text
+    }
+
+    /// The slowest writes of the winner of the first table.
+    fn put_slowest_writes(&self, out: &mut String) {
+        let winner = self.report.tables.first().and_then(|table| Some((table, table.winner?)));
+        let Some((table, winner)) = winner else { return };
+        if let Some(row) = table.row(winner).filter(|row| !row.figures.slowest_writes.is_empty()) {
+            let writes = slow_writes::table(&row.figures.slowest_writes);
+            write!(out, "\n{}: {}\n{writes}", table.title(), self.report.name(winner)).expect("a string grows");
+        }
+    }
+
+    fn put_end(&self, out: &mut String) {
+        out.push('\n');
+        let mut line = |name: &str, text: Arguments<'_>| writeln!(out, "{name:<10} {text}").expect("a string grows");
+        self.failures.iter().for_each(|text| line("failed", format_args!("{text}")));
+        let standings = self
+            .report
+            .tables
+            .iter()
+            .flat_map(|table| table.rows.iter().map(|row| table.standing(row.cell, &self.report.cells)));
+        for (mark, meaning) in once(standings.map(Standing::legend)).into_iter().filter(|(mark, _)| *mark != ' ') {
+            line(&mark.to_string(), format_args!("{meaning}"));
+        }
+        line("corr. p99", format_args!("{CORRECTED}"));
+        if self.report.tables.iter().flat_map(|table| &table.rows).any(|row| row.figures.missed_rollover()) {
+            line("rollover", format_args!("{NO_ROLLOVER}"));
+        }
+        for TimeSeries { cell, load, summary, .. } in &self.report.time_series {
+            line("over time", format_args!("{load}, {}: {summary}", self.report.name(*cell)));
+        }
+        let is_alone = |table: &Table| table.rows.len() == 1 && !self.report.time_series.is_empty();
+        for table in self.report.tables.iter().filter(|table| !is_alone(table)) {
+            let Some(Row { cell: winner, figures, .. }) = table.winner.and_then(|cell| table.row(cell)) else {
+                continue;
+            };
+            let what = if table.compares_throughput() {
+                format!("{} writes/s", grouped(figures.ops_per_s, 0))
+            } else {
+                let part = |us: Option<f64>, who| us.map_or(String::new(), |us| format!(", {who} {us:.1} us"));
+                let (log, device) = (part(figures.log_p50_us, "log"), part(figures.device_p50_us, "device"));
+                format!("{:.1} us{log}{device}", figures.p50_us)
+            };
+            let label = if table.is_contested(&self.report.cells) { "winner (*)" } else { "result" };
+            line(label, format_args!("{}: {} ({what})", table.title(), self.report.name(*winner)));
+        }
+        for (topic, text) in &self.remarks {
+            line(&topic.to_lowercase(), format_args!("{text}"));
+        }
+        if self.report.tables.iter().any(has_surprise) {
+            line(
+                "vs best",
+                format_args!(
+                    "ratio to the best cell within the same rounds, which cancels drift; the CI is \
+                     family-wise (95 % for all cells together)"
+                ),
+            );
+        }
+        if let Some(option) = self.report.longer_run().filter(|_| self.report.time_series.is_empty()) {
+            let mut figures = self.report.tables.iter().flat_map(|table| &table.rows).map(|row| &row.figures);
+            let is_marked = |it: &Figures| [it.p99_stalls, it.p99_9_stalls].map(doubt).contains(&DOUBTFUL);
+            let (mark, what) = match figures.any(is_marked) {
+                true => (DOUBTFUL, "based on only a few separate stalls, so the next run may differ"),
+                false => ("no p99", "too few samples in the tail"),
+            };
+            line(mark, format_args!("{what}; {option} or more gives a reliable estimate"));
+        }
+        if let Some(text) = self.report.new_servers() {
+            line("writes/s", format_args!("{text}"));
+        }
+
+        for (nth, text) in self.zoo_cfg.iter().enumerate() {
+            line(if nth == 0 { "zoo.cfg" } else { "" }, format_args!("{text}"));
+        }
+    }
+}
+
+/// The head of a table: its title, and the kind of loop that its figures come from.
+pub(super) fn head(table: &Table) -> String {
+    let kind = if table.rate().is_some() { "open" } else { "closed" };
+    format!("{} ({kind} loop)", table.title())
+}
+
+/// True if a row behind the winner has the better figure over all rounds.
+fn has_surprise(table: &Table) -> bool {
+    let Ok(load) = table.load.parse::<Load>() else { return false };
+    let time_us = |row: &Row| row.figures.time_us(load);
+    let mut rows = table.rows.iter().skip_while(|row| Some(row.cell) != table.winner);
+    rows.next().is_some_and(|winner| rows.any(|row| time_us(row) < time_us(winner)))
+}
+
+fn doubt(stalls: Option<u64>) -> &'static str {
+    if stalls.is_some_and(|stalls| stalls < ENOUGH) { DOUBTFUL } else { "" }
+}
+
+/// A percentile with its interval, such as `751 (640-1,900)`.
+fn with_interval(us: Option<f64>, interval: Option<(f64, f64)>) -> String {
+    let Some(us) = us else { return "-".to_owned() };
+    let ends = interval.map(|(low, high)| format!(" ({}-{})", grouped(low, 0), grouped(high, 0)));
+    grouped(us, 0) + &ends.unwrap_or_default()
+}
+
+/// The p50, p99, corrected p99, p99.9 and maximum of a row.
+pub(super) fn latencies(it: &Figures) -> [String; 5] {
+    let (p99, p99_9) = (cell(it.p99_us, 0) + doubt(it.p99_stalls), cell(it.p99_9_us, 0) + doubt(it.p99_9_stalls));
+    [grouped(it.p50_us, 1), p99, cell(it.corrected_p99_us, 0), p99_9, grouped(it.max_us, 0)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::numbers::time;
+    use crate::commands::disks::analysis::directory::DirReport;
+    use crate::commands::disks::analysis::report::tests::report;
+    use crate::host::storage::Storage;
+
+    #[test]
+    fn the_text_names_winner_equals_unsafe_and_failed_cells() {
+        let text = DisksModel::new(&report(), time).text();
+        for part in [
+            "* uring-direct/dsync",
+            "= pwrite/dsync",
+            "! pwrite/none",
+            "  pwrite/fsync",
+            "failed     a/b: no such luck",
+            "winner (*) 1x1: uring-direct/dsync (119.0 us, log 59.5 us)",
+            "\n=          not significantly slower\n",
+            "stalls     The longest stalls of each round, by origin: 8 x device.",
+            "best tail  uring-direct/dsync has the lowest corrected p99, 122 us.",
+            "\ntail latency, 1x1  ",
+            "modes      uring-direct: io_uring, no page cache; pwrite: system calls",
+            "?          based on only a few separate stalls, so the next run may differ; --rounds 80 or more gives",
+            "seed 17",
+            "\n1x1 (closed loop)  ",
+            "\n1x1: uring-direct/dsync\nslowest writes us",
+        ] {
+            assert!(text.contains(part), "{part} is not in\n{text}");
+        }
+        assert!(text.lines().all(|line| line.len() <= 130 || line.starts_with("stalls ")), "{text}");
+    }
+
+    #[test]
+    fn a_throughput_of_new_servers_is_called_so() {
+        let warns = |load: &str, warmup_s| {
+            let mut report = report();
+            (report.tables[0].load, report.parameters.warmup_s) = (load.to_owned(), warmup_s);
+            DisksModel::new(&report, time).text().contains("--warmup 3s excludes this phase")
+        };
+        assert_eq!([warns("16x64", 0.05), warns("16x64", 3.0), warns("1x1", 0.05)], [true, false, false]);
+    }
+
+    #[test]
+    fn only_directories_that_differ_are_the_names() {
+        let mut report = report();
+        report.dir_reports = ["/a", "/b"].map(|dir| DirReport::new(dir.as_ref(), Storage::default())).into();
+        for (cell, dir) in report.cells.iter_mut().zip(["/a", "/b", "/a", "/a", "/a"]) {
+            (cell.mode, cell.data_dir, cell.log_dirs) = ("auto/auto".into(), dir.into(), vec![dir.into()]);
+        }
+        report.cells[0].picked = Some("pwrite/fdatasync".into());
+        report.cells[2].log_dirs = vec!["/b".into()];
+        assert_eq!([0, 1, 2].map(|at| report.name(at)), ["/a (pwrite/fdatasync)", "/b", "log in B, snapshots in A"]);
+        report.cells[3].mode = "pwrite/dsync".into();
+        assert_eq!(report.name(1), "auto/auto in B");
+    }
+}

@@ -1,0 +1,47 @@
+//! Repeats a few pairs of the simulated calibration on real block devices with injected delays.
+
+#![expect(clippy::disallowed_methods, reason = "a thread freezes the disk on a schedule")]
+
+use corral_testkit::bench::{bench, outcome};
+use corral_testkit::slow_disk::SlowDisk;
+use serde_json::Value;
+use std::thread;
+use std::time::Duration;
+
+/// The report, and the words of the summary.
+fn compare(disks: &[SlowDisk; 2]) -> (Value, String) {
+    let mut command = bench(
+        "disks --load 1x1 --duration 1500ms --log-io uring-direct --log-sync dsync -o preAllocSize=4096 --no-html --json -",
+    );
+    let (_, report, text) = outcome(&command.args(disks.iter().map(SlowDisk::path)).output().unwrap());
+    (report, text.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+#[test]
+fn a_difference_of_30_percent_is_found() {
+    let (report, text) = compare(&[13, 10].map(|ms| SlowDisk::new(ms, &[])));
+    assert!(report["advice"]["cell"] == 1 && text.contains(" times as fast as "), "{text}");
+}
+
+/// A few runs in a hundred call the difference significant, so only its size is checked.
+#[test]
+fn equal_disks_have_a_ratio_near_one() {
+    let (report, text) = compare(&[10, 10].map(|ms| SlowDisk::new(ms, &[])));
+    let mut ratios =
+        report["tables"][0]["rows"].as_array().unwrap().iter().map(|row| row["to_winner"]["ratio"].as_f64().unwrap());
+    assert!(ratios.all(|ratio| (0.95..1.05).contains(&ratio)) && !text.contains("significantly steadier"), "{text}");
+}
+
+#[test]
+fn a_faster_disk_that_freezes_is_not_recommended() {
+    let disks = [1, 6].map(|ms| SlowDisk::new(ms, &[]));
+    let (report, text) = thread::scope(|scope| {
+        let comparing = scope.spawn(|| compare(&disks));
+        while !comparing.is_finished() {
+            disks[0].frozen(|| thread::sleep(Duration::from_millis(250)));
+            thread::sleep(Duration::from_millis(750));
+        }
+        comparing.join().unwrap()
+    });
+    assert!(report["advice"]["cell"] == 1 && text.contains(", although its median is "), "{text}");
+}
