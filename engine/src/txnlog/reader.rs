@@ -37,7 +37,6 @@ pub struct OpenSegment {
     header: SegmentHeader,
     /// The segment was closed: its name says where it ends.
     closed: bool,
-    is_kept_open: bool,
     len: u64,
 }
 
@@ -182,12 +181,7 @@ impl OpenSegment {
 
     /// Closes the file until the next read. A log may have more segments than a process may have open files.
     pub fn close_file(&self) {
-        self.file.lock().take_if(|_| !self.is_kept_open);
-    }
-
-    /// Makes [`OpenSegment::close_file`] do nothing, so that the segment stays readable when a running server renames it.
-    pub fn keep_open(&mut self) {
-        self.is_kept_open = true;
+        *self.file.lock() = None;
     }
 
     /// Returns true if the file got another header after it was opened: its segment was released, and a new one reuses it.
@@ -258,7 +252,7 @@ impl OpenSegment {
         };
         let len = len.min(end.unwrap_or(SEGMENT_BYTES_MAX)).min(SEGMENT_BYTES_MAX);
         let (is_compacted, file) = (file.is_compacted(), Mutex::new(Some(file)));
-        let mut segment = OpenSegment { path, file, header, closed: end.is_some(), is_kept_open: false, len };
+        let mut segment = OpenSegment { path, file, header, closed: end.is_some(), len };
         if is_compacted && SegmentHeader::parse(&block).is_err() {
             segment.infer_header()?;
         }

@@ -11,9 +11,6 @@ use corral_proto::Zxid;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-/// A running server renames its newest segments as it closes them, which can happen many times while a large log is read.
-const KEPT_OPEN: usize = 4;
-
 /// An opened segment.
 #[derive(Debug)]
 pub struct Segment {
@@ -60,15 +57,11 @@ pub fn log_dir(path: &Path) -> Result<PathBuf, Failure> {
 /// When a file cannot be read, or has another format version.
 pub fn open_all(dir: &Path) -> Result<Vec<Segment>, Failure> {
     let mut segments = Vec::new();
-    for (number, path) in segment::list(dir)?.into_iter().rev() {
-        let (mut open, wrong) = OpenSegment::open_unchecked(number, path)?;
-        if segments.len() < KEPT_OPEN {
-            open.keep_open();
-        }
+    for (number, path) in segment::list(dir)? {
+        let (open, wrong) = OpenSegment::open_unchecked(number, path)?;
         open.close_file();
         segments.push(Segment { open, wrong });
     }
-    segments.reverse();
     Ok(segments)
 }
 

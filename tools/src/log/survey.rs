@@ -33,7 +33,7 @@ use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::TailKind;
 use corral_proto::Zxid;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The contents of one segment, history or not.
@@ -74,6 +74,8 @@ pub struct Survey {
 
 /// The most surveys of a log that seems damaged but looks different each time.
 const SURVEYS_MAX: usize = 20;
+/// So many different segments may disappear besides.
+const DELETIONS_MAX: usize = 1_000;
 
 impl Survey {
     /// Surveys the log in `dir`. With `after`, only those parts count that a server needs if its snapshot holds
@@ -85,15 +87,18 @@ impl Survey {
     /// # Errors
     /// When a file cannot be read, or transactions between `after` and the log are missing.
     pub fn of(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Survey), Failure> {
-        let mut before = None;
-        for _ in 1..SURVEYS_MAX {
+        let (mut before, mut surveys, mut deleted) = (None, 1, BTreeSet::new());
+        while surveys < SURVEYS_MAX {
             match Survey::once(dir, after) {
                 Ok((_, survey)) if !survey.faults.is_empty() && before.as_ref() != Some(&survey.faults) => {
                     before = Some(survey.faults);
                 }
+                // One purge deletes many segments in a row, each of which can be the one that an attempt reads first.
+                Err(Failure::Missing(why)) if deleted.len() < DELETIONS_MAX && deleted.insert(why.clone()) => continue,
                 Err(Failure::Missing(_)) => {}
                 result => return result,
             }
+            surveys += 1;
         }
         Survey::once(dir, after)
     }

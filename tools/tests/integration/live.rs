@@ -87,16 +87,6 @@ fn log_commands_find_no_damage_in_the_log_of_a_running_server() {
 }
 
 #[test]
-fn a_segment_stays_readable_when_the_server_closes_it() {
-    with_running_server(1_000_000, |dir| {
-        let (segments, _) = corral_tools::log::survey::Survey::of(&dir.join("corral-log"), None).unwrap();
-        let live = &segments.iter().rfind(|segment| segment.open.closed_at().is_none()).unwrap().open;
-        wait_until("the server renames the segment", || !live.path().exists());
-        assert!(!live.is_reused().unwrap());
-    });
-}
-
-#[test]
 fn a_segment_that_the_server_deletes_meanwhile_is_no_failure() {
     with_running_server(2, |dir| {
         for _ in 0..RUNS {
