@@ -46,7 +46,6 @@ impl Errors {
     }
 
     /// Prints the error rates, and returns the one to which the target applies, in percent.
-    #[expect(clippy::print_stdout, reason = "the rates are the result")]
     fn rate(&self, what: &str) -> f64 {
         let percent = |(errors, trials): (u32, u32)| f64::from(errors) * 100.0 / f64::from(trials);
         let total = self.0.values().fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
