@@ -50,6 +50,15 @@ impl fmt::Display for Incarnation {
 /// A `currentEpoch` and the last transaction, which is the order of histories in an election.
 pub(crate) type History = (u32, Zxid);
 
+/// Why a server renews its incarnation. No renewal outranks a transfer, because it has no witnesses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Renewal {
+    /// A clone has appeared beside it.
+    Incumbent,
+    /// It takes over from a process that may only be paused, with unread orders to renew. This renewal outranks those.
+    Takeover,
+}
+
 /// The entry of one id. Of two entries the greater one wins, so the order of the fields matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Holder {
@@ -92,6 +101,11 @@ impl Roster {
     /// Returns true if `incarnation` is the confirmed holder of `id`.
     pub fn is_holder(&self, id: ServerId, incarnation: Incarnation) -> bool {
         self.0.get(&id).is_some_and(|holder| holder.incarnation == incarnation && holder.is_confirmed)
+    }
+
+    /// Returns true if another incarnation than this one may still count as `id`.
+    pub(crate) fn has_unfenced_predecessor(&self, id: ServerId, incarnation: Incarnation) -> bool {
+        !self.is_holder(id, incarnation) && self.excludes(id, Incarnation::NONE)
     }
 
     /// Returns true if both rosters have the same appointment for `id`.
@@ -206,9 +220,10 @@ impl Credentials {
     }
 
     /// Takes an incarnation that no existing copy of the data has, if this server holds `id`.
-    pub(crate) fn renew(&mut self, id: ServerId) {
+    pub(crate) fn renew(&mut self, id: ServerId, renewal: Renewal) {
+        let least = if renewal == Renewal::Takeover { 1 << 40 } else { 1 };
         if let Some(holder) = self.roster.0.get_mut(&id).filter(|holder| holder.incarnation == self.incarnation) {
-            holder.incarnation.renewal = holder.incarnation.renewal.saturating_add(1 + self.process % (1 << 32));
+            holder.incarnation.renewal = holder.incarnation.renewal.saturating_add(least + self.process % (1 << 32));
             self.incarnation = holder.incarnation;
         }
     }
@@ -253,7 +268,8 @@ mod tests {
         let (mut original, mut clone) = (holder(9), holder(9));
         let (mut leaders, successor) = (original.roster.clone(), Credentials::new(1, None).incarnation);
         leaders.appoint(ID, successor, 2);
-        original.renew(ID);
+        original.renew(ID, Renewal::Takeover);
+        (0..3).for_each(|_| clone.renew(ID, Renewal::Incumbent));
         clone.roster.merge(&original.roster);
         assert!(clone.is_displaced(ID) && clone.roster.is_holder(ID, original.incarnation));
         original.roster.merge(&leaders);

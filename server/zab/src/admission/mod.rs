@@ -21,7 +21,7 @@ use crate::leadership::{Leadership, LinkId};
 use crate::membership::Membership;
 use crate::message::{Extension, Message};
 use crate::mutation::{self, Mutation};
-use crate::roster::{Credentials, Incarnation, Roster};
+use crate::roster::{Credentials, Incarnation, Renewal, Roster};
 use corral_proto::{ServerId, Zxid};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -239,8 +239,8 @@ impl Admission {
         if incarnation == rival.incarnation && incarnation != Incarnation::NONE {
             match link {
                 _ if mutation::is_on(Mutation::ClonesKeepTheIncarnation) => {}
-                Some(link) => context.decisions.push(Decision::Send(link, Notice::Renew)),
-                None => context.own.credentials.renew(context.me),
+                Some(link) => context.decisions.push(Decision::Send(link, Notice::Renew(Renewal::Incumbent))),
+                None => context.own.credentials.renew(context.me, Renewal::Incumbent),
             }
         }
     }
@@ -323,36 +323,33 @@ impl Admission {
         }
     }
 
-    /// The roster of `voter`, if it is connected and may witness a transfer. A server that was replaced itself may not. Nor may one
+    /// Returns true if `voter` is connected and may witness a transfer. A server that was replaced itself may not. Nor may one
     /// that is ahead of a new leader: it and the old holder may be the only ones that have a committed write. Nor may one that has
     /// lost writes itself, because it proves nothing about that leader's history.
-    fn witness<'a>(
-        &'a self,
-        context: &'a Context<'_>,
-        incumbents: &BTreeMap<ServerId, LinkId>,
-        voter: ServerId,
-    ) -> Option<&'a Roster> {
+    fn may_witness(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, voter: ServerId) -> bool {
         let (roster, is_established) = (context.roster(), context.leadership.is_established());
         let is_sound =
             |claim: &Claim| claim.has_history_of(voter, roster) || self.has_newest_of_all(context, incumbents);
         if voter == context.me {
             let may_witness = !context.own.credentials.is_displaced(voter) && is_sound(context.own);
-            return (is_established || may_witness).then_some(roster);
+            return is_established || may_witness;
         }
-        let applicant = &self.applicants[incumbents.get(&voter)?];
+        let Some(applicant) = incumbents.get(&voter).map(|link| &self.applicants[link]) else { return false };
         // A server without credentials stores no roster, and must not keep an ensemble from replacing a disk.
-        let Some(claim @ Claim { credentials, history, .. }) = &applicant.claim else { return Some(roster) };
+        let Some(claim @ Claim { credentials, history, .. }) = &applicant.claim else { return true };
         let is_displaced = credentials.was_holder && roster.excludes(voter, credentials.incarnation);
-        let may_witness = match is_established {
+        match is_established {
             // A later epoch shows that this leader has been deposed.
-            true => history.0 <= context.own.history.0 && (!is_displaced || applicant.state == State::Admitted),
+            true => {
+                history.0 <= context.own.history.0
+                    && (applicant.state == State::Admitted || roster.is_holder(voter, credentials.incarnation))
+            }
             false => {
                 !is_displaced
                     && (*history <= context.own.history && is_sound(claim)
                         || !context.membership.ensemble().may_lead(voter))
             }
-        };
-        may_witness.then_some(&credentials.roster)
+        }
     }
 
     /// Returns true if all voters are connected, and none is ahead of this leader. Waiting would then bring no write back. A host that
@@ -378,13 +375,23 @@ impl Admission {
 
     /// Returns true if enough voters are connected to fence the old holder of `id`.
     fn can_fence(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, id: ServerId) -> bool {
-        context.fences(id, |voter| self.witness(context, incumbents, voter).is_some())
+        context.fences(id, |voter| self.may_witness(context, incumbents, voter))
     }
 
-    /// Returns true if enough voters have stored the appointment for `id`.
+    /// Returns true if enough voters have stored the appointment for `id`. A voter whose own predecessor is not fenced yet counts only if
+    /// all have stored it, because the two old holders could form a quorum with any voter that has not.
     fn is_fenced(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, id: ServerId) -> bool {
-        let knows = |roster: &Roster| roster.agrees_on(context.roster(), id);
-        context.fences(id, |voter| self.witness(context, incumbents, voter).is_some_and(knows))
+        let roster = context.roster();
+        let is_so = |voter, holds: &dyn Fn(&Credentials) -> bool| match incumbents.get(&voter) {
+            Some(link) => self.applicants[link].claim.as_ref().is_none_or(|claim| holds(&claim.credentials)),
+            None => voter == context.me && holds(&context.own.credentials),
+        };
+        let knows = |voter| is_so(voter, &|theirs| theirs.roster.agrees_on(roster, id));
+        let all_know = context.membership.ensemble().voters().all(|voter| voter == id || knows(voter));
+        let is_sole = |voter| is_so(voter, &|theirs| !roster.has_unfenced_predecessor(voter, theirs.incarnation));
+        context.fences(id, |voter| {
+            self.may_witness(context, incumbents, voter) && knows(voter) && (all_know || is_sole(voter))
+        })
     }
 
     fn forget_former_holders(&mut self, context: &mut Context<'_>) {
@@ -436,14 +443,7 @@ impl Admission {
                 context.decisions.push(Decision::Forget(id));
             }
             if applicant.was_rival && applicant.claim.is_some() {
-                // Its predecessor may be paused with an unread order to renew. A new appointment outranks that renewal.
-                let own = &mut context.own.credentials;
-                if context.is_leader && own.roster.is_holder(id, incarnation) {
-                    own.roster.appoint(id, incarnation, context.own.history.0);
-                    own.roster.confirm(id, None);
-                    context.decisions.push(Decision::Send(link, Notice::Credentials(own.clone())));
-                }
-                context.decisions.push(Decision::Send(link, Notice::Renew));
+                context.decisions.push(Decision::Send(link, Notice::Renew(Renewal::Takeover)));
             }
             context.decisions.push(Decision::Admit(link, first.clone()));
             State::Admitted

@@ -4,7 +4,7 @@
 //! heartbeat.
 
 use crate::message::Message;
-use crate::roster::{Credentials, Incarnation, Roster, hex};
+use crate::roster::{Credentials, Incarnation, Renewal, Roster, hex};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
@@ -27,8 +27,7 @@ pub(crate) struct Claim {
 impl Claim {
     /// Returns true if this server has everything that was acknowledged under `id`, as far as `roster` shows.
     pub(super) fn has_history_of(&self, id: ServerId, roster: &Roster) -> bool {
-        let is_successor =
-            !roster.is_holder(id, self.credentials.incarnation) && roster.excludes(id, Incarnation::NONE);
+        let is_successor = roster.has_unfenced_predecessor(id, self.credentials.incarnation);
         self.is_declared_new || self.history.0 > 0 && !is_successor && roster.covers_predecessors(id, self.history)
     }
 
@@ -80,7 +79,7 @@ pub(crate) enum Notice {
     /// The sender has stored these credentials.
     Credentials(Credentials),
     /// From a leader: a clone of the learner is running, so it must renew its incarnation.
-    Renew,
+    Renew(Renewal),
     /// From a learner: this process is looking for a leader.
     Sighting(Sighting),
 }
@@ -90,7 +89,8 @@ impl Notice {
         let ping = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
         match self {
             Notice::Credentials(credentials) => ping.with_field(CREDENTIALS, &credentials.to_string()),
-            Notice::Renew => ping.with_field(RENEW, "1"),
+            Notice::Renew(Renewal::Incumbent) => ping.with_field(RENEW, "incumbent"),
+            Notice::Renew(Renewal::Takeover) => ping.with_field(RENEW, "takeover"),
             Notice::Sighting(Sighting { id, process, incarnation, address }) => {
                 ping.with_field(SIGHTING, &format!("{id} {process:x} {incarnation} {address}"))
             }
@@ -103,6 +103,8 @@ impl Notice {
         }
         let credentials = message.field(CREDENTIALS).and_then(Credentials::parse).map(Notice::Credentials);
         let sighting = message.field(SIGHTING).and_then(Sighting::parse).map(Notice::Sighting);
-        credentials.or(sighting).or(message.field(RENEW).map(|_| Notice::Renew))
+        let renewal =
+            message.field(RENEW).map(|it| if it == "takeover" { Renewal::Takeover } else { Renewal::Incumbent });
+        credentials.or(sighting).or(renewal.map(Notice::Renew))
     }
 }

@@ -177,13 +177,34 @@ fn appointed_servers_do_not_witness_for_each_other() {
     assert_eq!(serving(cluster), 5);
 }
 
+/// Otherwise the old hosts would form a quorum with server 3.
+#[test]
+fn two_replacements_are_not_confirmed_while_a_voter_has_stored_neither() {
+    for is_established in [false, true] {
+        let cluster = &mut after_a_write(&[1, 2, 3, 4, 5], &[]);
+        cluster.duplicate(ServerId(2), ServerId(8));
+        start(cluster, &[3, 4, 5]);
+        assert!(!is_established || serving(cluster) == 3);
+        start(cluster, &[8, RESTORED]);
+        let reaches_3 =
+            |cluster: &Cluster, step| matches!(step, Step::Deliver(..)) && cluster.parties(step).0 == ServerId(3);
+        cluster.stabilize(TICK * 2, |cluster, step| !reaches_3(cluster, step), take);
+        let leaders = &cluster.members[&ServerId(5)].disk.credentials.as_ref().unwrap().roster;
+        for (id, host) in [(ServerId(1), RESTORED), (ServerId(2), 8)] {
+            let new = cluster.members[&ServerId(host)].disk.credentials.as_ref().unwrap().incarnation;
+            assert_eq!((leaders.appointed(id), leaders.is_holder(id, new)), (Some(new), false));
+        }
+        assert_eq!(serving(cluster), 5);
+    }
+}
+
 /// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and synchronizations.
 #[test]
 fn writes_are_never_lost_while_hosts_take_turns() {
     let seeds = std::env::var("CORRAL_ZAB_SEEDS").map_or(40, |count| count.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
-        let (mut random, voters) = (SmallRng::seed_from_u64(seed), if seed % 4 == 0 { 5 } else { 3 });
+        let (mut random, voters) = (SmallRng::seed_from_u64(seed), if seed % 4 < 2 { 5 } else { 3 });
         let cluster = &mut if voters == 5 { after_a_write(&[1, 4, 5], &[2, 3]) } else { after_a_write(&[1, 3], &[2]) };
         if voters == 5 {
             cluster.duplicate(ServerId(2), ServerId(8));

@@ -183,7 +183,7 @@ impl Peer {
                 following.exchange.is_mutual = true;
                 self.change_credentials(out, |own| match notice {
                     Notice::Credentials(leaders) => own.roster.merge(&leaders.roster),
-                    Notice::Renew => own.renew(me),
+                    Notice::Renew(renewal) => own.renew(me, renewal),
                     Notice::Sighting(_) => {}
                 });
             }
@@ -191,7 +191,7 @@ impl Peer {
                 self.admit(now, out, |admission, context| match notice {
                     Notice::Credentials(credentials) => admission.update(context, link, credentials),
                     Notice::Sighting(seen) => admission.sight(context, seen),
-                    Notice::Renew => {}
+                    Notice::Renew(_) => {}
                 });
             }
         }
