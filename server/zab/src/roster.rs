@@ -108,6 +108,11 @@ impl Roster {
         !self.is_holder(id, incarnation) && self.excludes(id, Incarnation::NONE)
     }
 
+    /// Returns true if some id may have had another holder.
+    pub(crate) fn has_replacement(&self) -> bool {
+        self.0.values().any(|holder| holder.replaced_at != History::default())
+    }
+
     /// Returns true if both rosters have the same appointment for `id`.
     pub(crate) fn agrees_on(&self, other: &Roster, id: ServerId) -> bool {
         let appointment = |roster: &Roster| roster.0.get(&id).map(|it| (it.generation, it.incarnation.random));

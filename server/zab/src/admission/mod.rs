@@ -76,10 +76,12 @@ impl Context<'_> {
     }
 
     /// Returns true if every quorum in which `id` may take part has another voter for which `has` is true. An id that is a quorum by
-    /// itself cannot be fenced.
+    /// itself cannot be fenced. An observer may be promoted, so it is fenced in the present quorums.
     fn fences(&self, id: ServerId, has: impl Fn(ServerId) -> bool) -> bool {
         self.membership.configurations().map(|it| it.ensemble()).all(|voters| {
-            !voters.is_voter(id) || voters.is_quorum_alone(id) || !voters.is_quorum(|voter| voter == id || !has(voter))
+            self.membership.is_voter(id) && !voters.is_voter(id)
+                || voters.is_quorum_alone(id)
+                || !voters.is_quorum(|voter| voter == id || !has(voter))
         })
     }
 }
@@ -414,8 +416,8 @@ impl Admission {
         claim: &Claim,
     ) -> bool {
         let roster = context.roster();
-        // Elections have a rule of their own for a server that was never synchronized.
-        let is_behind = claim.history.0 > 0 && !claim.has_history_of(id, roster);
+        // Elections have a rule of their own for a server without a history. It trusts votes, which a replaced host may send.
+        let is_behind = (claim.history.0 > 0 || roster.has_replacement()) && !claim.has_history_of(id, roster);
         roster.is_holder(id, claim.credentials.incarnation)
             && (!is_behind || context.leadership.is_established() || self.can_fence(context, incumbents, id))
     }

@@ -13,6 +13,14 @@ use std::cell::Cell;
 
 /// The host that has the id of server 1, and its data from before the write.
 const RESTORED: i64 = 9;
+const EMPTY: i64 = 7;
+
+/// Adds the host [`EMPTY`] with this id.
+fn add_empty(cluster: &mut Cluster, voters: i64, id: i64) {
+    let new = Cluster::new(&Vec::from_iter(1..=voters), &[], &[], PeerOptions::new(ServerId(0), TICK));
+    cluster.members.insert(ServerId(EMPTY), new.members[&ServerId(id)].clone());
+    cluster.identify(ServerId(EMPTY));
+}
 
 fn take(cluster: &mut Cluster, step: Step) {
     cluster.take(step, &mut Run::default());
@@ -198,6 +206,44 @@ fn two_replacements_are_not_confirmed_while_a_voter_has_stored_neither() {
     }
 }
 
+#[test]
+fn an_empty_holder_does_not_trust_the_vote_of_a_replaced_host() {
+    let cluster = &mut after_a_write(&[1, 3], &[2]);
+    start(cluster, &[3, 2, RESTORED]);
+    assert_eq!(serving(cluster), 3);
+    crash(cluster, &[2]);
+    take(cluster, Step::Propose(ServerId(3)));
+    assert_eq!((serving(cluster), cluster.committed.len()), (2, 2));
+    crash(cluster, &[3, RESTORED]);
+    add_empty(cluster, 3, 3);
+    start(cluster, &[RESTORED, 2, EMPTY]);
+    // Server 2 connects last, so that it stores the transfer before its synchronization begins.
+    cluster.stabilize(TICK, |_, step| !matches!(step, Step::Connect(ServerId(2), _)), take);
+    cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
+    crash(cluster, &[RESTORED, 2, EMPTY]);
+    assert!(cluster.members[&ServerId(EMPTY)].disk.credentials.as_ref().unwrap().was_holder);
+    start(cluster, &[1, 2, EMPTY]);
+    assert_eq!(serving(cluster), 0);
+}
+
+/// The other side may promote the old observer.
+#[test]
+fn a_leader_that_is_cut_off_confirms_no_observer() {
+    let cluster = &mut Cluster::new(&[1, 2, 3], &[4], &[], PeerOptions::new(ServerId(0), TICK));
+    (1..=4).for_each(|id| cluster.identify(ServerId(id)));
+    start(cluster, &[1, 2, 3, 4]);
+    assert_eq!(serving(cluster), 4);
+    crash(cluster, &[4]);
+    cluster.duplicate(ServerId(4), ServerId(RESTORED));
+    start(cluster, &[RESTORED]);
+    let is_cut = |cluster: &Cluster, step| matches!(step, Step::Deliver(..)) && cluster.parties(step).0 < ServerId(3);
+    cluster.stabilize(TICK * 2, |cluster, step| !is_cut(cluster, step), take);
+    let is_holder =
+        |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
+    assert!(cluster.peer(ServerId(RESTORED)).unwrap().serves() && !is_holder(cluster));
+    assert!(serving(cluster) == 4 && is_holder(cluster));
+}
+
 /// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and synchronizations.
 #[test]
 fn writes_are_never_lost_while_hosts_take_turns() {
@@ -210,10 +256,8 @@ fn writes_are_never_lost_while_hosts_take_turns() {
             cluster.duplicate(ServerId(2), ServerId(8));
             cluster.member(ServerId(8)).options.me = ServerId(5);
         }
-        let empty = Cluster::new(&Vec::from_iter(1..=voters), &[], &[], cluster.members[&ServerId(1)].options);
         if seed % 3 == 0 {
-            cluster.members.insert(ServerId(7), empty.members[&ServerId(1)].clone());
-            cluster.identify(ServerId(7));
+            add_empty(cluster, voters, 1);
         }
         let hosts: Vec<i64> = cluster.members.keys().map(|id| id.0).collect();
         let switch = |cluster: &mut Cluster, host, is_up| match (cluster.peer(ServerId(host)).is_some(), is_up) {

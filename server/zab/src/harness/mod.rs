@@ -320,6 +320,7 @@ impl Cluster {
             Step::Connect(_, succeeds) => {
                 let (to, _) = self.member(id).dials.take().expect("it dials");
                 let link = succeeds.then(|| self.connect(to, id, run));
+                let to = self.members[&to].options.me;
                 self.call(id, run, |peer, out| peer.dialed(now, to, link, out));
             }
             Step::Deliver(link, end) => {
