@@ -156,3 +156,10 @@ fn a_steady_run_recommends_the_disk_that_keeps_its_speed() {
         Simulation::new("/a /b --steady 30s", &[(Model::Throttled, 0.001), (Model::Constant, 0.003)], false).run(1);
     assert_eq!((report.tables[0].rows[0].cell, report.advice.unwrap().cell), (0, 1));
 }
+
+#[test]
+fn the_luckiest_mode_of_a_freezing_disk_does_not_win() {
+    let specs = [[(Model::Freezes, 0.0003); 6], [(Model::Constant, 0.002); 6]].concat();
+    let mut simulation = Simulation::new("--log-dir /a --log-dir /b --load 1x1 --duration 400ms", &specs, true);
+    assert!((0..5).all(|seed| simulation.run(seed).advice.unwrap().cell >= 6));
+}

@@ -9,12 +9,15 @@
 use serde::Serialize;
 use std::fmt::Display;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Seek, Write};
-use std::os::unix::fs::MetadataExt;
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// Version of the JSON reports. It grows when a name goes away or changes its meaning, not when one is added.
 pub(crate) const SCHEMA: u64 = 1;
+
+/// A checkpoint overwrites at most so many bytes of the previous file with spaces.
+const PADDING_MAX: u64 = 16 << 20;
 
 /// A path as a report has it. JSON is text, and a path can be anything.
 pub(crate) fn as_text(path: &Path) -> PathBuf {
@@ -48,9 +51,12 @@ impl Output {
     /// Saves the report so far if the JSON goes to a regular file. The final write reports any error.
     pub(crate) fn checkpoint<T: Serialize>(&self, report: impl FnOnce() -> T) {
         if let Json::File(_, file) = &self.0
-            && file.metadata().is_ok_and(|metadata| metadata.is_file())
+            && let Some(old) = file.metadata().ok().filter(fs::Metadata::is_file)
         {
-            let _ = overwrite(file, &serde_json::to_vec(&report()).expect("a report is JSON"));
+            // The file is overwritten in place, so that a kill never finds it empty.
+            let mut json = serde_json::to_vec(&report()).expect("a report is JSON");
+            json.resize(json.len().max(old.len().min(PADDING_MAX) as usize), b' ');
+            let _ = file.write_all_at(&json, 0).and_then(|()| file.set_len(json.len() as u64));
         }
     }
 
@@ -109,7 +115,6 @@ pub(crate) fn create(file: &Path) -> Result<File, String> {
 pub(crate) fn overwrite(mut file: &File, bytes: &[u8]) -> io::Result<()> {
     if file.metadata()?.is_file() {
         file.set_len(0)?; // Pipes and devices have no length.
-        file.rewind()?;
     }
     file.write_all(bytes)
 }

@@ -10,8 +10,10 @@ use std::time::Instant;
 
 /// Throttling in this share of the periods can determine the p99.
 const THROTTLED_SHARE: f64 = 0.01;
-/// I/O comes in bursts, so it is delayed well before its average reaches the limit.
-const IO_SHARE: f64 = 0.5;
+/// Each I/O limit, its counters in both versions of cgroups, and the share of it from which requests are likely to be delayed.
+/// Bytes come in bursts, when a segment is preallocated.
+const IO_LIMITS: [(&str, &str, &str, f64); 2] =
+    [("wiops", "wios", "io_serviced", 0.8), ("wbps", "wbytes", "io_service_bytes", 0.5)];
 
 /// For each quota, its usage so far and the usage from which it distorts a measurement. Both only grow.
 type Counters = BTreeMap<String, (f64, f64)>;
@@ -49,14 +51,14 @@ fn read(root: &Root, seconds: f64) -> Counters {
         }
         for limits in io_limits(read) {
             let device = limits.split(' ').next().unwrap_or_default();
-            for (limit, usage, file) in [("wiops", "wios", "io_serviced"), ("wbps", "wbytes", "io_service_bytes")] {
+            for (limit, usage, file, share) in IO_LIMITS {
                 let version_2 = || value(field(&read("io.stat")?, device)?, usage);
                 let version_1 = || {
                     field(&read(&format!("blkio.throttle.{file}_recursive"))?, &format!("{device} Write"))?.parse().ok()
                 };
                 let Some(rate) = value(&limits, limit) else { continue };
                 let used = version_2().or_else(version_1).unwrap_or(0.0);
-                counters.insert(format!("I/O quota ({device} {limit}={rate})"), (used, rate * seconds * IO_SHARE));
+                counters.insert(format!("I/O quota ({device} {limit}={rate})"), (used, rate * seconds * share));
             }
         }
     }

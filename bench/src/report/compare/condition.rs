@@ -17,11 +17,13 @@ pub(crate) enum Metric {
     P99,
     CorrectedP99,
     P99_9,
+    /// It only serves as a bound.
+    Max,
     Ops,
 }
 
 impl Metric {
-    /// All of them, in the order of the table.
+    /// Those that are compared, in the order of the table.
     pub(crate) const ALL: [Metric; 6] =
         [Metric::P50, Metric::P90, Metric::P99, Metric::CorrectedP99, Metric::P99_9, Metric::Ops];
 }
@@ -34,6 +36,7 @@ impl fmt::Display for Metric {
             Metric::P99 => "p99",
             Metric::CorrectedP99 => "corrected-p99",
             Metric::P99_9 => "p99.9",
+            Metric::Max => "max",
             Metric::Ops => "ops",
         })
     }
@@ -54,9 +57,10 @@ impl Condition {
         self.excess(change.ratio) > 0.0 && change.is_certain()
     }
 
-    /// True if a ratio is not beyond twice the limit.
+    /// True if a ratio is not beyond twice the limit. Twice a decrease by 50 % is one by 75 %.
     pub(crate) fn tolerates(&self, ratio: f64) -> bool {
-        self.excess(ratio) <= self.percent.abs()
+        let remaining = if self.is_above { 1.0 } else { (1.0 + self.percent / 100.0).clamp(0.0, 1.0) };
+        self.excess(ratio) <= self.percent.abs() * remaining
     }
 
     /// By how many percentage points a ratio is beyond the limit.
@@ -110,6 +114,8 @@ mod tests {
         assert!(condition.holds(&change(1.2, Some((1.05, 1.3)))));
         assert!(!condition.holds(&change(1.2, Some((0.9, 1.5)))) && !condition.holds(&change(1.05, Some((1.01, 1.1)))));
         assert!(!condition.holds(&change(9.0, None)), "without repeats, any change can be chance");
+        let half: Condition = "ops < -50%".parse().unwrap();
+        assert_eq!([0.3, 0.2].map(|ratio| half.tolerates(ratio)), [true, false]);
         let less: Condition = "ops < -5%".parse().unwrap();
         assert!(less.holds(&change(0.9, Some((0.8, 0.95)))) && !less.holds(&change(1.1, Some((1.05, 1.2)))));
     }

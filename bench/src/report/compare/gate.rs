@@ -3,8 +3,9 @@
 //! **Invariants**: no I/O. The gate fails closed: it passes only if all runs are valid, and every condition is refuted for every cell.
 
 use super::condition::{Condition, Metric};
-use super::subjects::{Line, Subject};
+use super::subjects::{Line, Metrics, Subject};
 use crate::cli::table::printable;
+use crate::commands::disks::analysis::rule::MATERIAL;
 use crate::statistics::median;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -45,7 +46,13 @@ impl Gate<'_> {
             }) {
                 return Err(format!("\"{condition}\" cannot be decided: it needs at least four repeats on each side"));
             }
-            let reason = |it| Some(format!("{condition}{}: {}", place(it), self.why_not_refuted(condition, it)?));
+            let reason = |it| {
+                Some(format!(
+                    "{condition}{}: {}",
+                    place(it),
+                    self.why_not_refuted(condition, it).or_else(|| new_stalls(condition, it))?
+                ))
+            };
             reasons.extend(self.subjects.iter().filter_map(reason));
         }
         Ok(match &reasons[..] {
@@ -71,7 +78,10 @@ impl Gate<'_> {
         // Stalls in a few rounds change the percentile of the run, but not that of the typical round.
         let overall = median(after.shown.clone()) / median(before.shown.clone());
         let (low, high) = (low.min(overall), high.max(overall));
-        let is_refuted = condition.excess(change.ratio) <= 0.0 && condition.tolerates(low) && condition.tolerates(high);
+        let is_refuted = condition.excess(change.ratio) <= 0.0
+            && condition.excess(overall) <= 0.0
+            && condition.tolerates(low)
+            && condition.tolerates(high);
         (!is_refuted).then(|| {
             format!(
                 "the change may be anywhere from {} to {}; use more runs or a higher limit",
@@ -80,6 +90,18 @@ impl Gate<'_> {
             )
         })
     }
+}
+
+/// Says so if a closed loop has new stalls that its p99 hides, even if they are too rare to be significant.
+fn new_stalls(condition: &Condition, Subject { before, after, .. }: &Subject) -> Option<String> {
+    let highest = |metrics: &Metrics, metric| metrics.get(&metric)?.shown.iter().copied().reduce(f64::max);
+    // Reports of earlier versions have no corrected p99, but it was at most their maximum.
+    let ratio = highest(after, Metric::CorrectedP99)?
+        / highest(before, Metric::CorrectedP99).or(highest(before, Metric::Max))?;
+    let matters = condition.metric == Metric::P99 && ratio >= MATERIAL && !condition.tolerates(ratio);
+    matters.then(|| {
+        format!("stalls changed the corrected p99 by {}; repeat the runs to see whether they recur", percent(ratio))
+    })
 }
 
 /// The change that makes a condition hold, if there is one.

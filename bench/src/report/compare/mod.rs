@@ -44,7 +44,7 @@ use workloads::Workload;
                   A condition compares the change in p50, p90, p99, p99.9 or ops (per second) with a limit: 'p99 \
                   > 10%' or 'ops < -5%'. It holds if the change is beyond the limit and statistically significant. It is \
                   refuted if the change is within the limit, and its confidence interval excludes twice the limit. \
-                  Reports of `disks` also have corrected-p99, which counts stalls by their duration; a condition on \
+                  Closed loops also have corrected-p99, which counts stalls by their duration; a condition on \
                   the p99 also holds if it holds for that.\n\n\
                   Exit codes: 0 if every condition is refuted for every cell, 1 if one holds, 2 for invalid files or \
                   options or too few repeats, and 3 if the gate cannot decide: a run is invalid, a cell or a \
@@ -178,7 +178,7 @@ impl Comparison {
         }
         alone.extend(is.into_keys().map(|name| format!("only after: {name}")));
         if both.is_empty() {
-            let why = gaps.first().map_or(String::new(), |why| format!(": {why}"));
+            let why = gaps.last().map_or(String::new(), |why| format!(": {why}"));
             return Err(format!("the reports have no configuration in common{why}"));
         }
         gaps.extend(alone.iter().map(|name| format!("a cell was measured {name}")));
@@ -293,6 +293,10 @@ mod tests {
             (verdict(same, |_| ()), "Pass"),
             (verdict((54_000.0, 60_000.0), no_p99), "Fail(\"p99 > 100% holds: at least +2"),
             (verdict((200.0, 250_000.0), |_| ()), "Fail(\"p99 > 100% holds: +"),
+            (
+                verdict(same, |it| it.tables[0].rows[1].figures.corrected_p99_us = Some(5e5)),
+                "Undecided(\"p99 > 100% in 1x1: /b: stalls changed",
+            ),
             (verdict(same, no_p99), "Undecided(\"p99 > 100% in 1x1: /b: a run has no p99"),
             (verdict(same, |it| it.tables[0].rows.truncate(1)), "Undecided(\"a cell was measured only before: 1x1: /b"),
             (

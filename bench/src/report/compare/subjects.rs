@@ -82,7 +82,11 @@ fn figures(file: &Saved) -> Vec<Figure> {
             let it = &load.latency_us;
             let latencies =
                 [(Metric::P50, it.p50), (Metric::P90, it.p90), (Metric::P99, it.p99), (Metric::P99_9, it.p99_9)];
-            let all = latencies.into_iter().chain([(Metric::Ops, Some(load.ops_per_s))]);
+            let all = latencies.into_iter().chain([
+                (Metric::CorrectedP99, load.corrected_p99_us),
+                (Metric::Max, it.max),
+                (Metric::Ops, Some(load.ops_per_s)),
+            ]);
             all.map(|(metric, shown)| single(metric, shown)).collect()
         }
         Figures::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],
@@ -97,6 +101,7 @@ fn figures(file: &Saved) -> Vec<Figure> {
                     (Metric::P50, Some(row.figures.p50_us), row.rounds.p50_us.clone()),
                     (Metric::P99, row.figures.p99_us, p99s_us.unwrap_or_default()),
                     (Metric::CorrectedP99, row.figures.corrected_p99_us, row.rounds.corrected_p99_us.clone()),
+                    (Metric::Max, Some(row.figures.max_us), Vec::new()),
                     (Metric::P99_9, row.figures.p99_9_us, Vec::new()),
                     (Metric::Ops, Some(row.figures.ops_per_s), row.rounds.ops_per_s.clone()),
                 ]

@@ -11,6 +11,7 @@ use crate::commands::disks::analysis::rule::{Evidence, Gap, MATERIAL};
 use crate::commands::disks::plan::Criterion;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::{DisksReport, Row, Table};
+use crate::host::zfs::device_or_pool;
 use crate::statistics::Ratio;
 
 /// The loads after the first one that get a sentence.
@@ -38,8 +39,14 @@ impl Conclusion {
             (None, None) if report.has_figures() => only("No durable configuration was measured"),
             (None, None) => only("Nothing was measured"),
         };
-        // Throttling would look like a change of the disk.
+        let best = report
+            .deciding_tables()
+            .first()
+            .and_then(|table| table.winner.filter(|_| subject.is_none() && report.eligible(table).len() > 1));
+        conclusion.details.extend(best.map(|cell| format!("Of the others, {} ranks first.", writer.name(cell))));
+        // Throttling or a crash would look like a change of the disk.
         let series = report.time_series.iter().filter(|_| report.tables.iter().all(|table| table.limit.is_none()));
+        let series = series.filter(|it| report.failures.iter().all(|failure| failure.cell != it.cell));
         conclusion.details.extend(series.map(|it| format!("{} at {}: {}.", writer.name(it.cell), it.load, it.summary)));
         let hosts: Vec<String> = report.hosts.iter().map(|host| host.name.clone()).collect();
         conclusion
@@ -164,7 +171,16 @@ impl Writer<'_> {
     /// Whether snapshots need a disk of their own, if the run has measured the log of `cell` with and without one.
     fn snapshots(&self, cell: usize) -> Option<String> {
         let cells = &self.report.cells;
-        let is_shared = |cell: usize| cells[cell].log_dirs.contains(&cells[cell].data_dir);
+        let device =
+            |dir| self.report.dir_reports.iter().find(|it| it.dir == dir)?.file_system.as_ref().map(device_or_pool);
+        // How far the snapshots are from the log: on another device, or at least in another directory.
+        let distance = |cell: usize| {
+            let (log, data) = (
+                cells[cell].log_dirs.first().unwrap_or(&cells[cell].data_dir).as_path(),
+                cells[cell].data_dir.as_path(),
+            );
+            (device(log) != device(data), log != data)
+        };
         let tables =
             self.report.tables.iter().filter(|table| table.noise == Noise::Snapshots.name() && table.limit.is_none());
         let pairs = tables.filter_map(|table| {
@@ -176,11 +192,12 @@ impl Writer<'_> {
                 .eligible(table)
                 .into_iter()
                 .filter(is_twin)
-                .find(|row| is_shared(row.cell) != is_shared(cell))?;
-            let (shared, separate) =
-                if is_shared(cell) { (table.row(cell)?, other) } else { (other, table.row(cell)?) };
+                .filter(|row| distance(row.cell) != distance(cell))
+                .min_by_key(|row| distance(row.cell).0 == distance(cell).0)?;
+            let is_shared = distance(cell) < distance(other.cell);
+            let (shared, separate) = if is_shared { (table.row(cell)?, other) } else { (other, table.row(cell)?) };
             let helps = self.report.rule(table).best(vec![shared, separate]).iter().all(|row| row.cell != shared.cell);
-            Some((helps && !is_shared(cell), table, shared, separate))
+            Some((helps && !is_shared, table, shared, separate))
         });
         let (helps, table, shared, separate) = pairs.min_by_key(|(helps, ..)| !helps)?;
         Some(format!(

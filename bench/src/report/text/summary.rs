@@ -239,7 +239,7 @@ mod tests {
                 let text = summary(&report);
                 assert!(text.contains("\n* Corral in A ") && text.contains("\n  ZooKeeper in A "), "{text}");
                 assert_eq!(text.contains(" more; see --verbose"), warnings > 0, "{text}");
-                assert_eq!(text.contains(" more rows"), loads > 1, "{text}");
+                assert_eq!(text.contains(" more rows"), loads > 1 || warnings > 0, "{text}");
             }
         }
     }

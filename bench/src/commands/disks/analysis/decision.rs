@@ -12,6 +12,7 @@ use super::hosts::{avoidable_slow_disk, slow_disks_of};
 use super::ranking::Table;
 use super::report::DisksReport;
 use super::rule::{Evidence, Gap, MATERIAL, Rule};
+use super::steady::TimeSeries;
 use crate::commands::disks::plan::once;
 use crate::statistics::median;
 
@@ -84,6 +85,12 @@ impl DisksReport {
         // Failed writes are not in the latencies, so a cell could win with them.
         let mut figures = self.tables.iter().filter_map(|table| Some(&table.row(cell)?.figures));
         let errors = figures.find(|it| it.errors > it.writes / 100);
+        // A disk that still has its burst credits must not be compared with one that has run out of them.
+        let is_cut_short = |it: &TimeSeries| {
+            it.cell == cell && self.time_series[0].cell != cell && it.seconds() < 0.9 * self.time_series[0].seconds()
+        };
+        let failure =
+            failure.or(self.time_series.iter().any(is_cut_short).then(|| "its load was cut short".to_owned()));
         failure.or(errors.map(|it| format!("{} writes failed, and {} succeeded", it.errors, it.writes)))
     }
 

@@ -117,7 +117,7 @@ impl Standing {
         match self {
             Standing::Best => ('*', "best"),
             Standing::AsGood => ('=', "not significantly slower"),
-            Standing::StallsMore => ('~', "not slower, but stalls more"),
+            Standing::StallsMore => ('~', "stalls more"),
             Standing::Excluded => ('x', "ruled out"),
             Standing::NotDurable => ('!', "not durable"),
             Standing::Alone | Standing::Other => (' ', ""),
@@ -166,7 +166,8 @@ impl Table {
     pub(crate) fn rule(&self, cells: &[CellReport], criterion: Criterion, tables: usize) -> Rule<'_> {
         // A saved report may contain anything.
         let load = self.load.parse().unwrap_or(Load::Open(1.0));
-        Rule { criterion, load, rows: self.durable(cells).collect(), tables }
+        let disks = cells.iter().filter_map(|cell| cells.iter().position(|first| first.shares_dirs(cell))).collect();
+        Rule { criterion, load, disks, rows: self.durable(cells).collect(), tables }
     }
 
     /// Applies the rule.

@@ -46,6 +46,8 @@ pub(crate) struct Rule<'a> {
     pub load: Load,
     /// The durable cells under this load.
     pub rows: Vec<&'a Row>,
+    /// For each cell, a number that it shares with the cells in the same directories.
+    pub disks: Vec<usize>,
     /// The number of loads and scenes in the run.
     pub tables: usize,
 }
@@ -69,7 +71,7 @@ impl<'a> Rule<'a> {
     /// The best-supported metric in which `row` is materially worse than `other`.
     pub(crate) fn gap(&self, row: &Row, other: &Row) -> Option<Gap> {
         let gaps = [Criterion::Mean, Criterion::P99].into_iter().filter_map(|it| self.gap_in(it, row, other));
-        gaps.max_by_key(|gap| gap.evidence)
+        gaps.max_by_key(|gap| (gap.criterion >= self.criterion, gap.evidence))
     }
 
     /// `None` unless `row` is materially worse. The test is McNemar's: it counts the rounds in which only one of the two
@@ -86,9 +88,17 @@ impl<'a> Rule<'a> {
         let (agree, disagree) = (count(own, others), count(others, own));
         let cells = self.rows.len().max(2);
         let p_value = sign_test(agree, disagree) * (cells * (cells - 1) / 2) as f64;
+        // A disk that stalls does so in all its cells, so their rounds are pooled. Otherwise its luckiest cell would win.
+        let [own_disk, other_disk] = [row, other].map(|it| self.disks[it.cell]);
+        let cells_on = |disk| {
+            self.rows.iter().filter(move |it| self.disks[it.cell] == disk).filter_map(|it| metric(criterion, it))
+        };
+        let pairs = cells_on(own_disk).zip(cells_on(other_disk));
+        let pooled = pairs.fold((0, 0), |sum, ((_, a), (_, b))| (sum.0 + count(a, b), sum.1 + count(b, a)));
+        let is_repeated = p_value.min(sign_test(pooled.0, pooled.1)) <= REPEATED;
         let evidence = match () {
             () if p_value * (2 * self.tables) as f64 <= TAIL_ERROR => Evidence::Significant,
-            () if p_value <= REPEATED || agree == own.len().min(others.len()) => Evidence::Repeated,
+            () if is_repeated || agree == own.len().min(others.len()) => Evidence::Repeated,
             () => Evidence::Weak,
         };
         Some(Gap { criterion, worse_us, better_us, evidence })
@@ -138,12 +148,13 @@ fn metric(criterion: Criterion, Row { figures, rounds, .. }: &Row) -> Option<(f6
 /// The probability that a fair coin disagrees at most so often.
 fn sign_test(agree: usize, disagree: usize) -> f64 {
     let all = agree + disagree;
-    let first = 0.5_f64.powi(all as i32);
+    // Logarithms keep thousands of rounds from underflowing.
+    let first = 0.5_f64.log2() * all as f64;
     let terms = (1..=disagree).scan(first, |term, nth| {
-        *term *= (all + 1 - nth) as f64 / nth as f64;
+        *term += ((all + 1 - nth) as f64 / nth as f64).log2();
         Some(*term)
     });
-    first + terms.sum::<f64>()
+    [first].into_iter().chain(terms).map(f64::exp2).sum()
 }
 
 #[cfg(test)]
@@ -160,7 +171,7 @@ mod tests {
             (0..10).for_each(|nth| series.add(round(&latencies[..=usize::from(nth < rounds)])));
             series.row(cell, load).unwrap()
         });
-        let rule = Rule { criterion, load, rows: rows.iter().collect(), tables: 1 };
+        let rule = Rule { criterion, load, rows: rows.iter().collect(), disks: vec![0, 1], tables: 1 };
         rule.best(rule.rows.clone()).iter().map(|row| row.cell).collect()
     }
 
@@ -179,6 +190,9 @@ mod tests {
 
     #[test]
     fn the_sign_test_is_binomial() {
-        assert_eq!([sign_test(0, 0), sign_test(3, 0), sign_test(8, 2)], [1.0, 0.125, 56.0 / 1024.0]);
+        assert_eq!(
+            [sign_test(0, 0), sign_test(3, 0), (sign_test(8, 2) * 1024.0).round(), sign_test(900, 1_100).round()],
+            [1.0, 0.125, 56.0, 1.0]
+        );
     }
 }

@@ -89,6 +89,11 @@ impl TimeSeries {
         }
     }
 
+    /// The measured time.
+    pub(super) fn seconds(&self) -> f64 {
+        self.phases.last().map_or(0.0, |phase| phase.until_s)
+    }
+
     /// The table of its phases.
     pub(crate) fn table(&self, name: &str) -> String {
         let mut table = Table::new();

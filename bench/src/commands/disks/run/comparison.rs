@@ -143,9 +143,13 @@ impl<'a> Comparison<'a> {
             }
             for at in order {
                 self.visit(at, pass, round, live.as_deref(), measure);
+                if self.plan.is_steady {
+                    self.end_pass(pass);
+                    checkpoint(self);
+                }
                 live.iter_mut().filter(|_| is_main && self.rounds == 0).for_each(|live| self.show(live));
             }
-            if self.plan.is_steady || !self.stop.load(Relaxed) {
+            if !self.plan.is_steady && !self.stop.load(Relaxed) {
                 self.end_pass(pass);
                 checkpoint(self);
                 live.iter_mut().filter(|_| is_main).for_each(|live| self.show(live));
@@ -172,14 +176,19 @@ impl<'a> Comparison<'a> {
                 (!self.stop.load(Relaxed)).then(|| testbed.why_unusable(cell).unwrap_or(why))
             };
             *failed = attempt();
-            if failed.is_some() && !self.plan.is_steady && testbed.why_unusable(cell).is_none() && attempt().is_none() {
+            if failed.is_some()
+                && !self.plan.is_steady
+                && testbed.why_unusable(cell).is_none()
+                && attempt().is_none()
+                && !self.stop.load(Relaxed)
+            {
                 self.retries.extend(failed.take().map(|why| Failure::new(*index, *scene, why)));
             }
         }
         live.inspect(|live| live.visited());
     }
 
-    /// Adds the results of a complete pass.
+    /// Adds the results of a complete pass, or those so far of a steady one.
     fn end_pass(&mut self, pass: &Pass) {
         for entry in &mut self.entries {
             for (load, measurement) in pass.loads.clone().zip(entry.pending.drain(..)) {
@@ -190,7 +199,7 @@ impl<'a> Comparison<'a> {
                 self.disturbed += usize::from(measurement.was_disturbed);
             }
         }
-        self.rounds += usize::from(pass.loads.start == 0);
+        self.rounds = self.rounds.max(pass.round + 1);
     }
 
     /// Shows how the cells do under the main load, the current pass included.

@@ -35,6 +35,7 @@ use crate::host::origin::Record;
 use crate::host::placement::Placement;
 use crate::host::storage::Storage;
 use crate::statistics::histogram::histogram;
+use crate::statistics::latencies::{Distribution, Weight, counts, p99_and_mean_us};
 use crate::statistics::omission::StalledTime;
 use crate::statistics::{percentiles, tenths};
 use corral_engine::disk::filesystem::FileSystem;
@@ -289,6 +290,8 @@ pub(crate) struct LoadReport {
     pub steadiness: Option<Steadiness>,
     /// In a closed loop: the time that requests spent in stalls, which the percentiles do not show.
     pub stalled_time: Option<StalledTime>,
+    /// In a closed loop: the p99 with stalls counted by their duration.
+    pub corrected_p99_us: Option<f64>,
     /// What happened in the servers meanwhile ([`crate::commands::load::events`]).
     pub events: Vec<Event>,
     /// The environment of the run.
@@ -393,6 +396,8 @@ impl Outcome {
             servers,
             steadiness: Steadiness::of(&moments, seconds, !is_open),
             stalled_time: (!is_open).then(|| StalledTime::of(&all)),
+            corrected_p99_us: (!is_open && !all.is_empty())
+                .then(|| p99_and_mean_us(&[Distribution::new(&counts(&all))], Weight::Duration).0),
             intervals: moments,
             events,
             environment,

@@ -61,9 +61,9 @@ impl Kind {
         matches!(self, Kind::Outage | Kind::Errors | Kind::Server)
     }
 
-    /// True if the load generator was the limit.
+    /// True if the load generator or its host was the limit.
     pub(crate) fn is_generators(self) -> bool {
-        matches!(self, Kind::GeneratorBusy | Kind::GeneratorLate)
+        matches!(self, Kind::GeneratorBusy | Kind::GeneratorLate | Kind::Quota)
     }
 }
 
