@@ -4,7 +4,7 @@
 //! Of several links with one id, the *incumbent* is the appointed one, or else the oldest. The others wait until its link ends. So a
 //! duplicate cannot evict a working member, and a restarted member takes over as soon as its dead link is noticed.
 //!
-//! An id is transferred at once if its holder is unknown, as in a new or just upgraded ensemble, or if the operator has declared the
+//! A voter's id is transferred at once if its holder is unknown, as in a new or just upgraded ensemble, or if the operator has declared the
 //! server new. An observer master only keeps the links stable, because observers do not count.
 //!
 //! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its id. So a
@@ -303,7 +303,10 @@ impl Admission {
             return;
         }
         let is_vacant = !roster.excludes(id, Incarnation::NONE) && !roster.is_predecessor(id, last);
-        let is_immediate = is_vacant || claim.is_declared_new || mutation::is_on(Mutation::AnyServerMayUseAnId);
+        // Only a voter may be needed for a quorum before the others have stored its id.
+        let is_immediate = is_vacant && context.membership.is_voter(id)
+            || claim.is_declared_new
+            || mutation::is_on(Mutation::AnyServerMayUseAnId);
         if roster.appointed(id) != Some(incarnation) {
             if !is_immediate && !self.can_fence(context, incumbents, id) {
                 return Probe::IdTransferWaits.hit();
@@ -451,8 +454,9 @@ impl Admission {
             State::Admitted
         } else if let Some(unconfirmed) = unconfirmed.filter(|_| warn_at.is_some_and(|at| at <= context.now)) {
             tracing::warn!(
-                "server {id} at {address} is not admitted yet: server {unconfirmed} is not confirmed as the holder of its id, so \
-                 it needs a quorum of the other voters. Start the missing ones; if server {unconfirmed} was replaced, stop it"
+                "server {id} at {address} is not admitted yet: server {unconfirmed} is not confirmed as the holder of its id, or \
+                 has not been synchronized yet, so it needs a quorum of the other voters. Start the missing ones, and stop any host \
+                 that was replaced"
             );
             State::Waiting(first.clone(), None)
         } else {

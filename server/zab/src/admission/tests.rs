@@ -229,19 +229,22 @@ fn an_empty_holder_does_not_trust_the_vote_of_a_replaced_host() {
 /// The other side may promote the old observer.
 #[test]
 fn a_leader_that_is_cut_off_confirms_no_observer() {
-    let cluster = &mut Cluster::new(&[1, 2, 3], &[4], &[], PeerOptions::new(ServerId(0), TICK));
-    (1..=4).for_each(|id| cluster.identify(ServerId(id)));
-    start(cluster, &[1, 2, 3, 4]);
-    assert_eq!(serving(cluster), 4);
-    crash(cluster, &[4]);
-    cluster.duplicate(ServerId(4), ServerId(RESTORED));
-    start(cluster, &[RESTORED]);
-    let is_cut = |cluster: &Cluster, step| matches!(step, Step::Deliver(..)) && cluster.parties(step).0 < ServerId(3);
-    cluster.stabilize(TICK * 2, |cluster, step| !is_cut(cluster, step), take);
-    let is_holder =
-        |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
-    assert!(cluster.peer(ServerId(RESTORED)).unwrap().serves() && !is_holder(cluster));
-    assert!(serving(cluster) == 4 && is_holder(cluster));
+    for first in [&[1, 2, 3, 4][..], &[1, 2, 3]] {
+        let cluster = &mut Cluster::new(&[1, 2, 3], &[4], &[], PeerOptions::new(ServerId(0), TICK));
+        (1..=4).for_each(|id| cluster.identify(ServerId(id)));
+        start(cluster, first);
+        assert_eq!(serving(cluster), first.len());
+        crash(cluster, &first[3..]);
+        cluster.duplicate(ServerId(4), ServerId(RESTORED));
+        start(cluster, &[RESTORED]);
+        let is_cut =
+            |cluster: &Cluster, step| matches!(step, Step::Deliver(..)) && cluster.parties(step).0 < ServerId(3);
+        cluster.stabilize(TICK * 2, |cluster, step| !is_cut(cluster, step), take);
+        let is_holder =
+            |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
+        assert!(cluster.peer(ServerId(RESTORED)).unwrap().serves() && !is_holder(cluster));
+        assert!(serving(cluster) == 4 && is_holder(cluster));
+    }
 }
 
 /// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and synchronizations.
