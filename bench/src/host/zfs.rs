@@ -22,7 +22,13 @@ pub(crate) fn device_or_pool(system: &FileSystem) -> &str {
 
 /// What a report cannot know about a dataset.
 pub(crate) fn warning(system: &FileSystem) -> Option<String> {
-    (system.kind == "zfs").then(|| format!("{} is on ZFS, whose disks and write caches are not inspected; it is not durable if `zfs get sync {}` says disabled", system.dir, system.device))
+    (system.kind == "zfs").then(|| {
+        format!(
+            "{} is on ZFS, whose disks and write caches are not inspected; it is not durable if \
+             `zfs get sync {}` says disabled",
+            system.dir, system.device
+        )
+    })
 }
 
 #[cfg(test)]

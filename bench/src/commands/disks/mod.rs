@@ -18,16 +18,16 @@ pub(crate) mod run;
 pub(crate) use analysis::advice::Advice;
 pub(crate) use analysis::directory::DirReport;
 pub(crate) use analysis::figures::{Figures, NO_ROLLOVER, Row};
-pub(crate) use plan::options::DisksOptions;
-pub(crate) use plan::{Load, Plan};
-// `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
-// program so that it is killed when the benchmark exits.
 pub(crate) use analysis::hosts::{HostReport, MemberReport, members};
 pub(crate) use analysis::ranking::{Standing, Table};
 pub(crate) use analysis::report::DisksReport;
 #[cfg(test)]
 pub(crate) use analysis::report::tests::report as example;
 pub(crate) use analysis::steady::{Phase, TimeSeries};
+pub(crate) use plan::options::DisksOptions;
+pub(crate) use plan::{Load, Plan};
+// `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
+// program so that it is killed when the benchmark exits.
 pub(crate) use run::process::{AttachedOptions, ServeOptions, attached};
 
 use crate::cli::interrupt::{self, SecondInterrupt};

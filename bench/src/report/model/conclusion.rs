@@ -229,6 +229,12 @@ impl Writer<'_> {
                     self.higher_tail(gap)
                 )
             }
+            Reservation::LongStall(other, us) => format!(
+                "The slowest write of {name} took {}, against {} for {}.",
+                (self.time)(us),
+                (self.time)(other.figures.max_us),
+                self.name(other.cell)
+            ),
             Reservation::Slower(table, other, ratio) => format!(
                 "At {}, {name} took {} times as long as {}.",
                 table.title(),

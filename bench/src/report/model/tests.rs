@@ -79,17 +79,20 @@ fn one_disk_is_described_in_plain_words() {
 #[test]
 fn the_first_load_decides_and_another_winner_is_named() {
     let loads: [(_, &[_]); 2] = [("1x1", &[(200.0, 900.0), (100.0, 900.0)]), ("16x64", &[(10.0, 90.0), (12.0, 90.0)])];
-    let start = "/b commits a write in 104 us (p99 104 us), 2.00 times as fast as /a (95% CI 1.92-2.08)|At 16x64, /a commits 98,100 writes/s";
+    let start = "/b commits a write in 104 us (p99 104 us), 2.00 times as fast as /a (95% CI 1.92-2.08)|\
+                 At 16x64, /a commits 98,100 writes/s";
     assert_concludes(unranked(&[in_dir("/a"), in_dir("/b")], &loads), Some(1), start);
 }
 
 #[test]
 fn the_steadier_disk_is_recommended_with_both_numbers() {
     let mut report = two_disks([(400.0, 250_000.0), (1_000.0, 2_000.0)]);
-    let start = "/b is significantly steadier than /a: its corrected p99 is 1.04 ms against 240 ms, although its median is 1.04 ms against 416 us|Stalls";
+    let start = "/b is significantly steadier than /a: its corrected p99 is 1.04 ms against 240 ms, \
+                 although its median is 1.04 ms against 416 us|Stalls";
     assert_concludes(report.clone(), Some(1), start);
     report.parameters.rank_by = Criterion::Median;
-    let start = "/a commits a write in 416 us (p99 416 us, corrected p99 240 ms), 2.50 times as fast as /b (95% CI 2.40-2.60), but its corrected p99 is 240 ms against 1.04 ms|At 1x1, /a stalled more";
+    let start = "/a commits a write in 416 us (p99 416 us, corrected p99 240 ms), 2.50 times as fast as /b \
+                 (95% CI 2.40-2.60), but its corrected p99 is 240 ms against 1.04 ms|At 1x1, /a stalled more";
     assert_concludes(report, Some(0), start);
 }
 
@@ -170,4 +173,11 @@ fn corral_is_compared_with_zookeeper_on_the_same_disk() {
     let cells = [in_dir("/a"), in_dir("/b"), zookeeper("/a"), zookeeper("/b")];
     let report = measured(&cells, &[("1x1", &[300.0, 100.0, 400.0, 500.0].map(|us| (us, 900.0)))]);
     assert!(text(&report).starts_with("Corral in /b is 5.00 times as fast as ZooKeeper in /b at 1x1|"));
+}
+
+#[test]
+fn one_long_stall_is_a_caveat() {
+    let mut report = two_disks([(100.0, 200.0), (50_000.0, 60_000.0)]);
+    report.tables[0].rows[0].figures.max_us = 500_000.0;
+    assert!(text(&report.concluded()).contains("|The slowest write of /a took 500 ms, against 60 ms for /b.|"));
 }

@@ -1,7 +1,7 @@
 //! Reads saved reports, for the commands that show or compare them.
 //!
-//! A file is read into the type that its command has written: [`crate::commands::load::report`], [`crate::commands::disks`]. These types have
-//! defaults for what released versions did not write, and ignore what only a newer one knows.
+//! A file is read into the type that its command has written: [`crate::commands::load::report`], [`crate::commands::disks`].
+//! These types have defaults for what released versions did not write, and ignore what only a newer one knows.
 //!
 //! **Invariants**: a file from outside never causes a panic, and an error is one line that names the file.
 //!

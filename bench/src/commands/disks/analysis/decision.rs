@@ -18,12 +18,16 @@ use crate::statistics::median;
 
 /// From this factor on, a cell has declined during the run.
 const DECLINE: f64 = 1.3;
+/// A single stall of this length is worth a caveat, because a short run cannot tell how often it recurs.
+const LONG_STALL_US: f64 = 250_000.0;
 
 /// What speaks against a cell without ruling it out.
 #[derive(Debug)]
 pub(crate) enum Reservation<'a> {
     /// It stalls more than the cell of this row.
     Stalls(&'a Table, &'a Row, Gap),
+    /// Its slowest write, of so many µs, took much longer than that of this row.
+    LongStall(&'a Row, f64),
     /// It is so many times as slow as the cell of this row.
     Slower(&'a Table, &'a Row, f64),
     /// It was so many times as slow at the end of the run.
@@ -161,6 +165,12 @@ impl DisksReport {
             };
             gaps.into_iter().find(counts).map(|(other, gap)| Reservation::Stalls(table, other, gap))
         });
+        let long_stall = rows().find_map(|(table, row)| {
+            let max_us = Some(row.figures.max_us).filter(|us| *us >= LONG_STALL_US)?;
+            let mut others =
+                self.eligible(table).into_iter().filter(|it| !self.cells[cell].shares_dirs(&self.cells[it.cell]));
+            others.find(|it| max_us >= it.figures.max_us * MATERIAL).map(|other| Reservation::LongStall(other, max_us))
+        });
         let slower = rows().find_map(|(table, row)| {
             let (rule, fastest) = (self.rule(table), *self.eligible(table).first()?);
             let is_justified = rule.gap(fastest, row).is_some_and(|gap| gap.evidence == Evidence::Significant);
@@ -171,7 +181,10 @@ impl DisksReport {
             rows().find_map(|(table, row)| Some(Reservation::Declined(table, decline(&self.times_us(table, row))?)));
         let retried = self.retries.iter().any(|failure| failure.cell == cell).then_some(Reservation::Retried);
         let slow_member = self.cells[cell].log_dirs.iter().flat_map(|dir| slow_disks_of(&self.hosts, dir)).next();
-        [stalls, slower, declined, retried, slow_member.map(Reservation::SlowMember)].into_iter().flatten().collect()
+        [stalls.or(long_stall), slower, declined, retried, slow_member.map(Reservation::SlowMember)]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// The speed of a cell in each round, or in each interval of a steady run.
