@@ -309,7 +309,6 @@ where
     let (requests, budget, mutation) = (scope.requests.len(), scope.budget, scope.mutation);
     let name = format!("{name}, {requests} requests, {budget:?}, {mutation:?}");
     // Breadth-first search finds the shortest way to a broken safety property. Depth-first search needs less memory.
-    #[expect(clippy::disallowed_methods, reason = "a developer selects the complete search")]
     let is_bounded = budget.is_bounded && std::env::var_os("CORRAL_LAB_UNBOUNDED").is_none();
     let builder = scope.checker().threads(2).target_state_count(if is_bounded { TRANSITIONS_MAX } else { 0 });
     match mutation.is_some() || budget.early > 0 {
