@@ -76,7 +76,7 @@ impl DisksModel<'_> {
                 [
                     "p50 us",
                     "p99 us",
-                    "corr. p99",
+                    "corr p99",
                     "p99.9 us",
                     "max us",
                     "writes/s",
@@ -150,7 +150,7 @@ impl DisksModel<'_> {
         for (mark, meaning) in once(standings.map(Standing::legend)).into_iter().filter(|(mark, _)| *mark != ' ') {
             line(&mark.to_string(), format_args!("{meaning}"));
         }
-        line("corr. p99", format_args!("{CORRECTED}"));
+        line("corr p99", format_args!("{CORRECTED}"));
         if self.report.tables.iter().flat_map(|table| &table.rows).any(|row| row.figures.missed_rollover()) {
             line("rollover", format_args!("{NO_ROLLOVER}"));
         }
@@ -231,7 +231,13 @@ fn with_interval(us: Option<f64>, interval: Option<(f64, f64)>) -> String {
 /// The p50, p99, corrected p99, p99.9 and maximum of a row.
 pub(super) fn latencies(it: &Figures) -> [String; 5] {
     let (p99, p99_9) = (cell(it.p99_us, 0) + doubt(it.p99_stalls), cell(it.p99_9_us, 0) + doubt(it.p99_9_stalls));
-    [grouped(it.p50_us, 1), p99, cell(it.corrected_p99_us, 0), p99_9, grouped(it.max_us, 0)]
+    [
+        grouped(it.p50_us, usize::from(it.p50_us < 1_000.0)),
+        p99,
+        cell(it.corrected_p99_us, 0),
+        p99_9,
+        grouped(it.max_us, 0),
+    ]
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ impl DisksModel<'_> {
             let has_ratios = table.winner.is_some() && table.rows.len() > 1;
             let ratio = if has_ratios { "vs best (95% CI)" } else { "" };
             text.blank_row();
-            text.row(&head(table), ["p50 us", "p99 us", "corr. p99", "p99.9 us", "max us", "writes/s", ratio]);
+            text.row(&head(table), ["p50 us", "p99 us", "corr p99", "p99.9 us", "max us", "writes/s", ratio]);
             for row in rows {
                 let name = if has_letters { names.lettered(row.cell) } else { names.plain(row.cell) };
                 let rest = [grouped(row.figures.ops_per_s, 0), table.versus_best(row, '-').unwrap_or_default()];
@@ -123,7 +123,7 @@ impl DisksModel<'_> {
         let load = shown.iter().any(|(table, _)| table.closed().is_some());
         let load = load.then(|| "NxM: N connections with M writes in flight on each".to_owned());
 
-        marks.chain(doubtful).chain(missing).chain([format!("corr. p99: {CORRECTED}")]).chain(load).collect()
+        marks.chain(doubtful).chain(missing).chain([format!("corr p99: {CORRECTED}")]).chain(load).collect()
     }
 
     fn warning_lines(&self) -> Vec<String> {
