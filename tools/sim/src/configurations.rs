@@ -24,15 +24,33 @@ pub(super) struct Configurations {
     proposed: BTreeMap<Zxid, Membership>,
     /// The members that the operator has written into the files. They replace the first ones without a joint quorum.
     edit: Option<Configuration>,
+    /// The last transaction before the edit became active. A sole voter chooses the version before its election, so the version
+    /// may precede transactions of the old members.
+    before_edit: Zxid,
 }
 
 impl Configurations {
     pub(super) fn new(first: Configuration) -> Configurations {
-        Configurations { chain: vec![Arc::new(first)], proposed: BTreeMap::new(), edit: None }
+        Configurations { chain: vec![Arc::new(first)], proposed: BTreeMap::new(), edit: None, before_edit: Zxid::ZERO }
     }
 
     pub(super) fn note_edit(&mut self, edit: Configuration) {
         self.edit = Some(edit);
+    }
+
+    /// The current configuration has become active on a member whose log ends with `last`.
+    pub(super) fn note_position(&mut self, last: Zxid) {
+        if self.is_edit(self.current()) && self.current().version().counter() == 0 && self.current().version() < last {
+            self.before_edit = last;
+        }
+    }
+
+    /// The configuration that a tree shows after a transaction.
+    pub(super) fn shown_after(&self, zxid: Zxid) -> &Arc<Configuration> {
+        match self.after(zxid) {
+            edit if zxid <= self.before_edit && self.is_edit(edit) => self.after(Zxid(edit.version().0 - 1)),
+            other => other,
+        }
     }
 
     fn is_edit(&self, configuration: &Configuration) -> bool {
@@ -130,7 +148,7 @@ impl Configurations {
 
     /// Checks `/zookeeper/config` in a tree that is served.
     pub(super) fn check_node(&self, tree: &Tree) {
-        let (expected, (text, modified)) = (self.after(tree.last_applied()), tree.config());
+        let (expected, (text, modified)) = (self.shown_after(tree.last_applied()), tree.config());
         let is_standalone = expected.version() == Zxid::ZERO && expected.servers().len() == 1;
         let expected_text = if is_standalone { String::new() } else { expected.to_string() };
         assert!(
@@ -161,6 +179,7 @@ mod tests {
             chain: vec![voters(&[1, 2, 3], Zxid::ZERO), first.clone()],
             proposed: BTreeMap::new(),
             edit: None,
+            before_edit: Zxid::ZERO,
         };
         changes.iter().for_each(|next| assert!(all.note_pending(&Membership::new(first.clone(), Some(next.clone())))));
         (all, changes)

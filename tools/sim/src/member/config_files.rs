@@ -89,7 +89,9 @@ impl ConfigFiles {
             // Until the first change, a file with other members counts as an edit. That of a joiner has other members, too.
             let is_edit = known.iter().any(|known| known.configurations().all(|it| it.version().counter() == 0))
                 && self.installed.as_ref().is_some_and(|it| {
-                    found.latest().has_same_members(it)
+                    // A server that has activated no list keeps its pending one, which may be active on the others.
+                    let keeps_first = stored.version() == Zxid::ZERO && known.iter().any(has_pending);
+                    (found.latest().has_same_members(it) || keeps_first && found.committed().has_same_members(it))
                         && known.iter().any(|known| !known.committed().has_same_members(it))
                 });
             let versions = |it: &Membership| (it.version(), it.pending().map(|next| next.version()));

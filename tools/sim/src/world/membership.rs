@@ -55,6 +55,7 @@ impl World {
             members.iter().any(|it| it.id == id && (it.is_lost || it.config.latest_version() == version))
         };
         if self.configurations.note_active(membership.committed(), knows) {
+            self.configurations.note_position(members[index].entries.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
             let is_logged = members[index].entries.iter().any(|(zxid, _)| *zxid == version);
             Probe::ChangeActiveWithoutTransaction.hit_if(version.counter() > 0 && !is_logged);
         }
@@ -96,7 +97,7 @@ impl World {
 
     /// Checks that a member has activated the configuration that its tree shows.
     pub(super) fn check_active(&self, index: usize, tree: &Tree) {
-        let (member, version) = (&self.members[index], self.configurations.after(tree.last_applied()).version());
+        let (member, version) = (&self.members[index], self.configurations.shown_after(tree.last_applied()).version());
         assert!(
             member.config.version() >= version,
             "membership: server {} serves the change {version} before it has stored the activation",
