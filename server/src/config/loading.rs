@@ -274,6 +274,14 @@ mod tests {
         for config in [rewritten, start_with("server.1=a:1:2;3").unwrap()] {
             assert_eq!((config.members.unwrap().membership, config.client_port), (grown.clone(), Some(3)));
         }
+        // The operator may have copied any of the lines that the server has had.
+        for (host, version) in [("c", 6), ("d", 7)] {
+            let moved = corral_zab::Configuration::parse(&format!("server.1={host}:1:2;3\nversion={version}")).unwrap();
+            files.store(&first.changed_to(&corral_zab::Membership::new(moved.into(), None))).unwrap();
+        }
+        for line in ["server.1=a:1:2;3", "server.1=c:1:2;3"] {
+            assert_eq!(start_with(line).unwrap().members.unwrap().own.addresses[0].quorum.host, "d");
+        }
         let error = start_with("server.1=elsewhere:1:2;3").unwrap_err().to_string();
         assert!(error.contains("the data belongs to an ensemble with other members"), "{error}");
     }

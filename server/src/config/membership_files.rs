@@ -2,7 +2,7 @@
 //!
 //! `<dataDir>/membership` has the committed and the pending configuration, because they belong to the history: the configuration file
 //! may be read-only, or be generated anew at each start. It also has the server's own line while that differs from the committed one,
-//! and its first line, by which it recognizes a configuration file that was never rewritten. The identity of the history ties
+//! and its earlier lines, by which it recognizes a configuration file that was not rewritten. The identity of the history ties
 //! the directory to the data beside it (`foreign_members`).
 //!
 //! Apache's files are written as well if that is possible, so that operators' scripts work and a directory can change hands. `C` is the
@@ -45,6 +45,8 @@ pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
 pub(super) const OWN_LINE: &str = "own";
 pub(super) const FIRST_LINE: &str = "first";
 const REPLACED: &str = "replaced";
+/// [`FIRST_LINE`] keeps so many of the server's later lines in front of its first one.
+const LATER_LINES_MAX: usize = 32;
 
 /// Returns true for the keys that may be in a file of members.
 pub(super) fn is_member_key(key: &str) -> bool {
@@ -119,6 +121,8 @@ pub struct MembershipFiles {
     config_file: Option<(PathBuf, Zxid)>,
     /// The line of this server in the static configuration, until it is stored.
     first_line: Option<String>,
+    /// The line with which this server listens.
+    own: ServerSpec,
 }
 
 impl MembershipFiles {
@@ -128,7 +132,14 @@ impl MembershipFiles {
         let config_file = members.rewritable_file.as_ref().and_then(absolute);
         let first_line =
             (members.membership.version() == Zxid::ZERO).then(|| format!("server.{}={}", members.me, members.own));
-        MembershipFiles { files, dir: data_dir.join(DIR), stored: Zxid::ZERO, config_file, first_line }
+        MembershipFiles {
+            files,
+            dir: data_dir.join(DIR),
+            stored: Zxid::ZERO,
+            config_file,
+            first_line,
+            own: members.own.clone(),
+        }
     }
 
     /// The version of the members in the configuration file. `None` if it cannot be rewritten.
@@ -153,6 +164,16 @@ impl MembershipFiles {
         Ok(())
     }
 
+    /// Records a line that this server gives up, because the operator may have copied it into the configuration file.
+    fn store_earlier_line(&self, line: &str) -> Result<(), StorageError> {
+        let path = self.dir.join(FIRST_LINE);
+        let known = fs::read_to_string(&path).unwrap_or_default();
+        let mut lines = known.lines();
+        let first = lines.next_back();
+        let later = [line].into_iter().chain(lines.filter(|it| *it != line)).take(LATER_LINES_MAX);
+        self.replace(&path, later.chain(first).collect::<Vec<_>>().join("\n").as_bytes(), None)
+    }
+
     /// Makes the membership of `members` durable, with this server's line.
     ///
     /// # Errors
@@ -171,6 +192,10 @@ impl MembershipFiles {
             if let Some(line) = &self.first_line {
                 self.replace(&self.dir.join(FIRST_LINE), line.as_bytes(), None)?;
                 self.first_line = None;
+            }
+            if members.own.addresses != self.own.addresses {
+                self.store_earlier_line(&format!("server.{}={}", members.me, self.own))?;
+                self.own = members.own.clone();
             }
             if committed.servers().get(&members.me) != Some(&members.own) {
                 let own = format!("server.{}={}\nversion={:x}", members.me, members.own, committed.version().0);

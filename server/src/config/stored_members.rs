@@ -83,13 +83,14 @@ pub(super) fn with_stored_members(
     let beside = beside.map(|path| read_configuration(&path, &read)).transpose()?.flatten();
     let pending = read_configuration(&dir.join(membership_files::PENDING), read_own)?.into_iter().chain(beside);
     stored.pending = pending.max_by_key(Configuration::version).map(Arc::new);
-    let line_in = |name| {
+    let lines_in = |name| {
         let path = dir.join(name);
         let text = read_optional(&path, read_own)?.unwrap_or_default();
-        Ok::<_, ConfigError>((member_settings(&path, &text)?.pop(), Configuration::version_in(&text)))
+        Ok::<_, ConfigError>((member_settings(&path, &text)?, Configuration::version_in(&text)))
     };
-    let ((own_line, own_version), (first_line, _)) =
-        (line_in(membership_files::OWN_LINE)?, line_in(membership_files::FIRST_LINE)?);
+    let ((mut own_lines, own_version), (earlier_lines, _)) =
+        (lines_in(membership_files::OWN_LINE)?, lines_in(membership_files::FIRST_LINE)?);
+    let own_line = own_lines.pop();
     if let Some(kept) = kept.filter(|_| is_data_dir_current) {
         let kept = Membership::new(Arc::new(kept), stored.pending.clone());
         let me = read(&data_dir.join("myid")).ok().and_then(|text| server_id(text.split_whitespace().next()?).ok());
@@ -100,7 +101,7 @@ pub(super) fn with_stored_members(
             (_, None) if version == Zxid::ZERO && !is_reconfigured(&kept) => Source::Edited,
             _ => Source::Stored,
         };
-        let own = own_line.iter().chain(&first_line).filter_map(|line| ServerSpec::parse(&line.value));
+        let own = own_line.iter().chain(&earlier_lines).filter_map(|line| ServerSpec::parse(&line.value));
         let advice = "to use the configured ones";
         match source {
             Source::Edited => {}
