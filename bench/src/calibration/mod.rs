@@ -77,6 +77,18 @@ fn equal_disks_are_seldom_called_different() {
     assert!(errors.rate("one of two equal disks is called significantly better") <= 5.0);
 }
 
+/// The default run of one disk compares six I/O modes.
+#[test]
+fn equal_modes_are_seldom_called_different() {
+    let mut errors = Errors::default();
+    for (model, is_noisy, seeds) in scenarios() {
+        let mut simulation = Simulation::new("/a", &[(model, BASE); 6], is_noisy);
+        seeds
+            .for_each(|seed| errors.count(&format!("{model:?}"), is_noisy, claims_a_difference(&simulation.run(seed))));
+    }
+    assert!(errors.rate("one of six equal modes is called significantly better") <= 5.0);
+}
+
 #[test]
 fn a_much_worse_disk_is_not_recommended_without_a_caveat() {
     let mut errors = Errors::default();

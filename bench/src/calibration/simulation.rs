@@ -163,3 +163,14 @@ fn the_luckiest_mode_of_a_freezing_disk_does_not_win() {
     let mut simulation = Simulation::new("--log-dir /a --log-dir /b --load 1x1 --duration 400ms", &specs, true);
     assert!((0..5).all(|seed| simulation.run(seed).advice.unwrap().cell >= 6));
 }
+
+#[test]
+fn the_luckiest_mode_of_a_disk_with_rare_stalls_has_a_caveat() {
+    let specs = [[(Model::RareStalls, 0.0003); 6], [(Model::Constant, 0.002); 6]].concat();
+    let mut simulation = Simulation::new("--log-dir /a --log-dir /b --load 1x1 --duration 400ms", &specs, true);
+    let stalled = (0..5)
+        .map(|seed| simulation.run(seed))
+        .filter(|it| it.tables[0].rows.iter().any(|row| row.figures.max_us > 250e3));
+    let are_warned: Vec<bool> = stalled.map(|it| super::has_caveat(&it) || it.advice.unwrap().cell >= 6).collect();
+    assert!(are_warned.len() >= 3 && !are_warned.contains(&false), "{are_warned:?}");
+}

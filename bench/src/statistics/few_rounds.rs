@@ -56,7 +56,7 @@ fn squares(values: &[f64]) -> f64 {
 }
 
 /// The value that Student's distribution exceeds with this chance.
-fn student(chance: f64, freedom: usize) -> f64 {
+pub(super) fn student(chance: f64, freedom: usize) -> f64 {
     let freedom = freedom.min(FREEDOM_MAX);
     let (mut low, mut high) = (0.0, std::f64::consts::FRAC_PI_2);
     for _ in 0..60 {

@@ -11,13 +11,15 @@
 //!
 //! **Not here**: measuring, formatting; tail latency ([`super::latencies`]).
 
-use super::few_rounds::FewRounds;
+use super::few_rounds::{FewRounds, student};
 use super::median;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The chance of a false winner in one comparison.
 const ERROR: f64 = 0.05;
+/// The exact distribution of signed ranks takes cubic time. Beyond this number of rounds, the normal distribution approximates it.
+const EXACT_ROUNDS_MAX: usize = 100;
 
 /// How many times as long one candidate takes as another.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -68,7 +70,7 @@ pub(crate) fn rank(candidates: &[Candidate<'_>]) -> Option<Ranking> {
     let mut best = able.iter().copied().min_by(|a, b| candidates[*a].time.total_cmp(&candidates[*b].time))?;
     let mut beaten = Vec::new();
     loop {
-        let ratios = compare(candidates, best, ERROR);
+        let ratios: Vec<Ratio> = compare(candidates, best, ERROR).collect();
         // The lowest time over all rounds can belong to one that is slower in most of them.
         let faster = able.iter().copied().filter(|at| ratios[*at].ratio < 1.0 && !beaten.contains(at));
         let Some(next) = faster.min_by(|a, b| ratios[*a].ratio.total_cmp(&ratios[*b].ratio)) else {
@@ -80,22 +82,22 @@ pub(crate) fn rank(candidates: &[Candidate<'_>]) -> Option<Ranking> {
 }
 
 /// Compares each candidate with this one, in the rounds that both have completed. `error` is the family-wise error rate.
-pub(crate) fn compare(candidates: &[Candidate<'_>], to: usize, error: f64) -> Vec<Ratio> {
+pub(crate) fn compare(candidates: &[Candidate<'_>], to: usize, error: f64) -> impl Iterator<Item = Ratio> {
     let able = || candidates.iter().filter(|candidate| candidate.may_win).map(|candidate| candidate.rounds);
     let to = candidates[to].rounds;
     // Each candidate can become a false winner, and the chances add up.
     let error = error / able().count().max(2) as f64;
-    let test = |rounds: &usize| match ranks_to_skip(*rounds, error) {
+    let test = move |rounds: &usize| match ranks_to_skip(*rounds, error) {
         None => (None, FewRounds::of(&able().filter_map(|times| times.get(..*rounds)).collect::<Vec<_>>(), error)),
         skip => (skip, None),
     };
     let mut tests = BTreeMap::new();
-    let compared = |candidate: &Candidate<'_>| {
+    let compared = move |candidate: &Candidate<'_>| {
         let rounds = candidate.rounds.len().min(to.len());
         let (skip, few) = *tests.entry(rounds).or_insert_with_key(test);
         ratio(&candidate.rounds[..rounds], &to[..rounds], skip, few)
     };
-    candidates.iter().map(compared).collect()
+    candidates.iter().map(compared)
 }
 
 /// The ratio of two series of equal length. `skip` is the result of [`ranks_to_skip`]. If that is `None`, `few` decides.
@@ -104,7 +106,7 @@ fn ratio(times: &[f64], to: &[f64], skip: Option<usize>, few: Option<FewRounds>)
     let logs: Vec<f64> = times.iter().zip(to).map(|(a, b)| (a / b).ln()).collect();
     let pairs = (0..logs.len()).flat_map(|i| (i..logs.len()).map(move |j| (i, j)));
     let mut means: Vec<f64> = pairs.map(|(i, j)| (logs[i] + logs[j]) / 2.0).collect();
-    means.sort_by(f64::total_cmp);
+    means.sort_unstable_by(f64::total_cmp);
     let by_ranks = skip.map(|skip| (means[skip], means[means.len() - 1 - skip]));
     let middle = median(means);
     let margin = few.map(|few| few.margin(times, to));
@@ -118,6 +120,11 @@ fn ratio(times: &[f64], to: &[f64], skip: Option<usize>, few: Option<FewRounds>)
 /// That chance is the distribution of Wilcoxon's signed-rank sum. Each rank from 1 to `rounds` is in the sum or not,
 /// with equal chances.
 fn ranks_to_skip(rounds: usize, error: f64) -> Option<usize> {
+    if rounds > EXACT_ROUNDS_MAX {
+        let pairs = (rounds * (rounds + 1) / 2) as f64;
+        let deviation = (pairs * (2 * rounds + 1) as f64 / 12.0).sqrt();
+        return Some((pairs / 2.0 - 0.5 - student(error, usize::MAX) * deviation) as usize);
+    }
     let mut chance = vec![0.0; rounds * (rounds + 1) / 4 + 1];
     chance[0] = 1.0;
     for rank in 1..=rounds {
@@ -229,5 +236,11 @@ mod tests {
     fn real_differences_are_found() {
         let found = share(&[1.0, 1.2, 1.2, 1.2, 1.2, 1.2], 10, 0.02, |fastest| fastest == [0]);
         assert!(found > 0.75, "{found}");
+    }
+
+    #[test]
+    fn the_normal_approximation_continues_the_exact_critical_values() {
+        // The exact value for 101 rounds is 1,997.
+        assert_eq!([100, 101].map(|rounds| ranks_to_skip(rounds, 0.025).unwrap()), [1_955, 1_995]);
     }
 }

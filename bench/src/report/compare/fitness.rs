@@ -14,7 +14,7 @@ pub(crate) struct Fit {
     pub after: Vec<Saved>,
     pub left_out: Vec<String>,
     /// The runs and the parts of runs that have no valid result, with the reason. They keep a gate from passing.
-    pub gaps: Vec<String>,
+    pub omissions: Vec<String>,
     /// What the other reports say about themselves.
     pub warnings: Vec<String>,
 }
@@ -37,7 +37,7 @@ impl Fit {
         let reasons: Vec<Option<String>> = (0..all.len()).map(why).collect();
         for (at, ((name, report), why)) in all.into_iter().zip(reasons).enumerate() {
             let name = name.display();
-            fit.gaps.extend(
+            fit.omissions.extend(
                 why_unfit(&report.figures)
                     .or_else(|| why_incomplete(&report.figures))
                     .map(|why| format!("{name} {why}")),

@@ -19,7 +19,7 @@ pub(super) enum Verdict {
 pub(super) struct Gate<'a> {
     pub subjects: &'a [Subject],
     /// The runs and cells that are missing from them, with the reason.
-    pub gaps: &'a [String],
+    pub omissions: &'a [String],
     /// The number of reports before and after the change.
     pub files: [usize; 2],
 }
@@ -36,8 +36,8 @@ impl Gate<'_> {
         if let Some(met) = met.reduce(|all, next| format!("{all}; {next}")) {
             return Ok(Verdict::Fail(printable(&met)));
         }
-        let mut reasons = if conditions.is_empty() { Vec::new() } else { self.gaps.to_vec() };
-        for condition @ Condition { metric, .. } in conditions.iter().filter(|_| self.gaps.is_empty()) {
+        let mut reasons = if conditions.is_empty() { Vec::new() } else { self.omissions.to_vec() };
+        for condition @ Condition { metric, .. } in conditions.iter().filter(|_| self.omissions.is_empty()) {
             if self.subjects.iter().all(|it| !it.before.contains_key(metric) && !it.after.contains_key(metric)) {
                 return Err(format!("\"{condition}\" cannot be checked: the reports do not have {metric}"));
             }
@@ -94,13 +94,26 @@ impl Gate<'_> {
 
 /// Says so if a closed loop has new stalls that its p99 hides, even if they are too rare to be significant.
 fn new_stalls(condition: &Condition, Subject { before, after, .. }: &Subject) -> Option<String> {
-    let highest = |metrics: &Metrics, metric| metrics.get(&metric)?.shown.iter().copied().reduce(f64::max);
-    // Reports of earlier versions have no corrected p99, but it was at most their maximum.
-    let ratio = highest(after, Metric::CorrectedP99)?
-        / highest(before, Metric::CorrectedP99).or(highest(before, Metric::Max))?;
+    let sorted = |metrics: &Metrics, metric| {
+        let mut runs = metrics.get(&metric)?.shown.clone();
+        runs.sort_by(|a, b| b.total_cmp(a));
+        Some(runs)
+    };
+    // Reports of earlier versions have no corrected p99, and it may have been as low as their p99.
+    let (new, old) =
+        (sorted(after, Metric::CorrectedP99)?, sorted(before, Metric::CorrectedP99).or(sorted(before, Metric::P99))?);
+    // The runs are paired by quantile, so that one old run with a stall does not excuse stalls in all new ones.
+    let ratios =
+        new.iter().zip(0..).filter_map(|(us, nth)| Some(us / old.get((2 * nth + 1) * old.len() / (2 * new.len()))?));
+    let ratio = ratios.reduce(f64::max)?;
     let matters = condition.metric == Metric::P99 && ratio >= MATERIAL && !condition.tolerates(ratio);
-    matters.then(|| {
-        format!("stalls changed the corrected p99 by {}; repeat the runs to see whether they recur", percent(ratio))
+    matters.then(|| match before.contains_key(&Metric::CorrectedP99) {
+        true => {
+            format!("stalls changed the corrected p99 by {}; repeat the runs to see whether they recur", percent(ratio))
+        }
+        false => {
+            "the new runs have stalls, and the old reports have no corrected p99; record the baseline again".to_owned()
+        }
     })
 }
 

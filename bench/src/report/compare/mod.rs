@@ -146,7 +146,7 @@ struct Comparison {
     alone: Vec<String>,
     subjects: Vec<Subject>,
     /// The runs and cells that are not compared, with the reason.
-    gaps: Vec<String>,
+    omissions: Vec<String>,
     /// The number of reports on each side.
     files: [usize; 2],
     /// True if the rounds of one run on each side are the repeats.
@@ -155,7 +155,7 @@ struct Comparison {
 
 impl Comparison {
     fn new(fit: Fit) -> Result<Comparison, String> {
-        let Fit { before, after, left_out, warnings, mut gaps } = fit;
+        let Fit { before, after, left_out, warnings, mut omissions } = fit;
         let (before, after) = (before.as_slice(), after.as_slice());
         let kind = |file: &Saved| file.json["benchmark"].as_str().unwrap_or_default().to_owned();
         let first = kind(&before[0]);
@@ -178,10 +178,10 @@ impl Comparison {
         }
         alone.extend(is.into_keys().map(|name| format!("only after: {name}")));
         if both.is_empty() {
-            let why = gaps.last().map_or(String::new(), |why| format!(": {why}"));
+            let why = omissions.last().map_or(String::new(), |why| format!(": {why}"));
             return Err(format!("the reports have no configuration in common{why}"));
         }
-        gaps.extend(alone.iter().map(|name| format!("a cell was measured {name}")));
+        omissions.extend(alone.iter().map(|name| format!("a cell was measured {name}")));
         let left_out = left_out.into_iter().map(|why| format!("LEFT OUT   {why}"));
         let warnings = warnings.into_iter().map(|warning| format!("WARNING    {warning}"));
         let remarks = left_out.chain(warnings).collect();
@@ -191,14 +191,14 @@ impl Comparison {
             differences: differences::differences(before, after),
             alone,
             subjects: both,
-            gaps,
+            omissions,
             files: [before.len(), after.len()],
             by_round,
         })
     }
 
     fn gate(&self) -> Gate<'_> {
-        Gate { subjects: &self.subjects, gaps: &self.gaps, files: self.files }
+        Gate { subjects: &self.subjects, omissions: &self.omissions, files: self.files }
     }
 
     /// The comparison for people. With many figures, only those that changed are listed.
@@ -277,12 +277,39 @@ mod tests {
         let run = |b| measured(&[in_dir("/a"), in_dir("/b")], &[("1x1", &[(100.0, 200.0), b])]);
         let (before, mut after) = (run((200.0, 300.0)), run(latencies));
         change(&mut after);
-        let side = |name, report| {
-            let json = serde_json::to_vec(&DisksReport { benchmark: "disks".into(), schema: 1, ..report }).unwrap();
-            vec![(Path::new(name), Saved::parse(&json).unwrap())]
+        gate(vec![before], vec![after])
+    }
+
+    fn gate(before: Vec<DisksReport>, after: Vec<DisksReport>) -> String {
+        let side = |name, reports: Vec<DisksReport>| {
+            let saved = |(nth, report)| {
+                let report = DisksReport { benchmark: "disks".into(), schema: 1, measurements: nth, ..report };
+                (Path::new(name), Saved::parse(&serde_json::to_vec(&report).unwrap()).unwrap())
+            };
+            reports.into_iter().enumerate().map(saved).collect()
         };
         let comparison = Comparison::new(Fit::of(side("old", before), side("new", after)).unwrap()).unwrap();
         format!("{:?}", comparison.gate().check(&["p99 > 100%".parse().unwrap()]).unwrap())
+    }
+
+    #[test]
+    fn one_old_run_with_a_stall_does_not_excuse_stalls_in_all_new_ones() {
+        let runs = |p50_us, stalled| {
+            let mut runs = vec![measured(&[in_dir("/a")], &[("1x1", &[(p50_us, 200.0)])]); 4];
+            runs.iter_mut().take(stalled).for_each(|it| it.tables[0].rows[0].figures.corrected_p99_us = Some(5e5));
+            runs
+        };
+        assert_eq!(gate(runs(100.0, 1), runs(101.0, 1)), "Pass");
+        let found = gate(runs(100.0, 1), runs(101.0, 4));
+        assert!(found.contains("stalls changed the corrected p99"), "{found}");
+    }
+
+    #[test]
+    fn the_maximum_in_a_report_of_an_earlier_version_does_not_excuse_stalls() {
+        let [mut old, new] = [100e3, 250e3].map(|us| measured(&[in_dir("/a")], &[("1x1", &[(100.0, us)])]));
+        old.tables[0].rows[0].figures.corrected_p99_us = None;
+        let found = gate(vec![old], vec![new]);
+        assert!(found.contains("record the baseline again"), "{found}");
     }
 
     #[test]

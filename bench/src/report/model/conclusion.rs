@@ -7,7 +7,7 @@
 
 use crate::cli::numbers::{listed, short};
 use crate::commands::disks::analysis::decision::Reservation;
-use crate::commands::disks::analysis::rule::{Evidence, Gap, MATERIAL};
+use crate::commands::disks::analysis::rule::{Evidence, Gap, MATERIAL, looks_slower, loses_on_speed};
 use crate::commands::disks::plan::Criterion;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::{DisksReport, Row, Table};
@@ -115,7 +115,7 @@ impl Writer<'_> {
         let Some(ratio) = rule.ratio(other, row) else { return commits };
         let (metric, own_value, their_value) = (speed_metric(table), self.value(table, row), self.value(table, other));
         let decides = |gap: &Gap| gap.evidence > Evidence::Weak && gap.criterion >= rule.criterion;
-        let is_faster = ratio.is_slower() || ratio.interval.is_none() && ratio.ratio >= MATERIAL;
+        let is_faster = loses_on_speed(ratio);
         match rule.gap(other, row).filter(decides) {
             Some(gap) if ratio.ratio < MATERIAL && !is_faster => format!(
                 "{name} is {} steadier than {theirs}: its {} is {} against {}, {} its {metric} is {own_value} against {their_value}",
@@ -143,8 +143,7 @@ impl Writer<'_> {
 
     /// How the settings of `row` compare with those of `other` on the same disk.
     fn settings(&self, table: &Table, row: &Row, other: &Row) -> String {
-        let is_slower =
-            self.report.rule(table).ratio(row, other).is_none_or(|ratio| ratio.is_slower() || ratio.ratio >= MATERIAL);
+        let is_slower = self.report.rule(table).ratio(row, other).is_none_or(looks_slower);
         match self.report.sufficient_default(row.cell) {
             Some(_) if !is_slower && !self.report.has_too_few_rounds() => {
                 "The default settings are as fast as any".to_owned()
@@ -229,9 +228,10 @@ impl Writer<'_> {
                     self.higher_tail(gap)
                 )
             }
-            Reservation::LongStall(other, us) => format!(
-                "The slowest write of {name} took {}, against {} for {}.",
-                (self.time)(us),
+            Reservation::LongStall(own, other) => format!(
+                "The slowest write of {} took {}, against {} for {}.",
+                self.name(own.cell),
+                (self.time)(own.figures.max_us),
                 (self.time)(other.figures.max_us),
                 self.name(other.cell)
             ),

@@ -3,7 +3,7 @@
 use super::{Conclusion, DisksModel};
 use crate::cli::numbers::time;
 use crate::commands::disks::analysis::figures::{Series, tests::round};
-use crate::commands::disks::analysis::hosts::tests::hosts;
+use crate::commands::disks::analysis::hosts::tests::{add_members, hosts};
 use crate::commands::disks::analysis::ranking::CellReport;
 use crate::commands::disks::analysis::report::Failure;
 use crate::commands::disks::analysis::report::tests::{cell, report};
@@ -134,6 +134,21 @@ fn a_slow_disk_on_one_host_rules_out_its_directory_unless_the_others_are_as_slow
     );
     let text = text(&with(9_000.0).concluded());
     assert!(text.starts_with("/a commits") && text.contains("|Even with this choice, host zk2"), "{text}");
+}
+
+#[test]
+fn a_disk_that_freezes_on_one_host_is_ruled_out_if_that_recurs() {
+    let with = |maxima_us| {
+        let (mut all, steady) = (hosts([&[100.0; 6]; 3]), [2_000.0; 4]);
+        add_members(&mut all, 0, [steady, maxima_us, steady]);
+        add_members(&mut all, 1, [steady; 3]);
+        DisksReport { hosts: all, ..two_disks([(100.0, 200.0), (120.0, 200.0)]) }.concluded()
+    };
+    let stall = "the log of host zk2 stalled for 250 ms, against 2 ms on zk1";
+    let (recurring, single) = (with([250e3, 250e3, 1e3, 250e3]), with([1e3, 250e3, 1e3, 1e3]));
+    assert!(text(&recurring).contains(&format!("/a is ruled out: {stall}")), "{}", text(&recurring));
+    assert!(text(&single).contains(&format!("Even with this choice, {stall}")), "{}", text(&single));
+    assert_eq!([recurring, single].map(|it| it.advice.unwrap().cell), [1, 0]);
 }
 
 #[test]

@@ -1,19 +1,19 @@
 //! Derives the recommendation from everything that a run knows: the [rule](super::rule) under each load, failures, slow members
 //! of an ensemble, declines, durability and limits.
 //!
-//! **Invariants**: no I/O. A disk without a result does not lose by default. Whatever speaks against the recommended cell is one of
+//! **Invariants**: a disk without a result does not lose by default. Whatever speaks against the recommended cell is one of
 //! its [`Reservation`]s.
 //!
 //! **Not here**: the wording ([`crate::report::model`]).
 
 use super::advice::{Advice, lines};
 use super::figures::Row;
-use super::hosts::{avoidable_slow_disk, slow_disks_of};
+use super::hosts::{LongestWrites, MemberReport, avoidable_slow_disk, slow_disks_of};
 use super::ranking::Table;
 use super::report::DisksReport;
 use super::rule::{Evidence, Gap, MATERIAL, Rule};
 use super::steady::TimeSeries;
-use crate::commands::disks::plan::once;
+use crate::commands::disks::plan::{Criterion, once};
 use crate::statistics::median;
 
 /// From this factor on, a cell has declined during the run.
@@ -26,8 +26,8 @@ const LONG_STALL_US: f64 = 250_000.0;
 pub(crate) enum Reservation<'a> {
     /// It stalls more than the cell of this row.
     Stalls(&'a Table, &'a Row, Gap),
-    /// Its slowest write, of so many µs, took much longer than that of this row.
-    LongStall(&'a Row, f64),
+    /// The slowest write on its disk, which the first row has, took much longer than that on the disk of the second.
+    LongStall(&'a Row, &'a Row),
     /// It is so many times as slow as the cell of this row.
     Slower(&'a Table, &'a Row, f64),
     /// It was so many times as slow at the end of the run.
@@ -43,8 +43,10 @@ impl DisksReport {
         for cell in 0..self.cells.len() {
             self.cells[cell].why_excluded = self.why_unreliable(cell);
         }
-        let is_eligible = |cell: &usize| self.is_candidate(*cell) && self.cells[*cell].why_excluded.is_none();
-        let dirs = once((0..self.cells.len()).filter(is_eligible).map(|cell| self.cells[cell].log_dirs[0].clone()));
+        for (cell, why) in self.avoidable_stalls() {
+            self.cells[cell].why_excluded = Some(why);
+        }
+        let dirs = once(self.eligible_cells().map(|cell| self.cells[cell].log_dirs[0].clone()));
         for cell in self.cells.iter_mut().filter(|cell| cell.why_excluded.is_none()) {
             cell.why_excluded = avoidable_slow_disk(&self.hosts, &cell.log_dirs[0], dirs.iter().map(AsRef::as_ref));
         }
@@ -74,13 +76,47 @@ impl DisksReport {
         self.cells[cell].is_corral && self.cells[cell].why_not_durable.is_none()
     }
 
+    fn is_eligible(&self, cell: usize) -> bool {
+        self.is_candidate(cell) && self.cells[cell].why_excluded.is_none()
+    }
+
+    fn eligible_cells(&self) -> impl Iterator<Item = usize> {
+        (0..self.cells.len()).filter(|cell| self.is_eligible(*cell))
+    }
+
+    /// The longest log writes of an ensemble's hosts in one table and in these cells.
+    fn longest_writes(
+        &self,
+        table: &Table,
+        has: impl Fn(usize) -> bool,
+        metric: fn(&MemberReport) -> Option<f64>,
+    ) -> Option<LongestWrites<'_>> {
+        let is_in_table =
+            |it: &MemberReport| (it.nodes, &it.noise, &it.load) == (table.nodes, &table.noise, &table.load);
+        LongestWrites::of(&self.hosts, |it| metric(it).filter(|_| is_in_table(it) && has(it.cell)))
+    }
+
+    /// The cells whose log stalls repeatedly on a host of the ensemble while that of another does so on none, each with the reason.
+    fn avoidable_stalls(&self) -> Vec<(usize, String)> {
+        let (mut pool, mut excluded) = (Vec::from_iter(self.eligible_cells()), Vec::new());
+        for table in self
+            .deciding_tables()
+            .into_iter()
+            .filter(|it| it.limit.is_none() && self.parameters.rank_by != Criterion::Median)
+        {
+            let recurring =
+                |cell| Some((cell, self.longest_writes(table, |it| it == cell, |it| it.device_recurring_max_us)?));
+            let all: Vec<_> = pool.iter().copied().filter_map(recurring).collect();
+            let worse = all.iter().filter(|(_, own)| all.iter().any(|(_, other)| own.is_much_worse_than(other)));
+            excluded.extend(worse.filter_map(|(cell, own)| Some((*cell, own.stalling_host()?))));
+            pool.retain(|cell| excluded.iter().all(|(it, _)| it != cell));
+        }
+        excluded
+    }
+
     /// The rows of the cells that may be recommended, the fastest first.
     pub(crate) fn eligible<'a>(&self, table: &'a Table) -> Vec<&'a Row> {
-        table
-            .rows
-            .iter()
-            .filter(|row| self.is_candidate(row.cell) && self.cells[row.cell].why_excluded.is_none())
-            .collect()
+        table.rows.iter().filter(|row| self.is_eligible(row.cell)).collect()
     }
 
     /// Why the results of a cell are not those of a working server.
@@ -90,8 +126,12 @@ impl DisksReport {
         let mut figures = self.tables.iter().filter_map(|table| Some(&table.row(cell)?.figures));
         let errors = figures.find(|it| it.errors > it.writes / 100);
         // A disk that still has its burst credits must not be compared with one that has run out of them.
+
         let is_cut_short = |it: &TimeSeries| {
-            it.cell == cell && self.time_series[0].cell != cell && it.seconds() < 0.9 * self.time_series[0].seconds()
+            let is_comparable =
+                |other: &&TimeSeries| (other.nodes, &other.noise, &other.load) == (it.nodes, &it.noise, &it.load);
+            it.cell == cell
+                && self.time_series.iter().filter(is_comparable).any(|other| it.seconds() < 0.9 * other.seconds())
         };
         let failure =
             failure.or(self.time_series.iter().any(is_cut_short).then(|| "its load was cut short".to_owned()));
@@ -107,13 +147,12 @@ impl DisksReport {
             let best = self.rule(table).best(rows);
             pool.retain(|cell| best.iter().any(|row| row.cell == *cell));
         }
-        let costs: Vec<_> = pool
-            .iter()
-            .map(|cell| ((lines(&self.cells[*cell]).len(), self.reservations(*cell).len()), *cell))
-            .collect();
-        let (least, cell) = *costs.iter().min_by_key(|(cost, _)| *cost)?;
+        let fewest = pool.iter().map(|cell| lines(&self.cells[*cell]).len()).min()?;
+        pool.retain(|cell| lines(&self.cells[*cell]).len() == fewest);
+        let reservations: Vec<_> = pool.iter().map(|cell| (self.reservations(*cell).len(), *cell)).collect();
+        let (_, cell) = *reservations.iter().min_by_key(|(count, _)| *count)?;
         let zoo_cfg = lines(&self.cells[cell]);
-        let equal = costs.iter().filter(|(cost, _)| *cost == (least.0, 0)).map(|(_, cell)| lines(&self.cells[*cell]));
+        let equal = reservations.iter().filter(|(count, _)| *count == 0).map(|(_, cell)| lines(&self.cells[*cell]));
         let is_best = |table: &&Table| self.rule(table).best(self.eligible(table)).iter().any(|row| row.cell == cell);
         let alternatives = once(equal.filter(|other| *other != zoo_cfg && !self.has_too_few_rounds()));
         Some(Advice { cell, zoo_cfg, is_best_everywhere: tables.iter().all(is_best), alternatives })
@@ -165,11 +204,19 @@ impl DisksReport {
             };
             gaps.into_iter().find(counts).map(|(other, gap)| Reservation::Stalls(table, other, gap))
         });
-        let long_stall = rows().find_map(|(table, row)| {
-            let max_us = Some(row.figures.max_us).filter(|us| *us >= LONG_STALL_US)?;
-            let mut others =
-                self.eligible(table).into_iter().filter(|it| !self.cells[cell].shares_dirs(&self.cells[it.cell]));
-            others.find(|it| max_us >= it.figures.max_us * MATERIAL).map(|other| Reservation::LongStall(other, max_us))
+        let long_stall = rows().find_map(|(table, _)| {
+            // Rare stalls miss some cells of a disk, and one of those would be recommended.
+            let (rows, disks) = (self.eligible(table), self.rule(table).disks);
+            let slowest_on = |disk| {
+                rows.iter()
+                    .filter(|it| disks[it.cell] == disk)
+                    .max_by(|a, b| a.figures.max_us.total_cmp(&b.figures.max_us))
+            };
+            let own = slowest_on(disks[cell]).filter(|it| it.figures.max_us >= LONG_STALL_US)?;
+            let mut others = once(rows.iter().map(|it| disks[it.cell])).into_iter().filter_map(slowest_on);
+            others
+                .find(|it| own.figures.max_us >= it.figures.max_us * MATERIAL)
+                .map(|other| Reservation::LongStall(own, other))
         });
         let slower = rows().find_map(|(table, row)| {
             let (rule, fastest) = (self.rule(table), *self.eligible(table).first()?);
@@ -181,6 +228,12 @@ impl DisksReport {
             rows().find_map(|(table, row)| Some(Reservation::Declined(table, decline(&self.times_us(table, row))?)));
         let retried = self.retries.iter().any(|failure| failure.cell == cell).then_some(Reservation::Retried);
         let slow_member = self.cells[cell].log_dirs.iter().flat_map(|dir| slow_disks_of(&self.hosts, dir)).next();
+        let is_on_disk = |other: usize| self.cells.get(other).is_some_and(|it| it.shares_dirs(&self.cells[cell]));
+        let stalling_host =
+            |metric| tables.iter().find_map(|table| self.longest_writes(table, is_on_disk, metric)?.stalling_host());
+        let slow_member = slow_member
+            .or_else(|| stalling_host(|it| it.device_recurring_max_us))
+            .or_else(|| stalling_host(|it| it.device_max_us));
         [stalls.or(long_stall), slower, declined, retried, slow_member.map(Reservation::SlowMember)]
             .into_iter()
             .flatten()

@@ -1,6 +1,7 @@
 //! What a comparison found on each host of an ensemble, and which of their disks are slow.
 //!
-//! A quorum hides one slow disk from the clients, so the ranking of the cells cannot reveal it. The floors of the hosts can.
+//! A quorum hides one slow disk from the clients, so the ranking of the cells cannot reveal it. The floors of the hosts and the
+//! members' own device latencies can.
 //!
 //! **Invariants**: no I/O. Scripts rely on the names in the JSON.
 
@@ -23,6 +24,10 @@ use std::path::Path;
 const SLOW_RATIO: f64 = 2.0;
 /// A few rounds give no confidence interval, or a very wide one. Then each of at least two must show this ratio.
 const OBVIOUS_RATIO: f64 = 5.0;
+
+/// A member's log write of this length is a stall, and stalls recur if so many measurements have one.
+const STALL_US: f64 = 50_000.0;
+const RECURRENCES: usize = 3;
 
 /// One host of an ensemble.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -54,6 +59,8 @@ pub(crate) struct MemberReport {
     pub device_p50_us: Option<f64>,
     /// The longest write or flush.
     pub device_max_us: Option<f64>,
+    /// The longest write or flush that three measurements have reached. `None` if there were fewer.
+    pub device_recurring_max_us: Option<f64>,
     /// What this host was waiting for during the longest stalls that the clients saw.
     pub stall_origins: BTreeMap<Origin, u64>,
 }
@@ -87,7 +94,8 @@ impl HostReport {
         if own.is_empty() {
             return;
         }
-        let (p50s, maxima): (Vec<f64>, Vec<f64>) = own.iter().filter_map(|sample| sample.device_us).unzip();
+        let (p50s, mut maxima): (Vec<f64>, Vec<f64>) = own.iter().filter_map(|sample| sample.device_us).unzip();
+        maxima.sort_by(|a, b| b.total_cmp(a));
         let mut stall_origins = BTreeMap::new();
         own.iter().flat_map(|sample| &sample.origins).for_each(|it| *stall_origins.entry(*it).or_default() += 1);
         self.members.push(MemberReport {
@@ -97,7 +105,8 @@ impl HostReport {
             load: load.to_string(),
             leader_share: own.iter().filter(|sample| sample.is_leader).count() as f64 / own.len() as f64,
             device_p50_us: (!p50s.is_empty()).then(|| tenths(median(p50s))),
-            device_max_us: maxima.into_iter().reduce(f64::max).map(tenths),
+            device_max_us: maxima.first().copied().map(tenths),
+            device_recurring_max_us: maxima.get(RECURRENCES - 1).copied().map(tenths),
             stall_origins,
         });
     }
@@ -235,10 +244,49 @@ pub(super) fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
     slow.iter().map(line).collect()
 }
 
+/// The hosts whose longest log writes in some cells were the shortest and the longest, each with that latency in µs.
+pub(super) struct LongestWrites<'a> {
+    best: (&'a str, f64),
+    worst: (&'a str, f64),
+}
+
+impl<'a> LongestWrites<'a> {
+    /// `longest_us` selects the members and their metric.
+    pub(super) fn of(hosts: &'a [HostReport], longest_us: impl Fn(&MemberReport) -> Option<f64>) -> Option<Self> {
+        let of_host =
+            |host: &'a HostReport| Some((&*host.name, host.members.iter().filter_map(&longest_us).reduce(f64::max)?));
+        let mut all: Vec<_> = hosts.iter().filter_map(of_host).collect();
+        all.sort_by(|a, b| a.1.total_cmp(&b.1));
+        Some(LongestWrites { best: *all.first()?, worst: *all.last()? })
+    }
+
+    /// One line if the log stalls on some hosts only, which a quorum can hide.
+    pub(super) fn stalling_host(&self) -> Option<String> {
+        let LongestWrites { best: (other, best_us), worst: (host, us) } = *self;
+        (us >= STALL_US.max(best_us * SLOW_RATIO)).then(|| {
+            printable(&format!("the log of host {host} stalled for {}, against {} on {other}", time(us), time(best_us)))
+        })
+    }
+
+    /// True if all hosts of `other` are much steadier than the worst of these.
+    pub(super) fn is_much_worse_than(&self, other: &Self) -> bool {
+        self.worst.1 >= other.worst.1 * OBVIOUS_RATIO
+    }
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
     use crate::host::storage::Storage;
+
+    /// Adds a member to each host, with the longest log write of each of its measurements.
+    pub(crate) fn add_members(hosts: &mut [HostReport], cell: usize, maxima_us: [[f64; 4]; 3]) {
+        for (host, (report, maxima)) in hosts.iter_mut().zip(maxima_us).enumerate() {
+            let samples = maxima
+                .map(|us| MemberSample { device_us: Some((100.0, us)), ..MemberSample::new(host, None, Vec::new()) });
+            report.add_member(host, cell, Scene { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap(), &samples);
+        }
+    }
 
     pub(crate) fn hosts(floors: [&[f64]; 3]) -> Vec<HostReport> {
         let host = |(at, rounds): (usize, &[f64])| {

@@ -6,7 +6,7 @@
 
 use super::directory::DirReport;
 use super::figures::{Row, Series};
-use super::rule::{Evidence, MATERIAL, Rule};
+use super::rule::{Evidence, MATERIAL, Rule, looks_slower};
 use crate::cli::numbers::grouped;
 use crate::cli::output::as_text;
 use crate::commands::disks::plan::noise::{self, Noise};
@@ -14,6 +14,7 @@ use crate::commands::disks::plan::{Cell, Criterion, Load, Scene, Server};
 use crate::commands::probe::floors::{self, DiskFloor};
 use crate::host::placement::Placement;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// A cell in the report.
@@ -166,7 +167,9 @@ impl Table {
     pub(crate) fn rule(&self, cells: &[CellReport], criterion: Criterion, tables: usize) -> Rule<'_> {
         // A saved report may contain anything.
         let load = self.load.parse().unwrap_or(Load::Open(1.0));
-        let disks = cells.iter().filter_map(|cell| cells.iter().position(|first| first.shares_dirs(cell))).collect();
+        let mut first = BTreeMap::new();
+        let disks =
+            cells.iter().enumerate().map(|(at, it)| *first.entry((&it.log_dirs, &it.data_dir)).or_insert(at)).collect();
         Rule { criterion, load, disks, rows: self.durable(cells).collect(), tables }
     }
 
@@ -185,9 +188,7 @@ impl Table {
         let ratio = |row: &Row| row.to_winner.map_or(f64::INFINITY, |it| it.ratio);
         self.rows.sort_by(|a, b| ratio(a).total_cmp(&ratio(b)));
         (self.winner, self.as_good) = (Some(winner.cell), those(equal, &|_| true));
-        let is_slower = |row: &Row| {
-            self.row(row.cell).and_then(|row| row.to_winner).is_some_and(|it| it.is_slower() || it.ratio >= MATERIAL)
-        };
+        let is_slower = |row: &Row| self.row(row.cell).and_then(|row| row.to_winner).is_some_and(looks_slower);
         self.longer_tail = those(&pool, &|row| !is_slower(row) && best.iter().all(|it| it.cell != row.cell));
         let intervals = |row: &Row| row.figures.p99_9_interval_us.zip(winner.figures.p99_9_interval_us);
         self.lower_p99_9 = those(equal, &|row| intervals(row).is_some_and(|(own, winner)| own.1 * MATERIAL < winner.0));

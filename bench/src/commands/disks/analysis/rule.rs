@@ -24,7 +24,7 @@ const REPEATED: f64 = 0.125;
 pub(crate) enum Evidence {
     /// It is reported, but decides nothing.
     Weak,
-    /// It decides, with a caveat.
+    /// It decides, but the report does not call it significant.
     Repeated,
     Significant,
 }
@@ -61,9 +61,9 @@ impl<'a> Rule<'a> {
         }
         let Some(fastest) = self.fastest(&pool) else { return pool };
         let ratios = pool.iter().copied().zip(self.ratios(&pool, fastest));
-        // A single round has no confidence interval.
-        let is_slower = |ratio: &Ratio| ratio.is_slower() || ratio.interval.is_none() && ratio.ratio >= MATERIAL;
-        let mut equal: Vec<_> = ratios.filter(|(row, ratio)| row.cell != fastest.cell && !is_slower(ratio)).collect();
+
+        let mut equal: Vec<_> =
+            ratios.filter(|(row, ratio)| row.cell != fastest.cell && !loses_on_speed(*ratio)).collect();
         equal.sort_by(|a, b| a.1.ratio.total_cmp(&b.1.ratio));
         [fastest].into_iter().chain(equal.into_iter().map(|(row, _)| row)).collect()
     }
@@ -94,8 +94,11 @@ impl<'a> Rule<'a> {
             self.rows.iter().filter(move |it| self.disks[it.cell] == disk).filter_map(|it| metric(criterion, it))
         };
         let pairs = cells_on(own_disk).zip(cells_on(other_disk));
-        let pooled = pairs.fold((0, 0), |sum, ((_, a), (_, b))| (sum.0 + count(a, b), sum.1 + count(b, a)));
-        let is_repeated = p_value.min(sign_test(pooled.0, pooled.1)) <= REPEATED;
+        let is_repeated = p_value <= REPEATED
+            || own_disk != other_disk && {
+                let pooled = pairs.fold((0, 0), |sum, ((_, a), (_, b))| (sum.0 + count(a, b), sum.1 + count(b, a)));
+                sign_test(pooled.0, pooled.1) <= REPEATED
+            };
         let evidence = match () {
             () if p_value * (2 * self.tables) as f64 <= TAIL_ERROR => Evidence::Significant,
             () if is_repeated || agree == own.len().min(others.len()) => Evidence::Repeated,
@@ -115,9 +118,9 @@ impl<'a> Rule<'a> {
         let Some(times) = self.times(&[rows, &[to], &self.rows].concat()) else { return Vec::new() };
         let candidates =
             times.iter().enumerate().map(|(at, rounds)| Candidate { may_win: at > rows.len(), time: 0.0, rounds });
-        let mut ratios = compare(&candidates.collect::<Vec<_>>(), rows.len(), SPEED_ERROR / self.tables as f64);
-        ratios.truncate(rows.len());
-        ratios
+        compare(&candidates.collect::<Vec<_>>(), rows.len(), SPEED_ERROR / self.tables as f64)
+            .take(rows.len())
+            .collect()
     }
 
     fn fastest(&self, rows: &[&'a Row]) -> Option<&'a Row> {
@@ -136,12 +139,22 @@ impl<'a> Rule<'a> {
     }
 }
 
-/// The value of a metric over all rounds, and in each.
+/// True if the ratio is significant. A single round has no confidence interval, so a material ratio decides then.
+pub(crate) fn loses_on_speed(ratio: Ratio) -> bool {
+    ratio.is_slower() || ratio.interval.is_none() && ratio.ratio >= MATERIAL
+}
+
+/// True if the ratio is significant or material, so that the report must not call the cells equally fast.
+pub(crate) fn looks_slower(ratio: Ratio) -> bool {
+    ratio.is_slower() || ratio.ratio >= MATERIAL
+}
+
+/// The value of a metric over all rounds, and in each. `None` unless it counts stalls.
 fn metric(criterion: Criterion, Row { figures, rounds, .. }: &Row) -> Option<(f64, &[f64])> {
     Some(match criterion {
         Criterion::P99 => (figures.corrected_p99_us?, &rounds.corrected_p99_us),
         Criterion::Mean => (figures.corrected_mean_us?, &rounds.corrected_mean_us),
-        Criterion::Median => (figures.p50_us, &rounds.p50_us),
+        Criterion::Median => return None,
     })
 }
 
