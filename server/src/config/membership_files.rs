@@ -43,9 +43,9 @@ pub(super) const DIR: &str = MEMBERSHIP_DIR;
 pub(super) const COMMITTED: &str = "zoo.cfg.dynamic";
 pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
 pub(super) const OWN_LINE: &str = "own";
-pub(super) const FIRST_LINE: &str = "first";
+pub(super) const EARLIER_LINES: &str = "first";
 const REPLACED: &str = "replaced";
-/// [`FIRST_LINE`] keeps so many of the server's later lines in front of its first one.
+/// [`EARLIER_LINES`] keeps so many of the server's later lines in front of its first one.
 const LATER_LINES_MAX: usize = 32;
 
 /// Returns true for the keys that may be in a file of members.
@@ -166,8 +166,11 @@ impl MembershipFiles {
 
     /// Records a line that this server gives up, because the operator may have copied it into the configuration file.
     fn store_earlier_line(&self, line: &str) -> Result<(), StorageError> {
-        let path = self.dir.join(FIRST_LINE);
-        let known = fs::read_to_string(&path).unwrap_or_default();
+        let path = self.dir.join(EARLIER_LINES);
+        let known = match text::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+            read => read.map_err(StorageError::io("read", &path))?,
+        };
         let mut lines = known.lines();
         let first = lines.next_back();
         let later = [line].into_iter().chain(lines.filter(|it| *it != line)).take(LATER_LINES_MAX);
@@ -190,7 +193,7 @@ impl MembershipFiles {
         }
         if committed.version() > self.stored {
             if let Some(line) = &self.first_line {
-                self.replace(&self.dir.join(FIRST_LINE), line.as_bytes(), None)?;
+                self.replace(&self.dir.join(EARLIER_LINES), line.as_bytes(), None)?;
                 self.first_line = None;
             }
             if members.own.addresses != self.own.addresses {

@@ -89,7 +89,7 @@ pub(super) fn with_stored_members(
         Ok::<_, ConfigError>((member_settings(&path, &text)?, Configuration::version_in(&text)))
     };
     let ((mut own_lines, own_version), (earlier_lines, _)) =
-        (lines_in(membership_files::OWN_LINE)?, lines_in(membership_files::FIRST_LINE)?);
+        (lines_in(membership_files::OWN_LINE)?, lines_in(membership_files::EARLIER_LINES)?);
     let own_line = own_lines.pop();
     if let Some(kept) = kept.filter(|_| is_data_dir_current) {
         let kept = Membership::new(Arc::new(kept), stored.pending.clone());
