@@ -196,6 +196,15 @@ mod tests {
     }
 
     #[test]
+    fn an_edit_is_shown_only_after_the_transactions_of_the_old_members() {
+        let ((mut all, _), edit) = (with_two_changes(), voters(&[1, 2, 4], Zxid::new(2, 0)));
+        all.note_edit(Configuration::clone(&edit));
+        all.chain.push(edit);
+        all.note_position(Zxid::new(3, 7));
+        assert_eq!([7, 8].map(|counter| all.shown_after(Zxid::new(3, counter)).version().epoch()), [1, 2]);
+    }
+
+    #[test]
     #[should_panic(expected = "as a change of")]
     fn the_chain_does_not_fork() {
         let (mut all, changes) = with_two_changes();
