@@ -147,6 +147,11 @@ impl Ensemble {
     }
 }
 
+/// Joins server ids for a message.
+pub(crate) fn list(ids: impl IntoIterator<Item = ServerId>, separator: &str) -> String {
+    ids.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(separator)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,6 +27,7 @@ pub mod server_spec;
 mod candidates;
 pub mod committed_log;
 pub mod election;
+mod last_voters;
 pub mod leadership;
 pub mod learner;
 pub mod log_range;

@@ -15,6 +15,8 @@
 //!
 //! **Not here**: when a leader appoints and confirms (`admission`).
 
+use crate::ensemble::Ensemble;
+use crate::last_voters::LastVoters;
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -70,27 +72,46 @@ struct Holder {
     replaced_at: History,
 }
 
-/// The holder of each id, as far as one member knows.
+/// The holder of each id, and the ids that vote, as far as one member knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Roster(BTreeMap<ServerId, Holder>);
+pub struct Roster {
+    holders: BTreeMap<ServerId, Holder>,
+    voters: Option<LastVoters>,
+}
 
 impl Roster {
     /// Adds what `other` knows.
     pub fn merge(&mut self, other: &Roster) {
-        other.0.iter().for_each(|(id, holder)| self.insert(*id, *holder));
+        other.holders.iter().for_each(|(id, holder)| self.insert(*id, *holder));
+        if other.voters > self.voters {
+            self.voters.clone_from(&other.voters);
+        }
+    }
+
+    /// Records that the established leader of `epoch` has the voters of `ensemble`.
+    pub(crate) fn record_voters(&mut self, ensemble: &Ensemble, epoch: u32) {
+        if !self.voters.as_ref().is_some_and(|last| last.matches(ensemble)) {
+            let next = self.voters.as_ref().map_or(0, |last| last.generation.saturating_add(1));
+            self.voters = Some(LastVoters::new(next.max(u64::from(epoch) * GENERATIONS_PER_EPOCH), ensemble));
+        }
+    }
+
+    /// The voters of the last established leader, if they are not those of `ensemble`.
+    pub(crate) fn voters_before(&self, ensemble: &Ensemble) -> Option<Ensemble> {
+        self.voters.as_ref().filter(|last| !last.matches(ensemble))?.ensemble()
     }
 
     fn insert(&mut self, id: ServerId, holder: Holder) {
-        self.0.entry(id).and_modify(|known| *known = holder.max(*known)).or_insert(holder);
-        if self.0.len() > IDS_MAX {
-            let oldest = self.0.iter().min_by_key(|(_, holder)| **holder).map(|(id, _)| *id);
-            self.0.retain(|id, _| Some(*id) != oldest);
+        self.holders.entry(id).and_modify(|known| *known = holder.max(*known)).or_insert(holder);
+        if self.holders.len() > IDS_MAX {
+            let oldest = self.holders.iter().min_by_key(|(_, holder)| **holder).map(|(id, _)| *id);
+            self.holders.retain(|id, _| Some(*id) != oldest);
         }
     }
 
     /// The incarnation that was last appointed for `id`.
     pub fn appointed(&self, id: ServerId) -> Option<Incarnation> {
-        self.0.get(&id).map(|holder| holder.incarnation)
+        self.holders.get(&id).map(|holder| holder.incarnation)
     }
 
     /// Returns true if `id` was last given to another incarnation than this one.
@@ -100,7 +121,7 @@ impl Roster {
 
     /// Returns true if `incarnation` is the confirmed holder of `id`.
     pub fn is_holder(&self, id: ServerId, incarnation: Incarnation) -> bool {
-        self.0.get(&id).is_some_and(|holder| holder.incarnation == incarnation && holder.is_confirmed)
+        self.holders.get(&id).is_some_and(|holder| holder.incarnation == incarnation && holder.is_confirmed)
     }
 
     /// Returns true if another incarnation than this one may still count as `id`.
@@ -110,24 +131,24 @@ impl Roster {
 
     /// Returns true if some id may have had another holder.
     pub(crate) fn has_replacement(&self) -> bool {
-        self.0.values().any(|holder| holder.replaced_at != History::default())
+        self.holders.values().any(|holder| holder.replaced_at != History::default())
     }
 
     /// Returns true if both rosters have the same appointment for `id`.
     pub(crate) fn agrees_on(&self, other: &Roster, id: ServerId) -> bool {
-        let appointment = |roster: &Roster| roster.0.get(&id).map(|it| (it.generation, it.incarnation.random));
+        let appointment = |roster: &Roster| roster.holders.get(&id).map(|it| (it.generation, it.incarnation.random));
         appointment(self) == appointment(other)
     }
 
     /// Returns true if a server whose history ends with `last` held `id` before it was replaced.
     pub(crate) fn is_predecessor(&self, id: ServerId, last: Zxid) -> bool {
-        last > Zxid::ZERO && self.0.get(&id).is_some_and(|holder| last < holder.replaced_at.1)
+        last > Zxid::ZERO && self.holders.get(&id).is_some_and(|holder| last < holder.replaced_at.1)
     }
 
     /// Returns true if `history` has, and would defend in an election, what the former holders of `id` have acknowledged. The
     /// transactions alone are not enough: an interrupted synchronization leaves them with an old epoch.
     pub(crate) fn covers_predecessors(&self, id: ServerId, history: History) -> bool {
-        self.0.get(&id).is_none_or(|holder| history >= holder.replaced_at)
+        self.holders.get(&id).is_none_or(|holder| history >= holder.replaced_at)
     }
 
     /// Gives `id` to `incarnation`, unconfirmed. `epoch` is that of the leader's history.
@@ -145,15 +166,15 @@ impl Roster {
     }
 
     fn appoint_after(&mut self, generation: u64, id: ServerId, incarnation: Incarnation) {
-        let newest = self.0.values().map(|holder| holder.generation).fold(generation, u64::max);
-        let replaced_at = self.0.get(&id).map(|holder| holder.replaced_at).unwrap_or_default();
+        let newest = self.holders.values().map(|holder| holder.generation).fold(generation, u64::max);
+        let replaced_at = self.holders.get(&id).map(|holder| holder.replaced_at).unwrap_or_default();
         self.insert(id, Holder { generation: newest.saturating_add(1), incarnation, is_confirmed: false, replaced_at });
     }
 
     /// Confirms the appointment for `id`. `replaced_at` is given if that server may lack what was acknowledged under the id. The old
     /// holder can acknowledge writes until this point, however long ago the appointment was.
     pub(crate) fn confirm(&mut self, id: ServerId, replaced_at: Option<History>) {
-        if let Some(holder) = self.0.get_mut(&id) {
+        if let Some(holder) = self.holders.get_mut(&id) {
             holder.is_confirmed = true;
             holder.replaced_at = holder.replaced_at.max(replaced_at.unwrap_or_default());
         }
@@ -186,8 +207,9 @@ impl Credentials {
             let (epoch, Zxid(last)) = replaced_at;
             format!(" {id}:{generation:x}:{incarnation}:{}:{last:x}:{epoch:x}", u8::from(*is_confirmed))
         };
-        let entries: String = self.roster.0.iter().map(entry).collect();
-        format!("{} {}{entries}", self.incarnation, u8::from(self.was_holder))
+        let entries: String = self.roster.holders.iter().map(entry).collect();
+        let voters = self.roster.voters.as_ref().map_or(String::new(), |voters| format!(" {voters}"));
+        format!("{} {}{voters}{entries}", self.incarnation, u8::from(self.was_holder))
     }
 
     /// Parses what `Display` has written.
@@ -200,12 +222,15 @@ impl Credentials {
             let replaced_at = (hex(parts.next()?)?.try_into().ok()?, last);
             Some((id, Holder { generation, incarnation, is_confirmed, replaced_at }))
         };
-        let mut words = text.split(' ');
+        let mut words = text.split(' ').peekable();
         Some(Credentials {
             process: hex(words.next()?)?,
             incarnation: Incarnation::parse(words.next()?)?,
             was_holder: words.next()? == "1",
-            roster: Roster(words.take(IDS_MAX).map(entry).collect::<Option<_>>()?),
+            roster: Roster {
+                voters: words.next_if(|word| word.starts_with("voters:")).and_then(LastVoters::parse),
+                holders: words.take(IDS_MAX).map(entry).collect::<Option<_>>()?,
+            },
         })
     }
 
@@ -227,7 +252,7 @@ impl Credentials {
     /// Takes an incarnation that no existing copy of the data has, if this server holds `id`.
     pub(crate) fn renew(&mut self, id: ServerId, renewal: Renewal) {
         let least = if renewal == Renewal::Takeover { 1 << 40 } else { 1 };
-        if let Some(holder) = self.roster.0.get_mut(&id).filter(|holder| holder.incarnation == self.incarnation) {
+        if let Some(holder) = self.roster.holders.get_mut(&id).filter(|holder| holder.incarnation == self.incarnation) {
             holder.incarnation.renewal = holder.incarnation.renewal.saturating_add(least + self.process % (1 << 32));
             self.incarnation = holder.incarnation;
         }
@@ -254,12 +279,13 @@ mod tests {
         let mut credentials = Credentials::new(random, None);
         credentials.roster.appoint(ID, credentials.incarnation, 2);
         credentials.roster.confirm(ID, Some((2, Zxid::new(2, 5))));
+        credentials.roster.record_voters(&Ensemble::of_equals([ID]), 2);
         Credentials { was_holder: true, ..credentials }
     }
 
     #[test]
     fn the_stored_text_is_stable_and_survives_a_restart() {
-        let (before, stored) = (holder(0xab), "ab.0 1 3:28001:ab.0:1:200000005:2");
+        let (before, stored) = (holder(0xab), "ab.0 1 voters:20000:3 3:28001:ab.0:1:200000005:2");
         assert_eq!(before.stored(), stored);
         assert_eq!(Credentials::parse(&before.to_string()).as_ref(), Some(&before));
         assert_eq!(Credentials::new(7, Some(stored)), Credentials { process: 7, ..before });
@@ -310,6 +336,6 @@ mod tests {
         let (mut one, mut other) = (full(0), full(100));
         one.merge(&full(100));
         other.merge(&full(0));
-        assert_eq!((one.0.len(), &one), (IDS_MAX, &other));
+        assert_eq!((one.holders.len(), &one), (IDS_MAX, &other));
     }
 }

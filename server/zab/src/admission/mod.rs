@@ -5,7 +5,7 @@
 //! duplicate cannot evict a working member, and a restarted member takes over as soon as its dead link is noticed.
 //!
 //! A voter's id is transferred at once if its holder is unknown, as in a new or just upgraded ensemble, or if the operator has declared the
-//! server new. An observer master only keeps the links stable, because observers do not count.
+//! server new. An observer master keeps the links stable, and reports its observers to the leader, because they may be promoted.
 //!
 //! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its id. So a
 //! member that knows of a transfer never completes a quorum with the old server.
@@ -17,11 +17,12 @@ mod packets;
 pub(crate) use packets::{Claim, Notice, Sighting};
 
 use crate::coverage::Probe;
+use crate::ensemble::{Ensemble, list};
 use crate::leadership::{Leadership, LinkId};
 use crate::membership::Membership;
 use crate::message::{Extension, Message};
 use crate::mutation::{self, Mutation};
-use crate::roster::{Credentials, Incarnation, Renewal, Roster};
+use crate::roster::{Credentials, IDS_MAX, Incarnation, Renewal, Roster};
 use corral_proto::{ServerId, Zxid};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -40,6 +41,8 @@ pub(crate) enum Decision {
     /// Give the leadership this first packet.
     Admit(LinkId, Message),
     Send(LinkId, Notice),
+    /// Send this to the leader of this observer master.
+    Report(Notice),
     /// Close a link, because its process has opened a newer one.
     Close(LinkId, ServerId),
     /// What the previous holder of this id has promised and acknowledged no longer counts.
@@ -124,6 +127,8 @@ impl Applicant {
 pub(crate) struct Admission {
     addresses: BTreeMap<LinkId, SocketAddr>,
     applicants: BTreeMap<LinkId, Applicant>,
+    /// The observers that masters have reported, until they hold their ids.
+    reported: BTreeMap<ServerId, Claim>,
     /// The incarnation whose promise and acknowledgements the leadership has for each voter. These outlive a link.
     counted: BTreeMap<ServerId, Incarnation>,
     /// [`Applicant::contested_from`] for this server.
@@ -181,6 +186,13 @@ impl Admission {
         if let Some(Applicant { id, claim: Some(claim), .. }) = self.applicants.get_mut(&link) {
             context.merge(*id, &credentials);
             claim.credentials = credentials;
+        }
+    }
+
+    /// An observer master has admitted this observer.
+    pub(crate) fn report(&mut self, id: ServerId, claim: Claim) {
+        if self.reported.len() < IDS_MAX {
+            self.reported.insert(id, claim);
         }
     }
 
@@ -258,13 +270,22 @@ impl Admission {
         for rival in rivals.collect::<Vec<_>>() {
             self.contest(context, incumbents.get(&rival.id).copied(), rival);
         }
+        if context.is_leader && context.leadership.is_established() {
+            context.own.credentials.roster.record_voters(context.membership.ensemble(), context.own.history.0);
+        }
+        self.reported.retain(|id, claim| {
+            let is_direct = incumbents.contains_key(id) || context.membership.is_voter(*id);
+            !is_direct && !context.roster().is_holder(*id, claim.credentials.incarnation)
+        });
         // Only a quorum knows the holders.
-        if context.is_leader && context.membership.is_quorum(|id| id == context.me || incumbents.contains_key(&id)) {
+        let has_quorum = context.membership.is_quorum(|id| id == context.me || incumbents.contains_key(&id));
+        if context.is_leader && has_quorum && self.awaited_voters(context, &incumbents).is_none() {
             self.record_servers_without_credentials(context);
             self.transfer(context, &incumbents, context.me, &context.own.clone());
             for applicant in incumbents.values().map(|link| &self.applicants[link]) {
                 applicant.claim.iter().for_each(|claim| self.transfer(context, &incumbents, applicant.id, claim));
             }
+            self.reported.iter().for_each(|(id, claim)| self.transfer(context, &incumbents, *id, claim));
         }
         self.forget_former_holders(context);
         for (link, applicant) in self.applicants.iter_mut().filter(|(_, it)| it.claim.is_some()) {
@@ -274,6 +295,22 @@ impl Admission {
             }
         }
         incumbents.values().for_each(|link| self.admit(context, &incumbents, *link));
+    }
+
+    /// The voters from before an edit of the configuration file, if this leader has to wait. A quorum of them proves that it has every
+    /// committed write and transfer. Without one it needs all of its own voters, as after the loss of the others.
+    fn awaited_voters(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> Option<Ensemble> {
+        let voters = context.membership.ensemble();
+        let is_from_file = context.membership.version() == Zxid::ZERO;
+        let before =
+            context.roster().voters_before(voters).filter(|_| is_from_file && !context.leadership.is_established())?;
+        let is_present = |id| match incumbents.get(&id).map(|link| &self.applicants[link].claim) {
+            Some(Some(claim)) => claim.history <= context.own.history || !voters.may_lead(id),
+            Some(None) => true,
+            None => id == context.me,
+        };
+        let is_proven = before.is_quorum(|id| voters.is_voter(id) && self.may_witness(context, incumbents, id));
+        (!is_proven && !voters.voters().all(is_present)).then_some(before)
     }
 
     /// Records that a synchronized learner without credentials has taken an id, after a downgrade or as a replacement.
@@ -442,7 +479,9 @@ impl Admission {
         };
         // A first appointment is confirmed at once, but the voters that are present should store it, too.
         let is_known = self.is_fenced(context, incumbents, id) || !self.can_fence(context, incumbents, id);
-        let state = if unconfirmed.is_none() && is_known || !context.is_leader || !context.membership.is_voter(id) {
+        let (awaited, is_due) = (self.awaited_voters(context, incumbents), warn_at.is_some_and(|at| at <= context.now));
+        let may_vote = unconfirmed.is_none() && is_known && awaited.is_none();
+        let state = if may_vote || !context.is_leader || !context.membership.is_voter(id) {
             let incarnation = applicant.sighting().incarnation;
             if self.counted.insert(id, incarnation).is_some_and(|former| former != incarnation) {
                 context.decisions.push(Decision::Forget(id));
@@ -450,9 +489,19 @@ impl Admission {
             if applicant.was_rival && applicant.claim.is_some() {
                 context.decisions.push(Decision::Send(link, Notice::Renew(Renewal::Takeover)));
             }
+            let observer = applicant.claim.clone().filter(|_| !context.is_leader);
+            context.decisions.extend(observer.map(|claim| Decision::Report(Notice::Observer(id, claim))));
             context.decisions.push(Decision::Admit(link, first.clone()));
             State::Admitted
-        } else if let Some(unconfirmed) = unconfirmed.filter(|_| warn_at.is_some_and(|at| at <= context.now)) {
+        } else if let Some(before) = awaited.filter(|_| is_due) {
+            tracing::warn!(
+                "server {id} at {address} is not admitted yet: the participants were edited, so the first leader needs all of {}, \
+                 or a quorum of the former ones, {}. Start the missing servers, or remove their lines",
+                list(context.membership.voters(), ", "),
+                list(before.voters(), ", ")
+            );
+            State::Waiting(first.clone(), None)
+        } else if let Some(unconfirmed) = unconfirmed.filter(|_| is_due) {
             tracing::warn!(
                 "server {id} at {address} is not admitted yet: server {unconfirmed} is not confirmed as the holder of its id, or \
                  has not been synchronized yet, so it needs a quorum of the other voters. Start the missing ones, and stop any host \

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 
 const CREDENTIALS: &str = "corral-credentials";
 const HISTORY: &str = "corral-history";
+const OBSERVER: &str = "corral-observer";
 const RENEW: &str = "corral-renew";
 const SIGHTING: &str = "corral-sighting";
 
@@ -82,6 +83,8 @@ pub(crate) enum Notice {
     Renew(Renewal),
     /// From a learner: this process is looking for a leader.
     Sighting(Sighting),
+    /// From an observer master: it has admitted this observer.
+    Observer(ServerId, Claim),
 }
 
 impl Notice {
@@ -89,6 +92,7 @@ impl Notice {
         let ping = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
         match self {
             Notice::Credentials(credentials) => ping.with_field(CREDENTIALS, &credentials.to_string()),
+            Notice::Observer(id, claim) => claim.attach(ping).with_field(OBSERVER, &id.to_string()),
             Notice::Renew(Renewal::Incumbent) => ping.with_field(RENEW, "incumbent"),
             Notice::Renew(Renewal::Takeover) => ping.with_field(RENEW, "takeover"),
             Notice::Sighting(Sighting { id, process, incarnation, address }) => {
@@ -100,6 +104,9 @@ impl Notice {
     pub(crate) fn of(message: &Message) -> Option<Notice> {
         if message.kind != PacketKind::Ping || message.zxid != Message::NO_HEARTBEAT {
             return None;
+        }
+        if let Some(id) = message.field(OBSERVER) {
+            return Some(Notice::Observer(ServerId(id.parse().ok()?), Claim::of(message)?));
         }
         let credentials = message.field(CREDENTIALS).and_then(Credentials::parse).map(Notice::Credentials);
         let sighting = message.field(SIGHTING).and_then(Sighting::parse).map(Notice::Sighting);

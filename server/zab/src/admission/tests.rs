@@ -2,9 +2,9 @@
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
-use crate::PeerOptions;
-use crate::harness::{Cluster, Run, Step, TICK};
+use crate::harness::{Cluster, Run, Step, TICK, configuration};
 use crate::roster::Credentials;
+use crate::{Membership, PeerOptions};
 use corral_proto::ServerId;
 use corral_proto::peer::PacketKind;
 use rand::rngs::SmallRng;
@@ -245,6 +245,64 @@ fn a_leader_that_is_cut_off_confirms_no_observer() {
         assert!(cluster.peer(ServerId(RESTORED)).unwrap().serves() && !is_holder(cluster));
         assert!(serving(cluster) == 4 && is_holder(cluster));
     }
+}
+
+/// Three voters and observer 4, which all serve.
+fn with_an_observer(has_observer_masters: bool) -> Cluster {
+    let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };
+    let mut cluster = Cluster::new(&[1, 2, 3], &[4], &[], options);
+    (1..=4).for_each(|id| cluster.identify(ServerId(id)));
+    start(&mut cluster, &[1, 2, 3, 4]);
+    assert_eq!(serving(&mut cluster), 4);
+    cluster
+}
+
+/// Writes these voters into the configuration files of all hosts.
+fn edit(cluster: &mut Cluster, voters: &[i64]) {
+    cluster.configurations = vec![configuration(voters, &[]).into()];
+    for host in Vec::from_iter(cluster.members.keys().copied()) {
+        cluster.member(host).disk.membership = Membership::new(cluster.configurations[0].clone(), None);
+    }
+}
+
+/// Regression: servers 2 and 3 each formed a quorum with another server 4.
+#[test]
+fn edited_voters_without_a_former_quorum_wait_for_each_other() {
+    let cluster = &mut with_an_observer(false);
+    crash(cluster, &[3, 4]);
+    cluster.duplicate(ServerId(4), ServerId(RESTORED));
+    start(cluster, &[RESTORED]);
+    assert_eq!(serving(cluster), 3);
+    crash(cluster, &[1, 2, RESTORED]);
+    edit(cluster, &[2, 3, 4]);
+    for (hosts, expected) in [([2, RESTORED], 0), ([3, 4], 0), ([2, 3], 2), ([2, RESTORED], 2), ([3, 4], 0)] {
+        start(cluster, &hosts);
+        assert_eq!(serving(cluster), expected, "{hosts:?}");
+        crash(cluster, &hosts);
+    }
+}
+
+#[test]
+fn the_survivors_of_a_lost_quorum_serve_after_an_edit() {
+    let cluster = &mut with_an_observer(false);
+    crash(cluster, &[1, 2, 3, 4]);
+    edit(cluster, &[3, 4]);
+    start(cluster, &[3, 4]);
+    assert_eq!(serving(cluster), 2);
+}
+
+#[test]
+fn all_voters_learn_the_holder_of_an_id_behind_an_observer_master() {
+    let cluster = &mut with_an_observer(true);
+    let is_known = |cluster: &Cluster, host| {
+        let stored = |id| cluster.members[&ServerId(id)].disk.credentials.as_ref().unwrap();
+        (1..=3).all(|voter| stored(voter).roster.is_holder(ServerId(4), stored(host).incarnation))
+    };
+    assert!(is_known(cluster, 4));
+    crash(cluster, &[4]);
+    cluster.duplicate(ServerId(4), ServerId(RESTORED));
+    start(cluster, &[RESTORED]);
+    assert!(serving(cluster) == 4 && is_known(cluster, RESTORED));
 }
 
 /// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and synchronizations.

@@ -184,13 +184,14 @@ impl Peer {
                 self.change_credentials(out, |own| match notice {
                     Notice::Credentials(leaders) => own.roster.merge(&leaders.roster),
                     Notice::Renew(renewal) => own.renew(me, renewal),
-                    Notice::Sighting(_) => {}
+                    Notice::Sighting(_) | Notice::Observer(..) => {}
                 });
             }
             _ => {
                 self.admit(now, out, |admission, context| match notice {
                     Notice::Credentials(credentials) => admission.update(context, link, credentials),
                     Notice::Sighting(seen) => admission.sight(context, seen),
+                    Notice::Observer(id, claim) => admission.report(id, claim),
                     Notice::Renew(_) => {}
                 });
             }
@@ -235,6 +236,13 @@ impl Peer {
                     self.lead(now, out, |leading, actions| leading.leadership.on_message(link, first, actions));
                 }
                 Decision::Send(link, notice) => out.push(Action::Send(link, notice.to_message())),
+                Decision::Report(notice) => {
+                    if let Role::Following(following) = &self.role
+                        && following.exchange.is_mutual
+                    {
+                        out.push(Action::Send(following.link, notice.to_message()));
+                    }
+                }
                 Decision::Close(link, id) => self.drop_learner(now, link, format!("server {id} has reconnected"), out),
                 Decision::Forget(id) => self.lead(now, out, |leading, _| leading.leadership.forget(id)),
                 Decision::Duplicate(rival, incumbent) => self.report_duplicate(rival.id, incumbent, rival.address),

@@ -67,7 +67,12 @@ impl Peer {
         if let Some(leading) = self.leading() {
             step(leading, &mut actions);
         }
+        let serves = actions.iter().any(|action| matches!(action, LeaderAction::Serve(_)));
         self.act_as_leader(now, actions, out);
+        if serves {
+            // The members record this leader's voters before its first proposal.
+            self.review_admissions(now, out);
+        }
     }
 
     fn act_as_leader(&mut self, now: Duration, actions: Vec<LeaderAction>, out: &mut Vec<Action>) {

@@ -13,6 +13,7 @@ use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
 use crate::coverage::Probe;
 use crate::election::{Elected, LOST_HISTORY, Outbox};
+use crate::ensemble::list;
 use crate::leadership::{Leadership, LinkId};
 use crate::learner::Learner;
 use corral_proto::ServerId;
@@ -359,10 +360,6 @@ impl Peer {
 
 fn notify(votes: Outbox, out: &mut Vec<Action>) {
     out.extend(votes.into_iter().map(|(to, notification)| Action::Notify(to, notification)));
-}
-
-fn list(ids: impl IntoIterator<Item = ServerId>, separator: &str) -> String {
-    ids.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(separator)
 }
 
 /// Logs why members without data do not elect a leader.
