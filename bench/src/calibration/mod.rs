@@ -66,27 +66,26 @@ fn has_caveat(report: &DisksReport) -> bool {
     !DisksModel::new(report, time).conclusion.caveats.is_empty()
 }
 
-#[test]
-fn equal_disks_are_seldom_called_different() {
+/// Counts the runs with these `arguments` that claim a difference between equal `cells`.
+fn false_differences(arguments: &str, cells: usize) -> Errors {
     let mut errors = Errors::default();
     for (model, is_noisy, seeds) in scenarios() {
-        let mut simulation = Simulation::new("/a /b", &[(model, BASE); 2], is_noisy);
+        let mut simulation = Simulation::new(arguments, &vec![(model, BASE); cells], is_noisy);
         seeds
             .for_each(|seed| errors.count(&format!("{model:?}"), is_noisy, claims_a_difference(&simulation.run(seed))));
     }
-    assert!(errors.rate("one of two equal disks is called significantly better") <= 5.0);
+    errors
+}
+
+#[test]
+fn equal_disks_are_seldom_called_different() {
+    assert!(false_differences("/a /b", 2).rate("one of two equal disks is called significantly better") <= 5.0);
 }
 
 /// The default run of one disk compares six I/O modes.
 #[test]
 fn equal_modes_are_seldom_called_different() {
-    let mut errors = Errors::default();
-    for (model, is_noisy, seeds) in scenarios() {
-        let mut simulation = Simulation::new("/a", &[(model, BASE); 6], is_noisy);
-        seeds
-            .for_each(|seed| errors.count(&format!("{model:?}"), is_noisy, claims_a_difference(&simulation.run(seed))));
-    }
-    assert!(errors.rate("one of six equal modes is called significantly better") <= 5.0);
+    assert!(false_differences("/a", 6).rate("one of six equal modes is called significantly better") <= 5.0);
 }
 
 #[test]

@@ -26,7 +26,7 @@ const LONG_STALL_US: f64 = 250_000.0;
 pub(crate) enum Reservation<'a> {
     /// It stalls more than the cell of this row.
     Stalls(&'a Table, &'a Row, Gap),
-    /// The slowest write on its disk, which the first row has, took much longer than that on the disk of the second.
+    /// The first row, which is on the same disk, had a long stall. The second is on another disk, and had none of that length.
     LongStall(&'a Row, &'a Row),
     /// It is so many times as slow as the cell of this row.
     Slower(&'a Table, &'a Row, f64),
@@ -126,7 +126,6 @@ impl DisksReport {
         let mut figures = self.tables.iter().filter_map(|table| Some(&table.row(cell)?.figures));
         let errors = figures.find(|it| it.errors > it.writes / 100);
         // A disk that still has its burst credits must not be compared with one that has run out of them.
-
         let is_cut_short = |it: &TimeSeries| {
             let is_comparable =
                 |other: &&TimeSeries| (other.nodes, &other.noise, &other.load) == (it.nodes, &it.noise, &it.load);
@@ -147,12 +146,12 @@ impl DisksReport {
             let best = self.rule(table).best(rows);
             pool.retain(|cell| best.iter().any(|row| row.cell == *cell));
         }
-        let fewest = pool.iter().map(|cell| lines(&self.cells[*cell]).len()).min()?;
-        pool.retain(|cell| lines(&self.cells[*cell]).len() == fewest);
-        let reservations: Vec<_> = pool.iter().map(|cell| (self.reservations(*cell).len(), *cell)).collect();
-        let (_, cell) = *reservations.iter().min_by_key(|(count, _)| *count)?;
-        let zoo_cfg = lines(&self.cells[cell]);
-        let equal = reservations.iter().filter(|(count, _)| *count == 0).map(|(_, cell)| lines(&self.cells[*cell]));
+        let mut pool = Vec::from_iter(pool.into_iter().map(|cell| (cell, lines(&self.cells[cell]))));
+        let fewest = pool.iter().map(|(_, lines)| lines.len()).min()?;
+        pool.retain(|(_, lines)| lines.len() == fewest);
+        let pool = Vec::from_iter(pool.into_iter().map(|(cell, lines)| (self.reservations(cell).len(), cell, lines)));
+        let (_, cell, zoo_cfg) = pool.iter().min_by_key(|(reservations, ..)| *reservations)?.clone();
+        let equal = pool.into_iter().filter(|(reservations, ..)| *reservations == 0).map(|(.., lines)| lines);
         let is_best = |table: &&Table| self.rule(table).best(self.eligible(table)).iter().any(|row| row.cell == cell);
         let alternatives = once(equal.filter(|other| *other != zoo_cfg && !self.has_too_few_rounds()));
         Some(Advice { cell, zoo_cfg, is_best_everywhere: tables.iter().all(is_best), alternatives })
@@ -204,20 +203,7 @@ impl DisksReport {
             };
             gaps.into_iter().find(counts).map(|(other, gap)| Reservation::Stalls(table, other, gap))
         });
-        let long_stall = rows().find_map(|(table, _)| {
-            // Rare stalls miss some cells of a disk, and one of those would be recommended.
-            let (rows, disks) = (self.eligible(table), self.rule(table).disks);
-            let slowest_on = |disk| {
-                rows.iter()
-                    .filter(|it| disks[it.cell] == disk)
-                    .max_by(|a, b| a.figures.max_us.total_cmp(&b.figures.max_us))
-            };
-            let own = slowest_on(disks[cell]).filter(|it| it.figures.max_us >= LONG_STALL_US)?;
-            let mut others = once(rows.iter().map(|it| disks[it.cell])).into_iter().filter_map(slowest_on);
-            others
-                .find(|it| own.figures.max_us >= it.figures.max_us * MATERIAL)
-                .map(|other| Reservation::LongStall(own, other))
-        });
+        let long_stall = rows().find_map(|(table, _)| self.long_stall(table, cell));
         let slower = rows().find_map(|(table, row)| {
             let (rule, fastest) = (self.rule(table), *self.eligible(table).first()?);
             let is_justified = rule.gap(fastest, row).is_some_and(|gap| gap.evidence == Evidence::Significant);
@@ -238,6 +224,18 @@ impl DisksReport {
             .into_iter()
             .flatten()
             .collect()
+    }
+
+    /// Finds stalls on the disk of `cell` that are longer than those on another disk, or hit more of its cells. Rare stalls miss some
+    /// cells of a disk, and one of those would be recommended.
+    fn long_stall<'a>(&self, table: &'a Table, cell: usize) -> Option<Reservation<'a>> {
+        let (mut rows, disks) = (self.eligible(table), &self.rule(table).disks);
+        rows.sort_by(|a, b| b.figures.max_us.total_cmp(&a.figures.max_us));
+        let rows_on = |disk| rows.iter().filter(move |it| disks[it.cell] == disk);
+        let stalled = Vec::from_iter(rows_on(disks[cell]).take_while(|it| it.figures.max_us >= LONG_STALL_US));
+        let mut pairs = once(disks.iter().copied()).into_iter().flat_map(|disk| stalled.iter().zip(rows_on(disk)));
+        let (own, other) = pairs.find(|(own, other)| own.figures.max_us >= other.figures.max_us * MATERIAL)?;
+        Some(Reservation::LongStall(own, other))
     }
 
     /// The speed of a cell in each round, or in each interval of a steady run.

@@ -244,7 +244,7 @@ pub(super) fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
     slow.iter().map(line).collect()
 }
 
-/// The hosts whose longest log writes in some cells were the shortest and the longest, each with that latency in µs.
+/// The best and the worst host by the latency of its slowest log write, each with that latency in µs.
 pub(super) struct LongestWrites<'a> {
     best: (&'a str, f64),
     worst: (&'a str, f64),
