@@ -86,17 +86,17 @@ impl ConfigFiles {
             // The activation of the pending configuration may be stored along with the next one.
             let is_kept =
                 known.iter().any(|known| known.committed() == found.committed()) && known.iter().any(has_pending);
+            // A server that has activated no list keeps its pending one, which may be active on the others.
+            let keeps_first = stored.version() == Zxid::ZERO && known.iter().any(has_pending);
             // Until the first change, a file with other members counts as an edit. That of a joiner has other members, too.
             let is_edit = known.iter().any(|known| known.configurations().all(|it| it.version().counter() == 0))
                 && self.installed.as_ref().is_some_and(|it| {
-                    // A server that has activated no list keeps its pending one, which may be active on the others.
-                    let keeps_first = stored.version() == Zxid::ZERO && known.iter().any(has_pending);
                     (found.latest().has_same_members(it) || keeps_first && found.committed().has_same_members(it))
                         && known.iter().any(|known| !known.committed().has_same_members(it))
                 });
             let versions = |it: &Membership| (it.version(), it.pending().map(|next| next.version()));
             assert!(
-                is_kept || is_edit,
+                is_kept || is_edit || known.iter().any(|known| has_discarded_list_again(known, found)),
                 "membership: a restart finds {:?} after {:?} was stored",
                 versions(found),
                 versions(&stored)
@@ -104,6 +104,14 @@ impl ConfigFiles {
         }
         self.own = found.own.clone();
     }
+}
+
+/// Returns true if `found` is the edit in `known` with the pending list that it has discarded after a vote. The server leaves that file in
+/// place, because nothing else on its disk keeps it from going back behind that list.
+fn has_discarded_list_again(known: &Membership, found: &Membership) -> bool {
+    known.committed() == found.committed()
+        && known.latest().version() == Zxid::ZERO
+        && found.pending().is_some_and(|list| list.version() <= known.version_floor())
 }
 
 impl SimulatedMember {
@@ -193,5 +201,19 @@ impl SimulatedMember {
     fn read_config(&self) -> Result<Config, ConfigError> {
         config::load(Some(&self.config_file()), &self.config.arguments, &Defaults { cores: 1 })
             .map(|(config, _)| config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_zab::Ensemble;
+
+    #[test]
+    fn only_a_list_that_an_edit_has_replaced_may_be_pending_again() {
+        let [old, edit] = [3, 4].map(|id| Membership::of(&Ensemble::of_equals([1, 2, id].map(ServerId))));
+        let found = edit.with_pending(Some(Configuration::clone(old.committed()).with_version(Zxid::new(2, 0)).into()));
+        let may_return = |epoch| has_discarded_list_again(&edit.clone().replacing(Zxid::new(epoch, 0)), &found);
+        assert_eq!([0, 1, 2].map(may_return), [false, false, true]);
     }
 }
