@@ -80,6 +80,8 @@ struct Lane {
     is_reset: bool,
     /// With limited bandwidth, no further bytes arrive before this time.
     busy_until: Duration,
+    /// When it was last used. That is in the future during a turn that takes simulated time.
+    touched_at: Duration,
     /// The other end has closed or died. `has_end`: this has arrived here.
     is_closed: bool,
     has_end: bool,
@@ -99,6 +101,7 @@ impl Lane {
             is_blocked: false,
             is_reset: false,
             busy_until: Duration::ZERO,
+            touched_at: Duration::ZERO,
             is_closed: false,
             has_end: false,
             is_planned: false,
@@ -261,17 +264,23 @@ impl Wires {
 
     /// Returns the ends that need an arrival event and have none, each with the earliest time for it. The caller
     /// plans the events.
-    pub(super) fn take_touched(&mut self) -> Vec<(WireId, Side, Duration)> {
+    pub(super) fn take_touched(&mut self, now: Duration) -> Vec<(WireId, Side, Duration)> {
         let touched = std::mem::take(&mut self.touched);
         let mut planned = Vec::new();
         for (id, side) in touched {
             let Some(wire) = self.wires.get_mut(&id) else { continue };
+            wire.lane(side).touched_at = wire.lane(side).touched_at.max(now);
             let has_end = wire.is_open[side as usize] || wire.is_deserted(side);
             if has_end && !std::mem::replace(&mut wire.lane(side).is_planned, true) {
                 planned.push((id, side, wire.lane(side).busy_until));
             }
         }
         planned
+    }
+
+    /// The time to which an arrival must be postponed, because it would carry bytes that are written after `now`.
+    pub(super) fn postponed(&self, id: WireId, side: Side, now: Duration) -> Option<Duration> {
+        Some(self.wires.get(&id)?.lanes[side as usize].touched_at).filter(|at| *at > now)
     }
 
     /// Moves up to `most` bytes from transit to their end, over a link of `bandwidth` bytes per second. `None` if the
@@ -549,5 +558,23 @@ impl Network {
         let rooms =
             std::array::from_fn(|_| [2 << 10, 16 << 10, 256 << 10][random.random_range(0..3)].max(self.room_min));
         Wires::dial(&self.wires, from, to, port, rooms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: an acknowledgement that followed a long truncation arrived before it was sent, so a lease began too late.
+    #[test]
+    fn a_planned_arrival_waits_for_the_end_of_the_senders_turn() {
+        let (wires, ms) = (Rc::default(), Duration::from_millis);
+        let (id, mut pipe) = Wires::dial(&wires, LifeId { member: 0, number: 1 }, 1, PeerPort::Election, [100; 2]);
+        let _called = Wires::take_call(&wires, id, LifeId { member: 1, number: 1 });
+        for (written_at, planned, postponed) in [(1, 1, None), (400, 0, Some(ms(400)))] {
+            pipe.write_all(b"ack").unwrap();
+            assert_eq!(wires.borrow_mut().take_touched(ms(written_at)).len(), planned);
+            assert_eq!(wires.borrow().postponed(id, Side::Called, ms(2)), postponed);
+        }
     }
 }

@@ -86,7 +86,7 @@ impl World {
 
     /// Plans arrival events for what was written to wires.
     pub(super) fn plan_wires(&mut self) {
-        let touched = self.network.wires.borrow_mut().take_touched();
+        let touched = self.network.wires.borrow_mut().take_touched(self.now);
         for (id, side, earliest) in touched {
             self.transmit_not_before(earliest, Event::Wire(id, side));
         }
@@ -97,6 +97,9 @@ impl World {
         let wires = self.network.wires.clone();
         let ends = wires.borrow().get(id).map(|wire| (wire.end(side), wire.end(side.other()), wire.is_deserted(side)));
         let Some((to, from, is_deserted)) = ends else { return };
+        if let Some(at) = wires.borrow().postponed(id, side, self.now) {
+            return self.at(at, Event::Wire(id, side));
+        }
         let is_dropped = self.network.firewall(self.now, id).is_some_and(|it| !it.refuses);
         if !self.network.passes(self.now, from.member, to.member)
             || is_dropped
