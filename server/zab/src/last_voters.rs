@@ -1,51 +1,82 @@
-//! The voters of the last established leader that a member has heard of.
+//! The voters of the last established leader that a member has heard of, and those of later leaders that may have been established.
 //!
-//! An edited configuration file changes the voters without a joint quorum. A quorum of the new voters may then lack a committed write,
-//! or a transfer of an id. This record travels with the [roster](crate::roster), and tells a leader whose quorums have those.
+//! An edited configuration file changes the voters without a joint quorum. A quorum of the new voters may then lack a committed write
+//! or a transfer of an id, and the old voters may elect a second leader. This record travels with the [roster](crate::roster), and
+//! tells a leader which other quorums it needs.
 //!
 //! **Invariant**: of two records, the greater one wins on every member.
 //!
-//! **Not here**: the rule that uses it (`admission`).
+//! **Not here**: the rule that uses it (`admission::edits`).
 
 use crate::ensemble::{Ensemble, Voter};
 use corral_proto::ServerId;
 use std::fmt;
 
-/// The most voters in a record. It bounds the size of a vote.
-const VOTERS_MAX: usize = 128;
+/// The most lists in a record, and the most voters in a list. They bound the size of a vote.
+const LISTS_MAX: usize = 3;
+const VOTERS_MAX: usize = 64;
+const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct LastVoters {
-    pub(crate) generation: u64,
-    /// Each with its group and its weight, if there are groups.
-    voters: Vec<(ServerId, Option<(u32, u32)>)>,
+/// A voter, with its group and its weight if there are groups.
+type Entry = (ServerId, Option<(u32, u32)>);
+
+fn entries(ensemble: &Ensemble) -> Vec<Entry> {
+    let entry = |id| (id, ensemble.voter(id).and_then(|it| Some((it.group?, it.weight))));
+    ensemble.voters().take(VOTERS_MAX).map(entry).collect()
 }
 
-fn voters_of(ensemble: &Ensemble) -> impl Iterator<Item = (ServerId, Option<(u32, u32)>)> {
-    ensemble.voters().map(|id| (id, ensemble.voter(id).and_then(|it| Some((it.group?, it.weight)))))
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct LastVoters {
+    generation: u64,
+    /// The established list comes first.
+    lists: Vec<Vec<Entry>>,
 }
 
 impl LastVoters {
-    pub(crate) fn new(generation: u64, ensemble: &Ensemble) -> LastVoters {
-        LastVoters { generation, voters: voters_of(ensemble).take(VOTERS_MAX).collect() }
+    /// Records that the established leader of `epoch` has the voters of `ensemble`.
+    pub(crate) fn establish(&mut self, ensemble: &Ensemble, epoch: u32) {
+        let lists = vec![entries(ensemble)];
+        if self.lists != lists {
+            self.lists = lists;
+            self.advance(epoch);
+        }
     }
 
-    /// Returns true if `ensemble` has the same quorums.
-    pub(crate) fn matches(&self, ensemble: &Ensemble) -> bool {
-        voters_of(ensemble).take(VOTERS_MAX).eq(self.voters.iter().copied())
+    /// Records that a leader with the voters of `ensemble` is about to establish an epoch after `epoch`.
+    pub(crate) fn announce(&mut self, ensemble: &Ensemble, epoch: u32) {
+        if !self.contains(ensemble) {
+            self.lists.truncate(LISTS_MAX - 1);
+            self.lists.push(entries(ensemble));
+            self.advance(epoch.saturating_add(1));
+        }
     }
 
-    pub(crate) fn ensemble(&self) -> Option<Ensemble> {
-        let voter = |(id, grouped): &(ServerId, Option<(u32, u32)>)| {
+    fn advance(&mut self, epoch: u32) {
+        self.generation = self.generation.saturating_add(1).max(u64::from(epoch) * GENERATIONS_PER_EPOCH);
+    }
+
+    /// Returns true if the leader of a later epoch has written this record.
+    pub(crate) fn is_after(&self, epoch: u32) -> bool {
+        self.generation / GENERATIONS_PER_EPOCH > u64::from(epoch)
+    }
+
+    pub(crate) fn contains(&self, ensemble: &Ensemble) -> bool {
+        self.lists.contains(&entries(ensemble))
+    }
+
+    /// The lists that have other quorums than `ensemble`.
+    pub(crate) fn other_than(&self, ensemble: &Ensemble) -> Vec<Ensemble> {
+        let voter = |(id, grouped): &Entry| {
             let (group, weight) = grouped.unzip();
             (*id, Voter { group, weight: weight.unwrap_or(1) })
         };
-        Ensemble::new(self.voters.iter().map(voter), []).ok()
+        let others = self.lists.iter().filter(|list| **list != entries(ensemble));
+        others.filter_map(|list| Ensemble::new(list.iter().map(voter), []).ok()).collect()
     }
 
     /// Parses what `Display` has written.
     pub(crate) fn parse(text: &str) -> Option<LastVoters> {
-        let voter = |text: &str| match text.splitn(3, '/').collect::<Vec<_>>()[..] {
+        let entry = |text: &str| match text.splitn(3, '/').collect::<Vec<_>>()[..] {
             [id] => Some((ServerId(id.parse().ok()?), None)),
             [id, group, weight] => {
                 Some((ServerId(id.parse().ok()?), Some((group.parse().ok()?, weight.parse().ok()?))))
@@ -54,17 +85,19 @@ impl LastVoters {
         };
         let mut parts = text.strip_prefix("voters:")?.split(':');
         let generation = u64::from_str_radix(parts.next()?, 16).ok()?;
-        Some(LastVoters { generation, voters: parts.take(VOTERS_MAX).map(voter).collect::<Option<_>>()? })
+        let lists = parts.take(LISTS_MAX).map(|list| list.split(',').take(VOTERS_MAX).map(entry).collect());
+        Some(LastVoters { generation, lists: lists.collect::<Option<_>>()? })
     }
 }
 
 impl fmt::Display for LastVoters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let entry = |(id, grouped): &Entry| match grouped {
+            Some((group, weight)) => format!("{id}/{group}/{weight}"),
+            None => id.to_string(),
+        };
         write!(f, "voters:{:x}", self.generation)?;
-        self.voters.iter().try_for_each(|(id, grouped)| match grouped {
-            Some((group, weight)) => write!(f, ":{id}/{group}/{weight}"),
-            None => write!(f, ":{id}"),
-        })
+        self.lists.iter().try_for_each(|list| write!(f, ":{}", Vec::from_iter(list.iter().map(entry)).join(",")))
     }
 }
 
@@ -73,13 +106,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_keeps_the_quorums() {
+    fn an_announcement_keeps_the_established_list_and_outranks_its_leader() {
         let weighted = [(1, 3), (2, 0)].map(|(id, weight)| (ServerId(id), Voter { weight, group: Some(7) }));
         let (equal, weighted) = (Ensemble::of_equals([1, 2].map(ServerId)), Ensemble::new(weighted, []).unwrap());
-        for (ensemble, text) in [(&equal, "voters:1f:1:2"), (&weighted, "voters:1f:1/7/3:2/7/0")] {
-            assert_eq!(LastVoters::new(31, ensemble).to_string(), text);
-            assert_eq!(LastVoters::parse(text).unwrap().ensemble().as_ref(), Some(ensemble));
-        }
-        assert!(!LastVoters::new(31, &equal).matches(&weighted));
+        let (mut record, text) = (LastVoters::default(), "voters:30000:1,2:1/7/3,2/7/0");
+        record.establish(&equal, 2);
+        record.announce(&weighted, 2);
+        assert_eq!((&*record.to_string(), record.is_after(2), record.is_after(3)), (text, true, false));
+        assert_eq!(LastVoters::parse(text).unwrap().other_than(&equal), [weighted]);
     }
 }

@@ -15,7 +15,6 @@
 //!
 //! **Not here**: when a leader appoints and confirms (`admission`).
 
-use crate::ensemble::Ensemble;
 use crate::last_voters::LastVoters;
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
@@ -76,7 +75,7 @@ struct Holder {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Roster {
     holders: BTreeMap<ServerId, Holder>,
-    voters: Option<LastVoters>,
+    pub(crate) voters: LastVoters,
 }
 
 impl Roster {
@@ -86,19 +85,6 @@ impl Roster {
         if other.voters > self.voters {
             self.voters.clone_from(&other.voters);
         }
-    }
-
-    /// Records that the established leader of `epoch` has the voters of `ensemble`.
-    pub(crate) fn record_voters(&mut self, ensemble: &Ensemble, epoch: u32) {
-        if !self.voters.as_ref().is_some_and(|last| last.matches(ensemble)) {
-            let next = self.voters.as_ref().map_or(0, |last| last.generation.saturating_add(1));
-            self.voters = Some(LastVoters::new(next.max(u64::from(epoch) * GENERATIONS_PER_EPOCH), ensemble));
-        }
-    }
-
-    /// The voters of the last established leader, if they are not those of `ensemble`.
-    pub(crate) fn voters_before(&self, ensemble: &Ensemble) -> Option<Ensemble> {
-        self.voters.as_ref().filter(|last| !last.matches(ensemble))?.ensemble()
     }
 
     fn insert(&mut self, id: ServerId, holder: Holder) {
@@ -208,8 +194,7 @@ impl Credentials {
             format!(" {id}:{generation:x}:{incarnation}:{}:{last:x}:{epoch:x}", u8::from(*is_confirmed))
         };
         let entries: String = self.roster.holders.iter().map(entry).collect();
-        let voters = self.roster.voters.as_ref().map_or(String::new(), |voters| format!(" {voters}"));
-        format!("{} {}{voters}{entries}", self.incarnation, u8::from(self.was_holder))
+        format!("{} {} {}{entries}", self.incarnation, u8::from(self.was_holder), self.roster.voters)
     }
 
     /// Parses what `Display` has written.
@@ -228,7 +213,10 @@ impl Credentials {
             incarnation: Incarnation::parse(words.next()?)?,
             was_holder: words.next()? == "1",
             roster: Roster {
-                voters: words.next_if(|word| word.starts_with("voters:")).and_then(LastVoters::parse),
+                voters: words
+                    .next_if(|word| word.starts_with("voters:"))
+                    .and_then(LastVoters::parse)
+                    .unwrap_or_default(),
                 holders: words.take(IDS_MAX).map(entry).collect::<Option<_>>()?,
             },
         })
@@ -279,7 +267,7 @@ mod tests {
         let mut credentials = Credentials::new(random, None);
         credentials.roster.appoint(ID, credentials.incarnation, 2);
         credentials.roster.confirm(ID, Some((2, Zxid::new(2, 5))));
-        credentials.roster.record_voters(&Ensemble::of_equals([ID]), 2);
+        credentials.roster.voters.establish(&crate::Ensemble::of_equals([ID]), 2);
         Credentials { was_holder: true, ..credentials }
     }
 

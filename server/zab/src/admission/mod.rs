@@ -10,14 +10,15 @@
 //! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its id. So a
 //! member that knows of a transfer never completes a quorum with the old server.
 //!
-//! **Not here**: the packets (`packets`), and the learner's side (`crate::peer`).
+//! **Not here**: the packets (`packets`), edited voters (`edits`), and the learner's side (`crate::peer`).
 
+mod edits;
 mod packets;
 
 pub(crate) use packets::{Claim, Notice, Sighting};
 
 use crate::coverage::Probe;
-use crate::ensemble::{Ensemble, list};
+use crate::ensemble::list;
 use crate::leadership::{Leadership, LinkId};
 use crate::membership::Membership;
 use crate::message::{Extension, Message};
@@ -32,7 +33,7 @@ use std::time::Duration;
 /// The address of a peer whose driver has not told it.
 pub(crate) const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-/// A duplicate is reported again after this many ticks.
+/// A duplicate, or an observer that does not hold its id, is reported again after this many ticks.
 const REPORT_TICKS: u32 = 30;
 
 /// An instruction to the caller.
@@ -108,6 +109,8 @@ struct Applicant {
     state: State,
     /// It has waited for another process with its id, which may only be frozen.
     was_rival: bool,
+    /// An observer master does not report it before this time.
+    next_report: Duration,
     /// The roster that it was sent last.
     sent: Option<Roster>,
     /// Without a claim, until it is recorded: the end of its history, and that of the leader's when it connected.
@@ -129,6 +132,7 @@ pub(crate) struct Admission {
     applicants: BTreeMap<LinkId, Applicant>,
     /// The observers that masters have reported, until they hold their ids.
     reported: BTreeMap<ServerId, Claim>,
+    has_recorded_voters: bool,
     /// The incarnation whose promise and acknowledgements the leadership has for each voter. These outlive a link.
     counted: BTreeMap<ServerId, Incarnation>,
     /// [`Applicant::contested_from`] for this server.
@@ -167,6 +171,7 @@ impl Admission {
             claim,
             state,
             was_rival: false,
+            next_report: Duration::ZERO,
             sent: None,
             unrecorded: None,
             contested_from: None,
@@ -270,15 +275,15 @@ impl Admission {
         for rival in rivals.collect::<Vec<_>>() {
             self.contest(context, incumbents.get(&rival.id).copied(), rival);
         }
-        if context.is_leader && context.leadership.is_established() {
-            context.own.credentials.roster.record_voters(context.membership.ensemble(), context.own.history.0);
-        }
         self.reported.retain(|id, claim| {
             let is_direct = incumbents.contains_key(id) || context.membership.is_voter(*id);
             !is_direct && !context.roster().is_holder(*id, claim.credentials.incarnation)
         });
         // Only a quorum knows the holders.
         let has_quorum = context.membership.is_quorum(|id| id == context.me || incumbents.contains_key(&id));
+        if context.is_leader && has_quorum {
+            self.record_voters(context, &incumbents);
+        }
         if context.is_leader && has_quorum && self.awaited_voters(context, &incumbents).is_none() {
             self.record_servers_without_credentials(context);
             self.transfer(context, &incumbents, context.me, &context.own.clone());
@@ -295,22 +300,22 @@ impl Admission {
             }
         }
         incumbents.values().for_each(|link| self.admit(context, &incumbents, *link));
+        if !context.is_leader {
+            self.report_observers(context);
+        }
     }
 
-    /// The voters from before an edit of the configuration file, if this leader has to wait. A quorum of them proves that it has every
-    /// committed write and transfer. Without one it needs all of its own voters, as after the loss of the others.
-    fn awaited_voters(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> Option<Ensemble> {
-        let voters = context.membership.ensemble();
-        let is_from_file = context.membership.version() == Zxid::ZERO;
-        let before =
-            context.roster().voters_before(voters).filter(|_| is_from_file && !context.leadership.is_established())?;
-        let is_present = |id| match incumbents.get(&id).map(|link| &self.applicants[link].claim) {
-            Some(Some(claim)) => claim.history <= context.own.history || !voters.may_lead(id),
-            Some(None) => true,
-            None => id == context.me,
-        };
-        let is_proven = before.is_quorum(|id| voters.is_voter(id) && self.may_witness(context, incumbents, id));
-        (!is_proven && !voters.voters().all(is_present)).then_some(before)
+    /// Tells the leader of the admitted observers that do not hold their ids. A duplicate behind another master may have taken one.
+    fn report_observers(&mut self, context: &mut Context<'_>) {
+        for it in self.applicants.values_mut().filter(|it| it.state == State::Admitted) {
+            if let Some(claim) = &it.claim
+                && it.next_report <= context.now
+                && !context.roster().is_holder(it.id, claim.credentials.incarnation)
+            {
+                it.next_report = context.now + context.tick * REPORT_TICKS;
+                context.decisions.push(Decision::Report(Notice::Observer(it.id, claim.clone())));
+            }
+        }
     }
 
     /// Records that a synchronized learner without credentials has taken an id, after a downgrade or as a replacement.
@@ -489,16 +494,14 @@ impl Admission {
             if applicant.was_rival && applicant.claim.is_some() {
                 context.decisions.push(Decision::Send(link, Notice::Renew(Renewal::Takeover)));
             }
-            let observer = applicant.claim.clone().filter(|_| !context.is_leader);
-            context.decisions.extend(observer.map(|claim| Decision::Report(Notice::Observer(id, claim))));
             context.decisions.push(Decision::Admit(link, first.clone()));
             State::Admitted
         } else if let Some(before) = awaited.filter(|_| is_due) {
             tracing::warn!(
                 "server {id} at {address} is not admitted yet: the participants were edited, so the first leader needs all of {}, \
-                 or a quorum of the former ones, {}. Start the missing servers, or remove their lines",
-                list(context.membership.voters(), ", "),
-                list(before.voters(), ", ")
+                 or a quorum of the former ones, {}, and none may be ahead of it. Start the missing servers, or undo the edit",
+                list(context.membership.voters().filter(|id| context.membership.ensemble().may_lead(*id)), ", "),
+                list(before.voters().filter(|id| before.may_lead(*id)), ", ")
             );
             State::Waiting(first.clone(), None)
         } else if let Some(unconfirmed) = unconfirmed.filter(|_| is_due) {

@@ -2,9 +2,10 @@
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
+use crate::ensemble::Voter;
 use crate::harness::{Cluster, Run, Step, TICK, configuration};
 use crate::roster::Credentials;
-use crate::{Membership, PeerOptions};
+use crate::{Configuration, Ensemble, Membership, PeerOptions};
 use corral_proto::ServerId;
 use corral_proto::peer::PacketKind;
 use rand::rngs::SmallRng;
@@ -257,11 +258,10 @@ fn with_an_observer(has_observer_masters: bool) -> Cluster {
     cluster
 }
 
-/// Writes these voters into the configuration files of all hosts.
-fn edit(cluster: &mut Cluster, voters: &[i64]) {
-    cluster.configurations = vec![configuration(voters, &[]).into()];
+/// Writes these members into the configuration files of all hosts.
+fn edit(cluster: &mut Cluster, members: &Configuration) {
     for host in Vec::from_iter(cluster.members.keys().copied()) {
-        cluster.member(host).disk.membership = Membership::new(cluster.configurations[0].clone(), None);
+        cluster.member(host).disk.membership = Membership::new(members.clone().into(), None);
     }
 }
 
@@ -274,7 +274,7 @@ fn edited_voters_without_a_former_quorum_wait_for_each_other() {
     start(cluster, &[RESTORED]);
     assert_eq!(serving(cluster), 3);
     crash(cluster, &[1, 2, RESTORED]);
-    edit(cluster, &[2, 3, 4]);
+    edit(cluster, &configuration(&[2, 3, 4], &[]));
     for (hosts, expected) in [([2, RESTORED], 0), ([3, 4], 0), ([2, 3], 2), ([2, RESTORED], 2), ([3, 4], 0)] {
         start(cluster, &hosts);
         assert_eq!(serving(cluster), expected, "{hosts:?}");
@@ -286,9 +286,41 @@ fn edited_voters_without_a_former_quorum_wait_for_each_other() {
 fn the_survivors_of_a_lost_quorum_serve_after_an_edit() {
     let cluster = &mut with_an_observer(false);
     crash(cluster, &[1, 2, 3, 4]);
-    edit(cluster, &[3, 4]);
+    edit(cluster, &configuration(&[3, 4], &[]));
     start(cluster, &[3, 4]);
     assert_eq!(serving(cluster), 2);
+}
+
+/// Regression: server 2 was counted, lost its link, and elected a second leader with server 1.
+#[test]
+fn a_former_voter_counts_only_when_it_has_stored_the_edit() {
+    let cluster = &mut Cluster::new(&[1, 2, 3], &[4, 5], &[], PeerOptions::new(ServerId(0), TICK));
+    (1..=5).for_each(|id| cluster.identify(ServerId(id)));
+    start(cluster, &[1, 2, 3, 4, 5]);
+    assert_eq!(serving(cluster), 5);
+    crash(cluster, &[1, 2, 3, 4, 5]);
+    edit(cluster, &configuration(&[1, 2, 3, 4, 5], &[]));
+    start(cluster, &[2, 3, 4, 5]);
+    let reaches_2 =
+        |cluster: &Cluster, step| matches!(step, Step::Deliver(..)) && cluster.parties(step).0 == ServerId(2);
+    cluster.stabilize(TICK * 5, |cluster, step| !reaches_2(cluster, step), take);
+    assert!(cluster.links.len() == 3 && cluster.peers().all(|(_, peer)| !peer.serves()));
+    assert_eq!(serving(cluster), 4);
+}
+
+#[test]
+fn a_voter_whose_weight_was_edited_to_zero_is_needed_only_if_it_runs_and_is_ahead() {
+    for (weights, hosts, expected) in [([0, 1, 1, 1], &[1, 2, 4][..], 0), ([0, 0, 1, 1], &[3, 4], 2)] {
+        let cluster = &mut with_an_observer(false);
+        crash(cluster, &[2, 4]);
+        take(cluster, Step::Propose(ServerId(3)));
+        assert_eq!((serving(cluster), cluster.committed.len()), (2, 1));
+        crash(cluster, &[1, 3]);
+        let voters = (1..).map(ServerId).zip(weights.map(|weight| Voter { weight, group: Some(1) }));
+        edit(cluster, &Configuration::without_addresses(&Ensemble::new(voters, []).unwrap()));
+        start(cluster, hosts);
+        assert_eq!(serving(cluster), expected, "{weights:?}");
+    }
 }
 
 #[test]
@@ -302,6 +334,11 @@ fn all_voters_learn_the_holder_of_an_id_behind_an_observer_master() {
     crash(cluster, &[4]);
     cluster.duplicate(ServerId(4), ServerId(RESTORED));
     start(cluster, &[RESTORED]);
+    assert!(serving(cluster) == 4 && is_known(cluster, RESTORED));
+    // The old host has taken the id through another master, and has stopped.
+    let mut leaders = cluster.peer(ServerId(3)).unwrap().credentials().unwrap().clone();
+    leaders.roster.appoint(ServerId(4), Credentials::new(4, None).incarnation, 1);
+    cluster.member(ServerId(3)).peer.as_mut().unwrap().identify(leaders);
     assert!(serving(cluster) == 4 && is_known(cluster, RESTORED));
 }
 
