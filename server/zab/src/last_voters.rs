@@ -60,6 +60,11 @@ impl LastVoters {
         self.generation / GENERATIONS_PER_EPOCH > u64::from(epoch)
     }
 
+    /// Whether `id` is in one of the lists. `None` if there is no list.
+    pub(crate) fn has_voter(&self, id: ServerId) -> Option<bool> {
+        (!self.lists.is_empty()).then(|| self.lists.iter().flatten().any(|(voter, _)| *voter == id))
+    }
+
     pub(crate) fn contains(&self, ensemble: &Ensemble) -> bool {
         self.lists.contains(&entries(ensemble))
     }

@@ -237,6 +237,24 @@ impl Credentials {
         self.was_holder && self.roster.excludes(id, self.incarnation)
     }
 
+    /// Returns true if these two servers have the data of different ensembles: their rosters have no server in common, and neither
+    /// has a place for the other server. One side alone proves nothing, because a restore or a downgrade begins a new roster.
+    pub(crate) fn are_unrelated(one: (ServerId, &Credentials), other: (ServerId, &Credentials)) -> bool {
+        let holder =
+            |of: &Credentials, id| of.roster.appointed(id).filter(|it| *it != Incarnation::NONE).map(|it| it.random);
+        let is_taken = |by, (id, it): (ServerId, &Credentials)| {
+            holder(by, id).is_some_and(|random| random != it.incarnation.random)
+        };
+        let is_unlisted = |by: &Credentials, (id, it): (ServerId, &Credentials)| {
+            it.roster.voters.has_voter(id) == Some(true) && by.roster.voters.has_voter(id) == Some(false)
+        };
+        let is_shared = |id: &ServerId| holder(one.1, *id).is_some_and(|random| holder(other.1, *id) == Some(random));
+        [(one.1, other), (other.1, one)]
+            .into_iter()
+            .all(|(by, it)| by.was_holder && (is_taken(by, it) || is_unlisted(by, it)))
+            && !one.1.roster.holders.keys().any(is_shared)
+    }
+
     /// Takes an incarnation that no existing copy of the data has, if this server holds `id`.
     pub(crate) fn renew(&mut self, id: ServerId, renewal: Renewal) {
         let least = if renewal == Renewal::Takeover { 1 << 40 } else { 1 };
@@ -312,6 +330,29 @@ mod tests {
     fn the_transactions_of_an_interrupted_synchronization_do_not_cover_the_predecessor() {
         let covers = |(epoch, counter)| holder(9).roster.covers_predecessors(ID, (epoch, Zxid::new(2, counter)));
         assert_eq!([(1, 5), (2, 4), (2, 5), (3, 4)].map(covers), [false, false, true, true]);
+    }
+
+    #[test]
+    fn only_servers_that_exclude_each_other_are_unrelated() {
+        // The first holder is the server itself. Its id is the last digit of its incarnation.
+        let server = |holders: &[u64], voters: [i64; 3]| {
+            let (mut it, id) = (Credentials::new(holders[0], None), |random| ServerId(random as i64 % 10));
+            holders
+                .iter()
+                .for_each(|random| it.roster.appoint(id(*random), Incarnation { random: *random, renewal: 0 }, 1));
+            it.roster.voters.establish(&crate::Ensemble::of_equals(voters.map(ServerId)), 1);
+            (id(holders[0]), Credentials { was_holder: true, ..it })
+        };
+        let (voter, observer) = (server(&[11, 12, 13], [1, 2, 3]), server(&[14, 11, 12, 13], [1, 2, 3]));
+        for (case, one, other, expected) in [
+            ("the same ids", &voter, server(&[23, 21, 22], [1, 2, 3]), true),
+            ("other ids", &voter, server(&[23, 24, 25], [3, 4, 5]), true),
+            ("two were replaced", &voter, server(&[23, 21, 12], [1, 2, 3]), false),
+            ("two were restored", &voter, server(&[23, 22], [1, 2, 3]), false),
+            ("all voters were restored", &observer, server(&[23, 21, 22], [1, 2, 3]), false),
+        ] {
+            assert_eq!(Credentials::are_unrelated((one.0, &one.1), (other.0, &other.1)), expected, "{case}");
+        }
     }
 
     #[test]

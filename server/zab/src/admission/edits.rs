@@ -26,8 +26,9 @@ impl Admission {
     /// Announces or establishes the voters of a leader to which a quorum of them is connected.
     pub(super) fn record_voters(&mut self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) {
         let (voters, epoch, former) = (context.membership.ensemble(), context.own.history.0, context.former_voters());
-        let may_announce =
-            !former.is_empty() && former.iter().all(|it| self.may_succeed(context, incumbents, it, |_| true));
+        let may_announce = !former.is_empty()
+            && self.can_establish(context, incumbents)
+            && former.iter().all(|it| self.may_succeed(context, incumbents, it, |_| true));
         let record = &mut context.own.credentials.roster.voters;
         if may_announce {
             record.announce(voters, epoch);
@@ -40,6 +41,14 @@ impl Admission {
         }
     }
 
+    /// Returns false if the quorum needs empty servers, which count only when all voters take part. An announcement would then only
+    /// keep the operator from undoing the edit.
+    fn can_establish(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> bool {
+        let are_all_connected = context.membership.voters().all(|id| id == context.me || incumbents.contains_key(&id));
+        let counts = |claim: &Claim| claim.history.0 > 0 || claim.is_declared_new;
+        are_all_connected || context.membership.is_quorum(|id| self.is_connected_with(context, incumbents, id, counts))
+    }
+
     /// The former voters, if this leader has to wait because of them.
     pub(super) fn awaited_voters(
         &self,
@@ -50,7 +59,7 @@ impl Admission {
         context.former_voters().into_iter().find(|former| !self.may_succeed(context, incumbents, former, knows))
     }
 
-    /// Returns true if a quorum of the `former` voters, or all present ones, are connected, not ahead of this leader, and `agree`.
+    /// Returns true if a quorum of the `former` voters, or all of its own, are connected, not ahead of this leader, and `agree`.
     fn may_succeed(
         &self,
         context: &Context<'_>,
@@ -60,12 +69,9 @@ impl Admission {
     ) -> bool {
         let voters = context.membership.ensemble();
         let is_ready = |claim: &Claim| claim.history <= context.own.history && agree(claim);
-        let supports = |id| match incumbents.get(&id) {
-            Some(link) => self.applicants[link].claim.as_ref().is_none_or(is_ready),
-            None => id == context.me && is_ready(context.own),
-        };
-        // The weight 0 may declare a former voter lost. But if it runs, it may be the only one with a committed write.
-        let is_needed = |id: &ServerId| voters.may_lead(*id) || former.may_lead(*id) && incumbents.contains_key(id);
+        let supports = |id| self.is_connected_with(context, incumbents, id, is_ready);
+        // A voter whose weight was edited to 0 may be the only one with a committed write.
+        let is_needed = |id: &ServerId| voters.may_lead(*id) || former.may_lead(*id);
         former.is_quorum(|id| voters.is_voter(id) && supports(id) && self.may_witness(context, incumbents, id))
             || voters.voters().filter(is_needed).all(supports)
     }

@@ -34,7 +34,7 @@ use std::time::Duration;
 pub(crate) const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// A duplicate, or an observer that does not hold its id, is reported again after this many ticks.
-const REPORT_TICKS: u32 = 30;
+pub(crate) const REPORT_TICKS: u32 = 30;
 
 /// An instruction to the caller.
 #[derive(Debug, PartialEq, Eq)]
@@ -230,6 +230,20 @@ impl Admission {
         all.into_iter().map(|(link, it)| (it.id, *link)).collect()
     }
 
+    /// Returns true if `id` is this server or is connected, and has no claim or one for which `holds` is true.
+    fn is_connected_with(
+        &self,
+        context: &Context<'_>,
+        incumbents: &BTreeMap<ServerId, LinkId>,
+        id: ServerId,
+        holds: impl Fn(&Claim) -> bool,
+    ) -> bool {
+        match incumbents.get(&id) {
+            Some(link) => self.applicants[link].claim.as_ref().is_none_or(holds),
+            None => id == context.me && holds(context.own),
+        }
+    }
+
     /// A process is looking for a leader.
     pub(crate) fn sight(&mut self, context: &mut Context<'_>, seen: Sighting) {
         let link = self.incumbents(context).get(&seen.id).copied();
@@ -413,10 +427,7 @@ impl Admission {
                     && !claim.has_history_of(id, context.roster());
                 claim.history <= context.own.history && !was_replaced
             };
-            match incumbents.get(&id) {
-                Some(link) => self.applicants[link].claim.as_ref().is_none_or(is_present),
-                None => id == context.me && is_present(context.own),
-            }
+            self.is_connected_with(context, incumbents, id, is_present)
         })
     }
 
@@ -429,9 +440,8 @@ impl Admission {
     /// all have stored it, because the two old holders could form a quorum with any voter that has not.
     fn is_fenced(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, id: ServerId) -> bool {
         let roster = context.roster();
-        let is_so = |voter, holds: &dyn Fn(&Credentials) -> bool| match incumbents.get(&voter) {
-            Some(link) => self.applicants[link].claim.as_ref().is_none_or(|claim| holds(&claim.credentials)),
-            None => voter == context.me && holds(&context.own.credentials),
+        let is_so = |voter, holds: &dyn Fn(&Credentials) -> bool| {
+            self.is_connected_with(context, incumbents, voter, |claim| holds(&claim.credentials))
         };
         let knows = |voter| is_so(voter, &|theirs| theirs.roster.agrees_on(roster, id));
         let all_know = context.membership.ensemble().voters().all(|voter| voter == id || knows(voter));
@@ -499,8 +509,8 @@ impl Admission {
         } else if let Some(before) = awaited.filter(|_| is_due) {
             tracing::warn!(
                 "server {id} at {address} is not admitted yet: the participants were edited, so the first leader needs all of {}, \
-                 or a quorum of the former ones, {}, and none may be ahead of it. Start the missing servers, or undo the edit",
-                list(context.membership.voters().filter(|id| context.membership.ensemble().may_lead(*id)), ", "),
+                 or a quorum of {}, and none may be ahead of it. Start the missing servers, or remove the lines of lost ones",
+                list(context.membership.voters(), ", "),
                 list(before.voters().filter(|id| before.may_lead(*id)), ", ")
             );
             State::Waiting(first.clone(), None)

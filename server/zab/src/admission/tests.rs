@@ -309,8 +309,10 @@ fn a_former_voter_counts_only_when_it_has_stored_the_edit() {
 }
 
 #[test]
-fn a_voter_whose_weight_was_edited_to_zero_is_needed_only_if_it_runs_and_is_ahead() {
-    for (weights, hosts, expected) in [([0, 1, 1, 1], &[1, 2, 4][..], 0), ([0, 0, 1, 1], &[3, 4], 2)] {
+fn a_voter_whose_weight_was_edited_to_zero_is_needed_and_must_not_be_ahead() {
+    for (weights, hosts, expected) in
+        [([0, 1, 1, 1], &[1, 2, 4][..], 0), ([0, 1, 0, 1], &[2, 4], 0), ([0, 0, 1, 1], &[1, 3, 4], 3)]
+    {
         let cluster = &mut with_an_observer(false);
         crash(cluster, &[2, 4]);
         take(cluster, Step::Propose(ServerId(3)));
@@ -321,6 +323,33 @@ fn a_voter_whose_weight_was_edited_to_zero_is_needed_only_if_it_runs_and_is_ahea
         start(cluster, hosts);
         assert_eq!(serving(cluster), expected, "{weights:?}");
     }
+}
+
+#[test]
+fn an_edit_that_could_not_elect_a_leader_can_be_undone() {
+    let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[4, 5], PeerOptions::new(ServerId(0), TICK));
+    (1..=5).for_each(|id| cluster.identify(ServerId(id)));
+    for (voters, hosts, expected) in [(3, &[1, 2, 3][..], 3), (5, &[1, 3, 4, 5], 0), (3, &[1, 3], 2)] {
+        edit(cluster, &configuration(&Vec::from_iter(1..=voters), &[]));
+        start(cluster, hosts);
+        assert_eq!(serving(cluster), expected, "{hosts:?}");
+        crash(cluster, hosts);
+    }
+}
+
+#[test]
+fn a_volume_of_another_ensemble_does_not_take_over_with_its_later_epoch() {
+    let other = &mut Cluster::new(&[1, 2, 3], &[], &[], PeerOptions::new(ServerId(0), TICK));
+    (1..=3).for_each(|id| other.member(ServerId(id)).disk.credentials = Some(Credentials::new(20 + id as u64, None)));
+    for _ in 0..3 {
+        start(other, &[1, 2, 3]);
+        assert_eq!(serving(other), 3);
+        crash(other, &[1, 2, 3]);
+    }
+    let cluster = &mut after_a_write(&[1, 2, 3], &[]);
+    cluster.members.insert(ServerId(RESTORED), other.members[&ServerId(1)].clone());
+    start(cluster, &[2, 3, RESTORED]);
+    assert_eq!(serving(cluster), 2);
 }
 
 #[test]

@@ -7,7 +7,7 @@
 use super::leading::Leading;
 use super::{Peer, Role};
 use crate::action::{Action, PeerPort};
-use crate::admission::{Admission, Claim, Context, Decision, Notice, Sighting};
+use crate::admission::{Admission, Claim, Context, Decision, Notice, REPORT_TICKS, Sighting};
 use crate::coverage::Probe;
 use crate::election::Newcomer;
 use crate::leadership::LinkId;
@@ -110,6 +110,21 @@ impl Peer {
             following.exchange.sent = Some(own.clone());
             out.push(Action::Send(following.link, Notice::Credentials(own.clone()).to_message()));
         }
+    }
+
+    /// Returns true, and logs an error, if a vote is from another ensemble. With a later epoch, its history would replace this one.
+    pub(super) fn rejects_as_unrelated(&mut self, now: Duration, seen: Sighting, theirs: &Credentials) -> bool {
+        let (me, Sighting { id, address, .. }) = (self.options.me, seen);
+        let is_unrelated =
+            self.credentials.as_ref().is_some_and(|own| Credentials::are_unrelated((me, own), (id, theirs)));
+        if is_unrelated && self.next_unrelated_report <= now {
+            self.next_unrelated_report = now + self.options.tick * REPORT_TICKS;
+            tracing::error!(
+                "server {id} at {address} is ignored: it has the data of another ensemble than this server. Give the one that has \
+                 a reused or outdated volume empty directories"
+            );
+        }
+        is_unrelated
     }
 
     /// Takes the roster in a vote.

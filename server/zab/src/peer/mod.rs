@@ -144,6 +144,8 @@ pub struct Peer {
     /// The driver has yet to take the credentials.
     has_new_credentials: bool,
     duplicates: u64,
+    /// A server of another ensemble is not reported before this time.
+    next_unrelated_report: Duration,
     election: Election,
     candidates: Candidates,
     epochs: MemberEpochs,
@@ -190,6 +192,7 @@ impl Peer {
             credentials: None,
             has_new_credentials: false,
             duplicates: 0,
+            next_unrelated_report: Duration::ZERO,
             election,
             candidates: Candidates::default(),
             epochs,

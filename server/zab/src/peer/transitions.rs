@@ -177,6 +177,9 @@ impl Peer {
         out: &mut Vec<Action>,
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
+        if annex.credentials.as_ref().is_some_and(|theirs| self.rejects_as_unrelated(now, seen, theirs)) {
+            return;
+        }
         let (is_voter, version) = (self.membership.is_voter(from), self.membership.version());
         self.learn_configuration(now, from, notification.config, out);
         if let Some(credentials) = &annex.credentials {
