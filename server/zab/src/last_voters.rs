@@ -60,9 +60,9 @@ impl LastVoters {
         self.generation / GENERATIONS_PER_EPOCH > u64::from(epoch)
     }
 
-    /// Whether `id` is in one of the lists. `None` if there is no list.
-    pub(crate) fn has_voter(&self, id: ServerId) -> Option<bool> {
-        (!self.lists.is_empty()).then(|| self.lists.iter().flatten().any(|(voter, _)| *voter == id))
+    /// The voters of all lists.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = ServerId> {
+        self.lists.iter().flatten().map(|(id, _)| *id)
     }
 
     pub(crate) fn contains(&self, ensemble: &Ensemble) -> bool {

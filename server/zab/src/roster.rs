@@ -237,21 +237,23 @@ impl Credentials {
         self.was_holder && self.roster.excludes(id, self.incarnation)
     }
 
-    /// Returns true if these two servers have the data of different ensembles: their rosters have no server in common, and neither
-    /// has a place for the other server. One side alone proves nothing, because a restore or a downgrade begins a new roster.
+    /// Returns true if these two servers have the data of different ensembles: their rosters have no server in common, and each has
+    /// another holder for the other's id, or has voted only with ids that the other does not know. One side alone proves nothing, because
+    /// a restore or a downgrade begins a new roster.
     pub(crate) fn are_unrelated(one: (ServerId, &Credentials), other: (ServerId, &Credentials)) -> bool {
         let holder =
             |of: &Credentials, id| of.roster.appointed(id).filter(|it| *it != Incarnation::NONE).map(|it| it.random);
         let is_taken = |by, (id, it): (ServerId, &Credentials)| {
             holder(by, id).is_some_and(|random| random != it.incarnation.random)
         };
-        let is_unlisted = |by: &Credentials, (id, it): (ServerId, &Credentials)| {
-            it.roster.voters.has_voter(id) == Some(true) && by.roster.voters.has_voter(id) == Some(false)
+        let has_unknown_voters = |(id, by): (ServerId, &Credentials), it: &Credentials| {
+            let mut voters = by.roster.voters.ids().filter(|voter| *voter != id).peekable();
+            voters.peek().is_some() && voters.all(|voter| it.roster.appointed(voter).is_none())
         };
         let is_shared = |id: &ServerId| holder(one.1, *id).is_some_and(|random| holder(other.1, *id) == Some(random));
-        [(one.1, other), (other.1, one)]
+        [(one, other), (other, one)]
             .into_iter()
-            .all(|(by, it)| by.was_holder && (is_taken(by, it) || is_unlisted(by, it)))
+            .all(|(by, it)| by.1.was_holder && (is_taken(by.1, it) || has_unknown_voters(by, it.1)))
             && !one.1.roster.holders.keys().any(is_shared)
     }
 
@@ -349,6 +351,8 @@ mod tests {
             ("other ids", &voter, server(&[23, 24, 25], [3, 4, 5]), true),
             ("two were replaced", &voter, server(&[23, 21, 12], [1, 2, 3]), false),
             ("two were restored", &voter, server(&[23, 22], [1, 2, 3]), false),
+            ("two were restored and removed it", &voter, server(&[23, 22, 24], [2, 3, 4]), false),
+            ("one was recovered alone", &voter, server(&[23], [3; 3]), false),
             ("all voters were restored", &observer, server(&[23, 21, 22], [1, 2, 3]), false),
         ] {
             assert_eq!(Credentials::are_unrelated((one.0, &one.1), (other.0, &other.1)), expected, "{case}");

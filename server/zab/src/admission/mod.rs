@@ -509,7 +509,7 @@ impl Admission {
         } else if let Some(before) = awaited.filter(|_| is_due) {
             tracing::warn!(
                 "server {id} at {address} is not admitted yet: the participants were edited, so the first leader needs all of {}, \
-                 or a quorum of {}, and none may be ahead of it. Start the missing servers, or remove the lines of lost ones",
+                 or a quorum of {}, and none may be ahead of it. Start the missing servers, remove the lines of lost ones, or undo the edit",
                 list(context.membership.voters(), ", "),
                 list(before.voters().filter(|id| before.may_lead(*id)), ", ")
             );

@@ -121,7 +121,7 @@ impl Peer {
             self.next_unrelated_report = now + self.options.tick * REPORT_TICKS;
             tracing::error!(
                 "server {id} at {address} is ignored: it has the data of another ensemble than this server. Give the one that has \
-                 a reused or outdated volume empty directories"
+                 a reused or outdated volume empty directories, and the current members in its configuration file"
             );
         }
         is_unrelated
