@@ -419,6 +419,9 @@ impl Jobs for SimulatedEnvironment<'_> {
 
     fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
         self.changes_history = true;
+        // Without a replacement, this is the snapshot of a member that does not serve. It may contain uncommitted transactions.
+        let member = &mut self.world.members[self.process.id.member];
+        member.is_incomplete |= member.replacement.is_none();
         work();
         self.world.check_memory(self.process);
         let nodes = self.process.exchange.tree.read().len() as u64;
