@@ -153,15 +153,15 @@ fn a_disk_that_freezes_on_one_host_is_ruled_out_if_that_recurs() {
 
 #[test]
 fn one_stall_on_the_other_disk_does_not_excuse_stalls_in_most_modes() {
-    let with = |stalled: &[usize]| {
+    let with = |maxima_ms: [u32; 6]| {
         let cells = ["/a", "/a", "/a", "/b", "/b", "/b"].map(in_dir);
         let mut report =
             unranked(&cells, &[("1x1", &[100.0, 100.0, 100.0, 130.0, 130.0, 130.0].map(|us| (us, 200.0)))]);
-        let rows = report.tables[0].rows.iter_mut();
-        rows.filter(|row| stalled.contains(&row.cell)).for_each(|row| row.figures.max_us = 1e6);
+        report.tables[0].rows.iter_mut().for_each(|row| row.figures.max_us = f64::from(maxima_ms[row.cell]) * 1e3);
         text(&report.concluded())
     };
-    assert_eq!([with(&[1, 2, 5]), with(&[2, 5])].map(|text| text.contains("The slowest write of")), [true, false]);
+    let cases = [[1, 900, 900, 1, 1, 900], [1, 1, 900, 1, 1, 900], [1, 300, 300, 1, 1, 5_000]];
+    assert_eq!(cases.map(|it| with(it).contains("The slowest write of")), [true, false, false]);
 }
 
 #[test]

@@ -233,7 +233,12 @@ impl DisksReport {
         rows.sort_by(|a, b| b.figures.max_us.total_cmp(&a.figures.max_us));
         let rows_on = |disk| rows.iter().filter(move |it| disks[it.cell] == disk);
         let stalled = Vec::from_iter(rows_on(disks[cell]).take_while(|it| it.figures.max_us >= LONG_STALL_US));
-        let mut pairs = once(disks.iter().copied()).into_iter().flat_map(|disk| stalled.iter().zip(rows_on(disk)));
+        let longest_us = stalled.first()?.figures.max_us;
+        let is_no_worse = |disk: &usize| rows_on(*disk).all(|it| it.figures.max_us < longest_us * MATERIAL);
+        let mut pairs = once(disks.iter().copied())
+            .into_iter()
+            .filter(is_no_worse)
+            .flat_map(|disk| stalled.iter().zip(rows_on(disk)));
         let (own, other) = pairs.find(|(own, other)| own.figures.max_us >= other.figures.max_us * MATERIAL)?;
         Some(Reservation::LongStall(own, other))
     }
