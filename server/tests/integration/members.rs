@@ -152,8 +152,13 @@ fn damaged_epochs_are_written_again_from_their_copy() {
     let settings: Vec<&str> = members.iter().map(String::as_str).chain([&*log_setting]).collect();
     fs::create_dir(&data).unwrap();
     fs::write(data.join("myid"), "1").unwrap();
-    Server::start(&data, &settings).kill();
     let files = [data.join("epochs"), log.join("epochs")];
+    let server = Server::start(&data, &settings);
+    // A new member stores them after it has opened its ports.
+    eventually("the credentials", || {
+        files.iter().all(|file| fs::read_to_string(file).is_ok_and(|text| text.contains("credentials="))).then_some(())
+    });
+    server.kill();
     let whole = fs::read(&files[0]).unwrap();
     for damaged in &files {
         fs::write(damaged, "").unwrap();
