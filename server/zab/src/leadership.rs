@@ -345,8 +345,13 @@ impl Leadership {
     /// Returns true if this member and the connected voters that have promised the epoch are a quorum.
     /// Without one the leader must give up.
     pub fn has_quorum(&self) -> bool {
+        self.has_quorum_on(|_| true)
+    }
+
+    /// [`Leadership::has_quorum`] with only the links for which `counts` is true.
+    pub(crate) fn has_quorum_on(&self, counts: impl Fn(LinkId) -> bool) -> bool {
         let connected = |voter: ServerId| {
-            let mut learners = self.learners.values();
+            let mut learners = self.learners.iter().filter(|(link, _)| counts(**link)).map(|(_, learner)| learner);
             learners.any(|learner| learner.sid == voter && learner.votes && learner.stage >= Stage::Promised)
         };
         self.membership.is_quorum(|voter| voter == self.me || connected(voter))

@@ -248,6 +248,21 @@ fn a_leader_that_is_cut_off_confirms_no_observer() {
     }
 }
 
+/// Regression: the leader served stale reads for `initLimit` more, while the other two could elect a successor.
+#[test]
+fn a_joining_voter_that_is_silent_does_not_keep_its_leader_in_office() {
+    let cluster = &mut after_a_write(&[1, 3], &[2]);
+    start(cluster, &[1, 3]);
+    assert_eq!(serving(cluster), 2);
+    start(cluster, &[2]);
+    cluster.stabilize(TICK, |cluster, step| !is_history(cluster, step), take);
+    crash(cluster, &[1]);
+    for (ticks, serves) in [(2, true), (5, false)] {
+        cluster.stabilize(TICK * ticks, |cluster, step| !is_history(cluster, step), take);
+        assert_eq!(cluster.peer(ServerId(3)).unwrap().serves(), serves);
+    }
+}
+
 /// Three voters and observer 4, which all serve.
 fn with_an_observer(has_observer_masters: bool) -> Cluster {
     let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };

@@ -56,6 +56,8 @@ pub(super) struct LearnerTimeouts {
 struct LinkTimeouts {
     /// When something came over the link.
     last_seen: Duration,
+    /// When the learner last read a part of the history that it lacks.
+    last_read: Duration,
     /// How long the learner may be silent until it is synchronized.
     silent_until: Duration,
     /// The proposal that it must acknowledge next, and the deadline.
@@ -98,7 +100,14 @@ impl LearnerTimeouts {
         let silent_until = now + self.beginning;
         self.links.insert(
             link,
-            LinkTimeouts { last_seen: now, silent_until, awaited_ack: None, has_taken_all: false, stamp: None },
+            LinkTimeouts {
+                last_seen: now,
+                last_read: now,
+                silent_until,
+                awaited_ack: None,
+                has_taken_all: false,
+                stamp: None,
+            },
         );
     }
 
@@ -128,7 +137,7 @@ impl LearnerTimeouts {
             && !watched.has_taken_all
         {
             let total = total.filter(|_| leadership.is_sent_all(link));
-            watched.has_taken_all = total.is_some();
+            (watched.has_taken_all, watched.last_read) = (total.is_some(), now);
             let writing = Duration::from_secs(total.unwrap_or(0) / WRITTEN_BYTES_PER_S);
             let tries = self.late.get(&sid).copied().unwrap_or_default();
             watched.silent_until = watched.silent_until.max(now + (self.beginning + writing) * (1 << tries));
@@ -248,7 +257,12 @@ impl LearnerTimeouts {
             ));
         }
         let is_whole_tick = self.beats.is_multiple_of(2);
-        if is_whole_tick && leader.is_some() && leadership.is_established() && !leadership.has_quorum() {
+        // A silent learner keeps its link for longer during its synchronization, but it may have elected another leader by now.
+        let is_alive = |link| {
+            let is_recent = |it: &LinkTimeouts| now < it.last_seen.max(it.last_read) + self.sync_timeout;
+            leadership.is_synchronized(link) || self.links.get(&link).is_some_and(is_recent)
+        };
+        if is_whole_tick && leader.is_some() && leadership.is_established() && !leadership.has_quorum_on(is_alive) {
             out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));
         }
     }
