@@ -55,13 +55,32 @@ pub(crate) struct Rule<'a> {
 impl<'a> Rule<'a> {
     /// The best of these rows, the fastest first. It is empty only if `pool` is.
     pub(crate) fn best(&self, mut pool: Vec<&'a Row>) -> Vec<&'a Row> {
-        for criterion in [Criterion::P99, Criterion::Mean].into_iter().filter(|it| *it >= self.criterion) {
-            let loses = |row, to| self.gap_in(criterion, row, to).is_some_and(|gap| gap.evidence > Evidence::Weak);
-            pool = pool.iter().copied().filter(|row| !pool.iter().any(|other| loses(row, other))).collect();
+        let criteria = || [Criterion::P99, Criterion::Mean].into_iter().filter(|it| *it >= self.criterion);
+        let loses_in =
+            |criterion, row, to| self.gap_in(criterion, row, to).is_some_and(|gap| gap.evidence > Evidence::Weak);
+        let mut losers = Vec::new();
+        for criterion in criteria() {
+            let (lost, kept): (Vec<_>, Vec<_>) =
+                pool.iter().copied().partition(|row| pool.iter().any(|other| loses_in(criterion, *row, *other)));
+            losers.extend(lost);
+            pool = kept;
         }
+        let best = self.equally_fast(pool);
+        // The threshold is not transitive, so a faster cell may have lost to only some of these. The others have not beaten it.
+        let loses = |row, to| criteria().any(|criterion| loses_in(criterion, row, to));
+        losers.retain(|row| !best.iter().all(|it| loses(*row, *it)));
+        let Some(rival) = self.fastest(&losers) else { return best };
+        let ratios = best.iter().copied().zip(self.ratios(&best, rival));
+        let unbeaten = Vec::from_iter(
+            ratios.filter(|(row, ratio)| loses(rival, *row) || !loses_on_speed(*ratio)).map(|(row, _)| row),
+        );
+        if unbeaten.is_empty() { best } else { unbeaten }
+    }
+
+    /// The fastest of these rows, and then those that are not significantly slower.
+    fn equally_fast(&self, pool: Vec<&'a Row>) -> Vec<&'a Row> {
         let Some(fastest) = self.fastest(&pool) else { return pool };
         let ratios = pool.iter().copied().zip(self.ratios(&pool, fastest));
-
         let mut equal: Vec<_> =
             ratios.filter(|(row, ratio)| row.cell != fastest.cell && !loses_on_speed(*ratio)).collect();
         equal.sort_by(|a, b| a.1.ratio.total_cmp(&b.1.ratio));
@@ -199,6 +218,20 @@ mod tests {
     #[test]
     fn with_the_same_p99_the_cell_that_is_frozen_for_longer_loses() {
         assert_eq!(best(Criterion::P99, [(1_000.0, 8, 10), (2_000.0, 1, 10)]), [1]);
+    }
+
+    /// Regression: the second cell was recommended, although it is slower than the first and about as steady.
+    #[test]
+    fn a_cell_does_not_profit_from_the_steadiness_of_another() {
+        let (load, cells) = ("1x1".parse().unwrap(), [(200.0, 8_000.0), (280.0, 6_500.0), (280.0, 5_000.0)]);
+        let rows = [0, 1, 2].map(|cell| {
+            let ((us, stall_us), mut series) = (cells[cell], Series::default());
+            (0..10).for_each(|nth| series.add(round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)])));
+            series.row(cell, load).unwrap()
+        });
+        let rule =
+            Rule { criterion: Criterion::P99, load, rows: rows.iter().collect(), disks: vec![0, 1, 2], tables: 1 };
+        assert_eq!(Vec::from_iter(rule.best(rule.rows.clone()).iter().map(|row| row.cell)), [2]);
     }
 
     #[test]
