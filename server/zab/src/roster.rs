@@ -15,6 +15,7 @@
 //!
 //! **Not here**: when a leader appoints and confirms (`admission`).
 
+use crate::ensemble::Ensemble;
 use crate::last_voters::LastVoters;
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ use std::fmt;
 
 /// The most ids in a roster. The oldest appointments are forgotten, and a leader repeats those of its learners.
 pub const IDS_MAX: usize = 256;
-const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
+pub(crate) const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
 
 /// Distinguishes the servers that have used one id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -238,9 +239,13 @@ impl Credentials {
     }
 
     /// Returns true if these two servers have the data of different ensembles: their rosters have no server in common, and each has
-    /// another holder for the other's id, or has voted only with ids that the other does not know. One side alone proves nothing, because
-    /// a restore or a downgrade begins a new roster.
-    pub(crate) fn are_unrelated(one: (ServerId, &Credentials), other: (ServerId, &Credentials)) -> bool {
+    /// another holder for the other's id, or has voted only with ids that are neither members nor known to the other. One side alone
+    /// proves nothing, because a restore or a downgrade begins a new roster.
+    pub(crate) fn are_unrelated(
+        one: (ServerId, &Credentials),
+        other: (ServerId, &Credentials),
+        members: &Ensemble,
+    ) -> bool {
         let holder =
             |of: &Credentials, id| of.roster.appointed(id).filter(|it| *it != Incarnation::NONE).map(|it| it.random);
         let is_taken = |by, (id, it): (ServerId, &Credentials)| {
@@ -248,7 +253,8 @@ impl Credentials {
         };
         let has_unknown_voters = |(id, by): (ServerId, &Credentials), it: &Credentials| {
             let mut voters = by.roster.voters.ids().filter(|voter| *voter != id).peekable();
-            voters.peek().is_some() && voters.all(|voter| it.roster.appointed(voter).is_none())
+            voters.peek().is_some()
+                && voters.all(|voter| !members.is_member(voter) && it.roster.appointed(voter).is_none())
         };
         let is_shared = |id: &ServerId| holder(one.1, *id).is_some_and(|random| holder(other.1, *id) == Some(random));
         [(one, other), (other, one)]
@@ -287,7 +293,7 @@ mod tests {
         let mut credentials = Credentials::new(random, None);
         credentials.roster.appoint(ID, credentials.incarnation, 2);
         credentials.roster.confirm(ID, Some((2, Zxid::new(2, 5))));
-        credentials.roster.voters.establish(&crate::Ensemble::of_equals([ID]), 2);
+        credentials.roster.voters.establish(&Ensemble::of_equals([ID]), 2);
         Credentials { was_holder: true, ..credentials }
     }
 
@@ -342,10 +348,11 @@ mod tests {
             holders
                 .iter()
                 .for_each(|random| it.roster.appoint(id(*random), Incarnation { random: *random, renewal: 0 }, 1));
-            it.roster.voters.establish(&crate::Ensemble::of_equals(voters.map(ServerId)), 1);
+            it.roster.voters.establish(&Ensemble::of_equals(voters.map(ServerId)), 1);
             (id(holders[0]), Credentials { was_holder: true, ..it })
         };
         let (voter, observer) = (server(&[11, 12, 13], [1, 2, 3]), server(&[14, 11, 12, 13], [1, 2, 3]));
+        let members = Ensemble::of_equals([1, 2, 3, 6, 7].map(ServerId));
         for (case, one, other, expected) in [
             ("the same ids", &voter, server(&[23, 21, 22], [1, 2, 3]), true),
             ("other ids", &voter, server(&[23, 24, 25], [3, 4, 5]), true),
@@ -353,9 +360,10 @@ mod tests {
             ("two were restored", &voter, server(&[23, 22], [1, 2, 3]), false),
             ("two were restored and removed it", &voter, server(&[23, 22, 24], [2, 3, 4]), false),
             ("one was recovered alone", &voter, server(&[23], [3; 3]), false),
+            ("one was recovered, and has grown by members", &voter, server(&[23, 26, 27], [3, 6, 7]), false),
             ("all voters were restored", &observer, server(&[23, 21, 22], [1, 2, 3]), false),
         ] {
-            assert_eq!(Credentials::are_unrelated((one.0, &one.1), (other.0, &other.1)), expected, "{case}");
+            assert_eq!(Credentials::are_unrelated((one.0, &one.1), (other.0, &other.1), &members), expected, "{case}");
         }
     }
 

@@ -28,7 +28,7 @@ impl Admission {
         let (voters, epoch, former) = (context.membership.ensemble(), context.own.history.0, context.former_voters());
         let may_announce = !former.is_empty()
             && self.can_establish(context, incumbents)
-            && former.iter().all(|it| self.may_succeed(context, incumbents, it, |_| true));
+            && former.iter().all(|it| self.may_take_over(context, incumbents, it, |_| true));
         let record = &mut context.own.credentials.roster.voters;
         if may_announce {
             record.announce(voters, epoch);
@@ -56,11 +56,11 @@ impl Admission {
         incumbents: &BTreeMap<ServerId, LinkId>,
     ) -> Option<Ensemble> {
         let knows = |claim: &Claim| claim.credentials.roster.voters.contains(context.membership.ensemble());
-        context.former_voters().into_iter().find(|former| !self.may_succeed(context, incumbents, former, knows))
+        context.former_voters().into_iter().find(|former| !self.may_take_over(context, incumbents, former, knows))
     }
 
     /// Returns true if a quorum of the `former` voters, or all of its own, are connected, not ahead of this leader, and `agree`.
-    fn may_succeed(
+    fn may_take_over(
         &self,
         context: &Context<'_>,
         incumbents: &BTreeMap<ServerId, LinkId>,

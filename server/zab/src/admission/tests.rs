@@ -1,4 +1,5 @@
-//! Transfers of an id while the only server with a committed write is down. The harness fails if an epoch begins without that write.
+//! Whom a leader counts for its quorum, after transfers of an id and edits of the voters. In most tests the only server with a committed
+//! write is down, and the harness fails if an epoch begins without that write.
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 

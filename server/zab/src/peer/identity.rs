@@ -115,13 +115,15 @@ impl Peer {
     /// Returns true, and logs an error, if a vote is from another ensemble. With a later epoch, its history would replace this one.
     pub(super) fn rejects_as_unrelated(&mut self, now: Duration, seen: Sighting, theirs: &Credentials) -> bool {
         let (me, Sighting { id, address, .. }) = (self.options.me, seen);
-        let is_unrelated =
-            self.credentials.as_ref().is_some_and(|own| Credentials::are_unrelated((me, own), (id, theirs)));
+        let is_unrelated = self
+            .credentials
+            .as_ref()
+            .is_some_and(|own| Credentials::are_unrelated((me, own), (id, theirs), self.membership.ensemble()));
         if is_unrelated && self.next_unrelated_report <= now {
             self.next_unrelated_report = now + self.options.tick * REPORT_TICKS;
             tracing::error!(
-                "server {id} at {address} is ignored: it has the data of another ensemble than this server. Give the one that has \
-                 a reused or outdated volume empty directories, and the current members in its configuration file"
+                "server {id} at {address} is ignored: it has the data of another ensemble than this server. Find out which of \
+                 the two has the wrong volume, move its data aside, and start it with the current members in its configuration file"
             );
         }
         is_unrelated
