@@ -178,7 +178,8 @@ impl Table {
         let measured = self.clone();
         let rule = measured.rule(cells, criterion, tables);
         let pool: Vec<&Row> = rule.rows.iter().copied().filter(|row| cells[row.cell].why_excluded.is_none()).collect();
-        let best = rule.best(pool.clone());
+        let (own, peers): (Vec<_>, Vec<_>) = pool.iter().partition(|row| cells[row.cell].is_corral);
+        let best = rule.best_beside(own, &peers);
         let Some((winner, equal)) = best.split_first().filter(|_| self.limit.is_none()) else { return };
         let those = |rows: &[&Row], holds: &dyn Fn(&Row) -> bool| {
             rows.iter().filter(|row| holds(row)).map(|row| row.cell).collect()

@@ -2,10 +2,11 @@
 //!
 //! A cell loses to another one if its corrected p99 is [`MATERIAL`] times as high and the rounds repeat that. The same then applies
 //! to the corrected means of the remaining cells. Of those that still remain, the fastest wins, together with all that are not
-//! significantly slower. Speed is the median latency, or the throughput if many writes are in flight.
+//! significantly slower. Speed is the median latency, or the throughput if many writes are in flight. A winner is passed over if it
+//! is significantly slower than a cell that has not lost to it, unless that applies to all winners.
 //!
 //! **Invariants**: no I/O, no randomness. Two cells are compared in the rounds that both have completed. The error rates apply to
-//! a whole run, however many cells and loads it has. Rows from a file may hold any values.
+//! a whole run, however many cells and loads it has. The order of the rows does not matter. Rows from a file may hold any values.
 
 use super::figures::Row;
 use crate::commands::disks::plan::{Criterion, Load};
@@ -68,13 +69,27 @@ impl<'a> Rule<'a> {
         let best = self.equally_fast(pool);
         // The threshold is not transitive, so a faster cell may have lost to only some of these. The others have not beaten it.
         let loses = |row, to| criteria().any(|criterion| loses_in(criterion, row, to));
-        losers.retain(|row| !best.iter().all(|it| loses(*row, *it)));
-        let Some(rival) = self.fastest(&losers) else { return best };
-        let ratios = best.iter().copied().zip(self.ratios(&best, rival));
-        let unbeaten = Vec::from_iter(
-            ratios.filter(|(row, ratio)| loses(rival, *row) || !loses_on_speed(*ratio)).map(|(row, _)| row),
-        );
+        let mut unbeaten = best.clone();
+        for loser in losers {
+            let rivals = Vec::from_iter(unbeaten.iter().copied().filter(|row| !loses(loser, *row)));
+            for (row, ratio) in rivals.iter().zip(self.ratios(&rivals, loser)) {
+                unbeaten.retain(|it| it.cell != row.cell || !loses_on_speed(ratio));
+            }
+        }
         if unbeaten.is_empty() { best } else { unbeaten }
+    }
+
+    /// The best of `own` and `peers`. A peer can win or tie, but does not decide among `own`, from which the recommendation is made.
+    pub(crate) fn best_beside(&self, own: Vec<&'a Row>, peers: &[&'a Row]) -> Vec<&'a Row> {
+        let mut own = self.best(own);
+        let mut all = self.best([&own, peers].concat());
+        let is_peer = |row: &&Row| peers.iter().any(|peer| peer.cell == row.cell);
+        if all.first().is_none_or(is_peer) {
+            return all;
+        }
+        all.retain(|row| is_peer(row) && !self.ratio(row, own[0]).is_some_and(loses_on_speed));
+        own.append(&mut all);
+        own
     }
 
     /// The fastest of these rows, and then those that are not significantly slower.
@@ -110,11 +125,14 @@ impl<'a> Rule<'a> {
         // A disk that stalls does so in all its cells, so their rounds are pooled. Otherwise its luckiest cell would win.
         let [own_disk, other_disk] = [row, other].map(|it| self.disks[it.cell]);
         let cells_on = |disk| {
-            self.rows.iter().filter(move |it| self.disks[it.cell] == disk).filter_map(|it| metric(criterion, it))
+            let mut rows = Vec::from_iter(self.rows.iter().filter(|it| self.disks[it.cell] == disk));
+            rows.sort_by_key(|it| it.cell);
+            rows.into_iter().filter_map(|it| metric(criterion, it))
         };
-        let pairs = cells_on(own_disk).zip(cells_on(other_disk));
+
         let is_repeated = p_value <= REPEATED
             || own_disk != other_disk && {
+                let pairs = cells_on(own_disk).zip(cells_on(other_disk));
                 let pooled = pairs.fold((0, 0), |sum, ((_, a), (_, b))| (sum.0 + count(a, b), sum.1 + count(b, a)));
                 sign_test(pooled.0, pooled.1) <= REPEATED
             };
@@ -220,18 +238,36 @@ mod tests {
         assert_eq!(best(Criterion::P99, [(1_000.0, 8, 10), (2_000.0, 1, 10)]), [1]);
     }
 
+    /// The best of cells on different disks. Each has a median and one stall per round, in µs. Those after the first `own` are peers.
+    fn best_with_stalls(cells: &[(f64, f64)], own: usize) -> Vec<usize> {
+        let load = "1x1".parse().unwrap();
+        let rows = Vec::from_iter(cells.iter().enumerate().map(|(cell, &(us, stall_us))| {
+            let mut series = Series::default();
+            (0..10).for_each(|nth| series.add(round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)])));
+            series.row(cell, load).unwrap()
+        }));
+        let disks = (0..cells.len()).collect();
+        let rule = Rule { criterion: Criterion::P99, load, rows: rows.iter().collect(), disks, tables: 1 };
+        rule.best_beside(rule.rows[..own].to_vec(), &rule.rows[own..]).iter().map(|row| row.cell).collect()
+    }
+
     /// Regression: the second cell was recommended, although it is slower than the first and about as steady.
     #[test]
     fn a_cell_does_not_profit_from_the_steadiness_of_another() {
-        let (load, cells) = ("1x1".parse().unwrap(), [(200.0, 8_000.0), (280.0, 6_500.0), (280.0, 5_000.0)]);
-        let rows = [0, 1, 2].map(|cell| {
-            let ((us, stall_us), mut series) = (cells[cell], Series::default());
-            (0..10).for_each(|nth| series.add(round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)])));
-            series.row(cell, load).unwrap()
-        });
-        let rule =
-            Rule { criterion: Criterion::P99, load, rows: rows.iter().collect(), disks: vec![0, 1, 2], tables: 1 };
-        assert_eq!(Vec::from_iter(rule.best(rule.rows.clone()).iter().map(|row| row.cell)), [2]);
+        let cells = [(200.0, 6_000.0), (280.0, 5_800.0), (280.0, 5_000.0)];
+        assert_eq!(best_with_stalls(&cells[..2], 2), [0]);
+        assert_eq!(best_with_stalls(&cells[1..], 2), [1, 0]);
+        assert_eq!(best_with_stalls(&cells, 3), [2]);
+    }
+
+    /// Regression: ZooKeeper eliminated the first cell, which was recommended, and the table marked the second one as the best.
+    #[test]
+    fn a_peer_can_win_but_does_not_decide_among_the_others() {
+        let own = [(200.0, 6_000.0), (200.0, 5_000.0)];
+        assert_eq!(best_with_stalls(&[own[0], own[1], (280.0, 5_000.0)], 3), [1], "another Corral cell does decide");
+        let beside = |peer| best_with_stalls(&[own[0], own[1], peer], 2);
+        assert_eq!(beside((280.0, 5_000.0)), [0, 1]);
+        assert_eq!(beside((100.0, 3_000.0)), [2]);
     }
 
     #[test]
