@@ -239,8 +239,8 @@ impl Credentials {
     }
 
     /// Returns true if these two servers have the data of different ensembles: their rosters have no server in common, and each has
-    /// another holder for the other's id, or has voted only with ids that are neither members nor known to the other. One side alone
-    /// proves nothing, because a restore or a downgrade begins a new roster.
+    /// another holder for the other's id, or has voted only with ids that the other does not know. One side alone proves nothing, because
+    /// a restore or a downgrade begins a new roster. A server that was recovered in that way may since have gained new `members`.
     pub(crate) fn are_unrelated(
         one: (ServerId, &Credentials),
         other: (ServerId, &Credentials),
@@ -248,13 +248,13 @@ impl Credentials {
     ) -> bool {
         let holder =
             |of: &Credentials, id| of.roster.appointed(id).filter(|it| *it != Incarnation::NONE).map(|it| it.random);
-        let is_taken = |by, (id, it): (ServerId, &Credentials)| {
+        let is_taken = |by: &Credentials, (id, it): (ServerId, &Credentials)| {
             holder(by, id).is_some_and(|random| random != it.incarnation.random)
         };
         let has_unknown_voters = |(id, by): (ServerId, &Credentials), it: &Credentials| {
-            let mut voters = by.roster.voters.ids().filter(|voter| *voter != id).peekable();
-            voters.peek().is_some()
-                && voters.all(|voter| !members.is_member(voter) && it.roster.appointed(voter).is_none())
+            let voters = || by.roster.voters.ids().filter(|voter| *voter != id);
+            let has_regrown = is_taken(it, (id, by)) && voters().all(|voter| members.is_member(voter));
+            !has_regrown && voters().next().is_some() && voters().all(|voter| it.roster.appointed(voter).is_none())
         };
         let is_shared = |id: &ServerId| holder(one.1, *id).is_some_and(|random| holder(other.1, *id) == Some(random));
         [(one, other), (other, one)]
@@ -356,6 +356,8 @@ mod tests {
         for (case, one, other, expected) in [
             ("the same ids", &voter, server(&[23, 21, 22], [1, 2, 3]), true),
             ("other ids", &voter, server(&[23, 24, 25], [3, 4, 5]), true),
+            ("a new id", &voter, server(&[26, 24, 25], [4, 5, 6]), true),
+            ("other ids, of which one is a member", &voter, server(&[23, 25, 26], [3, 5, 6]), true),
             ("two were replaced", &voter, server(&[23, 21, 12], [1, 2, 3]), false),
             ("two were restored", &voter, server(&[23, 22], [1, 2, 3]), false),
             ("two were restored and removed it", &voter, server(&[23, 22, 24], [2, 3, 4]), false),

@@ -159,6 +159,14 @@ impl Admission {
         self.addresses.contains_key(&link)
     }
 
+    /// Returns true if the learner on `link` came empty or as a replacement, so that it could not help to elect a leader.
+    pub(crate) fn lacks_history(&self, link: LinkId) -> bool {
+        self.applicants.get(&link).is_some_and(|it| match &it.claim {
+            Some(claim) => !claim.has_history_of(it.id, &claim.credentials.roster),
+            None => it.unrecorded.is_some_and(|(last, _)| last == Zxid::ZERO),
+        })
+    }
+
     /// Takes the first packet of a link, in which the learner says that it is server `id`.
     pub(crate) fn apply(&mut self, context: &mut Context<'_>, link: LinkId, id: ServerId, first: Message) {
         let Some(address) = self.addresses.remove(&link) else { return };

@@ -264,6 +264,22 @@ fn a_joining_voter_that_is_silent_does_not_keep_its_leader_in_office() {
     }
 }
 
+/// Regression: the leader stepped down, and the two could not elect another one.
+#[test]
+fn a_replacement_that_stalls_finishes_its_synchronization_after_the_other_follower_has_failed() {
+    for host in [EMPTY, RESTORED] {
+        let cluster = &mut after_a_write(&[1, 2, 3], &[]);
+        add_empty(cluster, 3, 1);
+        start(cluster, &[2, 3]);
+        assert_eq!(serving(cluster), 2);
+        start(cluster, &[host]);
+        cluster.stabilize(TICK, |cluster, step| !is_history(cluster, step), take);
+        crash(cluster, &[2]);
+        cluster.stabilize(TICK * 7, |cluster, step| !is_history(cluster, step), take);
+        assert_eq!(serving(cluster), 2, "host {host}");
+    }
+}
+
 /// Three voters and observer 4, which all serve.
 fn with_an_observer(has_observer_masters: bool) -> Cluster {
     let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };

@@ -123,7 +123,9 @@ impl Peer {
         let (log, needs_followers) = (self.log_state, !self.membership.is_quorum_alone(self.options.me));
         let leader = self.leadership().map(|_| (log, needs_followers));
         let is_due = self.leading().is_some_and(|leading| leading.deadline() <= now);
-        self.lead(now, out, |leading, actions| leading.timeouts.tick(&leading.leadership, now, leader, actions));
+        self.lead(now, out, |leading, actions| {
+            leading.timeouts.tick(&leading.leadership, &leading.admission, now, leader, actions)
+        });
         if is_due {
             self.review_admissions(now, out);
         }

@@ -13,6 +13,7 @@
 //! **Not here**: when transactions are committed ([`Leadership`]).
 
 use super::{LogState, PeerOptions};
+use crate::admission::Admission;
 use crate::coverage::Probe;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
 use crate::message::{Extension, Message};
@@ -174,6 +175,7 @@ impl LearnerTimeouts {
     pub(super) fn tick(
         &mut self,
         leadership: &Leadership,
+        admission: &Admission,
         now: Duration,
         leader: Option<(LogState, bool)>,
         out: &mut Vec<LeaderAction>,
@@ -258,9 +260,12 @@ impl LearnerTimeouts {
         }
         let is_whole_tick = self.beats.is_multiple_of(2);
         // A silent learner keeps its link for longer during its synchronization, but it may have elected another leader by now.
+        // One that lacks its history is awaited, because no other leader could synchronize it without the missing voters.
         let is_alive = |link| {
             let is_recent = |it: &LinkTimeouts| now < it.last_seen.max(it.last_read) + self.sync_timeout;
-            leadership.is_synchronized(link) || self.links.get(&link).is_some_and(is_recent)
+            leadership.is_synchronized(link)
+                || admission.lacks_history(link)
+                || self.links.get(&link).is_some_and(is_recent)
         };
         if is_whole_tick && leader.is_some() && leadership.is_established() && !leadership.has_quorum_on(is_alive) {
             out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));
