@@ -354,9 +354,15 @@ impl Replica {
     /// Closes expired sessions, a limited number at a time, and returns them. A learner closes only its local sessions.
     pub fn expire(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) -> Vec<SessionId> {
         let local = self.expire_local(now.uptime, EXPIRE_STEP);
-        let Role::Leading(leading) = &self.role else { return local };
+        let orders = self.orders();
+        let Role::Leading(leading) = &mut self.role else { return local };
+        if orders && std::mem::take(&mut leading.was_stale) {
+            for (session, _) in tree.sessions() {
+                leading.sessions.touch(*session, now.uptime);
+            }
+        }
         let room = CLOSING_MAX.saturating_sub(leading.sessions.closing()).min(EXPIRE_STEP);
-        let expired = if self.orders() { leading.sessions.expired(now.uptime, room) } else { Vec::new() };
+        let expired = if orders { leading.sessions.expired(now.uptime, room) } else { Vec::new() };
         for session in &expired {
             if matches!(self.role, Role::Leading(_)) {
                 let request = Ordered {
@@ -376,7 +382,7 @@ impl Replica {
 
     /// Returns true if this member may append transactions of its own.
     fn orders(&self) -> bool {
-        self.serving && self.peer.accepts_proposals()
+        self.serving && self.peer.accepts_proposals() && !self.peer.is_stale()
     }
 
     /// The earliest time at which [`Replica::expire`] has something to do. `None` while too many sessions are

@@ -27,6 +27,8 @@ pub(super) struct LeaderState {
     /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is proposed. If it
     /// overtook an earlier request of the session, Apache's learners would take that for a request of the new connection.
     pub(super) renewals: VecDeque<(Zxid, LinkId, Message)>,
+    /// It has refused clients, so their sessions get their full timeout again before any expires.
+    pub(super) was_stale: bool,
 }
 
 impl LeaderState {
@@ -36,6 +38,7 @@ impl LeaderState {
             closed_sessions: ClosedSessions::new(&options.peer),
             sequencer: Sequencer::new(options.seed, options.access.clone(), options.rules),
             reaper: Reaper::new(options.reaping, now),
+            was_stale: false,
             proposal_bytes: None,
             syncs: VecDeque::new(),
             renewals: VecDeque::new(),

@@ -96,7 +96,12 @@ impl Replica {
             }
             Transition::Elected(leader, state) => self.elected(now, leader, state),
             Transition::Connected(link) => self.role = Role::Following(Box::new(FollowerState::new(link))),
-            Transition::Stale => self.disconnect_clients(false),
+            Transition::Stale => {
+                self.disconnect_clients(false);
+                if let Role::Leading(leading) = &mut self.role {
+                    leading.was_stale = true;
+                }
+            }
         }
     }
 

@@ -33,7 +33,7 @@ pub(super) fn create_session() -> Message {
 }
 
 /// The packets of a follower to its leader, in order.
-fn follower() -> Vec<Message> {
+pub(super) fn follower() -> Vec<Message> {
     vec![
         info(2),
         promise(one_of_three::START),

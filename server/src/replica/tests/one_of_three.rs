@@ -504,6 +504,28 @@ fn a_leader_that_is_a_quorum_by_itself_needs_no_lease() {
     assert_eq!(leader.replica.lease_end(), None);
 }
 
+#[test]
+fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_sessions() {
+    let mut leader = TestMember::new();
+    leader.replica.peer.identify(Credentials::new(1, None));
+    leader.elect(ME, (1, START));
+    let [follower, replacement] = [leader.connected(), leader.connected()];
+    hostile::follower().into_iter().for_each(|packet| leader.on_message(follower, packet));
+    leader.on_message(replacement, hostile::info(3));
+    leader.on_message(replacement, Message::with(PacketKind::AckEpoch, Zxid::ZERO, vec![0; 4]));
+    leader.replica.lost(leader.now, follower, "it has crashed");
+    let after = |leader: &mut TestMember, ticks| {
+        (0..2 * ticks).for_each(|_| leader.pass(Duration::from_millis(TICK_MS / 2)));
+        let expired = leader.replica.expire(&leader.tree, &mut leader.log, Now { uptime: leader.now, wall_ms: 0 });
+        (leader.replica.takes_clients(), expired)
+    };
+    assert_eq!(after(&mut leader, 7), (false, vec![]));
+    leader.replica.streamed(leader.now, replacement);
+    leader.on_message(replacement, Message::about(PacketKind::Ack, Zxid::new(2, 0)));
+    assert_eq!(after(&mut leader, 1), (true, vec![]));
+    assert_eq!(after(&mut leader, 3), (true, vec![SessionId(7)]));
+}
+
 /// Regression: the acknowledgements of an Apache follower waited behind its large writes, and those for its acknowledgements.
 #[test]
 fn a_large_write_that_is_shed_fails_in_its_place() {

@@ -276,7 +276,9 @@ fn a_replacement_that_stalls_finishes_its_synchronization_after_the_other_follow
         cluster.stabilize(TICK, |cluster, step| !is_history(cluster, step), take);
         crash(cluster, &[2]);
         cluster.stabilize(TICK * 7, |cluster, step| !is_history(cluster, step), take);
-        assert_eq!(serving(cluster), 2, "host {host}");
+        let is_stale = |cluster: &Cluster| cluster.peer(ServerId(3)).unwrap().is_stale();
+        assert!(is_stale(cluster), "the replacement may have finished behind a partition");
+        assert_eq!((serving(cluster), is_stale(cluster)), (2, false), "host {host}");
     }
 }
 

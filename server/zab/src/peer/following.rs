@@ -302,9 +302,13 @@ impl Peer {
         }
     }
 
-    /// Returns true if this learner keeps up with its link, but is too far behind its leader to serve clients.
+    /// Returns true if this member keeps its links, but may be too far behind to serve clients.
     pub fn is_stale(&self) -> bool {
-        matches!(&self.role, Role::Following(following) if following.is_stale)
+        match &self.role {
+            Role::Following(following) => following.is_stale,
+            Role::Leading(leading) => leading.timeouts.is_stale,
+            _ => false,
+        }
     }
 
     /// Serves no clients while the tree may be too stale. Leaves the leader if this learner is stalled, and then returns false.

@@ -7,7 +7,7 @@
 
 use super::timeouts::LearnerTimeouts;
 use super::{Peer, PeerOptions, Role};
-use crate::action::{Action, PeerPort};
+use crate::action::{Action, PeerPort, Transition};
 use crate::admission::Admission;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
 use crate::membership::Membership;
@@ -123,9 +123,17 @@ impl Peer {
         let (log, needs_followers) = (self.log_state, !self.membership.is_quorum_alone(self.options.me));
         let leader = self.leadership().map(|_| (log, needs_followers));
         let is_due = self.leading().is_some_and(|leading| leading.deadline() <= now);
+        let was_stale = self.is_stale();
         self.lead(now, out, |leading, actions| {
             leading.timeouts.tick(&leading.leadership, &leading.admission, now, leader, actions)
         });
+        if self.is_stale() && !was_stale {
+            tracing::warn!(
+                "this leader serves no clients until it hears from a quorum: the replacement that it is synchronizing has been silent for \
+                 syncLimit ticks. Start the missing voters, or wait for it"
+            );
+            out.push(Action::Transition(Transition::Stale));
+        }
         if is_due {
             self.review_admissions(now, out);
         }

@@ -50,6 +50,8 @@ pub(super) struct LearnerTimeouts {
     beats: u64,
     /// Since when much waits for its disk that a quorum of the others has.
     behind_since: Option<Duration>,
+    /// The leader's quorum depends on a silent replacement, so it may have been deposed. It serves no clients and renews no leases.
+    pub(super) is_stale: bool,
 }
 
 /// The timeouts of a link to a learner.
@@ -89,6 +91,7 @@ impl LearnerTimeouts {
             next_ping_at: now + tick / 2,
             beats: 0,
             behind_since: None,
+            is_stale: false,
         }
     }
 
@@ -165,6 +168,7 @@ impl LearnerTimeouts {
     pub(super) fn record_timestamp(&mut self, link: LinkId, message: &Message) {
         if let Some(stamp) = message.extension(Extension::Stamp)
             && let Some(watched) = self.links.get_mut(&link)
+            && !(self.is_stale && watched.stamp.is_some())
         {
             watched.stamp = Some(stamp);
         }
@@ -258,18 +262,26 @@ impl LearnerTimeouts {
                 stamp.map_or(ping.clone(), |stamp| ping.with_extension(Extension::Stamp, stamp)),
             ));
         }
-        let is_whole_tick = self.beats.is_multiple_of(2);
-        // A silent learner keeps its link for longer during its synchronization, but it may have elected another leader by now.
-        // One that lacks its history is awaited, because no other leader could synchronize it without the missing voters.
-        let is_alive = |link| {
-            let is_recent = |it: &LinkTimeouts| now < it.last_seen.max(it.last_read) + self.sync_timeout;
-            leadership.is_synchronized(link)
-                || admission.lacks_history(link)
-                || self.links.get(&link).is_some_and(is_recent)
-        };
-        if is_whole_tick && leader.is_some() && leadership.is_established() && !leadership.has_quorum_on(is_alive) {
-            out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));
+        if self.beats.is_multiple_of(2) && leader.is_some() && leadership.is_established() {
+            self.check_quorum(leadership, admission, now, out);
         }
+    }
+
+    /// A silent learner keeps its link for longer during its synchronization, but it may have elected another leader by now.
+    fn check_quorum(
+        &mut self,
+        leadership: &Leadership,
+        admission: &Admission,
+        now: Duration,
+        out: &mut Vec<LeaderAction>,
+    ) {
+        let is_recent = |it: &LinkTimeouts| now < it.last_seen.max(it.last_read) + self.sync_timeout;
+        let is_alive = |link| leadership.is_synchronized(link) || self.links.get(&link).is_some_and(is_recent);
+        // A replacement is awaited, because no other leader could synchronize it without the missing voters.
+        if !leadership.has_quorum_on(|link| is_alive(link) || admission.lacks_history(link)) {
+            return out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));
+        }
+        self.is_stale = !leadership.has_quorum_on(is_alive);
     }
 
     /// The time by which all learners have left this leader if it sends no more pings.
