@@ -240,7 +240,7 @@ impl Credentials {
 
     /// Returns true if these two servers have the data of different ensembles: their rosters have no server in common, and each has
     /// another holder for the other's id, or has voted only with ids that the other does not know. One side alone proves nothing, because
-    /// a restore or a downgrade begins a new roster. A server that was recovered in that way may since have gained voters of `members`.
+    /// a restore or a downgrade begins a new roster. A server that was recovered in that way may since have gained some of the `members`.
     pub(crate) fn are_unrelated(
         one: (ServerId, &Credentials),
         other: (ServerId, &Credentials),
@@ -253,7 +253,7 @@ impl Credentials {
         };
         let has_unknown_voters = |(id, by): (ServerId, &Credentials), it: &Credentials| {
             let voters = || by.roster.voters.ids().filter(|voter| ![one.0, other.0].contains(voter));
-            let has_regrown = is_taken(it, (id, by)) && voters().any(|voter| members.is_voter(voter));
+            let has_regrown = is_taken(it, (id, by)) && voters().any(|voter| members.is_member(voter));
             !has_regrown && voters().next().is_some() && voters().all(|voter| it.roster.appointed(voter).is_none())
         };
         let is_shared = |id: &ServerId| holder(one.1, *id).is_some_and(|random| holder(other.1, *id) == Some(random));
@@ -362,7 +362,7 @@ mod tests {
             ("two were restored", &voter, server(&[23, 22], [1, 2, 3]), false),
             ("two were restored and removed it", &voter, server(&[23, 22, 24], [2, 3, 4]), false),
             ("one was recovered alone", &voter, server(&[23], [3; 3]), false),
-            ("one was recovered, and has grown by a voter", &voter, server(&[23, 26, 28], [3, 6, 8]), false),
+            ("one was recovered, and has grown by a member", &voter, server(&[23, 26, 28], [3, 6, 8]), false),
             ("all voters were restored", &observer, server(&[23, 21, 22], [1, 2, 3]), false),
         ] {
             assert_eq!(Credentials::are_unrelated((one.0, &one.1), (other.0, &other.1), &members), expected, "{case}");

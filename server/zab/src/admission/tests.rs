@@ -282,6 +282,28 @@ fn a_replacement_that_stalls_finishes_its_synchronization_after_the_other_follow
     }
 }
 
+/// Regression: an observer master left when its lease ended, which cost the leader its quorum.
+#[test]
+fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
+    for has_observer_masters in [false, true] {
+        let (all, options) =
+            ([1, 2, 3, 4, 5], PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) });
+        let cluster = &mut Cluster::new(&all, &[], &[], PeerOptions { init_limit: 20, ..options });
+        all.iter().for_each(|id| cluster.identify(ServerId(*id)));
+        cluster.duplicate(ServerId(1), ServerId(EMPTY));
+        cluster.identify(ServerId(EMPTY));
+        start(cluster, &all);
+        assert_eq!(serving(cluster), 5);
+        crash(cluster, &[1]);
+        start(cluster, &[EMPTY]);
+        cluster.stabilize(TICK * 2, |cluster, step| !is_history(cluster, step), take);
+        crash(cluster, &[2, 3]);
+        cluster.stabilize(TICK * 14, |cluster, step| !is_history(cluster, step), take);
+        assert_eq!([4, 5].map(|id| cluster.peer(ServerId(id)).unwrap().is_stale()), [!has_observer_masters, true]);
+        assert_eq!(serving(cluster), 3);
+    }
+}
+
 /// Three voters and observer 4, which all serve.
 fn with_an_observer(has_observer_masters: bool) -> Cluster {
     let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };

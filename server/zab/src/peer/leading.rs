@@ -130,7 +130,7 @@ impl Peer {
         if self.is_stale() && !was_stale {
             tracing::warn!(
                 "this leader serves no clients until it hears from a quorum: the replacement that it is synchronizing has been silent for \
-                 syncLimit ticks. Start the missing voters, or wait for it"
+                 syncLimit ticks. Wait for it, or stop it and start the missing voters"
             );
             out.push(Action::Transition(Transition::Stale));
         }

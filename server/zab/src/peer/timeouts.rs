@@ -50,8 +50,10 @@ pub(super) struct LearnerTimeouts {
     beats: u64,
     /// Since when much waits for its disk that a quorum of the others has.
     behind_since: Option<Duration>,
-    /// The leader's quorum depends on a silent replacement, so it may have been deposed. It serves no clients and renews no leases.
+    /// The leader's quorum depends on a silent replacement, so it may have been deposed. It serves no clients.
     pub(super) is_stale: bool,
+    /// A stale leader goes on renewing leases only then, because an observer master without one would leave it.
+    has_observer_masters: bool,
 }
 
 /// The timeouts of a link to a learner.
@@ -92,6 +94,7 @@ impl LearnerTimeouts {
             beats: 0,
             behind_since: None,
             is_stale: false,
+            has_observer_masters: options.has_observer_masters,
         }
     }
 
@@ -168,7 +171,7 @@ impl LearnerTimeouts {
     pub(super) fn record_timestamp(&mut self, link: LinkId, message: &Message) {
         if let Some(stamp) = message.extension(Extension::Stamp)
             && let Some(watched) = self.links.get_mut(&link)
-            && !(self.is_stale && watched.stamp.is_some())
+            && (!self.is_stale || self.has_observer_masters || watched.stamp.is_none())
         {
             watched.stamp = Some(stamp);
         }
