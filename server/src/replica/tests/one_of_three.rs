@@ -520,7 +520,8 @@ fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_se
         (leader.replica.takes_clients(), expired)
     };
     assert_eq!(after(&mut leader, 7), (false, vec![]));
-    leader.replica.streamed(leader.now, replacement);
+    let now = leader.now;
+    leader.replica.step(now, |peer, out| peer.streamed(now, replacement, out));
     leader.on_message(replacement, Message::about(PacketKind::Ack, Zxid::new(2, 0)));
     assert_eq!(after(&mut leader, 1), (true, vec![]));
     assert_eq!(after(&mut leader, 3), (true, vec![SessionId(7)]));
