@@ -121,11 +121,13 @@ impl World {
     fn has_healthy_quorum(&self, cut_off: &BTreeSet<usize>) -> bool {
         let current = self.configurations.current();
         let is_healthy = |id: ServerId| {
-            let SimulatedMember { config, is_lost, newcomer, .. } = &self.members[id.0 as usize - 1];
+            let SimulatedMember { config, is_lost, newcomer, entries, .. } = &self.members[id.0 as usize - 1];
             // A server that has missed the move of its own ports cannot be reached.
             let is_reachable = config.latest_version() >= current.version()
                 || current.servers().get(&id).is_none_or(|line| line.addresses == config.own.addresses);
-            !cut_off.contains(&(id.0 as usize - 1)) && is_reachable && !is_lost && newcomer.is_none()
+            // An interrupted first synchronization can leave an epoch, but no transaction.
+            let is_empty = newcomer.is_some() || entries.is_empty() && !self.history.committed.is_empty();
+            !cut_off.contains(&(id.0 as usize - 1)) && is_reachable && !is_lost && !is_empty
         };
         let voters = self.members.iter().filter(|it| current.ensemble().is_voter(it.id) && is_healthy(it.id));
         let known = self.configurations.after(voters.map(|it| it.config.version()).max().unwrap_or_default());
