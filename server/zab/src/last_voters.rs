@@ -9,13 +9,13 @@
 //! **Not here**: the rule that uses it (`admission::edits`).
 
 use crate::ensemble::{Ensemble, Voter};
-use crate::roster::{GENERATIONS_PER_EPOCH, hex};
 use corral_proto::ServerId;
 use std::fmt;
 
 /// The most lists in a record, and the most voters in a list. They bound the size of a vote.
 const LISTS_MAX: usize = 3;
 const VOTERS_MAX: usize = 64;
+const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
 
 /// A voter, with its group and its weight if there are groups.
 type Entry = (ServerId, Option<(u32, u32)>);
@@ -89,7 +89,7 @@ impl LastVoters {
             _ => None,
         };
         let mut parts = text.strip_prefix("voters:")?.split(':');
-        let generation = hex(parts.next()?)?;
+        let generation = u64::from_str_radix(parts.next()?, 16).ok()?;
         let lists = parts.take(LISTS_MAX).map(|list| list.split(',').take(VOTERS_MAX).map(entry).collect());
         Some(LastVoters { generation, lists: lists.collect::<Option<_>>()? })
     }

@@ -23,7 +23,7 @@ use std::fmt;
 
 /// The most ids in a roster. The oldest appointments are forgotten, and a leader repeats those of its learners.
 pub const IDS_MAX: usize = 256;
-pub(crate) const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
+const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
 
 /// Distinguishes the servers that have used one id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
