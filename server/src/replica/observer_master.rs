@@ -61,7 +61,9 @@ impl Replica {
     /// The master of this observer has refused a request, because its session has moved.
     pub(super) fn on_session_moved(&mut self, session: SessionId) {
         let Role::Following(following) = &mut self.role else { return };
-        if let Some((conn, _)) = following.clients.remove(&session) {
+        // A local session cannot move, but the master refuses it, too, while its client's attempt to resume it there is undecided.
+        let global = following.clients.remove(&session).map(|(conn, _)| conn);
+        if let Some(conn) = global.or_else(|| self.local_sessions.connection(session)) {
             self.enqueue(conn, Item::Close { conn });
         }
     }

@@ -146,6 +146,14 @@ impl Sessions {
         self.sessions.get(&id).map(|session| session.timeout)
     }
 
+    /// The connection to this server that owns a session.
+    pub(crate) fn connection(&self, id: SessionId) -> Option<ConnId> {
+        match self.sessions.get(&id)?.owner? {
+            Owner::Client(conn) => Some(conn),
+            Owner::Learner(_) => None,
+        }
+    }
+
     /// Returns true if there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()

@@ -85,3 +85,14 @@ fn a_leader_confirms_a_session_after_its_earlier_requests_are_proposed() {
     let kinds: Vec<PacketKind> = member.sent.iter().rev().take(2).map(|message| message.kind).collect();
     assert_eq!(kinds, [PacketKind::Revalidate, PacketKind::Proposal]);
 }
+
+/// Regression: the connection stayed open, and its valid writes failed with `BadArguments`.
+#[test]
+fn a_local_session_that_an_observer_master_refuses_loses_its_connection() {
+    let (mut member, _) = hostile::follows(4);
+    let (conn, session) = (ConnId { core: 0, slot: 1, generation: 1 }, SessionId(9));
+    member.replica.open_local(member.now, conn, session, 4000);
+    member.replica.on_session_moved(session);
+    assert!(matches!(member.replica.outbox[0].items.last(), Some(Item::Close { conn: closed }) if *closed == conn));
+    assert!(member.replica.local_sessions.timeout(session).is_some(), "its client can resume it");
+}
