@@ -357,7 +357,7 @@ impl Replica {
         let orders = self.orders();
         let Role::Leading(leading) = &mut self.role else { return local };
         if orders && std::mem::take(&mut leading.was_stale) {
-            for (session, _) in tree.sessions() {
+            for session in tree.sessions().keys() {
                 leading.sessions.touch(*session, now.uptime);
             }
         }
