@@ -20,6 +20,7 @@ pub mod digest;
 mod heap;
 pub mod image;
 mod index;
+mod name_cache;
 mod node;
 mod nodes;
 pub mod path;
@@ -45,7 +46,6 @@ use std::sync::Arc;
 
 /// The nodes that every tree has. They cannot be deleted.
 pub const BUILT_IN: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG];
-/// The node that lists the members of the ensemble.
 /// The node in which clients read the members of the ensemble.
 pub const CONFIG: &str = "/zookeeper/config";
 
@@ -334,6 +334,11 @@ impl Tree {
     /// Like [`Tree::children`], but gives up and returns `None` as soon as it finds that the names take more than `bytes_max`.
     pub fn children_within(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
         self.nodes.put_children(id, bytes_max, raw)
+    }
+
+    /// The names that [`Tree::children`] would append, if they are at hand without a copy because the node was listed recently.
+    pub fn cached_children(&self, id: NodeId) -> Option<StrList<'_>> {
+        self.nodes.cached_names(id).map(|names| StrList::from_encoded(self.num_children(id) as u32, names))
     }
 
     /// How often a transaction has set an access control list. No [`Change`] reports that, because it triggers no watch.

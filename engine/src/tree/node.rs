@@ -75,6 +75,11 @@ impl PackedExtra {
         PackedExtra(packed)
     }
 
+    /// The index of the rare fields, or [`RareId::NONE`].
+    pub(super) fn rare(self) -> RareId {
+        if let Extra::Rare(rare) = self.unpack() { rare } else { RareId::NONE }
+    }
+
     pub(super) fn unpack(self) -> Extra {
         match self.0.get().checked_sub(PackedExtra::IS_RARE.get()) {
             Some(number) => Extra::Rare(RareId(number)),

@@ -13,6 +13,7 @@
 use super::acl::AclId;
 use super::digest;
 use super::heap::{Heap, Moved, StringRef};
+use super::name_cache::NameCache;
 use super::node::{Extra, Node, NodeId, NodeImage, PackedExtra, RareFields, RareId};
 use super::path;
 use super::slots::Slots;
@@ -31,6 +32,7 @@ pub(super) struct Nodes {
     heap: Heap,
     /// The prefixes of parents, owned by a [`RareId`].
     prefixes: Heap,
+    names: NameCache,
     longest_data: usize,
     /// The total length of all paths without the names at their ends.
     prefix_bytes: u64,
@@ -98,9 +100,20 @@ impl Nodes {
         std::iter::successors(exists(self.rare(id).first_child), move |id| exists(self.get(*id).next_sibling))
     }
 
+    /// The encoded names of the node's children, if they are cached.
+    pub(super) fn cached_names(&self, id: NodeId) -> Option<&[u8]> {
+        self.names.get(self.get(id).extra.rare())
+    }
+
     /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number, or `None` if they
     /// take more than `bytes_max`.
     pub(super) fn put_children(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
+        if let Some(names) = self.cached_names(id) {
+            return (names.len() <= bytes_max).then(|| {
+                raw.extend_from_slice(names);
+                self.rare(id).num_children as u32
+            });
+        }
         // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets the CPU
         // overlap two of them, and those of the names.
         let RareFields { first_child: mut newer, last_child: mut older, num_children, .. } = self.rare(id);
@@ -119,6 +132,9 @@ impl Nodes {
             put_buffer(raw, Some(self.heap.get(stored).0));
             raw.len() - start <= bytes_max
         });
+        if fits {
+            self.names.fill(self.get(id).extra.rare(), count, &raw[start..]);
+        }
         fits.then_some(count as u32)
     }
 
@@ -129,9 +145,7 @@ impl Nodes {
         for node in nodes.clone() {
             self.heap.prefetch(node.stored, DATA_PREFETCHED);
             self.rare.prefetch(node.parent.0);
-            if let Extra::Rare(own) = node.extra.unpack() {
-                self.rare.prefetch(own.0);
-            }
+            self.rare.prefetch(node.extra.rare().0);
         }
         for parent in nodes.filter_map(|node| self.rare.get(node.parent.0)) {
             parent.prefix.into_iter().for_each(|prefix| self.prefixes.prefetch(prefix, 0));
@@ -139,9 +153,10 @@ impl Nodes {
         }
     }
 
-    /// Loads the nodes that a creation or deletion relinks: the siblings of a node, and the newest child of a parent.
+    /// Loads what a creation or deletion changes: the siblings of a node, and the newest child and the cached names of a parent.
     pub(super) fn prefetch_neighbours(&self, id: NodeId) {
         let node = self.get(id);
+        self.names.prefetch(node.extra.rare());
         [node.next_sibling, node.prev_sibling, self.rare(id).first_child]
             .iter()
             .for_each(|id| self.slots.prefetch(id.0));
@@ -149,7 +164,8 @@ impl Nodes {
 
     /// Loads the children of these nodes into the cache. All their lists are walked side by side.
     pub(super) fn prefetch_children(&self, ids: impl Iterator<Item = NodeId>) {
-        let ends = ids.map(|id| self.rare(id)).map(|rare| (rare.first_child, rare.last_child, rare.num_children));
+        let walked = ids.filter(|id| !self.names.prefetch(self.get(*id).extra.rare()));
+        let ends = walked.map(|id| self.rare(id)).map(|rare| (rare.first_child, rare.last_child, rare.num_children));
         let mut ends: Vec<_> = ends.filter(|(_, _, left)| *left > 0).collect();
         while !ends.is_empty() {
             ends.retain_mut(|(newer, older, left)| {
@@ -194,6 +210,7 @@ impl Nodes {
             Extra::Acl(acl) => {
                 let rare = RareId(self.rare.insert(|_| RareFields::implied(id, node, acl)));
                 node.extra = PackedExtra::new(Extra::Rare(rare));
+                self.names.reserve(rare);
                 rare
             }
             Extra::Rare(rare) => rare,
@@ -378,6 +395,7 @@ impl Nodes {
         let prefix = &path.as_bytes()[..path.len() - name.len()];
         if let Some(above) = self.rare.get_mut(parent.0) {
             above.prefix.get_or_insert_with(|| self.prefixes.put(parent.0, prefix, None));
+            self.names.insert(parent, name.as_bytes());
         }
         self.prefix_bytes += prefix.len() as u64;
         self.has_had(image.data);
@@ -428,6 +446,7 @@ impl Nodes {
         assert!(num_children == 0, "only a node without children is deleted");
         self.prefix_bytes -= self.path_parts(id)[0].len() as u64;
         let node = self.slots.remove(id.0);
+        self.names.remove(node.parent, self.heap.get(node.stored).0);
         self.digest = self.digest.exchange(node.number, 0);
         let moved = self.heap.remove(node.stored);
         self.follow(moved);

@@ -222,11 +222,17 @@ fn execute_read<'a>(
         }
         Request::GetChildren(read) | Request::GetChildren2(read) => {
             let id = view.readable(read.path, perms::READ)?;
-            let count = match limits {
-                Some(limits) => short_list(tree, id, limits, made),
-                None => tree.children_within(id, PIGGYBACKED_BYTES_MAX, made),
+            let is_short = |names: &StrList<'_>| limits.is_none_or(|limits| names.len() <= limits.children as usize);
+            let children = match tree.cached_children(id).filter(is_short) {
+                Some(names) => names,
+                None => {
+                    let count = match limits {
+                        Some(limits) => short_list(tree, id, limits, made),
+                        None => tree.children_within(id, PIGGYBACKED_BYTES_MAX, made),
+                    };
+                    StrList::from_encoded(count.ok_or(TOO_LONG)?, made)
+                }
             };
-            let children = StrList::from_encoded(count.ok_or(TOO_LONG)?, made);
             Ok(match request {
                 Request::GetChildren(_) => Response::Children(children),
                 _ => Response::ChildrenStat(children, tree.stat(id)),

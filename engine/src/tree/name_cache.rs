@@ -1,0 +1,197 @@
+//! Keeps the encoded names of a node's children in one buffer, so that a getChildren is a copy instead of two cache misses per child.
+//!
+//! A reader fills the buffer when it has walked the children. Creations and deletions then update it in place, until so many have
+//! come without a read that another walk is cheaper. So a directory that nobody lists costs neither memory nor time.
+//!
+//! **Invariants**: a buffer has exactly what a walk would produce, newest child first. It is at most twice as large as its names,
+//! which take at most [`BYTES_MAX`].
+//!
+//! **Not here**: the walk ([`super::nodes`]), and lists that take several steps ([`super::child_list`]).
+
+use super::node::RareId;
+use crate::chunk::prefetch;
+use corral_proto::jute::{Decoder, buffer_len, put_buffer};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+
+/// Fewer children are walked each time.
+const CHILDREN_MIN: usize = 8;
+/// Bounds the time of a deletion, which searches the buffer.
+const BYTES_MAX: usize = 64 << 10;
+/// A buffer is dropped after this many updates without a read. They take about as long as a walk.
+const UNREAD_UPDATES_MAX: u8 = 48;
+/// The entries that are allocated together.
+const PAGE: usize = 64;
+/// The hardware prefetcher takes over after this many bytes.
+const PREFETCHED_BYTES: usize = 512;
+
+/// The names of one node's children.
+#[derive(Debug)]
+struct Names {
+    /// The names lie at the end, from `start` on, so that a new one fits in front.
+    buffer: Box<[u8]>,
+    start: u32,
+    unread_updates: AtomicU8,
+}
+
+impl Names {
+    fn new(headroom: usize, encoded: &[u8]) -> Names {
+        let mut buffer = vec![0; headroom + encoded.len()].into_boxed_slice();
+        buffer[headroom..].copy_from_slice(encoded);
+        Names { buffer, start: headroom as u32, unread_updates: AtomicU8::new(0) }
+    }
+
+    fn encoded(&self) -> &[u8] {
+        &self.buffer[self.start as usize..]
+    }
+
+    fn insert(&mut self, name: &[u8]) {
+        let len = buffer_len(Some(name));
+        if (self.start as usize) < len {
+            Names { buffer: self.buffer, start: self.start, .. } =
+                Names::new(len + self.buffer.len() / 8, self.encoded());
+        }
+        self.start -= len as u32;
+        put_buffer(&mut &mut self.buffer[self.start as usize..], Some(name));
+    }
+
+    fn remove(&mut self, name: &[u8]) {
+        let mut older = Decoder::new(self.encoded());
+        // Siblings usually differ near their ends, and comparing a word there saves most calls of memcmp.
+        let is_it = |other: &[u8]| other.last_chunk::<8>() == name.last_chunk() && other == name;
+        while !older.buffer().expect("the buffer has every child").is_some_and(is_it) {}
+        let (start, len) = (self.start as usize, buffer_len(Some(name)));
+        let found = self.buffer.len() - older.rest().len() - len;
+        self.buffer.copy_within(start..found, start + len);
+        self.start += len as u32;
+    }
+}
+
+type Page = Box<[OnceLock<Names>; PAGE]>;
+
+/// The buffers of all parents. Readers share the tree, so they can only fill an entry. Every other change needs its write lock.
+#[derive(Debug, Default)]
+pub(super) struct NameCache {
+    pages: Vec<OnceLock<Page>>,
+}
+
+impl NameCache {
+    /// Makes it possible to fill the entry of a new parent.
+    pub(super) fn reserve(&mut self, RareId(parent): RareId) {
+        self.pages.resize_with(self.pages.len().max(parent as usize / PAGE + 1), OnceLock::new);
+    }
+
+    fn entry(&self, RareId(parent): RareId) -> Option<&OnceLock<Names>> {
+        Some(&self.pages.get(parent as usize / PAGE)?.get()?[parent as usize % PAGE])
+    }
+
+    /// The encoded names of the children, if they are cached. This counts as a read.
+    pub(super) fn get(&self, parent: RareId) -> Option<&[u8]> {
+        let names = self.entry(parent)?.get()?;
+        // A store in every read would take the cache line away from the other readers.
+        if names.unread_updates.load(Relaxed) > 0 {
+            names.unread_updates.store(0, Relaxed);
+        }
+        Some(names.encoded())
+    }
+
+    /// Starts to load the names into the CPU's cache. Returns false if they are not cached here.
+    pub(super) fn prefetch(&self, parent: RareId) -> bool {
+        let Some(names) = self.entry(parent).and_then(OnceLock::get) else { return false };
+        names.encoded().iter().take(PREFETCHED_BYTES).step_by(64).for_each(prefetch);
+        true
+    }
+
+    /// Keeps the result of a walk over `count` children, if that is worthwhile.
+    pub(super) fn fill(&self, RareId(parent): RareId, count: usize, encoded: &[u8]) {
+        if count >= CHILDREN_MIN && encoded.len() <= BYTES_MAX {
+            let page = self.pages[parent as usize / PAGE].get_or_init(|| Box::new([const { OnceLock::new() }; PAGE]));
+            page[parent as usize % PAGE].get_or_init(|| Names::new(0, encoded));
+        }
+    }
+
+    /// A child was created.
+    pub(super) fn insert(&mut self, parent: RareId, name: &[u8]) {
+        self.update(parent, |names| names.insert(name));
+    }
+
+    /// A child is deleted. The buffer is dropped before the last one goes, so the next parent with this number finds none.
+    pub(super) fn remove(&mut self, parent: RareId, name: &[u8]) {
+        self.update(parent, |names| names.remove(name));
+    }
+
+    fn update(&mut self, RareId(parent): RareId, update: impl FnOnce(&mut Names)) {
+        let page = &mut self.pages[parent as usize / PAGE];
+        let Some(entries) = page.get_mut() else { return };
+        let Some(names) = entries[parent as usize % PAGE].get_mut() else { return };
+        update(names);
+        *names.unread_updates.get_mut() += 1;
+        let has_good_size = (names.buffer.len() / 2..=BYTES_MAX).contains(&names.encoded().len());
+        if !has_good_size || *names.unread_updates.get_mut() >= UNREAD_UPDATES_MAX {
+            entries[parent as usize % PAGE].take();
+            if entries.iter().all(|entry| entry.get().is_none()) {
+                page.take();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Tree;
+    use super::super::tests::{apply, create};
+    use super::*;
+    use corral_proto::Txn;
+    use corral_proto::jute::put_string;
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
+    /// Creates the node, or deletes it if it exists.
+    fn toggle(tree: &mut Tree, path: &str) {
+        let txn = if tree.find(path).is_some() { Txn::Delete { path } } else { create(path, -1) };
+        apply(tree, tree.last_applied().0 + 1, txn);
+    }
+
+    /// Compares the list of `/p` with a walk. Returns true if it came from the cache.
+    fn check_list(tree: &Tree) -> bool {
+        let (id, mut listed, mut walked) = (tree.find("/p").unwrap(), vec![7], vec![7]);
+        let is_cached = tree.cached_children(id).is_some();
+        assert_eq!(tree.children(id, &mut listed), tree.num_children(id) as u32);
+        tree.nodes.children(id).for_each(|child| put_string(&mut walked, tree.nodes.name(child)));
+        assert_eq!(listed, walked);
+        is_cached
+    }
+
+    #[test]
+    fn a_cached_list_equals_a_walk_after_any_creations_and_deletions() {
+        let (mut random, mut tree, mut hits) = (SmallRng::seed_from_u64(1), Tree::new(1), 0);
+        for _ in 0..100 {
+            let (count, padding) = (random.random_range(1..60), [0, 1, 300][random.random_range(0..3)]);
+            let path = |number: usize| format!("/p/{number}{}", "n".repeat(number % 20 * padding));
+            toggle(&mut tree, "/p");
+            for _ in 0..200 {
+                toggle(&mut tree, &path(random.random_range(0..count)));
+                hits += usize::from(random.random_ratio(1, 4) && check_list(&tree));
+            }
+            let left: Vec<_> = (0..count).map(path).filter(|path| tree.find(path).is_some()).collect();
+            left.iter().for_each(|path| toggle(&mut tree, path));
+            assert!(!check_list(&tree));
+            toggle(&mut tree, "/p");
+        }
+        assert!(hits > 2000, "{hits}");
+    }
+
+    #[test]
+    fn only_names_that_are_read_stay_cached() {
+        let mut tree = Tree::new(1);
+        toggle(&mut tree, "/p");
+        (0..20).for_each(|number| toggle(&mut tree, &format!("/p/{number}")));
+        let mut is_cached_after = |updates: u8| {
+            (0..updates).for_each(|_| toggle(&mut tree, "/p/3"));
+            check_list(&tree)
+        };
+        let updates = [0, UNREAD_UPDATES_MAX - 1, UNREAD_UPDATES_MAX - 1, UNREAD_UPDATES_MAX, 0];
+        assert_eq!(updates.map(&mut is_cached_after), [false, true, true, false, true]);
+        assert_eq!(tree.children_within(tree.find("/p").unwrap(), 100, &mut Vec::new()), None);
+    }
+}
