@@ -117,6 +117,7 @@ mutations! {
         SessionsExpireDuringShutdown,
         SlicedReadsIgnoreChanges,
         FiltersIgnoreRecursiveWatches,
+        PiggybackedWatchesMissChanges,
         PendingChangesAreNotStored,
         PendingChangesAreForgottenAtStartup,
         ChangesAreAppliedBeforeTheyAreActive,

@@ -7,6 +7,7 @@
 //! **Invariants**: a delivery is queued before the tree's write lock is released, so a worker that reads the
 //! tree finds everything that led to this state in its queue; replies and changes are each in zxid order.
 
+use super::watch::WatchKind;
 use crate::requests::session::ConnId;
 use crate::stages::TimedWrite;
 use corral_engine::tree::Change;
@@ -48,6 +49,15 @@ pub enum Item {
         frame: Range<usize>,
         /// True for the last reply on the connection: its session was closed.
         last: bool,
+    },
+    /// The watch that the piggybacked read before this item has set.
+    Watch {
+        /// The connection that sent the read.
+        conn: ConnId,
+        /// What it waits for.
+        kind: WatchKind,
+        /// The range of its path in [`Delivery::bytes`].
+        path: Range<usize>,
     },
     /// The result of a handshake: the opened or renewed session, or `None` if there is no such session.
     Session {

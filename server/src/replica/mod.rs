@@ -45,7 +45,7 @@ pub use reconfig::with_logged_change;
 pub use txn_ages::TxnTimes;
 
 use crate::clients::delivery::{Delivery, Item};
-use crate::clients::worker::{View, answer_plain_read};
+use crate::clients::worker::{View, answer_piggybacked};
 use crate::mutation::{self, Mutation};
 use crate::requests::acl::AccessOptions;
 use crate::requests::answer::build_reply;
@@ -54,14 +54,14 @@ use crate::requests::reaper::ReaperOptions;
 use crate::requests::sequencer::SequencerOptions;
 use crate::requests::session::{ConnId, SessionIds, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
-use crate::requests::{READS_WITH_WRITE_BYTES_MAX, ReadsWithWrite, WriteRequest};
+use crate::requests::{ReadsWithWrite, WriteRequest};
 use bytes::{Bytes, BytesMut};
 use corral_engine::Tree;
 use corral_engine::histogram::Histogram;
 use corral_engine::tree::Change;
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
-use corral_net::{put_frame, split_frames};
+use corral_net::put_frame;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, SessionId, TreeDigest, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
@@ -475,17 +475,7 @@ impl Replica {
     /// write.
     fn answer_reads(&mut self, tree: &Tree, ReadsWithWrite { conn, session, identities: who, frames }: ReadsWithWrite) {
         let view = View { tree, access: &self.options.access, who: &who, session };
-        let outbox = &mut self.outbox[usize::from(conn.core)];
-        let (zxid, begin) = (tree.last_applied(), outbox.bytes.len());
-        for frame in split_frames(&frames) {
-            let start = outbox.bytes.len();
-            if start - begin > READS_WITH_WRITE_BYTES_MAX {
-                return outbox.items.push(Item::Close { conn });
-            }
-            let (xid, op) = answer_plain_read(&view, frame, &mut outbox.bytes);
-            let frame = start..outbox.bytes.len();
-            outbox.items.push(Item::Reply { conn, xid, op, zxid, frame, last: false });
-        }
+        answer_piggybacked(&view, conn, &frames, &mut self.outbox[usize::from(conn.core)]);
     }
 
     fn answer(&mut self, asker: PendingClient, zxid: Zxid, error: i32, body: &Response<'_>, last: bool) {

@@ -27,6 +27,7 @@ impl Worker {
         self.unanswered.remove_all(&conn);
         self.figures.close(&conn);
         self.sent -= conn.sent;
+        self.watching_reads -= conn.watching_reads(0..conn.sent);
         self.sent_bytes.release(conn.sent_bytes());
         if let Some((session, _)) = conn.session.filter(|_| conn.is_active) {
             self.left.push(session);

@@ -2,8 +2,8 @@
 
 use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
+use super::piggyback::has_small_reply;
 use super::queue::ByteQueue;
-use super::reads::has_small_reply;
 use crate::budget::{Bounds, Budget, BudgetState, LargeRequests};
 use crate::requests::identity::Identities;
 use crate::stages::TimedWrite;
@@ -12,6 +12,7 @@ use corral_net::sasl::Acceptor;
 use corral_net::split_frames;
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Upper bound for the reads that go along with one write.
@@ -56,10 +57,8 @@ pub(super) enum PendingRequest {
         since: Duration,
         /// Size of the request in bytes.
         bytes: usize,
-        /// The request is a read that goes along with a write.
-        goes_along: bool,
-        /// The request has an entry in [`Conn::extended_writes`].
-        is_extended: bool,
+        /// An extended write has an entry in [`Conn::extended_writes`].
+        kind: RequestKind,
     },
     /// The request waits for earlier requests or for room in the replica's queue. Its frame is in
     /// [`Conn::frames`].
@@ -149,7 +148,7 @@ pub(super) enum RequestKind {
     /// A `sync`. It goes to the replica.
     Sync,
     /// A read. It can go along with a write if its reply is small.
-    Read,
+    Read { sets_watch: bool },
     /// A write that this server would refuse now ([`early_refusal`](crate::requests::early_check::early_refusal)). It
     /// waits for its turn, because an earlier write may change that.
     Doubtful,
@@ -339,7 +338,7 @@ impl Conn {
     pub(super) fn may_pass(&self, tree: &Tree, at: usize, kind: RequestKind) -> bool {
         let reads = at - self.sent;
         let goes_along = |(slot, frame): (&PendingRequest, &[u8])| match *slot {
-            PendingRequest::Held { kind: RequestKind::Read, xid, op: Some(op), .. } => {
+            PendingRequest::Held { kind: RequestKind::Read { .. }, xid, op: Some(op), .. } => {
                 has_small_reply(tree, op, Incoming { xid, op: Some(op), frame }.body())
             }
             _ => false,
@@ -356,14 +355,22 @@ impl Conn {
     pub(super) fn take_along(&mut self, at: usize) -> (usize, usize) {
         let (mut framed, mut own) = (0, 0);
         for slot in self.waiting.range_mut(self.sent..at) {
-            let PendingRequest::Held { xid, since, bytes, .. } = *slot else {
+            let PendingRequest::Held { xid, since, bytes, kind, .. } = *slot else {
                 unreachable!("sent requests are in front")
             };
-            *slot = PendingRequest::Sent { xid, since, bytes, goes_along: true, is_extended: false };
+            *slot = PendingRequest::Sent { xid, since, bytes, kind };
             (framed, own) = (framed + 4 + bytes, own + bytes);
         }
         self.reads_sent += at - self.sent;
         (framed, own)
+    }
+
+    /// How many of the requests at these indexes are piggybacked reads that set a watch.
+    pub(super) fn watching_reads(&self, indexes: Range<usize>) -> usize {
+        let sets_watch = |it: &&PendingRequest| {
+            matches!(it, PendingRequest::Sent { kind: RequestKind::Read { sets_watch: true }, .. })
+        };
+        self.waiting.range(indexes).filter(sets_watch).count()
     }
 
     /// Bytes of the requests that the replica has.

@@ -6,7 +6,7 @@
 //! ([`Worker::retry`]).
 
 use super::Worker;
-use super::conn::{Conn, PendingRequest, Phase, UnsentReplies};
+use super::conn::{Conn, PendingRequest, Phase, RequestKind, UnsentReplies};
 use super::queue::ByteQueue;
 use crate::clients::delivery::{Delivery, Item};
 use crate::coverage::Probe;
@@ -40,17 +40,19 @@ impl Worker {
                 Item::Reply { conn, xid, op, zxid, frame, last } => {
                     if let Some(slot) = self.slot(*conn) {
                         let conn = &mut self.conns[slot as usize];
-                        let Some(PendingRequest::Sent { xid: asked, since, bytes, goes_along, is_extended }) =
-                            conn.waiting.pop_front()
+                        let Some(PendingRequest::Sent { xid: asked, since, bytes, kind }) = conn.waiting.pop_front()
                         else {
                             panic!("a reply without a request");
                         };
                         conn.sent -= 1;
-                        conn.reads_sent -= usize::from(goes_along);
+                        if let RequestKind::Read { sets_watch } = kind {
+                            conn.reads_sent -= 1;
+                            self.watching_reads -= usize::from(sets_watch);
+                        }
                         self.unanswered.remove(bytes);
                         self.sent -= 1;
                         self.sent_bytes.release(bytes);
-                        let extended = conn.extended_writes.pop_front_if(|_| is_extended);
+                        let extended = conn.extended_writes.pop_front_if(|_| kind == RequestKind::ExtendedWrite);
                         if is_audited(*op)
                             && let Some((who, body)) = conn.audited.pop_front()
                             && let Some((session, _)) = conn.session
@@ -100,6 +102,12 @@ impl Worker {
                         self.count_answer(now, since, slot, *op, *xid, *zxid);
                     } else {
                         self.figures.late_replies += 1;
+                    }
+                }
+                Item::Watch { conn, kind, path } => {
+                    if let Some(slot) = self.slot(*conn) {
+                        let path = str::from_utf8(&delivery.bytes[path.clone()]).expect("the replica has decoded it");
+                        self.watches.add(*kind, path, slot);
                     }
                 }
                 Item::Session { conn, opened } => {

@@ -37,6 +37,7 @@ mod long_reads;
 mod long_work;
 mod multi_read;
 mod output;
+mod piggyback;
 mod queue;
 mod reads;
 mod shutdown;
@@ -48,8 +49,9 @@ pub use figures::{WorkerCounters, WorkerFigures};
 pub use keeper::is_multi_read;
 pub use large_reads::ReadBudgets;
 pub use login::{LoginOptions, LoginStep, LoginStepDone};
+pub use piggyback::answer_piggybacked;
 pub use queue::ByteQueue;
-pub use reads::{View, answer_plain_read};
+pub use reads::View;
 pub use slices::SliceLimits;
 
 use crate::budget::{Bounds, Budget, BudgetState, LargeRequests};
@@ -144,6 +146,8 @@ pub struct Worker {
     /// requests are bounded per connection, so a client that reads slowly does not slow down the others.
     sent: usize,
     sent_bytes: Budget,
+    /// Those of them that are piggybacked reads with a watch.
+    watching_reads: usize,
     /// Active sessions whose connection closed before they were reported.
     left: Vec<SessionId>,
     /// Sessions whose clients were heard again after a long silence ([`Worker::take_returned_sessions`]).
@@ -191,6 +195,7 @@ impl Worker {
             closed_with_watches: Vec::new(),
             unanswered,
             sent: 0,
+            watching_reads: 0,
             sent_bytes,
             left: Vec::new(),
             returned: Vec::new(),
@@ -432,6 +437,7 @@ impl Worker {
         let Phase::Open(session) = conn.phase else { return };
         let count = at - conn.sent;
         let (framed, own) = conn.take_along(at);
+        self.watching_reads += conn.watching_reads(conn.sent..at);
         let (reads, held) = conn.frames.rest().split_at(framed);
         let is_new = request.is_some();
         let request = request.unwrap_or_else(|| conn.waiting[at].incoming(held));
@@ -447,7 +453,7 @@ impl Worker {
             tree,
             &WriteRequest { conn: id, session, identities: &conn.identities, xid, op, body, received_at: since, reads },
         );
-        let sent = PendingRequest::Sent { xid, since, bytes: len, goes_along: false, is_extended: extended.is_some() };
+        let sent = PendingRequest::Sent { xid, since, bytes: len, kind };
         conn.extended_writes.extend(extended);
         if is_new {
             conn.waiting.insert(at, sent);
@@ -541,9 +547,13 @@ impl Worker {
         !self.watches.is_empty() || self.wants_all_changes()
     }
 
-    /// Returns true if it also needs the changes that fire none of its watches, because a long read is in progress.
+    /// Returns true if it also needs the changes that fire none of its watches, because a long read is in progress, or a
+    /// piggybacked read is about to set a watch.
     pub fn wants_all_changes(&self) -> bool {
-        !self.long_lists.is_idle() || self.long_lists.has_blocked() || !self.long_reads.is_empty()
+        !self.long_lists.is_idle()
+            || self.long_lists.has_blocked()
+            || !self.long_reads.is_empty()
+            || self.watching_reads > 0 && !mutation::is_on(Mutation::PiggybackedWatchesMissChanges)
     }
 
     /// Enters the watches of this worker into a filter. Call it before the first request.
@@ -664,12 +674,12 @@ fn kind_for_replica(offered: Features, request: Incoming<'_>) -> Option<RequestK
 }
 
 fn kind(offered: Features, request: Incoming<'_>) -> RequestKind {
-    let is_plain_read = |op| reads::is_plain_read(op, request.body()) && !keeper::may_be_extended_read(request);
-    match kind_for_replica(offered, request) {
-        Some(kind) => kind,
-        None if request.op.is_some_and(is_plain_read) => RequestKind::Read,
-        None => RequestKind::Other,
-    }
+    kind_for_replica(offered, request).unwrap_or_else(|| {
+        match request.op.and_then(|op| piggyback::watch_flag(op, request.body())) {
+            Some(sets_watch) if !keeper::may_be_extended_read(request) => RequestKind::Read { sets_watch },
+            _ => RequestKind::Other,
+        }
+    })
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 //! **Not here**: the order of requests. The worker decides when a request is answered. A read that exceeds one slice is only
 //! recognized here, and executed as long work ([`super::long_work`]).
 
-use super::incoming::Incoming;
 use super::queue::{ByteQueue, SpareBuffers};
 use super::slices::{LOOKUP_COST, SliceLimits};
 use crate::clients::watch::{WatchKind, Watches};
@@ -12,15 +11,13 @@ use crate::requests::acl::{self, AccessOptions};
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;
-use corral_net::put_frame;
 use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
 use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
 use corral_proto::request::{AddWatchMode, SetWatchesRequest};
 use corral_proto::response::Response;
 use corral_proto::{
-    AclList, Decoder, ErrorCode, EventType, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, WatcherEvent, Xid,
-    Zxid,
+    AclList, ErrorCode, EventType, IdList, Jute, ReplyHeader, Request, SessionId, WatcherEvent, Xid, Zxid,
 };
 
 /// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the writes in flight can
@@ -30,10 +27,6 @@ const PIGGYBACKED_BYTES_MAX: usize = 64 << 20;
 const SHORT_LIST_BYTES_MAX: usize = 1 << 20;
 /// The result of a valid read that exceeds its limits.
 const TOO_LONG: ErrorCode = ErrorCode::MarshallingError;
-
-/// Upper bounds for the reply to a read that goes along with a write ([`has_small_reply`]): bytes of data or
-/// names, and the number of children.
-const GO_ALONG_MAX: (usize, i32) = (64 << 10, 1000);
 
 /// The tree as one client may see it.
 #[derive(Clone, Copy)]
@@ -63,46 +56,6 @@ impl View<'_> {
         let id = self.tree.find(path).ok_or(ErrorCode::NoNode)?;
         self.access.check(self.who, self.tree.acl(id), wanted).map(|()| id)
     }
-}
-
-/// Returns true if a request reads a single node and sets no watch.
-pub(super) fn is_plain_read(op: OpCode, body: &[u8]) -> bool {
-    // Each of them is a path and the flag for a watch. The path is decoded once, for the reply.
-    let mut body = Decoder::new(body);
-    matches!(op, OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2)
-        && matches!((body.buffer(), body.bool()), (Ok(Some(_)), Ok(false)))
-}
-
-/// Returns true if the reply to a request that [`is_plain_read`] is small enough for the replica to make it right before
-/// the connection's next write.
-pub(super) fn has_small_reply(tree: &Tree, op: OpCode, body: &[u8]) -> bool {
-    let (bytes_max, children_max) = GO_ALONG_MAX;
-    if op == OpCode::Exists || op == OpCode::GetData && tree.longest_data() <= bytes_max {
-        return true;
-    }
-    let has_short_names =
-        |id| tree.num_children(id) <= children_max && tree.children_within(id, bytes_max, &mut Vec::new()).is_some();
-    match Request::decode(op, body) {
-        Ok(Request::GetData(read)) => {
-            tree.find(read.path).is_none_or(|id| tree.stat(id).data_length as usize <= bytes_max)
-        }
-        Ok(Request::GetChildren(read) | Request::GetChildren2(read)) => {
-            tree.find(read.path).is_none_or(has_short_names)
-        }
-        _ => false,
-    }
-}
-
-/// Answers a request that `has_small_reply` from the current tree. Returns its xid and its operation.
-pub fn answer_plain_read(view: &View<'_>, frame: &[u8], out: &mut Vec<u8>) -> (Xid, OpCode) {
-    let request = Incoming::read(frame).expect("the worker has read the header before");
-    let op = request.op.expect("it is one of the reads");
-    let mut made = Vec::new();
-    let response = Request::decode(op, request.body())
-        .map_err(|_| ErrorCode::MarshallingError)
-        .and_then(|request| execute_read(view, None, request, &mut made));
-    put_frame(out, |out| encode(&response, request.xid, view.tree.last_applied(), out));
-    (request.xid, op)
 }
 
 /// Answers one request into `out`. Returns false, and has no effect, if the request exceeds one slice.
@@ -136,7 +89,7 @@ pub(super) fn answer(
     true
 }
 
-fn encode(response: &Result<Response<'_>, ErrorCode>, xid: Xid, zxid: Zxid, out: &mut Vec<u8>) {
+pub(super) fn encode(response: &Result<Response<'_>, ErrorCode>, xid: Xid, zxid: Zxid, out: &mut Vec<u8>) {
     let (error, body) = match response {
         Ok(body) => (0, body),
         Err(error) => (error.code(), &Response::Empty),
@@ -154,39 +107,45 @@ fn read<'a>(
     request: Request<'a>,
     made: &'a mut Vec<u8>,
 ) -> Result<Response<'a>, ErrorCode> {
-    let watch = match request {
-        Request::Exists(read) | Request::GetData(read) if read.watch => Some((WatchKind::Data, read.path)),
-        Request::GetChildren(read) | Request::GetChildren2(read) if read.watch => Some((WatchKind::Child, read.path)),
-        Request::AddWatch(path, AddWatchMode::Persistent) => {
-            watches.add_persistent(path, slot);
-            return Ok(Response::Zero);
+    match request {
+        Request::AddWatch(path, mode) => {
+            match mode {
+                AddWatchMode::Persistent => watches.add_persistent(path, slot),
+                AddWatchMode::Recursive => watches.add_recursive(path, slot),
+            }
+            Ok(Response::Zero)
         }
-        Request::AddWatch(path, AddWatchMode::Recursive) => {
-            watches.add_recursive(path, slot);
-            return Ok(Response::Zero);
+        Request::RemoveWatches(path, what) if watches.remove(slot, path, what) => Ok(Response::Empty),
+        Request::CheckWatches(path, what) if watches.has(slot, path, what) => Ok(Response::Empty),
+        Request::RemoveWatches(..) | Request::CheckWatches(..) => Err(ErrorCode::NoWatcher),
+        _ => {
+            let response = execute_read(view, Some(limits), request, made);
+            if let Some((kind, path)) = watch_of(request, &response) {
+                watches.add(kind, path, slot);
+            }
+            response
         }
-        Request::RemoveWatches(path, what) => {
-            return if watches.remove(slot, path, what) { Ok(Response::Empty) } else { Err(ErrorCode::NoWatcher) };
-        }
-        Request::CheckWatches(path, what) => {
-            return if watches.has(slot, path, what) { Ok(Response::Empty) } else { Err(ErrorCode::NoWatcher) };
-        }
-        _ => None,
-    };
-    let may_wait = matches!(request, Request::Exists(_));
-    let response = execute_read(view, Some(limits), request, made);
-    // Only `exists` can watch a node that does not exist.
-    if let Some((kind, path)) = watch
-        && (response.is_ok() || may_wait && matches!(response, Err(ErrorCode::NoNode)))
-    {
-        watches.add(kind, path, slot);
     }
-    response
+}
+
+/// The watch that a read with this result sets. Only `exists` can watch a node that does not exist.
+pub(super) fn watch_of<'a>(
+    request: Request<'a>,
+    response: &Result<Response<'_>, ErrorCode>,
+) -> Option<(WatchKind, &'a str)> {
+    let (kind, read) = match (request, response) {
+        (Request::Exists(read), Ok(_) | Err(ErrorCode::NoNode)) | (Request::GetData(read), Ok(_)) => {
+            (WatchKind::Data, read)
+        }
+        (Request::GetChildren(read) | Request::GetChildren2(read), Ok(_)) => (WatchKind::Child, read),
+        _ => return None,
+    };
+    read.watch.then_some((kind, read.path))
 }
 
 /// Answers a request without regard to watches. `made` holds the parts of the reply that the tree does not
 /// store in encoded form. `limits` is `None` for a piggybacked read, which cannot be executed in slices.
-fn execute_read<'a>(
+pub(super) fn execute_read<'a>(
     view: &View<'a>,
     limits: Option<SliceLimits>,
     request: Request<'a>,

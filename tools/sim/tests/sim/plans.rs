@@ -134,7 +134,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             let settings = Settings { is_contended: true, ..Settings::PLAIN };
             Plan { settings, ..in_rounds(seed, Size { clients: 30, ..SIZE }, 0, |_| Vec::new()) }
         }
-        Mutation::FiltersIgnoreRecursiveWatches => {
+        Mutation::FiltersIgnoreRecursiveWatches | Mutation::PiggybackedWatchesMissChanges => {
             let settings = Settings { is_contended: true, ..Settings::PLAIN };
             Plan { settings, ..in_rounds(seed, SIZE, 0, |_| Vec::new()) }
         }

@@ -352,12 +352,7 @@ impl Rig {
         };
         let access = AccessOptions::default();
         let view = View { tree: &self.tree, access: &access, who: &who, session };
-        for frame in split_frames(&reads) {
-            let start = self.open.bytes.len();
-            let (xid, op) = answer_plain_read(&view, frame, &mut self.open.bytes);
-            let (zxid, frame) = (self.tree.last_applied(), start..self.open.bytes.len());
-            self.open.items.push(Item::Reply { conn, xid, op, zxid, frame, last: false });
-        }
+        answer_piggybacked(&view, conn, &reads, &mut self.open);
         let (zxid, reply, last) = self.carry_out((session, &who), xid, op, &body);
         let start = self.open.bytes.len();
         self.open.bytes.extend(reply);

@@ -225,16 +225,35 @@ fn a_pipeline_of_writes_and_reads_is_sent_at_once() {
     assert_eq!(versions, ["v1", "v1", "v2", "v2", "v3", "v3"], "{received:?}");
 }
 
-/// The worker answers a read that sets a watch, because the worker has the watches.
 #[test]
-fn a_read_with_a_watch_does_not_go_along_with_a_write() {
+fn the_watch_of_a_piggybacked_read_fires_for_the_first_change_that_the_read_has_not_seen() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/a"));
     let a = rig.connect();
-    rig.ask(a, 1, set("/a"));
-    rig.ask(a, 2, Request::GetData(PathWatch { path: "/a", watch: true }));
-    rig.ask(a, 3, set("/a"));
-    assert_eq!(rig.sent(), [1]);
+    for (xid, request) in (1..).zip([set("/a"), watch("/a"), watch("/missing"), set("/a"), create("/missing")]) {
+        rig.ask(a, xid, request);
+    }
+    assert_eq!(rig.sent(), [1, 4, 5]);
+    assert!(rig.worker.wants_all_changes());
+    rig.apply();
+    rig.elsewhere(set("/a"));
+    while rig.apply() {}
+    rig.hand_over();
+    let expected =
+        ["1: ok v1 @2", "2: ok set v2 @3", "3: NoNode @3", "NodeDataChanged /a @4", "4: ok v3 @4", "5: ok /missing @5"];
+    assert_eq!(rig.received(a), expected);
+    assert!(!rig.worker.wants_changes());
+}
+
+#[test]
+fn a_piggybacked_read_of_a_closed_connection_sets_no_watch() {
+    let mut rig = Rig::new();
+    let a = rig.connect();
+    for (xid, request) in (1..).zip([create("/a"), watch("/a"), create("/b")]) {
+        rig.ask(a, xid, request);
+    }
+    rig.worker.close(a);
+    assert_eq!(rig.connect(), a, "the slot is used again");
     rig.settle();
-    assert_eq!(rig.received(a).len(), 4, "three replies and an event");
+    assert!(!rig.worker.wants_changes());
 }
