@@ -78,6 +78,11 @@ mutations! {
         ClonesKeepTheIncarnation,
         FailedCandidatesKeepWinning,
         PromotedObserversDoNotVote,
+        EarlyCommitsIgnoreTheLeadersDisk,
+        EarlyCommitsIgnoreTheFollowersDisk,
+        EarlyCommitsIgnoreChanges,
+        EarlyCommitsOvertakeSyncs,
+        EarlyCommitsAreTruncated,
     ]
     engine: [
         TruncationNeedsNoProof,

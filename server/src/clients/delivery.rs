@@ -59,6 +59,11 @@ pub enum Item {
         /// The range of its path in [`Delivery::bytes`].
         path: Range<usize>,
     },
+    /// The tree has the transaction for which the connection's handshake has waited.
+    CaughtUp {
+        /// The connection that sent the handshake.
+        conn: ConnId,
+    },
     /// The result of a handshake: the opened or renewed session, or `None` if there is no such session.
     Session {
         /// The connection that sent the handshake.

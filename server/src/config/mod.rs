@@ -220,6 +220,13 @@ pub struct Config {
     pub settings: Vec<Setting>,
 }
 
+impl Config {
+    /// Whether this member takes part in early commits (`replica.earlyCommit`).
+    pub fn early_commit(&self) -> bool {
+        effective::EffectiveSettings::new(self.settings.clone()).flag("replica.earlyCommit")
+    }
+}
+
 /// The HTTP ports for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpConfig {

@@ -278,6 +278,7 @@ pub(super) enum ReplicaRequest {
         password: Box<[u8]>,
         timeout_ms: i32,
     },
+    AwaitTxn(ConnId, Zxid),
     ActiveSessions(Vec<SessionId>),
 }
 

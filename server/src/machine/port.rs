@@ -14,7 +14,7 @@ use crate::stages::{LoggedBatch, Stage, Stages, TimedWrite, Timeline};
 use corral_engine::Tree;
 use corral_engine::tree::prefetch::BATCH;
 use corral_engine::txnlog::GroupCommit;
-use corral_proto::SessionId;
+use corral_proto::{SessionId, Zxid};
 use std::time::Duration;
 
 /// The way on the replica's own core: no queue and no copy, unless the write must wait for admission.
@@ -81,6 +81,7 @@ impl DirectPort<'_> {
             ReplicaRequest::Renew { conn, id, password, timeout_ms } => {
                 self.replica.renew_session(self.now, conn, id, &password, timeout_ms);
             }
+            ReplicaRequest::AwaitTxn(conn, seen) => self.replica.await_txn(tree, conn, seen),
             ReplicaRequest::ActiveSessions(sessions) => self.replica.touch(&sessions, self.now.uptime),
         }
         now
@@ -219,6 +220,17 @@ impl Port for ReplicaPort<'_> {
         if let Some(decode) = decode {
             self.stages.record(Stage::Decode, decode, 1);
         }
+    }
+
+    fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) -> bool {
+        if seen.counter() == 0 || !self.exchange.is_durable(seen) || !self.has_room_to_renew() {
+            return false;
+        }
+        match &mut self.route {
+            Route::Direct(direct) => direct.replica.await_txn(tree, conn, seen),
+            Route::Queue { sessions, .. } => sessions.put(ReplicaRequest::AwaitTxn(conn, seen)),
+        }
+        true
     }
 
     fn open_session(&mut self, tree: &Tree, conn: ConnId, timeout_ms: i32) {

@@ -6,7 +6,7 @@ use super::local_sessions::ClosedSessions;
 use super::{PendingClient, ReplicaOptions, millis};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
-use crate::requests::session::Sessions;
+use crate::requests::session::{ConnId, Sessions};
 use corral_engine::Tree;
 use corral_proto::Zxid;
 use corral_zab::LinkId;
@@ -27,6 +27,8 @@ pub(super) struct LeaderState {
     /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is proposed. If it
     /// overtook an earlier request of the session, Apache's learners would take that for a request of the new connection.
     pub(super) renewals: VecDeque<(Zxid, LinkId, Message)>,
+    /// Connections whose handshake waits until the zxid is applied ([`super::handshakes`]).
+    pub(super) handshakes: Vec<(Zxid, ConnId)>,
     /// It has refused clients, so their sessions get their full timeout again before any expires.
     pub(super) was_stale: bool,
 }
@@ -39,6 +41,7 @@ impl LeaderState {
             sequencer: Sequencer::new(options.seed, options.access.clone(), options.rules),
             reaper: Reaper::new(options.reaping, now),
             was_stale: false,
+            handshakes: Vec::new(),
             proposal_bytes: None,
             syncs: VecDeque::new(),
             renewals: VecDeque::new(),

@@ -29,6 +29,7 @@
 mod clients;
 mod figures;
 mod following;
+mod handshakes;
 mod keeper;
 mod leading;
 mod local_sessions;
@@ -100,6 +101,8 @@ pub struct ReplicaOptions {
     pub membership: Membership,
     /// Whether a leader also serves clients (`leaderServes`).
     pub leader_serves: bool,
+    /// See [`Peer::enable_early_commit`].
+    pub early_commit: bool,
     /// How long this member must be without a quorum until it serves read-only clients. `None`: it never does.
     pub read_only_after: Option<Duration>,
     /// Whether new sessions are local.
@@ -230,7 +233,10 @@ impl Replica {
         now: Duration,
     ) -> Replica {
         let mut peer_actions = Vec::new();
-        let peer = Peer::new(options.peer, options.membership.clone(), epochs, history, now, &mut peer_actions);
+        let mut peer = Peer::new(options.peer, options.membership.clone(), epochs, history, now, &mut peer_actions);
+        if options.early_commit {
+            peer.enable_early_commit();
+        }
         let mut replica = Replica {
             peer,
             peer_actions,
@@ -331,6 +337,7 @@ impl Replica {
             self.compare(tree, now);
         }
         self.answer_syncs(tree);
+        self.resume_handshakes(tree);
     }
 
     /// Applies what is committed and starts to serve clients.

@@ -213,6 +213,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
         peer: PeerOptions { is_standalone: true, ..PeerOptions::new(me, TICK) },
         membership: Membership::of(&Ensemble::of_equals([me])),
         leader_serves: true,
+        early_commit: true,
         local_sessions: LocalSessions::Off,
         first_session: SessionId(0x100),
         seed: 1,

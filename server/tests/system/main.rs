@@ -3,6 +3,7 @@
 mod addresses;
 mod dedicated;
 mod disks;
+mod early_commit;
 mod in_place;
 mod learners;
 mod mounts;

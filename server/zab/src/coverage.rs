@@ -77,4 +77,8 @@ corral_engine::probes! {
     CandidatesReconsidered,
     /// An observer has followed a leader whose pending configuration makes it a voter.
     PromotedObserverFollows,
+    /// A follower has committed a proposal before its `COMMIT` arrived.
+    CommittedEarly,
+    /// A synchronization has waited, because the learner may have committed more than the leader.
+    SyncDeferred,
 }

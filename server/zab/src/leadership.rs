@@ -8,7 +8,7 @@
 //!    (`sending`) and then `NEWLEADER`. From then on the learner also gets every new proposal.
 //! 3. **Broadcast**: when a quorum has acknowledged `NEWLEADER`, the leader adopts the epoch. So the epoch is established and
 //!    the leader's history is committed. The leader sends proposals to all learners. A quorum of acknowledgements commits
-//!    them, strictly in order (`commit`).
+//!    them, strictly in order (`commit`). A follower may find that out first (`early_commit`).
 //!
 //! If a reconfiguration is pending, the first two steps need a joint quorum, and the third begins with its activation.
 //!
@@ -20,6 +20,7 @@
 //! sessions.
 
 mod commit;
+mod early_commit;
 mod sending;
 
 pub use sending::SyncLimits;
@@ -28,7 +29,7 @@ use super::committed_log::CommittedLog;
 use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
 use super::membership::Membership;
-use super::message::{EPOCH_MAX, Extension, MemberEpochs, Message, Record};
+use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, Record};
 use super::quorum::AckTracker;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -84,6 +85,8 @@ enum Stage {
     New,
     /// Has told which epoch it has promised.
     Known,
+    /// Like `Promised`, but it waits until this proposal is committed, and does not count for a quorum (`early_commit`).
+    Deferred(Zxid),
     /// Has promised this epoch and has told the end of its history.
     Promised,
     /// Was sent a part of the history. What follows is not on the leader's own disk yet.
@@ -106,6 +109,8 @@ struct LearnerHandler {
     votes: bool,
     /// It takes no part in reconfigurations.
     has_static_members: bool,
+    /// It is synchronized, and has asked for the acknowledgements of a leader that offers them.
+    commits_early: bool,
     stage: Stage,
     /// Its last transaction, including what it was sent by streams.
     have: Zxid,
@@ -170,6 +175,9 @@ pub struct Leadership {
     /// `sync` requests of learners, in order. Each waits until everything up to its zxid is committed.
     syncs: VecDeque<(Zxid, LinkId)>,
     sync_limits: SyncLimits,
+    offers_early_commit: bool,
+    /// The last acknowledgement that each voter was sent, until that proposal is committed. It outlives the link.
+    acknowledged_to: BTreeMap<ServerId, Zxid>,
 }
 
 impl Leadership {
@@ -236,6 +244,8 @@ impl Leadership {
             log_sync_failed: BTreeSet::new(),
             syncs: VecDeque::new(),
             sync_limits: SyncLimits::default(),
+            offers_early_commit: false,
+            acknowledged_to: BTreeMap::new(),
         }
     }
 
@@ -386,6 +396,7 @@ impl Leadership {
         self.durable = self.durable.max(durable.upto());
         self.quorum.ack(self.me, durable.upto());
         self.commit(out);
+        self.acknowledge_to_followers(out);
         self.continue_pausing(out);
     }
 
@@ -400,6 +411,7 @@ impl Leadership {
             is_observer,
             votes,
             has_static_members: false,
+            commits_early: false,
             stage,
             have,
             streams_to,
@@ -525,12 +537,13 @@ impl Leadership {
                     (_, Phase::Relaying) if message.zxid > self.committed => {
                         return Err(format!("server {sid} is ahead of this observer master"));
                     }
-                    _ => self.send_history(link, out),
+                    _ => self.send_or_defer_history(link, out),
                 }
             }
             (Stage::Sent, PacketKind::Ack) if message.zxid == Zxid::new(self.epochs.accepted, 0) => {
                 learner.stage = Stage::Synchronized;
                 learner.has_static_members = message.extension(Extension::StaticMembers).is_some();
+                learner.commits_early = self.offers_early_commit && message.field(EARLY_COMMIT).is_some();
                 if learner.votes {
                     self.synchronized.insert(learner.sid);
                     self.quorum.ack(learner.sid, learner.history_end);

@@ -13,7 +13,8 @@
 //!    beginning of the leader's history. It does not vote with the leader's epoch yet.
 //! 3. **Broadcast**: the learner logs every proposal and acknowledges it when it is durable. It applies a
 //!    committed transaction only when the transaction is durable here too. A tree that is ahead of its own
-//!    log could not be restored from that log.
+//!    log could not be restored from that log. With early commit, a proposal is also committed when it is durable here and the leader
+//!    has acknowledged it.
 //!
 //! **Invariants**: transactions are appended in the order of their zxids, each once. Nothing is acknowledged
 //! before it is durable. `NEWLEADER` is acknowledged after everything committed before it is durable, and
@@ -24,7 +25,8 @@
 //!
 //! **Not here**: the link and its time-outs, the log, decoding snapshots, clients.
 
-use super::message::{EPOCH_MAX, Extension, MemberEpochs, Message};
+use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message};
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
@@ -125,8 +127,10 @@ pub struct Learner {
     committed_count: usize,
     /// The newest proposal.
     proposed: Zxid,
-    /// The newest transaction that the leader has committed.
+    /// The newest transaction that is known to be committed.
     committed: Zxid,
+    /// The leader's newest acknowledgement. `None` unless this learner asks for them.
+    leaders_ack: Option<Zxid>,
     durable: Zxid,
     /// The newest transaction that was reported as applicable.
     applicable: Zxid,
@@ -162,6 +166,7 @@ impl Learner {
             committed_count: 0,
             proposed: last,
             committed: last,
+            leaders_ack: None,
             durable: last,
             applicable: last,
             serves_from: None,
@@ -188,6 +193,11 @@ impl Learner {
     /// leader then does not count its promise, and the learner takes everything that the leader has.
     pub(crate) fn with_lost_history(self) -> Learner {
         Learner { has_history: false, ..self }
+    }
+
+    /// Makes a follower ask for its leader's acknowledgements, and commit what both have made durable.
+    pub(crate) fn enable_early_commit(&mut self) {
+        self.leaders_ack = (!self.is_observer).then_some(Zxid::ZERO);
     }
 
     /// Sends the leader the checksum of the last transaction, whose `record` is given. It follows the bytes
@@ -222,7 +232,7 @@ impl Learner {
         self.phase == Phase::Broadcast && self.serves_from.is_none()
     }
 
-    /// The newest transaction that the leader has committed.
+    /// The newest transaction that is known to be committed.
     pub fn committed(&self) -> Zxid {
         self.committed
     }
@@ -292,6 +302,21 @@ impl Learner {
             (_, PacketKind::Commit) if self.takes_transactions() => {
                 self.commit(zxid)?;
                 self.collect(out);
+                self.report_applicable(out);
+            }
+            (Phase::Broadcast, PacketKind::Ack) if self.leaders_ack.is_some() => {
+                if zxid > self.proposed {
+                    return Err(format!(
+                        "the leader acknowledges {zxid}, but its newest proposal is {}",
+                        self.proposed
+                    ));
+                }
+                self.leaders_ack = self.leaders_ack.max(Some(zxid));
+                if mutation::is_on(Mutation::EarlyCommitsIgnoreTheFollowersDisk) {
+                    self.durable = self.durable.max(zxid);
+                    self.acknowledge(out);
+                }
+                self.commit_early();
                 self.report_applicable(out);
             }
             (Phase::Collecting, PacketKind::NewLeader) => {
@@ -366,7 +391,10 @@ impl Learner {
         self.durable = self.durable.max(durable.upto());
         match self.phase {
             Phase::Flushing => self.acknowledge_history(out),
-            Phase::Broadcast => self.acknowledge(out),
+            Phase::Broadcast => {
+                self.acknowledge(out);
+                self.commit_early();
+            }
             // Apache's leaders expect the ACK of `NEWLEADER` first. They do not count a learner whose first
             // ACK is for a proposal.
             _ => {}
@@ -452,6 +480,18 @@ impl Learner {
         Ok(())
     }
 
+    /// Commits what is durable both here and on the leader, which acknowledges only if the two are a quorum.
+    fn commit_early(&mut self) {
+        let Some(leaders) = self.leaders_ack else { return };
+
+        while let Some(next) =
+            self.proposals.get(self.committed_count).filter(|it| it.zxid <= leaders.min(self.durable))
+        {
+            Probe::CommittedEarly.hit();
+            (self.committed, self.committed_count) = (next.zxid, self.committed_count + 1);
+        }
+    }
+
     /// Logs what the leader has committed, so that it counts for the log's backlog and does not collect here. What comes before
     /// `NEWLEADER` is the leader's history, and the acknowledgement of `NEWLEADER` covers it.
     fn collect(&mut self, out: &mut Vec<LearnerAction>) {
@@ -491,7 +531,8 @@ impl Learner {
         let epoch = self.epoch;
         out.push(LearnerAction::AdoptEpoch(epoch));
         self.epochs.current = epoch;
-        out.push(LearnerAction::Send(Message::about(PacketKind::Ack, Zxid::new(epoch, 0))));
+        let ack = Message::about(PacketKind::Ack, Zxid::new(epoch, 0));
+        out.push(LearnerAction::Send(if self.leaders_ack.is_some() { ack.with_field(EARLY_COMMIT, "1") } else { ack }));
         self.phase = Phase::Waiting;
         if self.is_up_to_date {
             self.begin_broadcast(out);

@@ -43,6 +43,9 @@ pub enum Extension {
     KeeperFeatures,
 }
 
+/// The field in a follower's `ACK` of an epoch that asks the leader for its acknowledgements ([`crate::Peer::enable_early_commit`]).
+pub(crate) const EARLY_COMMIT: &str = "corral-early-commit";
+
 impl Extension {
     fn scheme(self) -> &'static str {
         match self {

@@ -46,6 +46,11 @@ pub enum Mutation {
     ClonesKeepTheIncarnation,
     FailedCandidatesKeepWinning,
     PromotedObserversDoNotVote,
+    EarlyCommitsIgnoreTheLeadersDisk,
+    EarlyCommitsIgnoreTheFollowersDisk,
+    EarlyCommitsIgnoreChanges,
+    EarlyCommitsOvertakeSyncs,
+    EarlyCommitsAreTruncated,
 }
 
 /// Returns true if `mutation` is on in this thread.

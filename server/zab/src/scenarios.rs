@@ -5,8 +5,8 @@
 #![expect(clippy::disallowed_methods, reason = "the environment asks for the files to be rewritten")]
 
 use crate::election::ElectionTimeouts;
-use crate::harness::{Cluster, RECONFIG, Run, Step, TICK, configuration, text};
-use crate::{Action, PeerOptions};
+use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration, text};
+use crate::{Action, Peer, PeerOptions};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::time::Duration;
@@ -53,6 +53,7 @@ impl Command<'_> {
     fn holds(&self, cluster: &Cluster, step: Step) -> bool {
         match step {
             Step::Flush(id, _) => self.list("slow-disks=").contains(&id.0),
+            Step::Deliver(..) if self.list("not-reading=").contains(&cluster.parties(step).0.0) => true,
             Step::Deliver(link, end) => {
                 let kind = format!("{:?}", cluster.links[&link].ends[end as usize].inbox[0].kind);
                 self.has(&format!("hold={}", kind.to_uppercase()))
@@ -73,6 +74,9 @@ impl Command<'_> {
                     ..PeerOptions::new(ServerId(0), TICK)
                 };
                 *cluster = Cluster::new(&voters, &observers, &self.list("spares="), options);
+                for id in Vec::from_iter(cluster.members.keys().copied()) {
+                    cluster.member(id).commits_early = self.has("early-commit");
+                }
             }
             "stabilize" => {
                 let may = |cluster: &Cluster, step| {
@@ -104,6 +108,9 @@ impl Command<'_> {
                         "crash" => Step::Crash(id, disk.durable),
                         "flush" => Step::Flush(id, disk.log.len()),
                         "propose" => Step::Propose(id),
+                        "disconnect" => {
+                            Step::Close(cluster.peer(id).and_then(Peer::learner).expect("it follows").0, End::Master)
+                        }
                         "time-out" => Step::GiveUp(id),
                         _ => panic!("{name} is no command"),
                     };

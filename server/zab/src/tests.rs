@@ -51,8 +51,12 @@ impl Simulation {
         let mut cluster = Cluster::new(voters, observers, spares, options);
         // In some ensembles, a part of the servers runs ZooKeeper or an earlier release.
         let share = [0.0, 0.5, 1.0, 1.0][seed as usize % 4];
-        let identified: Vec<_> = cluster.members.keys().copied().filter(|_| random.random_bool(share)).collect();
-        identified.into_iter().for_each(|id| cluster.identify(id));
+        for id in Vec::from_iter(cluster.members.keys().copied()) {
+            match random.random_bool(share) {
+                true => cluster.identify(id),
+                false => cluster.member(id).commits_early = false,
+            }
+        }
         let fault_interval = [20, 60, 200].choose(&mut random).copied();
         let (cut_off, slow, reached) = Default::default();
         Simulation { cluster, random, is_traced, fault_interval, cut_off, slow, reached }

@@ -37,7 +37,7 @@ pub(super) enum Phase {
     New,
     /// The handshake is held, because the replica had no room for it. Nothing is read until that is done.
     Queued,
-    /// The session is being opened or renewed, and nothing is read until that is done. `read_only` is the
+    /// The handshake waits for the replica, and nothing is read until it has answered. `read_only` is the
     /// flag from the handshake, or `None` if the client does not know it.
     Opening { read_only: Option<bool> },
     /// The connection belongs to this session.

@@ -110,6 +110,11 @@ impl Worker {
                         self.watches.add(*kind, path, slot);
                     }
                 }
+                Item::CaughtUp { conn } => {
+                    if let Some(slot) = self.slot(*conn) {
+                        self.caught_up(slot);
+                    }
+                }
                 Item::Session { conn, opened } => {
                     if let Some(slot) = self.slot(*conn) {
                         self.session(now, slot, *opened);

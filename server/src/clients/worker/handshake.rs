@@ -19,11 +19,15 @@ impl Worker {
     /// Handles the first frame of a connection.
     pub(super) fn handshake(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
         let conn = &mut self.conns[slot as usize];
-        // A client that has seen a newer state than this server must not see the older one (R2). It tries
-        // another server.
+        let id = ConnId { core: self.options.core, slot, generation: conn.generation };
+        // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries another server.
         let serves_all = mutation::is_on(Mutation::ClientsFromTheFutureAreServed);
         let request = match ConnectRequest::decode(frame) {
             Ok(request) if request.last_zxid_seen <= tree.last_applied() || serves_all => request,
+            Ok(request) if port.await_txn(tree, id, request.last_zxid_seen) => {
+                conn.phase = Phase::Opening { read_only: request.read_only };
+                return self.hold(slot, RequestKind::Handshake, Incoming { xid: Xid(0), op: None, frame }, now);
+            }
             Ok(request) => {
                 // If no server has that state, the client tries them all without end, and does not know why.
                 tracing::info!(
@@ -53,7 +57,6 @@ impl Worker {
         }
         let (shortest, longest) = self.options.timeouts_ms;
         let timeout_ms = request.timeout_ms.clamp(shortest, longest);
-        let id = ConnId { core: self.options.core, slot, generation: conn.generation };
         conn.phase = Phase::Opening { read_only: request.read_only };
         match request.session_id {
             SessionId::NONE => port.open_session(tree, id, timeout_ms),
@@ -70,6 +73,14 @@ impl Worker {
         conn.held.release(frame.len());
         self.unanswered.remove(frame.len());
         self.handshake(tree, port, now, slot, frame);
+    }
+
+    /// Lets a handshake continue that has waited for a transaction.
+    pub(super) fn caught_up(&mut self, slot: u32) {
+        if let phase @ Phase::Opening { .. } = &mut self.conns[slot as usize].phase {
+            *phase = Phase::Queued;
+            self.ready.push(slot);
+        }
     }
 
     /// The replica has opened or resumed the session, or there is none (`None`).

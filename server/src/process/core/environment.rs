@@ -244,6 +244,7 @@ pub fn replica_options(config: &Config, is_lost: bool, now: Now, seed: u64, core
         },
         membership: membership.unwrap_or_else(|| Membership::of(&Ensemble::of_equals([me]))),
         leader_serves: config.leader_serves,
+        early_commit: config.early_commit(),
         read_only_after: config.read_only_after_ms.map(|ms| Duration::from_millis(ms.into())),
         local_sessions: config.local_sessions,
         first_session: first_session(config, now.wall_ms),

@@ -229,6 +229,7 @@ fn lines(delivery: &Delivery) -> Vec<String> {
         Item::Session { conn, opened: Some((session, ms)) } => format!("{}: session {session} {ms}ms", conn.slot),
         Item::Session { conn, opened: None } => format!("{}: no session", conn.slot),
         Item::Close { conn } => format!("{}: close", conn.slot),
+        Item::Watch { .. } | Item::CaughtUp { .. } => format!("{item:?}"),
         Item::Features(features) => format!("features {:x}", features.0),
         Item::CloseAll { read_only } => {
             format!("all: close{}", if *read_only { ", read-only from now on" } else { "" })

@@ -29,6 +29,7 @@ pub(super) fn of_the_first_of(members: i64) -> ReplicaOptions {
         },
         membership: Membership::of(&Ensemble::of_equals((1..=members).map(ServerId))),
         leader_serves: true,
+        early_commit: true,
         read_only_after: Some(READ_ONLY_AFTER),
         local_sessions: LocalSessions::Off,
         first_session: FIRST,

@@ -383,7 +383,8 @@ impl Admission {
         }
         if is_immediate || self.is_fenced(context, incumbents, id) {
             let (epoch, own_last) = context.own.history;
-            let replaced_at = match context.leadership.last_committed() {
+            let replaced_at = match context.leadership.possibly_committed_by(id).or(context.leadership.last_committed())
+            {
                 committed if is_vacant => committed.filter(|_| last == Zxid::ZERO),
                 committed if context.leadership.is_established() => Some(committed.unwrap_or_default()),
                 _ => Some(own_last),

@@ -19,10 +19,11 @@ use super::Search::{self, Bounded, BreadthFirst, DepthFirst};
 use super::panic_message;
 use crate::election::{ElectionTimeouts, Newcomer};
 use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration};
+use crate::mutation::{self, Mutation};
 use crate::{Action, Membership, PeerOptions, Phase, Transition};
 use corral_proto::peer::{PacketKind, PeerState, Vote};
 use corral_proto::{ServerId, TxnEntry};
-use stateright::{Model, Property};
+use stateright::{Checker, Model, Property};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
@@ -68,6 +69,8 @@ struct Scope {
     change: &'static [i64],
     budget: Budget,
     twist: Option<Twist>,
+    commits_early: bool,
+    mutation: Option<Mutation>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -127,6 +130,7 @@ impl Scope {
         }
         let (all, leader, run) =
             (Vec::from_iter(cluster.members.keys().copied()), ServerId(self.voters), &mut Run::default());
+        all.iter().for_each(|id| cluster.member(*id).commits_early = self.commits_early);
         if self.is_established {
             for member in std::iter::once(leader).chain(all.iter().copied().filter(|id| *id != leader)) {
                 cluster.elect(member, leader, 0, run);
@@ -206,11 +210,15 @@ impl Scope {
                 let (peer, message) = (cluster.peer(socket.owner).expect("its end is open"), &socket.inbox[0]);
                 match message.kind {
                     // The leader ignores the second acknowledgement of an epoch.
-                    PacketKind::Ack => {
+                    PacketKind::Ack if end == End::Master => {
                         message.zxid.counter() == 0 && peer.leadership().is_some_and(|it| it.is_synchronized(link))
                     }
                     // If a learner does not act on a packet, that changes only state which ends with the link.
-                    PacketKind::Diff | PacketKind::Proposal | PacketKind::Commit | PacketKind::NewLeader => {
+                    PacketKind::Ack
+                    | PacketKind::Diff
+                    | PacketKind::Proposal
+                    | PacketKind::Commit
+                    | PacketKind::NewLeader => {
                         let mut actions = vec![];
                         peer.clone().on_message(cluster.now, link, message.clone(), &mut actions);
                         actions.is_empty()
@@ -318,6 +326,7 @@ fn reaches(mut cluster: Cluster, allowed: impl Fn(Step) -> Option<Step>, goal: i
     false
 }
 
+const SAFE: &str = "the assertions of the harness and the peers hold";
 const COMMITTED: &str = "all proposals are committed";
 const ESTABLISHED: &str = "the last leadership is established";
 /// With one proposal, no other can take its place.
@@ -353,6 +362,7 @@ impl Model for Scope {
     }
 
     fn next_state(&self, before: &State, event: Event) -> Option<State> {
+        mutation::set(self.mutation);
         let mut state = before.clone();
         state.interchangeable.retain(|id| *id != concerned(&before.cluster, event));
         state.may_reconfigure &= !matches!(event, Event::Reconfigure(_));
@@ -368,9 +378,7 @@ impl Model for Scope {
             sockets.any(|socket| socket.inbox.iter().any(|message| message.kind == kind))
         }
         let mut properties = vec![
-            Property::always("the assertions of the harness and the peers hold", |_, state: &State| {
-                state.broken.is_none()
-            }),
+            Property::always(SAFE, |_, state: &State| state.broken.is_none()),
             Property::always("the ensemble recovers", |scope: &Scope, State { cluster, .. }: &State| {
                 scope.elections == Forged || !cluster.pending().is_empty() || recovers(cluster.clone())
             }),
@@ -414,6 +422,12 @@ impl Model for Scope {
             })),
             None => {}
         }
+        if self.commits_early {
+            properties.push(Property::sometimes("a follower commits first", |_, State { cluster, .. }: &State| {
+                let newest = cluster.committed.last().map(|(zxid, _)| *zxid);
+                cluster.peers().any(|(_, peer)| peer.accepts_proposals() && Some(peer.committed()) < newest)
+            }));
+        }
         if self.has_request() {
             properties.push(Property::sometimes(COMPLETED, |_, State { cluster, .. }: &State| {
                 let version = cluster.configuration().version();
@@ -435,11 +449,20 @@ const fn budget(leaderships: u8, proposals: u8, crashes: u8, breaks: u8) -> Budg
 }
 
 const fn empty(elections: Elections, voters: i64, budget: Budget) -> Scope {
-    Scope { elections, voters, is_established: false, change: &[], budget, twist: None }
+    Scope {
+        elections,
+        voters,
+        is_established: false,
+        change: &[],
+        budget,
+        twist: None,
+        commits_early: false,
+        mutation: None,
+    }
 }
 
 const fn established(elections: Elections, voters: i64, change: &'static [i64], budget: Budget) -> Scope {
-    Scope { elections, voters, is_established: true, change, budget, twist: None }
+    Scope { elections, voters, is_established: true, change, budget, twist: None, commits_early: false, mutation: None }
 }
 
 /// The bound of the scopes that are too large to complete: only their first five million transitions are checked.
@@ -476,6 +499,36 @@ fn a_reconfiguration_survives_a_crash() {
     check(BreadthFirst, established(Forged, 3, &[1, 2], budget(1, 0, 1, 0)), &[TWO, LOST, TRUNC]);
 }
 
+fn early_commit(change: &'static [i64], budget: Budget) -> Scope {
+    Scope { commits_early: true, ..established(Forged, 3, change, budget) }
+}
+
+#[test]
+fn early_commits_survive_a_crash_a_reconnection_and_a_reconfiguration() {
+    check(BreadthFirst, early_commit(&[], budget(1, 1, 1, 0)), &[TWO, LOST, TRUNC]);
+    check(BreadthFirst, early_commit(&[], budget(0, 1, 0, 1)), &[TWO, LOST, TRUNC]);
+    check(BreadthFirst, early_commit(&[2, 3], budget(0, 1, 0, 0)), &[TWO, LOST, TRUNC, SNAP, COMPLETED, DROPPED]);
+}
+
+#[test]
+fn each_condition_of_an_early_commit_is_needed() {
+    let cases = [
+        (Mutation::EarlyCommitsIgnoreTheLeadersDisk, early_commit(&[], budget(0, 2, 0, 0)), "not durable on a quorum"),
+        (Mutation::EarlyCommitsIgnoreTheFollowersDisk, early_commit(&[], budget(0, 1, 0, 0)), "before it is durable"),
+        (
+            Mutation::EarlyCommitsIgnoreChanges,
+            early_commit(&[2, 3], budget(0, 0, 0, 0)),
+            "committed, but not activated",
+        ),
+        (Mutation::EarlyCommitsAreTruncated, early_commit(&[], budget(0, 1, 0, 1)), "not durable on a quorum"),
+    ];
+    for (mutation, scope, expected) in cases {
+        let checker = Scope { mutation: Some(mutation), ..scope }.checker().spawn_bfs().join();
+        let broken = checker.discovery(SAFE).and_then(|path| path.last_state().broken.clone());
+        assert!(broken.as_ref().is_some_and(|why| why.contains(expected)), "{mutation:?}: {broken:?}");
+    }
+}
+
 #[test]
 fn two_hosts_with_one_id_never_make_two_quorums() {
     check(BreadthFirst, established(Forged, 3, &[], budget(0, 0, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
@@ -498,6 +551,17 @@ fn a_quorum_with_a_promoted_observer_elects_a_leader() {
 #[test]
 fn edited_files_never_make_two_quorums() {
     check(BreadthFirst, established(Forged, 2, &[1, 2, 3], budget(1, 0, 1, 0)).with(Twist::Edit), &[TWO, LOST, TRUNC]);
+}
+
+#[test]
+#[ignore = "slow; run it in release mode"]
+fn larger_scope_early_commit() {
+    check(DepthFirst, early_commit(&[], budget(0, 2, 0, 1)), &[TWO, LOST]);
+    check(DepthFirst, early_commit(&[], budget(1, 2, 1, 0)), &[TWO]);
+    check(DepthFirst, early_commit(&[], budget(1, 1, 0, 2)), &[LOST, TRUNC]);
+    check(DepthFirst, early_commit(&[], budget(1, 1, 1, 1)), &[LOST, TRUNC]);
+    check(DepthFirst, early_commit(&[2, 3], budget(0, 1, 0, 1)), &[TWO, LOST, COMPLETED, DROPPED]);
+    check(DepthFirst, early_commit(&[], budget(0, 1, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
 }
 
 /// One broken link frees one member. It could establish a second epoch only together with a host that must not count.

@@ -64,6 +64,7 @@ impl Disk {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Member {
     pub(crate) options: PeerOptions,
+    pub(crate) commits_early: bool,
     pub(crate) disk: Disk,
     /// `None` while the member is down.
     pub(crate) peer: Option<Peer>,
@@ -208,7 +209,10 @@ impl Cluster {
                 credentials: None,
             };
             let options = PeerOptions { me: ServerId(*id), ..options };
-            (options.me, Arc::new(Member { options, disk, peer: None, listens: None, dials: None }))
+            (
+                options.me,
+                Arc::new(Member { options, commits_early: true, disk, peer: None, listens: None, dials: None }),
+            )
         };
         let members = [voters, observers, spares].into_iter().flatten().map(member).collect();
         Cluster { members, configurations: vec![first], ..Cluster::default() }
@@ -291,7 +295,7 @@ impl Cluster {
         let (id, now) = (self.parties(step).0, self.now);
         match step {
             Step::Start(_, in_memory) => {
-                let Member { options, disk, peer, .. } = self.member(id);
+                let Member { options, commits_early, disk, peer, .. } = self.member(id);
                 let (mut history, mut out) = (CommittedLog::keeping(4, BYTES_MAX), vec![]);
                 let newest = &disk.log[disk.log.len().saturating_sub(in_memory)..];
                 newest.iter().for_each(|(zxid, record)| history.push(*zxid, record));
@@ -301,6 +305,9 @@ impl Cluster {
                 let epochs = MemberEpochs { accepted: disk.accepted, current: disk.current, last: disk.last() };
                 let peer = peer.insert(Peer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
                 disk.credentials.iter().for_each(|stored| peer.identify(stored.clone()));
+                if *commits_early {
+                    peer.enable_early_commit();
+                }
                 self.carry_out(id, out, run);
             }
             Step::Crash(_, kept) => self.crash(id, kept),

@@ -108,6 +108,7 @@ impl Leadership {
             upto = Zxid(next.version().0 - 1);
         }
         self.commit_upto(upto, None, out);
+        self.resume_deferred(out);
     }
 
     /// Returns true if a quorum of its own voters has acknowledged a reconfiguration.

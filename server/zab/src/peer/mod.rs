@@ -161,6 +161,7 @@ pub struct Peer {
     /// hides the end of the log, and any other leader has yet to compare that with its own.
     needs_snapshot_from: Option<ServerId>,
     log_state: LogState,
+    commits_early: bool,
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
     history: CommittedLog,
     /// The transactions in the log after `history`, unless this member leads.
@@ -203,6 +204,7 @@ impl Peer {
             is_diverged: false,
             needs_snapshot_from: None,
             log_state: LogState::default(),
+            commits_early: false,
             history,
             unapplied: VecDeque::new(),
             durable: epochs.last,
@@ -216,6 +218,15 @@ impl Peer {
             peer.resume_if_ready(now, out);
         }
         peer
+    }
+
+    /// Lets a follower that forms a quorum with its leader commit without waiting for `COMMIT`, if both have enabled this. It takes effect
+    /// with the next link. The driver must expect that a client has seen a transaction which the leader has logged but not committed.
+    pub fn enable_early_commit(&mut self) {
+        self.commits_early = true;
+        if let Role::Leading(leading) = &mut self.role {
+            leading.leadership.enable_early_commit();
+        }
     }
 
     /// Assigns the zxid of the next transaction, which the driver must append to the log. Returns `None` when the epoch has used all

@@ -289,6 +289,9 @@ impl Peer {
         let mut leadership =
             Leadership::new(self.options.me, self.membership.clone(), self.epochs, std::mem::take(&mut self.history));
         leadership.set_sync_limits(self.options.sync_limits);
+        if self.commits_early {
+            leadership.enable_early_commit();
+        }
         if self.options.reconfig.is_some() {
             leadership.enable_reconfiguration();
         }
@@ -332,7 +335,10 @@ impl Peer {
         let me = self.options.me;
         let is_observer = self.election.state() == PeerState::Observing;
         Probe::PromotedObserverFollows.hit_if(!is_observer && self.membership.is_observer(me));
-        let learner = Learner::new(is_observer, self.epochs);
+        let mut learner = Learner::new(is_observer, self.epochs);
+        if self.commits_early {
+            learner.enable_early_commit();
+        }
         // A member does not count towards the quorum that establishes the epoch if it has lost its data (`is_lost`), or if it has
         // never had any data and a voter missed the election (`may_count` is false).
         let is_excluded_from_quorum = self.is_lost || !self.election.may_count();

@@ -142,12 +142,14 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             let chain = vec![crash(Step::Proposed, Restart::FollowersLast), crash(Step::Serves, Restart::LeaderLast)];
             vec![(Kind::SlowDisk(member(count)), 100), (Kind::Aimed(chain), 20)]
         }),
-        Mutation::AcknowledgementsOutliveTheirLink => in_rounds(seed, SIZE, 40, |count| {
-            let broken = (0..3).map(|more| (Kind::BrokenConnection((count + more) as u32), 0));
-            broken
-                .chain([(Kind::SlowDisk(member(count / 8)), 300), (Kind::SlowDisk(member(count / 8 + 1)), 300)])
-                .collect()
-        }),
+        Mutation::AcknowledgementsOutliveTheirLink | Mutation::EarlyCommitsAreTruncated => {
+            in_rounds(seed, SIZE, 40, |count| {
+                let broken = (0..3).map(|more| (Kind::BrokenConnection((count + more) as u32), 0));
+                broken
+                    .chain([(Kind::SlowDisk(member(count / 8)), 300), (Kind::SlowDisk(member(count / 8 + 1)), 300)])
+                    .collect()
+            })
+        }
         // One member is behind, the second loses its history, and the third is down.
         Mutation::LostHistoriesVote | Mutation::WipedMembersCount => {
             let loss = if mutation == Mutation::LostHistoriesVote { Loss::FlippedBit } else { Loss::EmptyDisk };
@@ -223,6 +225,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         }
         Mutation::ChangesNeedOnlyTheOldQuorum
         | Mutation::ChangesNeedOnlyTheNewQuorum
+        | Mutation::EarlyCommitsIgnoreChanges
         | Mutation::LeadersCountWhereTheyDoNotVote
         | Mutation::RemovedLeadersGoOn
         | Mutation::EveryLeaderInventsAVersion

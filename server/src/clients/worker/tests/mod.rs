@@ -65,6 +65,7 @@ struct Script {
     room: usize,
     /// A write waits for the tree's lock.
     is_contended: bool,
+    logged: Zxid,
     writes: VecDeque<Sent>,
     opened: Vec<(ConnId, i32)>,
     renewed: Vec<(ConnId, SessionId, Vec<u8>, i32)>,
@@ -83,6 +84,10 @@ impl Port for Script {
         let WriteRequest { conn, session, identities: who, xid, op, body, reads, .. } = *request;
         let (who, body, reads) = (who.clone(), body.to_vec(), reads.to_vec());
         self.writes.push_back(Sent { conn, session, who, xid, op, body, reads });
+    }
+
+    fn await_txn(&mut self, _: &Tree, _: ConnId, seen: Zxid) -> bool {
+        seen <= self.logged
     }
 
     fn open_session(&mut self, _: &Tree, conn: ConnId, timeout_ms: i32) {

@@ -257,3 +257,21 @@ fn a_piggybacked_read_of_a_closed_connection_sets_no_watch() {
     rig.settle();
     assert!(!rig.worker.wants_changes());
 }
+
+#[test]
+fn a_client_that_has_seen_a_logged_transaction_waits_until_it_is_applied() {
+    let mut rig = Rig::new();
+    rig.port.logged = Zxid(1);
+    let [waiting, refused] = [1, 2].map(|seen| {
+        let slot = rig.accept();
+        rig.raw(slot, &ConnectRequest { last_zxid_seen: Zxid(seen), ..hello(SessionId(7)) }.to_vec());
+        slot
+    });
+    rig.retry();
+    assert_eq!([waiting, refused].map(|slot| rig.worker.output(slot).unwrap().1), [false, true]);
+    assert!(rig.port.renewed.is_empty());
+    rig.elsewhere(create("/a"));
+    rig.open.items.push(Item::CaughtUp { conn: rig.clients[&waiting].id });
+    rig.hand_over();
+    assert_eq!((rig.port.renewed.len(), rig.worker.outstanding()), (1, 0));
+}

@@ -1,0 +1,88 @@
+//! Early commit: the leader sends its own `ACK` to each follower that forms a quorum with it. That follower commits a proposal as soon
+//! as its own disk has it, too, and so saves the round trip of its `ACK` and the `COMMIT`.
+//!
+//! This is safe for the same reason as any commit: a quorum has made the proposal durable in this epoch, before either member has
+//! promised a later one. What is new is that the leader does not know of every commit. If the follower's `ACK` is lost and it
+//! reconnects, a synchronization would truncate a write that a client has seen. So a learner's synchronization is *deferred* until
+//! the leader has committed everything that the learner may have committed. If no quorum is left for that, the leader steps down, and
+//! the next epoch begins with those proposals.
+//!
+//! **Invariants**: the leader acknowledges only what is durable, only to a synchronized voter that has asked for it, and nothing while a
+//! reconfiguration is pending. An acknowledgement never overtakes the reply to an earlier `sync` on its link.
+//!
+//! **Not here**: `COMMIT`, which is sent as without this extension (`commit`), and the follower's side ([`crate::learner`]).
+
+use super::{LeaderAction, Leadership, LinkId, Phase, Stage};
+use crate::coverage::Probe;
+use crate::message::Message;
+use crate::mutation::{self, Mutation};
+use corral_proto::peer::PacketKind;
+use corral_proto::{ServerId, Zxid};
+
+impl Leadership {
+    /// Lets this leader send its acknowledgements to the followers that ask for them.
+    pub(crate) fn enable_early_commit(&mut self) {
+        self.offers_early_commit = true;
+    }
+
+    /// Tells the followers that may commit early what is durable here and not committed yet.
+    pub(super) fn acknowledge_to_followers(&mut self, out: &mut Vec<LeaderAction>) {
+        let is_changing = self.membership.pending().is_some() || self.is_resigning;
+        let durable =
+            if mutation::is_on(Mutation::EarlyCommitsIgnoreTheLeadersDisk) { self.proposed() } else { self.durable };
+        if self.phase != Phase::Broadcast
+            || durable <= self.committed
+            || is_changing && !mutation::is_on(Mutation::EarlyCommitsIgnoreChanges)
+        {
+            return;
+        }
+        for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.commits_early && learner.votes) {
+            // A client's write must not be answered before its earlier `sync`.
+            let sync = self
+                .syncs
+                .iter()
+                .find(|(_, asker)| asker == link)
+                .filter(|_| !mutation::is_on(Mutation::EarlyCommitsOvertakeSyncs));
+            let upto = sync.map_or(durable, |(waits_for, _)| durable.min(*waits_for));
+            let is_quorum = self.membership.ensemble().is_quorum(|voter| voter == self.me || voter == learner.sid);
+            if is_quorum
+                && upto > self.committed
+                && self.acknowledged_to.get(&learner.sid).is_none_or(|sent| upto > *sent)
+            {
+                self.acknowledged_to.insert(learner.sid, upto);
+                out.push(LeaderAction::Send(*link, Message::about(PacketKind::Ack, upto)));
+            }
+        }
+    }
+
+    /// The newest proposal that this leader has not committed, but a server with this id may have. It may since have lost its disk.
+    pub(crate) fn possibly_committed_by(&self, id: ServerId) -> Option<Zxid> {
+        self.acknowledged_to.get(&id).copied()
+    }
+
+    /// Synchronizes a learner that has promised the epoch, unless that could undo an early commit.
+    pub(super) fn send_or_defer_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
+        let (sid, have) = (self.learners[&link].sid, self.learners[&link].have);
+        // An observer may have got an early commit from its observer master.
+        let relayed = self.acknowledged_to.values().max().map(|newest| have.min(*newest));
+        let barrier = self.possibly_committed_by(sid).max(relayed).unwrap_or_default();
+        if barrier <= self.committed || mutation::is_on(Mutation::EarlyCommitsAreTruncated) {
+            return self.send_history(link, out);
+        }
+        Probe::SyncDeferred.hit();
+        self.learners.entry(link).and_modify(|learner| learner.stage = Stage::Deferred(barrier));
+        if !self.has_quorum() {
+            out.push(LeaderAction::GiveUp(format!(
+                "server {sid} has reconnected and may have committed {barrier}, which no other follower can acknowledge"
+            )));
+        }
+    }
+
+    /// The commit point has moved. Synchronizes the learners that have waited for that.
+    pub(super) fn resume_deferred(&mut self, out: &mut Vec<LeaderAction>) {
+        self.acknowledged_to.retain(|_, upto| *upto > self.committed);
+        let is_due = |stage| matches!(stage, Stage::Deferred(barrier) if barrier <= self.committed);
+        let due: Vec<LinkId> = self.learners.iter().filter(|(_, it)| is_due(it.stage)).map(|(link, _)| *link).collect();
+        due.into_iter().for_each(|link| self.send_history(link, out));
+    }
+}
