@@ -2,8 +2,8 @@
 # usage: docs/campaign.sh JARS [DIR]
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
-# then on a deep tree of a million keys. It rewrites the table in docs/measuring.md and the chart docs/campaign.svg, and takes about
-# 20 minutes. Nothing else should run meanwhile.
+# then on a deep tree of a million keys. Three members of each follow, with clients on all of them. It rewrites the tables in
+# docs/measuring.md and the chart docs/campaign.svg, and takes about 25 minutes. Nothing else should run meanwhile.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
 # be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN.
@@ -15,6 +15,7 @@ rounds=5
 flat=("set 1 1" "set 16 64")
 for workload in set get mixed multi list create sequential ephemeral watch; do flat+=("$workload 16 16"); done
 deep=("set 8 64" "multi 8 64" "get 8 64" "list 8 64" "production 8 64")
+replicated=("set 3 1" "set 9 64" "multi 9 64" "production 9 64")
 
 fail() {
   echo "campaign.sh: $*" >&2
@@ -24,50 +25,70 @@ fail() {
 compgen -G "$jars/zookeeper-*.jar" >/dev/null || fail "$jars has no zookeeper-*.jar; name the folder lib of a release"
 
 work=$(mktemp -d "${2:-$docs/../target}/campaign.XXXXXX")
-declare -A port=([ZooKeeper]=21810 [Corral]=21811)
+declare -A port=([ZooKeeper]=21810 [Corral]=21820) hosts
 pids=()
 stop() {
   kill "${pids[@]}" 2>/dev/null || true
   wait
+  pids=()
   rm -rf "$work"/*/data
 }
 trap stop EXIT
 
-for server in "${!port[@]}"; do
-  mkdir "$work/$server"
-  # Both purge old files, so that the disk does not fill up. ZooKeeper does that only once an hour.
-  printf '%s\n' tickTime=2000 maxClientCnxns=0 admin.enableServer=false '4lw.commands.whitelist=*' clientPortAddress=127.0.0.1 \
-    autopurge.purgeInterval=1 "clientPort=${port[$server]}" "dataDir=$work/$server/data" >"$work/$server/zoo.cfg"
-done
 # Some logging libraries default to DEBUG, which costs most of ZooKeeper's throughput.
 echo '<configuration><root level="WARN"/></configuration>' >"$work/logback.xml"
-java -Xms2g -Xmx2g -Dorg.apache.logging.log4j.level=WARN "-Dlogback.configurationFile=$work/logback.xml" -cp "$jars/*" \
-  org.apache.zookeeper.server.quorum.QuorumPeerMain "$work/ZooKeeper/zoo.cfg" >"$work/ZooKeeper/out" 2>&1 &
-pids+=($!)
-"$bin/corral-server" "$work/Corral/zoo.cfg" >"$work/Corral/out" 2>&1 &
-pids+=($!)
 
-srvr() { (exec 3<>"/dev/tcp/127.0.0.1/${port[$1]}" && echo srvr >&3 && cat <&3) 2>/dev/null; }
-for server in "${!port[@]}"; do
-  until [[ $(srvr "$server") == *Mode:* ]]; do
-    for pid in "${pids[@]}"; do kill -0 "$pid" 2>/dev/null || fail "a server did not start; see $work/*/out"; done
-    sleep 0.1
+srvr() { (exec 3<>"/dev/tcp/127.0.0.1/$1" && echo srvr >&3 && cat <&3) 2>/dev/null; }
+
+# usage: start_member SERVER ID MEMBERS
+start_member() {
+  local dir=$work/$1-$2 base=${port[$1]} other
+  mkdir -p "$dir/data"
+  # Both purge old files, so that the disk does not fill up. ZooKeeper does that only once an hour.
+  printf '%s\n' tickTime=2000 maxClientCnxns=0 admin.enableServer=false '4lw.commands.whitelist=*' clientPortAddress=127.0.0.1 \
+    autopurge.purgeInterval=1 initLimit=30 syncLimit=30 "clientPort=$((base + $2))" "dataDir=$dir/data" >"$dir/zoo.cfg"
+  if (($3 > 1)); then
+    echo "$2" >"$dir/data/myid"
+    for other in $(seq "$3"); do echo "server.$other=127.0.0.1:$((base + 3 + other)):$((base + 6 + other))"; done >>"$dir/zoo.cfg"
+  fi
+  if [ "$1" = Corral ]; then
+    "$bin/corral-server" "$dir/zoo.cfg" >"$dir/out" 2>&1 &
+  else
+    java -Xms2g -Xmx2g -Dorg.apache.logging.log4j.level=WARN "-Dlogback.configurationFile=$work/logback.xml" -cp "$jars/*" \
+      org.apache.zookeeper.server.quorum.QuorumPeerMain "$dir/zoo.cfg" >"$dir/out" 2>&1 &
+  fi
+  pids+=($!)
+}
+
+# usage: start MEMBERS
+start() {
+  for server in "${!port[@]}"; do
+    mkdir -p "$work/$server"
+    hosts[$server]=$(seq -s , -f '127.0.0.1:%.0f' $((port[$server] + 1)) $((port[$server] + $1)))
+    for id in $(seq "$1"); do start_member "$server" "$id" "$1"; done
+    for id in $(seq "$1"); do
+      until [[ $(srvr $((port[$server] + id))) == *Mode:* ]]; do
+        for pid in "${pids[@]}"; do kill -0 "$pid" 2>/dev/null || fail "a server did not start; see $work/*/out"; done
+        sleep 0.1
+      done
+    done
   done
-done
-version=$(srvr ZooKeeper | sed -n '1s/^[^0-9]*\([0-9.]*\).*/\1/p')
+}
+start 1
+version=$(srvr $((port[ZooKeeper] + 1)) | sed -n '1s/^[^0-9]*\([0-9.]*\).*/\1/p')
 
 # The total and the stolen CPU time of this machine.
 cpu_ticks() { awk '/^cpu / { for (i = 2; i <= 9; i++) all += $i; print all, $9 }' /proc/stat; }
 read -r all_before stolen_before < <(cpu_ticks)
 
-# Waits until both servers are idle, for a minute at most. Otherwise one server's snapshot would slow down the other's run.
+# Waits until all servers are idle, for a minute at most. Otherwise one server's snapshot would slow down the other's run.
 settle() {
   local used=-10 before
   for _ in $(seq 300); do
     before=$used
     used=$(for pid in "${pids[@]}"; do cat "/proc/$pid/stat"; done | awk '{ ticks += $14 + $15 } END { print ticks }') ||
       fail "a server has exited; see $work/*/out"
-    ((used - before > 1)) || return 0
+    ((used - before > ${#pids[@]} / 2)) || return 0
     sleep 0.2
   done
 }
@@ -88,7 +109,7 @@ measure() {
         settle
         # Exit code 3 is a run in which the load generator was the limit, and 4 one in which the server stalled for a second.
         # `compare` names such runs and leaves them out.
-        "$bin/corral-bench" load --hosts "127.0.0.1:${port[$server]}" --workload "$workload" --connections "$connections" \
+        "$bin/corral-bench" load --hosts "${hosts[$server]}" --workload "$workload" --connections "$connections" \
           --outstanding "$outstanding" --warmup 500ms "${options[@]}" --json "$work/$server/$round-$((first + nth)).json" \
           >"$work/load.out" 2>&1 || [[ $? = [34] ]] || fail "the load failed; see $work/load.out"
       done
@@ -98,11 +119,17 @@ measure() {
 measure 100 "--duration 2s" "${flat[@]}"
 # The first run on each server fills the tree, and the others reuse it.
 measure 200 "--duration 5s --tree deep --reuse" "${deep[@]}"
+stop
+start 3
+measure 300 "--duration 5s --tree deep --reuse" "${replicated[@]}"
 read -r all stolen < <(cpu_ticks)
 
 {
   "$bin/corral-bench" compare --svg "$docs/campaign.svg" --names "ZooKeeper $version,Corral" \
-    "$work"/ZooKeeper/[1-9]*.json -- "$work"/Corral/[1-9]*.json
+    "$work"/ZooKeeper/[1-9]-[12]*.json -- "$work"/Corral/[1-9]-[12]*.json
+  printf '\n%s\n\n' "With three members on the same machine and disk, and a third of the connections on each:"
+  "$bin/corral-bench" compare --svg "$work/members.svg" --names "ZooKeeper $version,Corral" \
+    "$work"/ZooKeeper/[1-9]-3*.json -- "$work"/Corral/[1-9]-3*.json
   echo
   echo "Measured on $(date -u +%F) with commit \`$(git -C "$docs" describe --always)\` and" \
     "$(java -version 2>&1 | sed -n '1s/.*"\(.*\)".*/Java \1/p'), in $rounds rounds of 2 s (5 s on the deep tree)."
