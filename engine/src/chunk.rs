@@ -19,6 +19,7 @@ use std::ptr::{NonNull, null_mut};
 const BYTES: usize = 2 << 20;
 /// A small chunk keeps at least this capacity, in bytes.
 const KEPT_BYTES: usize = 4096;
+const CACHE_LINE: usize = 64;
 
 /// A vector of at most [`Chunk::CAPACITY`] elements.
 #[derive(Debug)]
@@ -90,17 +91,50 @@ impl<T> DerefMut for Chunk<T> {
     }
 }
 
-/// Starts to load the cache line of `value`. An ordinary load would stall the pipeline until the line arrives, so it is only the
-/// fallback for other architectures.
-#[inline]
-pub(crate) fn prefetch<T: Copy>(value: &T) {
-    // SAFETY: a prefetch has no effect on the program, and every x86-64 processor has SSE.
-    #[cfg(target_arch = "x86_64")]
-    unsafe {
-        std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(std::ptr::from_ref(value).cast());
+/// Cache lines that will be needed soon. A prefetch instruction that misses the TLB holds up the pipeline until the page walk has
+/// ended. The addresses are therefore collected first, and then prefetched back to back, so that their page walks overlap.
+pub(crate) struct CacheLines {
+    addresses: [*const i8; 64],
+    len: usize,
+}
+
+impl CacheLines {
+    /// Starts to load the lines that `collect` adds.
+    #[inline]
+    pub(crate) fn prefetch(collect: impl FnOnce(&mut CacheLines)) {
+        let mut lines = CacheLines { addresses: [std::ptr::null(); _], len: 0 };
+        collect(&mut lines);
+        lines.flush();
     }
-    #[cfg(not(target_arch = "x86_64"))]
-    std::hint::black_box(*value);
+
+    /// Adds the line of `value`. An ordinary load stalls until the line arrives, so it is only the fallback for other architectures.
+    #[inline]
+    pub(crate) fn add<T: Copy>(&mut self, value: &T) {
+        if !cfg!(target_arch = "x86_64") {
+            std::hint::black_box(*value);
+        }
+        if self.len >= self.addresses.len() {
+            self.flush();
+        }
+        self.addresses[self.len] = std::ptr::from_ref(value).cast();
+        self.len += 1;
+    }
+
+    /// Adds all lines of `bytes`.
+    #[inline]
+    pub(crate) fn add_bytes(&mut self, bytes: &[u8]) {
+        bytes.chunks(CACHE_LINE).for_each(|line| self.add(&line[0]));
+        bytes.last().into_iter().for_each(|last| self.add(last));
+    }
+
+    fn flush(&mut self) {
+        #[cfg(target_arch = "x86_64")]
+        for address in &self.addresses[..self.len] {
+            // SAFETY: a prefetch of any address has no effect on the program, and every x86-64 processor has SSE.
+            unsafe { std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(*address) };
+        }
+        self.len = 0;
+    }
 }
 
 /// An anonymous mapping of [`BYTES`] bytes, aligned to its size.

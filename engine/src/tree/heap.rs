@@ -16,7 +16,7 @@
 //!
 //! **Not here**: the meaning of the bytes ([`super::nodes`]).
 
-use crate::chunk::{Chunk, prefetch};
+use crate::chunk::{CacheLines, Chunk};
 use slab::Slab;
 use std::num::NonZeroU16;
 
@@ -26,7 +26,6 @@ const UNIT: usize = 4;
 const OWNER: usize = size_of::<u32>();
 /// Length in bytes of the longest string that lies in a slot.
 const SHORT_MAX: usize = 1024;
-const CACHE_LINE: usize = 64;
 /// The chunks of a row before its first huge one. A huge chunk is resident as a whole, so it adds at most a quarter to a row.
 const SMALL_CHUNKS: usize = 4;
 
@@ -171,11 +170,11 @@ impl Heap {
         (head, (stored.tail != StringRef::NULL).then_some(tail))
     }
 
-    /// Starts to load the head of a short string into the cache, and up to `tail_bytes` of its tail.
-    pub(super) fn prefetch(&self, stored: StringRef, tail_bytes: usize) {
+    /// Prefetches the head of a short string, and up to `tail_bytes` of its tail.
+    pub(super) fn prefetch(&self, stored: StringRef, tail_bytes: usize, lines: &mut CacheLines) {
         if let Some((row, len)) = stored.short() {
             let bytes = &self.rows[row].slot(stored.at)[OWNER..][..len.min(usize::from(stored.head) + tail_bytes)];
-            bytes.iter().step_by(CACHE_LINE).chain(bytes.last()).for_each(prefetch);
+            lines.add_bytes(bytes);
         }
     }
 

@@ -8,7 +8,7 @@
 //! depends on the order of the entries, which depends on the seed.
 
 use super::node::NodeId;
-use crate::chunk::prefetch;
+use crate::chunk::CacheLines;
 use foldhash::quality::FixedState;
 use std::hash::BuildHasher;
 
@@ -116,10 +116,10 @@ impl Index {
         PathHash((self.hasher.hash_one(path) >> 32) as u32)
     }
 
-    /// Starts to load the home slot of a hash into the cache.
-    pub(super) fn prefetch(&self, hash: PathHash) {
+    /// Prefetches the home slot of a hash.
+    pub(super) fn prefetch(&self, hash: PathHash, lines: &mut CacheLines) {
         let part = &self.parts[hash.part()];
-        part.slots.get(part.home(hash)).into_iter().for_each(prefetch);
+        part.slots.get(part.home(hash)).into_iter().for_each(|slot| lines.add(slot));
     }
 
     /// Finds the node with this hash for which `is_it` returns true.

@@ -9,7 +9,7 @@
 //! **Not here**: the walk ([`super::nodes`]), and lists that take several steps ([`super::child_list`]).
 
 use super::node::RareId;
-use crate::chunk::prefetch;
+use crate::chunk::CacheLines;
 use corral_proto::jute::{Decoder, buffer_len, put_buffer};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
@@ -95,10 +95,10 @@ impl NameCache {
         Some(names.encoded())
     }
 
-    /// Starts to load the names into the CPU's cache. Returns false if they are not cached here.
-    pub(super) fn prefetch(&self, parent: RareId) -> bool {
+    /// Prefetches the names. Returns false if they are not cached here.
+    pub(super) fn prefetch(&self, parent: RareId, lines: &mut CacheLines) -> bool {
         let Some(names) = self.entry(parent).and_then(OnceLock::get) else { return false };
-        names.encoded().iter().take(PREFETCHED_BYTES).step_by(64).for_each(prefetch);
+        lines.add_bytes(names.encoded().get(..PREFETCHED_BYTES).unwrap_or(names.encoded()));
         true
     }
 

@@ -17,12 +17,28 @@ use super::name_cache::NameCache;
 use super::node::{Extra, Node, NodeId, NodeImage, PackedExtra, RareFields, RareId};
 use super::path;
 use super::slots::Slots;
+use crate::chunk::CacheLines;
 use corral_proto::jute::put_buffer;
 use corral_proto::{SessionId, Stat, StatPersisted, TreeDigest, Zxid};
 
 /// How much of a node's data is prefetched, in bytes.
 const DATA_PREFETCHED: usize = 128;
+/// The children of a larger directory are not prefetched.
+const CHILDREN_PREFETCHED: i32 = 512;
 const EXISTS: &str = "a node's number is used only while the node exists";
+
+/// What an operation accesses beside the path and the stat of a node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    Stat,
+    Data,
+    /// Its deletion relinks them.
+    Siblings,
+    /// It gets or loses a child.
+    Parent,
+    /// Their names are listed.
+    Children,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Nodes {
@@ -115,7 +131,7 @@ impl Nodes {
             });
         }
         // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets the CPU
-        // overlap two of them, and those of the names.
+        // overlap two of them.
         let RareFields { first_child: mut newer, last_child: mut older, num_children, .. } = self.rare(id);
         let (count, start) = (num_children as usize, raw.len());
         if count > bytes_max / size_of::<i32>() {
@@ -126,8 +142,8 @@ impl Nodes {
             let (front, back) = (self.get(newer), self.get(older));
             (names[at], names[count - 1 - at]) = (Some(front.stored), Some(back.stored));
             (newer, older) = (front.next_sibling, back.prev_sibling);
-            [front, back].iter().for_each(|node| self.heap.prefetch(node.stored, 0));
         }
+        CacheLines::prefetch(|lines| names.iter().flatten().for_each(|stored| self.heap.prefetch(*stored, 0, lines)));
         let fits = names.into_iter().flatten().all(|stored| {
             put_buffer(raw, Some(self.heap.get(stored).0));
             raw.len() - start <= bytes_max
@@ -138,44 +154,50 @@ impl Nodes {
         fits.then_some(count as u32)
     }
 
-    /// Loads what [`Nodes::is_at`] and [`Nodes::stat`] read of these nodes into the cache, in one loop for each dependent step.
-    pub(super) fn prefetch(&self, ids: impl Iterator<Item = NodeId> + Clone) {
-        ids.clone().for_each(|id| self.slots.prefetch(id.0));
-        let nodes = ids.map(|id| self.get(id));
-        for node in nodes.clone() {
-            self.heap.prefetch(node.stored, DATA_PREFETCHED);
-            self.rare.prefetch(node.parent.0);
-            self.rare.prefetch(node.extra.rare().0);
-        }
-        for parent in nodes.filter_map(|node| self.rare.get(node.parent.0)) {
-            parent.prefix.into_iter().for_each(|prefix| self.prefixes.prefetch(prefix, 0));
-            self.rare.prefetch(parent.parent.0);
-        }
-    }
-
-    /// Loads what a creation or deletion changes: the siblings of a node, and the newest child and the cached names of a parent.
-    pub(super) fn prefetch_neighbours(&self, id: NodeId) {
-        let node = self.get(id);
-        self.names.prefetch(node.extra.rare());
-        [node.next_sibling, node.prev_sibling, self.rare(id).first_child]
-            .iter()
-            .for_each(|id| self.slots.prefetch(id.0));
-    }
-
-    /// Loads the children of these nodes into the cache. All their lists are walked side by side.
-    pub(super) fn prefetch_children(&self, ids: impl Iterator<Item = NodeId>) {
-        let walked = ids.filter(|id| !self.names.prefetch(self.get(*id).extra.rare()));
-        let ends = walked.map(|id| self.rare(id)).map(|rare| (rare.first_child, rare.last_child, rare.num_children));
-        let mut ends: Vec<_> = ends.filter(|(_, _, left)| *left > 0).collect();
-        while !ends.is_empty() {
-            ends.retain_mut(|(newer, older, left)| {
-                let (front, back) = (self.get(*newer), self.get(*older));
-                (*newer, *older, *left) = (front.next_sibling, back.prev_sibling, *left - 2);
-                for (passed, next) in [(front, *newer), (back, *older)] {
-                    self.heap.prefetch(passed.stored, 0);
-                    self.slots.prefetch(next.0);
+    /// Loads what these operations access into the cache, in one loop for each dependent step.
+    pub(super) fn prefetch(&self, operations: &[(NodeId, Access)]) {
+        CacheLines::prefetch(|lines| operations.iter().for_each(|(id, _)| self.slots.prefetch(id.0, lines)));
+        let nodes = || operations.iter().map(|(id, access)| (self.get(*id), *access));
+        CacheLines::prefetch(|lines| {
+            for (node, access) in nodes() {
+                self.heap.prefetch(node.stored, if access == Access::Data { DATA_PREFETCHED } else { 0 }, lines);
+                [node.parent, node.extra.rare()].iter().for_each(|rare| self.rare.prefetch(rare.0, lines));
+                if access == Access::Siblings {
+                    [node.next_sibling, node.prev_sibling].iter().for_each(|id| self.slots.prefetch(id.0, lines));
                 }
-                *left > 0
+            }
+        });
+        let mut walks = Vec::new();
+        CacheLines::prefetch(|lines| {
+            for (node, access) in nodes() {
+                let parent = self.rare.get(node.parent.0);
+                parent
+                    .and_then(|parent| parent.prefix)
+                    .into_iter()
+                    .for_each(|prefix| self.prefixes.prefetch(prefix, 0, lines));
+                if let (Access::Parent | Access::Children, Some(own)) = (access, self.rare.get(node.extra.rare().0)) {
+                    let is_cached = self.names.prefetch(node.extra.rare(), lines);
+                    if access == Access::Parent {
+                        self.slots.prefetch(own.first_child.0, lines);
+                        parent.into_iter().for_each(|parent| self.rare.prefetch(parent.parent.0, lines));
+                    } else if !is_cached && (1..=CHILDREN_PREFETCHED).contains(&own.num_children) {
+                        walks.push((own.first_child, own.last_child, own.num_children));
+                    }
+                }
+            }
+        });
+        // The lists of children are walked side by side, each from both ends.
+        while !walks.is_empty() {
+            CacheLines::prefetch(|lines| {
+                walks.retain_mut(|(newer, older, left)| {
+                    let (front, back) = (self.get(*newer), self.get(*older));
+                    (*newer, *older, *left) = (front.next_sibling, back.prev_sibling, *left - 2);
+                    for (passed, next) in [(front, *newer), (back, *older)] {
+                        self.heap.prefetch(passed.stored, 0, lines);
+                        self.slots.prefetch(next.0, lines);
+                    }
+                    *left > 0
+                })
             });
         }
     }

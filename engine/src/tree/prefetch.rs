@@ -7,16 +7,17 @@
 //!
 //! **Not here**: which requests are upcoming (the server).
 
+use super::Tree;
 use super::index::PathHash;
 use super::node::NodeId;
-use super::{Tree, Txn, TxnEntry};
+use super::nodes::Access;
+use crate::chunk::CacheLines;
+use corral_proto::{OpCode, TxnEntry};
 
 /// A smaller tree stays in the cache by itself.
 const NODES_MIN: usize = 16 << 10;
 /// The lookups of one batch. Further ones are ignored, because they would evict the first ones before these are used.
 const LOOKUPS_MAX: usize = 256;
-/// The children of a larger directory are not prefetched.
-const CHILDREN_MAX: i32 = 512;
 
 /// The number of operations that callers should prefetch together. It is enough to keep a core's memory requests saturated.
 pub const BATCH: usize = 16;
@@ -27,24 +28,27 @@ pub struct Prefetch<'a> {
     lookups: Vec<(PathHash, Access)>,
 }
 
-/// What an operation does with a node.
-#[derive(Clone, Copy)]
-enum Access {
-    Node,
-    Links,
-    Children,
-}
-
 impl Prefetch<'_> {
     /// Adds a node that will be read or changed.
     pub fn node(&mut self, path: &[u8]) {
-        self.add(path, Access::Node);
+        self.add(path, Access::Data);
+    }
+
+    /// Adds a node of which only the stat will be read.
+    pub fn stat(&mut self, path: &[u8]) {
+        self.add(path, Access::Stat);
+    }
+
+    /// The same for a node and its parent.
+    pub fn stat_and_parent(&mut self, path: &[u8]) {
+        self.stat(path);
+        self.stat(parent(path));
     }
 
     /// Adds a node that will be created or deleted, and its parent.
     pub fn node_and_parent(&mut self, path: &[u8]) {
-        self.add(path, Access::Links);
-        self.add(&path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)], Access::Links);
+        self.add(path, Access::Siblings);
+        self.add(parent(path), Access::Parent);
     }
 
     /// Adds a node whose children will be listed.
@@ -54,47 +58,38 @@ impl Prefetch<'_> {
 
     fn add(&mut self, path: &[u8], access: Access) {
         if self.lookups.len() < LOOKUPS_MAX {
-            let hash = self.tree.index.hash(path);
-            self.tree.index.prefetch(hash);
-            self.lookups.push((hash, access));
+            self.lookups.push((self.tree.index.hash(path), access));
         }
     }
 
-    fn txn(&mut self, txn: &Txn<'_>) {
-        match txn {
-            Txn::Create(create) | Txn::Create2(create) | Txn::CreateContainer(create) | Txn::CreateTtl(create, _) => {
-                self.node_and_parent(create.path.as_bytes())
+    fn txn(&mut self, record: &[u8]) {
+        for (op, path) in TxnEntry::peek_paths(record).take(LOOKUPS_MAX) {
+            match op {
+                OpCode::SetData | OpCode::SetAcl => self.node(path),
+                _ => self.node_and_parent(path),
             }
-            Txn::Delete { path } | Txn::DeleteContainer { path } => self.node_and_parent(path.as_bytes()),
-            Txn::SetData { path, .. } | Txn::SetAcl { path, .. } => self.node(path.as_bytes()),
-            Txn::Multi(parts) => parts.iter().take(LOOKUPS_MAX).for_each(|part| self.txn(&part)),
-            _ => {}
         }
     }
 
     fn run(self) {
         let Tree { index, nodes, .. } = self.tree;
+        CacheLines::prefetch(|lines| self.lookups.iter().for_each(|(hash, _)| index.prefetch(*hash, lines)));
         // A node with the same hash is almost always the right one.
         let find = |(hash, access): (PathHash, Access)| Some((index.find(hash, |_| true)?, access));
         let found: Vec<(NodeId, Access)> = self.lookups.into_iter().filter_map(find).collect();
-        nodes.prefetch(found.iter().map(|(id, _)| *id));
-        let mut listed = Vec::new();
-        for (id, access) in found {
-            match access {
-                Access::Links => nodes.prefetch_neighbours(id),
-                Access::Children if nodes.rare(id).num_children <= CHILDREN_MAX => listed.push(id),
-                Access::Node | Access::Children => {}
-            }
-        }
-        nodes.prefetch_children(listed.into_iter());
+        nodes.prefetch(&found);
     }
+}
+
+fn parent(path: &[u8]) -> &[u8] {
+    &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]
 }
 
 impl Tree {
     /// Prefetches the nodes that `add` names. It is not called if the tree is too small to gain from that.
     pub fn prefetch(&self, add: impl FnOnce(&mut Prefetch<'_>)) {
         if self.len() >= NODES_MIN {
-            let mut batch = Prefetch { tree: self, lookups: Vec::with_capacity(2 * BATCH) };
+            let mut batch = Prefetch { tree: self, lookups: Vec::with_capacity(4 * BATCH) };
             add(&mut batch);
             batch.run();
         }
@@ -105,8 +100,8 @@ impl Tree {
     pub fn prefetch_txns<'a>(&self, records: impl Iterator<Item = &'a [u8]>) -> usize {
         let mut covered = BATCH;
         self.prefetch(|batch| {
-            for (count, entry) in (1..=BATCH).zip(records.flat_map(TxnEntry::decode)) {
-                batch.txn(&entry.txn);
+            for (count, record) in (1..=BATCH).zip(records) {
+                batch.txn(record);
                 if batch.lookups.len() >= 2 * BATCH {
                     covered = count;
                     break;

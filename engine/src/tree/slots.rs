@@ -6,7 +6,7 @@
 //! **Invariants**: `with_room` has exactly the chunks that are not full; the last chunk is not empty; the same operations give the
 //! same indices.
 
-use crate::chunk::{Chunk, prefetch};
+use crate::chunk::{CacheLines, Chunk};
 use std::collections::BTreeSet;
 
 /// Ends a free list.
@@ -70,10 +70,12 @@ impl<T: Copy> Slots<T> {
         }
     }
 
-    /// Starts to load a slot into the cache, if there is one with this index.
-    pub(super) fn prefetch(&self, index: u32) {
+    /// Prefetches a slot, if there is one with this index.
+    pub(super) fn prefetch(&self, index: u32, lines: &mut CacheLines) {
         let part = self.parts.get(index as usize / Self::PER_CHUNK);
-        part.and_then(|part| part.slots.get(index as usize % Self::PER_CHUNK)).into_iter().for_each(prefetch);
+        part.and_then(|part| part.slots.get(index as usize % Self::PER_CHUNK))
+            .into_iter()
+            .for_each(|slot| lines.add(slot));
     }
 
     /// Inserts the value that `make` returns for its index, and returns that index. It is below `u32::MAX`.

@@ -138,7 +138,7 @@ impl<'a> Decoder<'a> {
     /// Reads a string with its length in front. `None` is null. A string that is not UTF-8 is read as
     /// [`INVALID_UTF8`].
     pub fn ustring(&mut self) -> Result<Option<&'a str>, JuteError> {
-        Ok(self.buffer()?.map(|bytes| str::from_utf8(bytes).unwrap_or(INVALID_UTF8)))
+        Ok(self.buffer()?.map(|bytes| simdutf8::basic::from_utf8(bytes).unwrap_or(INVALID_UTF8)))
     }
 
     /// Reads a string that must not be null. `what` names it in the error message.

@@ -69,7 +69,7 @@ impl<'a> MultiOp<'a> {
             Some(OpCode::SetData) => {
                 // A single setData with a null path is decoded and then refused with BadArguments. A multi
                 // with a null path cannot be decoded. Apache does the same.
-                { *d }.string("the path")?;
+                { *d }.buffer()?.ok_or(JuteError::Null("the path"))?;
                 MultiOp::SetData(SetDataRequest::decode(d)?)
             }
             Some(OpCode::Check) => MultiOp::Check(PathVersion::decode(d)?),

@@ -332,6 +332,25 @@ impl<'a> TxnEntry<'a> {
         let txn = Txn::decode(op, d)?;
         Ok(TxnEntry { header, txn, digest: digest(d.rest()) })
     }
+
+    /// The nodes that an encoded entry creates, deletes or sets, each with its operation. Nothing else is decoded or checked, and the
+    /// result for an invalid entry is unspecified.
+    pub fn peek_paths(bytes: &'a [u8]) -> impl Iterator<Item = (OpCode, &'a [u8])> {
+        let mut d = Decoder::new(bytes.get(TxnHeader::LEN - size_of::<i32>()..).unwrap_or_default());
+        let whole = d.int().ok().map(|op| (op, d.rest()));
+        let count = if matches!(whole, Some((op, _)) if op == OpCode::Multi.code()) { d.int().unwrap_or(0) } else { 0 };
+        let parts = (0..count).map_while(move |_| Some((d.int().ok()?, d.buffer().ok()??)));
+        whole.into_iter().chain(parts).filter_map(|(op, body)| {
+            use OpCode::*;
+            let has_path = |op: &OpCode| {
+                matches!(
+                    op,
+                    Create | Create2 | CreateContainer | CreateTtl | Delete | DeleteContainer | SetData | SetAcl
+                )
+            };
+            Some((OpCode::from_code(op).filter(has_path)?, Decoder::new(body).buffer().ok()??))
+        })
+    }
 }
 
 /// Returns true if `rest` is a digest, and not a list of two empty strings.
@@ -360,6 +379,26 @@ impl Jute for TxnEntry<'_> {
         if let Some(digest) = self.digest {
             out.put_i32(DIGEST_VERSION);
             out.put_u64(digest.0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_changed_paths_are_found_without_decoding() {
+        let (set, mut parts) = (Txn::SetData { path: "/a", data: None, version: 1 }, Vec::new());
+        for part in [Txn::Check(PathVersion { path: "/c", version: 0 }), set, Txn::Delete { path: "/b" }] {
+            SubTxns::push(&mut parts, &part);
+        }
+        let header = TxnHeader { session: SessionId(1), cxid: Xid(2), zxid: Zxid(3), time_ms: 4 };
+        let changed = [(OpCode::SetData, &b"/a"[..]), (OpCode::Delete, b"/b")];
+        for (txn, count) in [(Txn::Error(0), 0), (set, 1), (Txn::Multi(SubTxns::from_encoded(3, &parts)), 2)] {
+            let bytes = TxnEntry { header, txn, digest: Some(TreeDigest(5)) }.to_vec();
+            assert_eq!(TxnEntry::peek_paths(&bytes).collect::<Vec<_>>(), changed[..count]);
+            assert!((0..bytes.len()).all(|len| TxnEntry::peek_paths(&bytes[..len]).count() <= count));
         }
     }
 }

@@ -55,7 +55,7 @@ use crate::requests::reaper::ReaperOptions;
 use crate::requests::sequencer::SequencerOptions;
 use crate::requests::session::{ConnId, SessionIds, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
-use crate::requests::{ReadsWithWrite, WriteRequest};
+use crate::requests::{ReadsWithWrite, WriteRequest, prefetch};
 use bytes::{Bytes, BytesMut};
 use corral_engine::Tree;
 use corral_engine::histogram::Histogram;
@@ -398,7 +398,12 @@ impl Replica {
     fn prefetch(&self, tree: &Tree, prefetched: &mut usize) {
         *prefetched = match *prefetched {
             0 if self.proposals.len() == 1 && self.proposals[0].record.len() < LONE_PREFETCH_BYTES_MIN => 0,
-            0 => tree.prefetch_txns(self.proposals.iter().map(|proposal| &proposal.record[..])) - 1,
+            0 => {
+                let covered = tree.prefetch_txns(self.proposals.iter().map(|proposal| &proposal.record[..]));
+                let reads = self.proposals.iter().take(covered).filter_map(|proposal| proposal.reads.as_ref());
+                prefetch::piggybacked(tree, reads.map(|reads| &reads.frames[..]));
+                covered - 1
+            }
             left => left - 1,
         };
     }

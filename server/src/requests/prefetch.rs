@@ -6,10 +6,13 @@
 
 use corral_engine::Tree;
 use corral_engine::tree::prefetch::{BATCH, Prefetch};
+use corral_net::split_frames;
 use corral_proto::{Decoder, MultiOp, OpCode, RequestHeader};
 
 /// A longer path is not prefetched, because hashing it a second time takes longer than its cache misses.
 const PATH_MAX: usize = 1024;
+/// The operations at the beginning of a multi that are prefetched.
+pub(super) const MULTI_OPS: usize = 8 * BATCH;
 
 /// Prefetches for the first [`BATCH`] requests, each given as its operation and its body.
 pub fn requests<'a>(tree: &Tree, requests: impl Iterator<Item = (OpCode, &'a [u8])>) {
@@ -26,18 +29,26 @@ pub fn frames(tree: &Tree, frame: &[u8], follow: &[u8], sequences: bool) {
     requests(tree, frames.take(BATCH).filter_map(request).filter(|(op, _)| sequences || is_read(*op)));
 }
 
+/// Prefetches for the piggybacked reads of several writes, each given as its frames.
+pub fn piggybacked<'a>(tree: &Tree, reads: impl Iterator<Item = &'a [u8]>) {
+    let mut reads = reads.flat_map(split_frames).filter_map(request).peekable();
+    if reads.peek().is_some() {
+        requests(tree, reads);
+    }
+}
+
 /// Prefetches for the operations of a multi.
 pub(super) fn multi<'a>(tree: &Tree, ops: impl Iterator<Item = MultiOp<'a>>) {
     tree.prefetch(|batch| {
-        for op in ops.take(8 * BATCH) {
+        for op in ops {
             match op {
                 MultiOp::Create(create)
                 | MultiOp::Create2(create)
                 | MultiOp::CreateContainer(create)
-                | MultiOp::CreateTtl(create, _) => batch.node_and_parent(create.path.as_bytes()),
-                MultiOp::Delete(delete) => batch.node_and_parent(delete.path.as_bytes()),
-                MultiOp::SetData(set) => batch.node(set.path.as_bytes()),
-                MultiOp::Check(check) => batch.node(check.path.as_bytes()),
+                | MultiOp::CreateTtl(create, _) => batch.stat_and_parent(create.path.as_bytes()),
+                MultiOp::Delete(delete) => batch.stat_and_parent(delete.path.as_bytes()),
+                MultiOp::SetData(set) => batch.stat(set.path.as_bytes()),
+                MultiOp::Check(check) => batch.stat(check.path.as_bytes()),
             }
         }
     });
@@ -52,10 +63,11 @@ fn request(frame: &[u8]) -> Option<(OpCode, &[u8])> {
 fn add(batch: &mut Prefetch<'_>, op: OpCode, body: &[u8]) {
     let Some(path) = Decoder::new(body).buffer().ok().flatten().filter(|path| path.len() <= PATH_MAX) else { return };
     match op {
-        OpCode::Exists | OpCode::GetData | OpCode::SetData => batch.node(path),
+        OpCode::GetData => batch.node(path),
+        OpCode::Exists | OpCode::SetData => batch.stat(path),
         OpCode::GetChildren | OpCode::GetChildren2 => batch.children(path),
         OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl | OpCode::Delete => {
-            batch.node_and_parent(path)
+            batch.stat_and_parent(path)
         }
         _ => {}
     }

@@ -176,7 +176,7 @@ impl Sequencer {
                     && self.options.keeper_extensions
                     && let Ok(writes) = Batch::<Write<'_>>::decode(body) =>
             {
-                let (count, parts) = self.multi(tree, context, || writes.iter(), (writes.iter().len(), body.len()));
+                let (count, parts) = self.multi(tree, context, writes.iter(), (writes.iter().len(), body.len()));
                 return then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)));
             }
             Err(_) => Err(ErrorCode::MarshallingError),
@@ -200,7 +200,7 @@ impl Sequencer {
                 Err(error) => Err(error),
             },
             Ok(Request::Multi(request)) => {
-                let writes = || request.iter().map(Write::Standard);
+                let writes = request.iter().map(Write::Standard);
                 let (count, parts) = self.multi(tree, context, writes, (request.len(), body.len()));
                 return then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)));
             }
@@ -430,23 +430,25 @@ impl Sequencer {
 
     /// Returns the number of a multi's parts, and their encoding. If one operation fails, each becomes one error: code 0 before the
     /// failed one, its own code for the failed one, and RuntimeInconsistency after it.
-    fn multi<'a, I: Iterator<Item = Write<'a>>>(
+    fn multi<'a>(
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        writes: impl Fn() -> I,
+        mut writes: impl Iterator<Item = Write<'a>>,
         (write_count, request_bytes): (usize, usize),
     ) -> (u32, Vec<u8>) {
         // A part of the txn is at most a few bytes longer than that of the request, unless it is expanded.
         let mut parts = Vec::with_capacity(request_bytes + 16 * write_count);
         let bytes_max = self.options.removal_bytes_max.saturating_sub(MULTI_OVERHEAD);
         let (mut budget, mut last_removal, mut removed) = (SearchBudget::new(bytes_max), None, 0);
+        // The operations that are prefetched are decoded only once.
+        let first: Vec<Write<'_>> = writes.by_ref().take(prefetch::MULTI_OPS).collect();
         prefetch::multi(
             tree,
-            writes().filter_map(|write| if let Write::Standard(op) = write { Some(op) } else { None }),
+            first.iter().filter_map(|write| if let Write::Standard(op) = write { Some(*op) } else { None }),
         );
         self.outstanding.begin(tree);
-        let failed = writes().enumerate().find_map(|(index, write)| {
+        let failed = first.into_iter().chain(writes).enumerate().find_map(|(index, write)| {
             let result = match write {
                 Write::Standard(op) => self.part(tree, context, op, &mut parts),
                 Write::CheckNotExists(check) => self.check_not_exists(tree, context, check, &mut parts),
