@@ -6,9 +6,9 @@
 use mio::event::Source;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
 
 /// Accept backlog if the configuration does not set one: as many as the kernel allows (`net.core.somaxconn`). A client
 /// that finds no place waits for a second before it tries again.
@@ -49,6 +49,13 @@ fn is_foreign(error: &io::Error) -> bool {
 /// Listens on several addresses, such as all that a name has.
 #[derive(Debug)]
 pub struct Listener(Vec<TcpListener>);
+
+impl Drop for Listener {
+    /// Frees the port at once. Closing the sockets would not while a child process shares them, between `fork` and `exec`.
+    fn drop(&mut self) {
+        self.0.iter().for_each(|socket| _ = SockRef::from(socket).shutdown(Shutdown::Both));
+    }
+}
 
 impl Listener {
     /// Listens on those of the `addresses` that this machine has. Those with port 0 all get the same free port. For the
@@ -166,5 +173,14 @@ mod tests {
         assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
         assert_eq!(Listener::new(&all[3..], false, -1).unwrap_err().kind(), ErrorKind::AddrNotAvailable);
         assert_eq!(Listener::new(&[], false, -1).unwrap_err().kind(), ErrorKind::AddrNotAvailable);
+    }
+
+    #[test]
+    fn a_port_is_free_although_a_child_process_has_inherited_the_socket() {
+        let listener = Listener::new(&["127.0.77.1:0".parse().unwrap()], false, -1).unwrap();
+        let (address, _inherited) =
+            (listener.local_addr().unwrap(), SockRef::from(&listener.0[0]).try_clone().unwrap());
+        drop(listener);
+        Listener::new(&[address], false, -1).unwrap();
     }
 }

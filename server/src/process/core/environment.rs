@@ -25,7 +25,7 @@ use crate::process::storage::jobs::HistoryThreads;
 use crate::process::storage::last_end;
 use crate::process::storage::newcomer::newcomer;
 use crate::process::storage::restore_progress;
-use crate::process::storage::store::Store;
+use crate::process::storage::store::{DirectoryLock, Store};
 use crate::replica::{Now, Replica, ReplicaOptions, with_logged_change};
 use crate::requests::session;
 use crate::stages::side_work::SideWork;
@@ -45,7 +45,6 @@ use corral_zab::{Ensemble, Membership, PeerOptions, PeerPort};
 use crossbeam::channel::Sender;
 use mio::{Interest, Registry, Token};
 use rand::{Rng, SeedableRng};
-use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -93,7 +92,7 @@ pub(crate) struct CoreZeroIo {
     heap_trimmer: HeapTrimmer,
     peer_sockets: Option<PeerSockets>,
     /// Held as long as the server runs.
-    _locks: Vec<File>,
+    _locks: Vec<DirectoryLock>,
 }
 
 impl CoreZeroIo {

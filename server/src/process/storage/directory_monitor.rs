@@ -7,7 +7,7 @@
 //! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start ([`super::store`]).
 
 use super::forecast::{Forecast, roughly};
-use super::store::lock;
+use super::store::{DirectoryLock, lock};
 use crate::admin::storage::{DirectoryFigures, newest_snapshot};
 use crate::process::shared::Shared;
 use crate::process::shared::background::Background;
@@ -19,7 +19,6 @@ use corral_engine::history::epochs::Epochs;
 use corral_engine::history::{History, SnapshotDir, log_location};
 use corral_engine::txnlog::segment;
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -131,7 +130,7 @@ struct DirectoryChecker {
     shared: Arc<Shared>,
     history: History,
     /// Lock files that were made again. They are held as long as the server runs.
-    locks: Vec<File>,
+    locks: Vec<DirectoryLock>,
     /// When the directories of segments and snapshots were last changed.
     changed: [Option<SystemTime>; 2],
     /// Whether one of them had changed at the last check.

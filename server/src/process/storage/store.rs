@@ -37,7 +37,7 @@ pub struct Store {
     /// Upper bound in bytes for the log between two snapshots. 0 means no bound.
     pub snapshot_after_bytes: u64,
     /// The locks of the directories. They must be held as long as the server runs.
-    pub(crate) locks: Vec<File>,
+    pub(crate) locks: Vec<DirectoryLock>,
 }
 
 impl Store {
@@ -214,8 +214,19 @@ fn unmake(dir: &Path) {
     let _ = fs::remove_dir(dir);
 }
 
-/// Locks a directory as long as the file is open. The file says that the log is in `log_home`.
-pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<File, StorageError> {
+/// Keeps other servers out of a directory until it is dropped.
+#[derive(Debug)]
+pub(crate) struct DirectoryLock(File);
+
+impl Drop for DirectoryLock {
+    /// Closing the file is not enough in a program that embeds the server: a child process shares it between `fork` and `exec`.
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
+}
+
+/// Locks a directory. The lock file says that the log is in `log_home`.
+pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<DirectoryLock, StorageError> {
     let path = dir.join(log_location::FILE);
     let io = StorageError::io("lock", &path);
     let file = File::options().write(true).create(true).truncate(false).open(&path).map_err(io)?;
@@ -224,7 +235,7 @@ pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<File, StorageError> {
             if let Err(error) = log_location::note(&file, dir, log_home) {
                 tracing::warn!("cannot write to {}: {error}; backups need --log-dir", path.display());
             }
-            Ok(file)
+            Ok(DirectoryLock(file))
         }
         Err(TryLockError::WouldBlock) => Err(StorageError::Refused {
             path: dir.to_owned(),
@@ -232,5 +243,20 @@ pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<File, StorageError> {
                 .to_owned(),
         }),
         Err(TryLockError::Error(error)) => Err(io(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_unlocked_although_a_child_process_has_inherited_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let held = lock(dir.path(), dir.path()).unwrap();
+        let _inherited = held.0.try_clone().unwrap();
+        assert!(lock(dir.path(), dir.path()).is_err());
+        drop(held);
+        lock(dir.path(), dir.path()).unwrap();
     }
 }
