@@ -525,8 +525,18 @@ impl Election {
             }
         }
         self.settled.insert(from, ballot);
-        let joins = self.agree(&self.settled, &ballot) && self.leads(&self.settled, &ballot);
-        joins.then(|| self.end(ballot.vote, ballot.round, out))
+        if self.agree(&self.settled, &ballot) && self.leads(&self.settled, &ballot) {
+            return Some(self.end(ballot.vote, ballot.round, out));
+        }
+        // A follower reports the epoch of its election until it is synchronized, which can take long. The leader may need this member
+        // meanwhile. (Apache's servers wait.)
+        let leader = ballot.vote.leader;
+        let leaders =
+            *self.settled.get(&leader).filter(|it| it.state == PeerState::Leading && it.vote.leader == leader)?;
+        let follows = |voter| {
+            self.settled.get(&voter).is_some_and(|it| it.vote.leader == leader && it.vote.epoch <= leaders.vote.epoch)
+        };
+        self.membership.ensemble().is_quorum(follows).then(|| self.end(leaders.vote, leaders.round, out))
     }
 
     fn agree(&self, ballots: &BTreeMap<ServerId, ReceivedVote>, with: &ReceivedVote) -> bool {

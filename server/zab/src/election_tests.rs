@@ -287,11 +287,12 @@ fn a_leader_that_does_not_confirm_it_is_not_joined() {
 }
 
 #[test]
-fn votes_for_a_leader_with_different_epochs_do_not_agree() {
+fn a_leader_is_joined_while_its_follower_synchronizes_but_not_on_an_outdated_vote() {
     let mut election = looking();
     deliver(&mut election, 2, notification(Following, vote(3, 5, 4), 9));
-    assert_eq!(deliver(&mut election, 3, notification(Leading, vote(3, 5, 5), 9)).0, None);
-    assert!(deliver(&mut election, 2, notification(Following, vote(3, 5, 5), 9)).0.is_some());
+    assert_eq!(deliver(&mut election, 3, notification(Leading, vote(3, 5, 3), 9)).0, None);
+    let ended = deliver(&mut election, 3, notification(Leading, vote(3, 5, 5), 9)).0;
+    assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 5, 5) }));
 }
 
 #[test]
