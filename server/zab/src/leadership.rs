@@ -360,9 +360,12 @@ impl Leadership {
 
     /// [`Leadership::has_quorum`] with only the links for which `counts` is true.
     pub(crate) fn has_quorum_on(&self, counts: impl Fn(LinkId) -> bool) -> bool {
+        // A deferred voter must not wait for a long synchronization of another. An election lets it take part at once.
+        let has_deferred = self.learners.values().any(|it| it.votes && matches!(it.stage, Stage::Deferred(_)));
+        let least = if has_deferred { Stage::Synchronized } else { Stage::Promised };
         let connected = |voter: ServerId| {
             let mut learners = self.learners.iter().filter(|(link, _)| counts(**link)).map(|(_, learner)| learner);
-            learners.any(|learner| learner.sid == voter && learner.votes && learner.stage >= Stage::Promised)
+            learners.any(|learner| learner.sid == voter && learner.votes && learner.stage >= least)
         };
         self.membership.is_quorum(|voter| voter == self.me || connected(voter))
     }

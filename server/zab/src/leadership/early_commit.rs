@@ -4,7 +4,7 @@
 //! This is safe for the same reason as any commit: a quorum has made the proposal durable in this epoch, before either member has
 //! promised a later one. What is new is that the leader does not know of every commit. If the follower's `ACK` is lost and it
 //! reconnects, a synchronization would truncate a write that a client has seen. So a learner's synchronization is *deferred* until
-//! the leader has committed everything that the learner may have committed. If no quorum is left for that, the leader steps down, and
+//! the leader has committed everything that the learner may have committed. If no synchronized quorum is left for that, the leader steps down, and
 //! the next epoch begins with those proposals.
 //!
 //! **Invariants**: the leader acknowledges only what is durable, only to a synchronized voter that has asked for it, and nothing while a
@@ -70,6 +70,9 @@ impl Leadership {
             return self.send_history(link, out);
         }
         Probe::SyncDeferred.hit();
+        tracing::info!(
+            "server {sid} is synchronized as soon as {barrier} is committed, because it may have committed that early"
+        );
         self.learners.entry(link).and_modify(|learner| learner.stage = Stage::Deferred(barrier));
         if !self.has_quorum() {
             out.push(LeaderAction::GiveUp(format!(
