@@ -53,7 +53,7 @@ impl Configurations {
         }
     }
 
-    fn is_edit(&self, configuration: &Configuration) -> bool {
+    pub(super) fn is_edit(&self, configuration: &Configuration) -> bool {
         self.edit.as_ref().is_some_and(|edit| edit.has_same_members(configuration))
     }
 

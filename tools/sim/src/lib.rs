@@ -104,6 +104,7 @@ impl Counts {
             // Replies that the simulated clients received.
             (&mut self.answers, other.answers),
             (&mut self.extended_answers, other.extended_answers),
+            (&mut self.partial_edits, other.partial_edits),
             (&mut self.process_crashes, other.process_crashes),
             (&mut self.aimed_crashes, other.aimed_crashes),
             (&mut self.truncations, other.truncations),

@@ -54,7 +54,11 @@ impl World {
         let knows = |id: ServerId| {
             members.iter().any(|it| it.id == id && (it.is_lost || it.config.latest_version() == version))
         };
+        let is_partial_edit = self.configurations.is_edit(membership.committed())
+            && !membership.ensemble().voters().eq(self.configurations.current().ensemble().voters())
+            && !membership.ensemble().voters().all(knows);
         if self.configurations.note_active(membership.committed(), knows) {
+            self.counts.partial_edits += u64::from(is_partial_edit);
             self.configurations.note_position(members[index].entries.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
             let is_logged = members[index].entries.iter().any(|(zxid, _)| *zxid == version);
             Probe::ChangeActiveWithoutTransaction.hit_if(version.counter() > 0 && !is_logged);

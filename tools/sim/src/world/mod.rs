@@ -178,6 +178,8 @@ pub struct Counts {
     pub answers: u64,
     /// Number of those that answer an extension of ClickHouse Keeper.
     pub extended_answers: u64,
+    /// Number of edits of the voters that became active before all of them had stored the new list.
+    pub partial_edits: u64,
     /// Number of processes that died.
     pub process_crashes: u64,
     /// Number of aimed crashes, each of one or more processes.

@@ -27,8 +27,12 @@ const SLOW: [Mutation; 2] = [Mutation::RecoveryKeepsTheOldTree, Mutation::SlowLe
 fn run_plan(mutation: Mutation, seed: u64, scratch: &Path) -> Option<String> {
     failure(|| {
         let counts = simulate(plan_for(mutation, seed), scratch, false);
-        // These two violate no guarantee. They only delay commits and elections.
         match mutation {
+            // The roster's record of the last voters is a second defence, so this hardly ever violates a guarantee.
+            Mutation::EditsNeedOnlyAQuorum => {
+                assert!(counts.partial_edits == 0, "an edit is active without all voters")
+            }
+            // These two only delay commits and elections.
             Mutation::LeadersWithoutADiskStay => assert!(counts.longest_commit_gap <= HAND_OVER, "commits stall"),
             Mutation::LostVotesAreNotSentAgain => assert!(counts.longest_election <= AT_ONCE, "the election is slow"),
             _ => {}

@@ -301,6 +301,12 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
             Vec::from_iter((count > 1).then_some((Kind::Blackout, 5)))
         })),
         "MultiReadInvalidated" => Some(plan_for(Mutation::SlicedReadsIgnoreChanges, seed)),
+        "LeaderDiskTooSlow" => {
+            let settings =
+                Settings { bounds: Bounds { backlog: 8 << 10, ..Bounds::PRODUCTION }, pwrite: 0.0, ..Settings::PLAIN };
+            let round = |_| vec![(Kind::SlowDisk(seed as usize % 3), 100), (Kind::Burst(16), 0)];
+            Some(Plan { settings, ..in_rounds(seed, Size { clients: 8, ..SIZE }, 50, round) })
+        }
         "LearnerLogLimit" => Some(plan_for(Mutation::SlowLearnersPinTheLog, seed)),
         "TruncationRefused" => Some(plan_for(Mutation::TruncationNeedsNoProof, seed)),
         // An observer catches up from the log of a leader whose disk lags behind the commits.
