@@ -154,7 +154,7 @@ fn a_connection_with_too_many_held_bytes_is_not_read_until_they_are_gone() {
     // A write directly behind another is sent at once, whatever its size. Only the read makes later writes
     // wait.
     assert!(rig.ask(a, 2, large));
-    assert!(rig.ask(a, 3, Request::GetData(PathWatch { path: "/missing", watch: true })));
+    assert!(rig.ask(a, 3, Request::GetAcl("/missing")));
     assert!(rig.ask(a, 4, large));
     assert!(!rig.ask(a, 5, large));
     rig.apply();
@@ -219,7 +219,7 @@ fn messages_for_a_closed_connection_do_not_reach_the_next_one_in_its_slot() {
     let mut rig = Rig::new();
     let old = rig.connect();
     rig.ask(old, 1, create("/a"));
-    rig.ask(old, 2, watch("/"));
+    rig.ask(old, 2, Request::GetAcl("/"));
     rig.ask(old, 3, create("/b"));
     let id = rig.clients[&old].id;
     rig.close(old);

@@ -116,8 +116,7 @@ fn the_reply_to_close_session_is_the_last() {
     rig.ask(a, 1, create("/a"));
     rig.ask(a, 2, get("/a"));
     rig.ask(a, 3, Request::CloseSession);
-    let watched = Request::GetData(PathWatch { path: "/a", watch: true });
-    rig.raw(a, &frame(4, OpCode::GetData.code(), &watched.to_vec()));
+    rig.raw(a, &frame(4, OpCode::GetAcl.code(), &Request::GetAcl("/a").to_vec()));
     rig.raw(a, &frame(5, OpCode::Create.code(), &create("/b").to_vec()));
     rig.apply();
     rig.hand_over();
