@@ -552,7 +552,7 @@ impl Leadership {
                     self.quorum.ack(learner.sid, learner.history_end);
                 }
                 match self.phase {
-                    Phase::Broadcast | Phase::Relaying => out.push(LeaderAction::Send(link, UP_TO_DATE)),
+                    Phase::Broadcast | Phase::Relaying => out.push(LeaderAction::Send(link, self.up_to_date())),
                     _ => self.establish(out),
                 }
                 self.send_to_promised(out);

@@ -25,7 +25,7 @@
 //!
 //! **Not here**: the link and its time-outs, the log, decoding snapshots, clients.
 
-use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message};
+use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, SERVE_FROM};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
@@ -341,7 +341,11 @@ impl Learner {
                 self.acknowledge_history(out);
             }
             (Phase::Flushing | Phase::Verifying, PacketKind::UpToDate) => self.is_up_to_date = true,
-            (Phase::Waiting, PacketKind::UpToDate) => self.begin_broadcast(out),
+            (Phase::Waiting, PacketKind::UpToDate) => {
+                self.serves_from =
+                    message.field(SERVE_FROM).and_then(|hex| i64::from_str_radix(hex, 16).ok()).map(Zxid);
+                self.begin_broadcast(out);
+            }
             (Phase::Broadcast, PacketKind::Ping | PacketKind::Revalidate | PacketKind::Sync) => {
                 out.push(LearnerAction::Pass(message));
             }
@@ -547,7 +551,7 @@ impl Learner {
         self.phase = Phase::Broadcast;
         self.append_all(out);
         self.acknowledge(out);
-        self.serves_from = Some(self.committed);
+        self.serves_from = self.serves_from.max(Some(self.committed));
         self.report_applicable(out);
     }
 

@@ -46,6 +46,9 @@ pub enum Extension {
 /// The field in a follower's `ACK` of an epoch that asks the leader for its acknowledgements ([`crate::Peer::enable_early_commit`]).
 pub(crate) const EARLY_COMMIT: &str = "corral-early-commit";
 
+/// The field in `UPTODATE` with a proposal that a follower may have committed early. The learner serves only once it has applied that.
+pub(crate) const SERVE_FROM: &str = "corral-serve-from";
+
 impl Extension {
     fn scheme(self) -> &'static str {
         match self {

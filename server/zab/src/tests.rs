@@ -264,3 +264,45 @@ fn committed_transactions_are_never_lost_and_the_ensemble_recovers() {
     assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
     assert!(seeds < 1000 || counts.len() == LANDMARKS, "something was never reached");
 }
+
+/// Regression: the leader and its observers served without an early commit for as long as the other follower was synchronizing.
+#[test]
+fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
+    let [early, slow, leader, observer, joiner] = [1, 2, 3, 4, 5].map(ServerId);
+    let election_timeouts = ElectionTimeouts { finish: TICK / 10, repeat_min: TICK, repeat_max: TICK };
+    let options = PeerOptions { election_timeouts, ..PeerOptions::new(ServerId(0), TICK) };
+    let cluster = &mut Cluster::new(&[1, 2, 3], &[4, 5], &[], options);
+    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
+    let is_fast = |_: &Cluster, step| !matches!(step, Step::Flush(id, _) if id == slow);
+    let starts = [early, slow, leader, observer].map(|id| Step::Start(id, 9));
+    let restart = [Step::Crash(slow, 1), Step::Propose(leader)];
+    for steps in [&starts[..], &[Step::Propose(leader)], &restart, &starts[1..2]] {
+        steps.iter().for_each(|step| take(cluster, *step));
+        cluster.stabilize(TICK * 2, is_fast, take);
+    }
+    take(cluster, Step::Propose(leader));
+    cluster.stabilize(
+        Duration::ZERO,
+        |it, step| is_fast(it, step) && !matches!(step, Step::Deliver(_, End::Master)),
+        take,
+    );
+    assert_eq!(cluster.committed.len(), 3);
+    let link_of = |cluster: &Cluster, id| cluster.peer(id).unwrap().learner().unwrap().0;
+    for step in [Step::Close(link_of(cluster, early), End::Master), Step::Crash(early, 3), Step::Start(joiner, 9)] {
+        take(cluster, step);
+    }
+    let serving = |cluster: &Cluster| {
+        [leader, observer, joiner].map(|id| cluster.peer(id).is_some_and(|it| it.serves() && !it.is_stale()))
+    };
+    for _ in 0..options.sync_limit + 2 {
+        let (now, link) = (cluster.now, link_of(cluster, slow));
+        cluster.member(leader).peer.as_mut().unwrap().progress(now, link);
+        cluster.stabilize(TICK, is_fast, take);
+        assert!(!serving(cluster)[2]);
+    }
+    assert_eq!(serving(cluster), [false; 3]);
+    cluster.stabilize(TICK * 3, |_, _| true, take);
+    // A server checks its lease in every turn, and the harness only when a timer expires.
+    [observer, joiner].into_iter().for_each(|id| take(cluster, Step::Tick(id)));
+    assert_eq!((serving(cluster), cluster.established.len()), ([true; 3], 1));
+}

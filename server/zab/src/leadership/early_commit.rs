@@ -10,11 +10,12 @@
 //! **Invariants**: the leader acknowledges only what is durable, only to a synchronized voter that has asked for it, and nothing while a
 //! reconfiguration is pending. An acknowledgement never overtakes the reply to an earlier `sync` on its link.
 //!
-//! **Not here**: `COMMIT`, which is sent as without this extension (`commit`), and the follower's side ([`crate::learner`]).
+//! **Not here**: `COMMIT`, which is sent as without this extension (`commit`), the follower's side ([`crate::learner`]), and the
+//! bound on stale reads while the leader cannot commit (`crate::peer`).
 
-use super::{LeaderAction, Leadership, LinkId, Phase, Stage};
+use super::{LeaderAction, Leadership, LinkId, Phase, Stage, UP_TO_DATE};
 use crate::coverage::Probe;
-use crate::message::Message;
+use crate::message::{Message, SERVE_FROM};
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -60,11 +61,21 @@ impl Leadership {
         self.acknowledged_to.get(&id).copied()
     }
 
+    /// The same for any server.
+    pub(crate) fn possibly_committed(&self) -> Option<Zxid> {
+        self.acknowledged_to.values().max().copied()
+    }
+
+    /// The `UPTODATE` for a learner that joins an established epoch.
+    pub(super) fn up_to_date(&self) -> Message {
+        self.possibly_committed().map_or(UP_TO_DATE, |zxid| UP_TO_DATE.with_field(SERVE_FROM, &format!("{:x}", zxid.0)))
+    }
+
     /// Synchronizes a learner that has promised the epoch, unless that could undo an early commit.
     pub(super) fn send_or_defer_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
         let (sid, have) = (self.learners[&link].sid, self.learners[&link].have);
         // An observer may have got an early commit from its observer master.
-        let relayed = self.acknowledged_to.values().max().map(|newest| have.min(*newest));
+        let relayed = self.possibly_committed().map(|newest| have.min(newest));
         let barrier = self.possibly_committed_by(sid).max(relayed).unwrap_or_default();
         if barrier <= self.committed || mutation::is_on(Mutation::EarlyCommitsAreTruncated) {
             return self.send_history(link, out);

@@ -129,8 +129,8 @@ impl Peer {
         });
         if self.is_stale() && !was_stale {
             tracing::warn!(
-                "this leader serves no clients until it hears from a quorum: the replacement that it is synchronizing has been silent for \
-                 syncLimit ticks. Wait for it, or stop it and start the missing voters"
+                "this leader serves no clients until it hears from a quorum: the follower that it is synchronizing has acknowledged \
+                 nothing for syncLimit ticks. Wait for it, or start the missing voters"
             );
             out.push(Action::Transition(Transition::Stale));
         }

@@ -42,7 +42,7 @@ impl Peer {
         self.lead(now, out, |leading, actions| {
             if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
                 // The leader echoes the learner's timestamp in its next ping, which renews the learner's lease.
-                leading.timeouts.record_timestamp(link, &message);
+                leading.timeouts.record_timestamp(&leading.leadership, link, &message);
             }
             leading.leadership.on_message(link, message, actions);
         });

@@ -20,7 +20,7 @@ use crate::message::{Extension, Message};
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The leader remembers at most this many members that were too slow.
@@ -50,7 +50,10 @@ pub(super) struct LearnerTimeouts {
     beats: u64,
     /// Since when much waits for its disk that a quorum of the others has.
     behind_since: Option<Duration>,
-    /// The leader's quorum depends on a silent replacement, so it may have been deposed. It serves no clients.
+    /// The proposals that a follower may have committed early and the leader has not, each with the first ping at which that was so.
+    unconfirmed: VecDeque<(Zxid, Duration)>,
+    /// The leader serves no clients, because its tree may be more than `syncLimit` behind: one of those proposals is that old, or its
+    /// quorum depends on a silent replacement, so that it may have been deposed.
     pub(super) is_stale: bool,
     /// A stale leader goes on renewing leases only then, because an observer master without one would leave it.
     has_observer_masters: bool,
@@ -71,6 +74,8 @@ struct LinkTimeouts {
     has_taken_all: bool,
     /// The newest stamp of its clock, which pings return to it ([`super::lease`]).
     stamp: Option<u64>,
+    /// Newer stamps. Each is returned once the leader has committed what a follower may have committed early when it arrived.
+    held_stamps: BTreeMap<Zxid, u64>,
 }
 
 impl LearnerTimeouts {
@@ -93,6 +98,7 @@ impl LearnerTimeouts {
             next_ping_at: now + tick / 2,
             beats: 0,
             behind_since: None,
+            unconfirmed: VecDeque::new(),
             is_stale: false,
             has_observer_masters: options.has_observer_masters,
         }
@@ -114,6 +120,7 @@ impl LearnerTimeouts {
                 awaited_ack: None,
                 has_taken_all: false,
                 stamp: None,
+                held_stamps: BTreeMap::new(),
             },
         );
     }
@@ -168,12 +175,13 @@ impl LearnerTimeouts {
     }
 
     /// Keeps the stamp in a learner's packet, if it has one.
-    pub(super) fn record_timestamp(&mut self, link: LinkId, message: &Message) {
+    pub(super) fn record_timestamp(&mut self, leadership: &Leadership, link: LinkId, message: &Message) {
         if let Some(stamp) = message.extension(Extension::Stamp)
             && let Some(watched) = self.links.get_mut(&link)
             && (!self.is_stale || self.has_observer_masters || watched.stamp.is_none())
         {
-            watched.stamp = Some(stamp);
+            watched.stamp.get_or_insert(stamp);
+            watched.held_stamps.insert(leadership.possibly_committed().unwrap_or(leadership.committed()), stamp);
         }
     }
 
@@ -225,8 +233,13 @@ impl LearnerTimeouts {
                     .to_owned(),
             ));
         }
-        let proposed = leadership.proposed();
+        let (proposed, committed) = (leadership.proposed(), leadership.committed());
+        self.unconfirmed.retain(|(zxid, _)| *zxid > committed);
+        let is_new = |zxid: &Zxid| self.unconfirmed.back().is_none_or(|(newest, _)| newest < zxid);
+        self.unconfirmed.extend(leadership.possibly_committed().filter(is_new).map(|zxid| (zxid, now)));
         for (link, watched) in &mut self.links {
+            let released = watched.held_stamps.extract_if(..=committed, |_, _| true).last();
+            watched.stamp = released.map(|(_, stamp)| stamp).or(watched.stamp);
             let acknowledged = leadership.acknowledged(*link);
             watched.awaited_ack = match (watched.awaited_ack, acknowledged) {
                 (Some((zxid, until)), Some(acknowledged)) if acknowledged < zxid => Some((zxid, until)),
@@ -284,7 +297,8 @@ impl LearnerTimeouts {
         if !leadership.has_quorum_on(|link| is_alive(link) || admission.lacks_history(link)) {
             return out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));
         }
-        self.is_stale = !leadership.has_quorum_on(is_alive);
+        let may_lag = self.unconfirmed.front().is_some_and(|(_, since)| now >= *since + self.sync_timeout);
+        self.is_stale = may_lag || !leadership.has_quorum_on(is_alive);
     }
 
     /// The time by which all learners have left this leader if it sends no more pings.
