@@ -473,7 +473,7 @@ impl SimulatedMember {
             membership,
             leader_serves: true,
             // Now and then a member restarts without it, as in a rolling downgrade.
-            early_commit: !(self.lives as u64 + self.id.0 as u64).is_multiple_of(7),
+            early_commit: !(self.lives + self.id.0 as u64).is_multiple_of(7),
             read_only_after: self.read_only_after,
             local_sessions: if self.settings.has_local_sessions {
                 LocalSessions::WithUpgrade
