@@ -38,7 +38,8 @@ trap stop EXIT
 # Some logging libraries default to DEBUG, which costs most of ZooKeeper's throughput.
 echo '<configuration><root level="WARN"/></configuration>' >"$work/logback.xml"
 
-srvr() { (exec 3<>"/dev/tcp/127.0.0.1/$1" && echo srvr >&3 && cat <&3) 2>/dev/null; }
+# A ZooKeeper that is starting may neither answer nor close the connection.
+srvr() { (exec 3<>"/dev/tcp/127.0.0.1/$1" && echo srvr >&3 && timeout 5 cat <&3) 2>/dev/null; }
 
 # usage: start_member SERVER ID MEMBERS
 start_member() {
