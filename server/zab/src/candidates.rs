@@ -7,7 +7,7 @@
 //! A failure may have had another cause, and the election may need that candidate. So all failures are forgotten if the other voters
 //! that answer are no quorum, or if they elect nobody.
 //!
-//! **Invariant**: the same candidates are passed over throughout one election.
+//! **Invariant**: no further candidate is passed over during an election.
 //!
 //! **Not here**: the votes ([`crate::election`]).
 

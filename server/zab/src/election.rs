@@ -408,7 +408,10 @@ impl Election {
                 self.compare(now, from, ballot, out);
                 None
             }
-            PeerState::Following | PeerState::Leading => self.join(from, ballot, out),
+            PeerState::Following | PeerState::Leading => {
+let elected = self.join(from, ballot, out);
+self.reconsider(now, ballot, out);
+elected }
             PeerState::Observing => None,
         }
     }
@@ -507,6 +510,20 @@ impl Election {
             None if self.is_held_back && is_repeated => None,
             _ => is_decided.then(|| now + self.wait()),
         };
+    }
+
+    /// Stops passing over a candidate that a voter has just elected, and that still lacks a quorum itself. That voter may have counted a
+    /// server that the candidate cannot hear. Otherwise it would blame the candidate next, and the members would pass it over in turns.
+    fn reconsider(&mut self, now: Duration, followers: ReceivedVote, out: &mut Outbox) {
+        let leader = followers.vote.leader;
+        if let Some(&candidates) = self.ballots.get(&leader)
+            && candidates.state == PeerState::Looking
+            && candidates.agrees_with(&followers)
+            && leader != self.me
+            && self.passed_over.remove(&leader)
+        {
+            self.compare(now, leader, candidates, out);
+        }
     }
 
     /// Resets the retransmission interval. The others may elect a leader soon, and report it only in reply to a notification.

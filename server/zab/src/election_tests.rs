@@ -576,3 +576,19 @@ fn the_id_in_a_vote_says_nothing_about_the_history() {
     let ballot = |zxid| ReceivedVote { state: Looking, vote: vote(5, zxid, 1), round: 1, version: VERSION };
     assert_eq!([10, 11].map(|zxid| ballot(zxid).has_no_more_than(vote(4, 10, 1))), [true, false]);
 }
+
+/// Regression: server 2 counted server 4, which the candidate could not hear, and servers 1 and 2 passed over the candidate in turns.
+#[test]
+fn a_candidate_that_another_voter_has_just_elected_is_no_longer_passed_over() {
+    let best = vote(5, 11, 1);
+    for (candidate, round, expected) in [(Looking, 1, 5), (Looking, 0, 1), (Leading, 1, 1)] {
+        let mut election = Election::new(ServerId(1), ensemble(5), ElectionTimeouts::default());
+        election.pass_over([ServerId(5)].into());
+        election.start(NOW, Zxid(10), 1, &mut vec![]);
+        deliver(&mut election, 5, notification(candidate, best, 1));
+        assert_eq!(election.vote().leader, ServerId(1));
+        deliver(&mut election, 2, notification(Following, best, round));
+        assert_eq!((election.vote().leader, election.round()), (ServerId(expected), 1));
+        assert_eq!(election.tick(NOW * 2, &mut vec![]).is_some(), expected == 5);
+    }
+}

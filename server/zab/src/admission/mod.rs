@@ -72,6 +72,11 @@ impl Context<'_> {
         &self.own.credentials.roster
     }
 
+    /// The newest transaction that this leader, or a server with this id, may have committed.
+    fn committed_as(&self, id: ServerId) -> Option<Zxid> {
+        self.leadership.possibly_committed_by(id).or(self.leadership.last_committed())
+    }
+
     /// Takes the roster of server `id` if it is a voter. Any other may be left over from an earlier ensemble.
     fn merge(&mut self, id: ServerId, theirs: &Credentials) {
         if self.membership.is_voter(id) {
@@ -82,9 +87,11 @@ impl Context<'_> {
     /// Returns true if every quorum in which `id` may take part has another voter for which `has` is true. An id that is a quorum by
     /// itself cannot be fenced. An observer may be promoted, so it is fenced in the present quorums.
     fn fences(&self, id: ServerId, has: impl Fn(ServerId) -> bool) -> bool {
+        // Before the epoch is established, the old holder may have activated a pending change, and be leading alone.
+        let is_exempt = self.leadership.is_established() || self.membership.ensemble().is_quorum_alone(id);
         self.membership.configurations().map(|it| it.ensemble()).all(|voters| {
             self.membership.is_voter(id) && !voters.is_voter(id)
-                || voters.is_quorum_alone(id)
+                || is_exempt && voters.is_quorum_alone(id)
                 || !voters.is_quorum(|voter| voter == id || !has(voter))
         })
     }
@@ -222,7 +229,7 @@ impl Admission {
             *state = State::Refused;
             return false;
         }
-        *unrecorded = Some((last, context.leadership.last_committed()));
+        *unrecorded = Some((last, context.committed_as(*id)));
         true
     }
 
@@ -383,8 +390,7 @@ impl Admission {
         }
         if is_immediate || self.is_fenced(context, incumbents, id) {
             let (epoch, own_last) = context.own.history;
-            let replaced_at = match context.leadership.possibly_committed_by(id).or(context.leadership.last_committed())
-            {
+            let replaced_at = match context.committed_as(id) {
                 committed if is_vacant => committed.filter(|_| last == Zxid::ZERO),
                 committed if context.leadership.is_established() => Some(committed.unwrap_or_default()),
                 _ => Some(own_last),

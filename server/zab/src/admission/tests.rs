@@ -4,7 +4,7 @@
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
 use crate::ensemble::Voter;
-use crate::harness::{Cluster, Run, Step, TICK, configuration};
+use crate::harness::{Cluster, RECONFIG, Run, Step, TICK, configuration};
 use crate::roster::Credentials;
 use crate::{Configuration, Ensemble, Membership, PeerOptions};
 use corral_proto::ServerId;
@@ -302,6 +302,50 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
         assert_eq!([4, 5].map(|id| cluster.peer(ServerId(id)).unwrap().is_stale()), [!has_observer_masters, true]);
         assert_eq!(serving(cluster), 3);
     }
+}
+
+/// Three voters, of which the leader, server 3, has proposed to make `sole` the only one. The host [`RESTORED`] is an earlier clone of `sole`.
+fn shrinking_to(sole: i64) -> Cluster {
+    let options = PeerOptions { reconfig: Some(RECONFIG), ..PeerOptions::new(ServerId(0), TICK) };
+    let mut cluster = Cluster::new(&[1, 2, 3], &[], &[], options);
+    (1..=3).for_each(|id| cluster.identify(ServerId(id)));
+    start(&mut cluster, &[1, 2, 3]);
+    assert_eq!(serving(&mut cluster), 3);
+    cluster.duplicate(ServerId(sole), ServerId(RESTORED));
+    cluster.member(ServerId(RESTORED)).disk = cluster.members[&ServerId(sole)].disk.clone();
+    let observers = Vec::from_iter((1..=3).filter(|id| *id != sole));
+    cluster.reconfigure(ServerId(3), &configuration(&[sole], &observers), &mut Run::default()).unwrap();
+    cluster
+}
+
+/// Regression: it learned the configuration from an observer, and led beside its original.
+#[test]
+fn a_clone_does_not_become_the_only_voter() {
+    let cluster = &mut shrinking_to(1);
+    assert_eq!(serving(cluster), 3);
+    crash(cluster, &[1]);
+    start(cluster, &[RESTORED]);
+    assert_eq!(serving(cluster), 0);
+    crash(cluster, &[RESTORED]);
+    start(cluster, &[1]);
+    assert_eq!(serving(cluster), 3);
+}
+
+#[test]
+fn an_id_is_not_transferred_while_its_holder_may_have_become_the_only_voter() {
+    let cluster = &mut shrinking_to(3);
+    let is_pending = |cluster: &Cluster, _| cluster.configurations.last().unwrap().ensemble().voters().len() == 3;
+    cluster.stabilize(TICK, is_pending, take);
+    crash(cluster, &[1, 2]);
+    take(cluster, Step::Propose(ServerId(3)));
+    assert_eq!((serving(cluster), cluster.committed.len()), (1, 2));
+    crash(cluster, &[3]);
+    cluster.identify(ServerId(RESTORED));
+    start(cluster, &[1, 2, RESTORED]);
+    assert_eq!(serving(cluster), 0);
+    crash(cluster, &[RESTORED]);
+    start(cluster, &[3]);
+    assert_eq!(serving(cluster), 3);
 }
 
 /// Three voters and observer 4, which all serve.

@@ -14,6 +14,7 @@ use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
+use crate::roster::Credentials;
 use crate::reconfig::{self, Refusal};
 use corral_proto::request::ReconfigRequest;
 use corral_proto::{ErrorCode, ServerId, Zxid};
@@ -101,7 +102,8 @@ impl Peer {
         &mut self,
         now: Duration,
         from: ServerId,
-        text: Option<&str>,
+ credentials: Option<&Credentials>,
+ text: Option<&str>,
         out: &mut Vec<Action>,
     ) {
         let is_newer = |text: &&str| {
@@ -116,12 +118,11 @@ impl Peer {
             Ok(next) => Arc::new(next),
             Err(error) => return tracing::warn!("the configuration in the vote of server {from} is ignored: {error}"),
         };
-        // No configuration becomes active without a member that is a quorum alone. So this one had data then, and has lost it.
-        let would_lead_empty = self.epochs.current == 0 && next.ensemble().is_quorum_alone(self.options.me);
-        if would_lead_empty && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
+        let would_usurp = next.ensemble().is_quorum_alone(self.options.me) && !self.may_have_activated(&next, credentials);
+        if would_usurp && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
             return tracing::warn!(
                 "configuration {:x} in the vote of server {from} is ignored: it makes this server a quorum by itself, but this server \
-                 has no data",
+                 has no data from that configuration. Stop it if it was replaced or is a copy; otherwise restore its data",
                 next.version().0
             );
         }
@@ -131,6 +132,19 @@ impl Peer {
         if restarts {
             self.start_election(now, &format!("server {from} has a newer configuration"), out);
         }
+    }
+
+    /// No configuration becomes active without a member that is a quorum alone in it. Returns false if this server cannot be that
+    /// member, because it has lost data, or is a clone or a predecessor. The configuration has come with the credentials `theirs`.
+    fn may_have_activated(&self, next: &Configuration, theirs: Option<&Credentials>) -> bool {
+        let (me, epochs) = (self.options.me, self.epochs);
+        let is_displaced = self.credentials.clone().is_some_and(|mut own| {
+            theirs.into_iter().for_each(|theirs| own.roster.merge(&theirs.roster));
+            own.is_displaced(me)
+        });
+        let has_change = epochs.last.max(Zxid::new(epochs.current, 0)) >= next.version();
+        // An operator who restores the only voter also lists it as such.
+        epochs.current > 0 && (has_change && !is_displaced || self.membership.ensemble().is_quorum_alone(me))
     }
 
     /// Adopts what a voter with the same edited members knows of the list that they replace. This member may have stored an older one

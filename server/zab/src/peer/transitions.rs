@@ -181,7 +181,7 @@ impl Peer {
             return;
         }
         let (is_voter, version) = (self.membership.is_voter(from), self.membership.version());
-        self.learn_configuration(now, from, notification.config, out);
+        self.learn_configuration(now, from, annex.credentials.as_ref(), notification.config, out);
         if let Some(credentials) = &annex.credentials {
             // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs its roster.
             if is_voter || self.membership.version() > version {
