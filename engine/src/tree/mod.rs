@@ -212,6 +212,11 @@ impl Tree {
         self.nodes.bytes()
     }
 
+    /// The memory of the buffers that keep the names of listed directories together.
+    pub fn name_cache_bytes(&self) -> usize {
+        self.nodes.name_cache_bytes()
+    }
+
     /// The size in bytes of an uncompressed snapshot of the nodes.
     pub fn snapshot_bytes(&self) -> u64 {
         self.bytes() + self.len() as u64 * RECORD_OVERHEAD

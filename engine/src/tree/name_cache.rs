@@ -12,7 +12,7 @@ use super::node::RareId;
 use crate::chunk::CacheLines;
 use corral_proto::jute::{Decoder, buffer_len, put_buffer};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering::Relaxed};
 
 /// Fewer children are walked each time.
 const CHILDREN_MIN: usize = 8;
@@ -73,9 +73,15 @@ type Page = Box<[OnceLock<Names>; PAGE]>;
 #[derive(Debug, Default)]
 pub(super) struct NameCache {
     pages: Vec<OnceLock<Page>>,
+    /// The size of all buffers.
+    bytes: AtomicUsize,
 }
 
 impl NameCache {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
     /// Makes it possible to fill the entry of a new parent.
     pub(super) fn reserve(&mut self, RareId(parent): RareId) {
         self.pages.resize_with(self.pages.len().max(parent as usize / PAGE + 1), OnceLock::new);
@@ -106,7 +112,10 @@ impl NameCache {
     pub(super) fn fill(&self, RareId(parent): RareId, count: usize, encoded: &[u8]) {
         if count >= CHILDREN_MIN && encoded.len() <= BYTES_MAX {
             let page = self.pages[parent as usize / PAGE].get_or_init(|| Box::new([const { OnceLock::new() }; PAGE]));
-            page[parent as usize % PAGE].get_or_init(|| Names::new(0, encoded));
+            page[parent as usize % PAGE].get_or_init(|| {
+                self.bytes.fetch_add(encoded.len(), Relaxed);
+                Names::new(0, encoded)
+            });
         }
     }
 
@@ -124,6 +133,7 @@ impl NameCache {
         let page = &mut self.pages[parent as usize / PAGE];
         let Some(entries) = page.get_mut() else { return };
         let Some(names) = entries[parent as usize % PAGE].get_mut() else { return };
+        *self.bytes.get_mut() -= names.buffer.len();
         update(names);
         *names.unread_updates.get_mut() += 1;
         let has_good_size = (names.buffer.len() / 2..=BYTES_MAX).contains(&names.encoded().len());
@@ -132,6 +142,8 @@ impl NameCache {
             if entries.iter().all(|entry| entry.get().is_none()) {
                 page.take();
             }
+        } else {
+            *self.bytes.get_mut() += names.buffer.len();
         }
     }
 }
@@ -159,6 +171,8 @@ mod tests {
         assert_eq!(tree.children(id, &mut listed), tree.num_children(id) as u32);
         tree.nodes.children(id).for_each(|child| put_string(&mut walked, tree.nodes.name(child)));
         assert_eq!(listed, walked);
+        let cached = tree.cached_children(id).map_or(0, |_| walked.len() - 1);
+        assert!((cached..=2 * cached + 1).contains(&tree.name_cache_bytes()));
         is_cached
     }
 

@@ -116,6 +116,10 @@ impl Nodes {
         std::iter::successors(exists(self.rare(id).first_child), move |id| exists(self.get(*id).next_sibling))
     }
 
+    pub(super) fn name_cache_bytes(&self) -> usize {
+        self.names.bytes()
+    }
+
     /// The encoded names of the node's children, if they are cached.
     pub(super) fn cached_names(&self, id: NodeId) -> Option<&[u8]> {
         self.names.get(self.get(id).extra.rare())

@@ -157,6 +157,10 @@ pub struct ReplicaReport {
     pub digest_mismatches: u64,
     /// Reports of two live processes with one server id.
     pub duplicate_ids: u64,
+    /// The memory of the cached names of listed directories.
+    pub name_cache_bytes: usize,
+    /// The handshakes of clients that are ahead of this leader.
+    pub handshakes_awaiting_commit: usize,
     /// The tree's digests after some of the newest txns, oldest first.
     pub digests: Vec<(Zxid, TreeDigest)>,
     /// Counters of the log.

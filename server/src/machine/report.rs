@@ -66,6 +66,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             synchronized: figures.synchronized,
             pending_syncs: self.replica.pending_syncs(),
             duplicate_ids: self.replica.peer().duplicates(),
+            name_cache_bytes: tree.name_cache_bytes(),
+            handshakes_awaiting_commit: self.replica.handshakes_awaiting_commit(),
             digest_mismatches: tree.differences(),
             digests: tree.past_digests().collect(),
             log: log.counters(),

@@ -28,6 +28,14 @@ impl Replica {
         }
     }
 
+    /// The number of handshakes that wait.
+    pub(crate) fn handshakes_awaiting_commit(&self) -> usize {
+        match &self.role {
+            Role::Leading(leading) => leading.handshakes.len(),
+            _ => 0,
+        }
+    }
+
     /// Resumes the handshakes whose transaction is in the tree now.
     pub(super) fn resume_handshakes(&mut self, tree: &Tree) {
         let Role::Leading(leading) = &mut self.role else { return };

@@ -409,9 +409,10 @@ impl Election {
                 None
             }
             PeerState::Following | PeerState::Leading => {
-let elected = self.join(from, ballot, out);
-self.reconsider(now, ballot, out);
-elected }
+                let elected = self.join(from, ballot, out);
+                self.reconsider(now, ballot, out);
+                elected
+            }
             PeerState::Observing => None,
         }
     }

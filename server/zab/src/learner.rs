@@ -340,10 +340,10 @@ impl Learner {
                 self.history_end = self.logged();
                 self.acknowledge_history(out);
             }
+            // A Corral leader waits for the `ACK` of `NEWLEADER`, so this one has no `SERVE_FROM`.
             (Phase::Flushing | Phase::Verifying, PacketKind::UpToDate) => self.is_up_to_date = true,
             (Phase::Waiting, PacketKind::UpToDate) => {
-                self.serves_from =
-                    message.field(SERVE_FROM).and_then(|hex| i64::from_str_radix(hex, 16).ok()).map(Zxid);
+                self.serves_from = message.number(SERVE_FROM).map(|zxid| Zxid(zxid as i64));
                 self.begin_broadcast(out);
             }
             (Phase::Broadcast, PacketKind::Ping | PacketKind::Revalidate | PacketKind::Sync) => {

@@ -46,8 +46,11 @@ pub enum Extension {
 /// The field in a follower's `ACK` of an epoch that asks the leader for its acknowledgements ([`crate::Peer::enable_early_commit`]).
 pub(crate) const EARLY_COMMIT: &str = "corral-early-commit";
 
-/// The field in `UPTODATE` with a proposal that a follower may have committed early. The learner serves only once it has applied that.
+/// The field with a proposal that a follower may have committed early. After `UPTODATE`, the learner serves only once it has applied that.
 pub(crate) const SERVE_FROM: &str = "corral-serve-from";
+
+/// The field in a leader's `PING` with a newer stamp than [`Extension::Stamp`]. It counts once the learner has applied [`SERVE_FROM`].
+pub(crate) const HELD_STAMP: &str = "corral-held-stamp";
 
 impl Extension {
     fn scheme(self) -> &'static str {
@@ -89,7 +92,12 @@ impl Message {
 
     /// The same packet with one more extension.
     pub fn with_extension(self, extension: Extension, value: u64) -> Message {
-        self.with_field(extension.scheme(), &format!("{value:x}"))
+        self.with_number(extension.scheme(), value)
+    }
+
+    /// The same packet with one more numeric field.
+    pub(crate) fn with_number(self, name: &str, value: u64) -> Message {
+        self.with_field(name, &format!("{value:x}"))
     }
 
     /// The same packet with one more entry in its list of identities.
@@ -102,7 +110,12 @@ impl Message {
 
     /// The value of an extension. `None` if the sender has not added it.
     pub fn extension(&self, extension: Extension) -> Option<u64> {
-        u64::from_str_radix(self.field(extension.scheme())?, 16).ok()
+        self.number(extension.scheme())
+    }
+
+    /// The value that [`Message::with_number`] has added.
+    pub(crate) fn number(&self, name: &str) -> Option<u64> {
+        u64::from_str_radix(self.field(name)?, 16).ok()
     }
 
     /// The value that [`Message::with_field`] has added.

@@ -306,3 +306,26 @@ fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
     [observer, joiner].into_iter().for_each(|id| take(cluster, Step::Tick(id)));
     assert_eq!((serving(cluster), cluster.established.len()), ([true; 3], 1));
 }
+
+/// Regression: a stamp waited for the leader's commit, so leases lapsed if a round trip took more than half of `syncLimit`.
+#[test]
+fn early_commit_does_not_shorten_the_leases_on_slow_links() {
+    let (leader, options) = (ServerId(3), PeerOptions { sync_limit: 10, ..PeerOptions::new(ServerId(0), TICK) });
+    let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], options);
+    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
+    (1..=3).for_each(|id| take(cluster, Step::Start(ServerId(id), 9)));
+    cluster.stabilize(TICK * 4, |_, _| true, take);
+    // The packets that the followers have sent in each of the last seven ticks.
+    let mut delayed = std::collections::VecDeque::from(vec![vec![]; 7]);
+    for _ in 0..40 {
+        take(cluster, Step::Propose(leader));
+        cluster.stabilize(TICK, |_, step| !matches!(step, Step::Deliver(_, End::Master)), take);
+        let sent = cluster.links.iter().flat_map(|(id, link)| {
+            let earlier = delayed.iter().flatten().filter(|other| *other == id).count();
+            vec![*id; link.ends[End::Master as usize].inbox.len() - earlier]
+        });
+        delayed.push_back(sent.collect());
+        delayed.pop_front().into_iter().flatten().for_each(|link| take(cluster, Step::Deliver(link, End::Master)));
+        assert!(cluster.peers().all(|(_, peer)| peer.serves() && !peer.is_stale()));
+    }
+}

@@ -222,6 +222,12 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
         gauge("watch_count", "Watches of the clients of this server.", report.watches()),
         gauge("ephemerals_count", "Ephemeral nodes.", replica.ephemerals),
         gauge("approximate_data_size", "Bytes of all paths and data.", replica.bytes),
+        gauge("name_cache_bytes", "Bytes of the cached child names of listed directories.", replica.name_cache_bytes),
+        gauge(
+            "handshakes_awaiting_commit",
+            "Connecting clients that have seen a write that this leader has yet to commit.",
+            replica.handshakes_awaiting_commit,
+        ),
         gauge("global_sessions", "All sessions on a leader; otherwise those of its own clients.", replica.sessions),
         counter("connection_rejected", "Connections refused because of a connection limit.", report.refused()),
         gauge("connection_token_deficit", "Token deficit of the connection throttle.", replica.throttle.missing),

@@ -122,7 +122,7 @@ pub trait Port {
     /// Sends a write to the replica. The caller has checked for room.
     fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>);
     /// Asks to be told when the transaction that a new client has `seen` is applied. Returns false if this member has not even logged
-    /// it, or if there is no room.
+    /// it, or if the queue to the replica is full.
     fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) -> bool;
     /// Asks for a new session. The caller has checked for room.
     fn open_session(&mut self, tree: &Tree, conn: ConnId, timeout_ms: i32);

@@ -68,7 +68,7 @@ impl Leadership {
 
     /// The `UPTODATE` for a learner that joins an established epoch.
     pub(super) fn up_to_date(&self) -> Message {
-        self.possibly_committed().map_or(UP_TO_DATE, |zxid| UP_TO_DATE.with_field(SERVE_FROM, &format!("{:x}", zxid.0)))
+        self.possibly_committed().map_or(UP_TO_DATE, |zxid| UP_TO_DATE.with_number(SERVE_FROM, zxid.0 as u64))
     }
 
     /// Synchronizes a learner that has promised the epoch, unless that could undo an early commit.

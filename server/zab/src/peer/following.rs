@@ -14,7 +14,7 @@ use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::leadership::LinkId;
 use crate::learner::{Learner, LearnerAction};
-use crate::message::{Extension, Message};
+use crate::message::{Extension, HELD_STAMP, Message, SERVE_FROM};
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
 use corral_proto::peer::PacketKind;
@@ -185,6 +185,9 @@ impl Peer {
             {
                 let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
                 following.lease.renew(following.learner.committed(), returned.unwrap_or(now), now);
+                if let Some((proposal, us)) = ping.number(SERVE_FROM).zip(ping.number(HELD_STAMP)) {
+                    following.lease.renew_after(Zxid(proposal as i64), Duration::from_micros(us).min(now));
+                }
                 following.lease.advance(following.learner.applicable());
                 following.next_heartbeat = returned.map(|_| now + half_tick(self.options.tick));
                 following.heartbeat(ping.zxid, now, out);
@@ -336,7 +339,7 @@ impl Peer {
                 Probe::StaleLearnerKeepsItsLink.hit();
                 tracing::warn!(
                     "this server serves no clients until it has caught up: its tree may be more than syncLimit ticks behind the leader's, \
-                     because the link or the synchronization was slow"
+                     because the link or the synchronization was slow, or the leader cannot commit"
                 );
                 out.push(Action::Transition(Transition::Stale));
             }

@@ -133,6 +133,8 @@ impl Peer {
                  nothing for syncLimit ticks. Wait for it, or start the missing voters"
             );
             out.push(Action::Transition(Transition::Stale));
+        } else if was_stale && !self.is_stale() && self.leadership().is_some() {
+            tracing::info!("this leader has heard from a quorum, and serves clients again");
         }
         if is_due {
             self.review_admissions(now, out);

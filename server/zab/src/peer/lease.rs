@@ -8,12 +8,12 @@
 //! A learner whose pings are old when they arrive has a slow link. It keeps the link, because a new synchronization would need the
 //! same bandwidth, and serves again when it has caught up. One that cannot even apply what has arrived is *stalled*, and leaves.
 //!
-//! **Invariant**: while the lease holds, the tree has every transaction that the leader had committed one term ago.
+//! **Invariant**: while the lease holds, the tree has every transaction that any member of this epoch had committed one term ago.
 //!
 //! **Not here**: what a member does after it has left its leader ([`super::transitions`]).
 
 use corral_proto::Zxid;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// A learner's lease. All times are on its own clock.
@@ -26,12 +26,20 @@ pub(super) struct Lease {
     applied_as_of: Duration,
     /// The next values of these two times. They count once the transaction beside them is applied.
     renewals: VecDeque<(Zxid, Duration, Duration)>,
+    /// Further values of `fresh_as_of`, which wait for proposals that a follower may have committed early.
+    conditional: BTreeMap<Zxid, Duration>,
 }
 
 impl Lease {
     /// A lease that lasts for `term` after each renewal. That is `syncLimit`, and a tick for a stamp's way to the leader and back.
     pub(super) fn new(term: Duration) -> Lease {
-        Lease { term, fresh_as_of: Duration::ZERO, applied_as_of: Duration::ZERO, renewals: VecDeque::new() }
+        Lease {
+            term,
+            fresh_as_of: Duration::ZERO,
+            applied_as_of: Duration::ZERO,
+            renewals: VecDeque::new(),
+            conditional: BTreeMap::new(),
+        }
     }
 
     /// The learner acknowledges `NEWLEADER`. The leader's reply travels behind everything that is committed by now.
@@ -50,8 +58,16 @@ impl Lease {
         self.renewals.push_back((committed, sent, now));
     }
 
+    /// At the time `sent`, no member had committed anything after `proposal`. The leader may never commit that, so waiting for it
+    /// does not make this learner stalled.
+    pub(super) fn renew_after(&mut self, proposal: Zxid, sent: Duration) {
+        self.conditional.insert(proposal, sent);
+    }
+
     /// Everything up to `applied` is committed and durable here.
     pub(super) fn advance(&mut self, applied: Zxid) {
+        let met = self.conditional.extract_if(..=applied, |_, _| true).map(|(_, sent)| sent);
+        self.fresh_as_of = met.fold(self.fresh_as_of, Duration::max);
         while let Some((_, sent, arrived)) = self.renewals.pop_front_if(|(committed, ..)| *committed <= applied) {
             self.fresh_as_of = self.fresh_as_of.max(sent);
             self.applied_as_of = arrived;

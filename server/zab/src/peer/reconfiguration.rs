@@ -14,8 +14,8 @@ use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
-use crate::roster::Credentials;
 use crate::reconfig::{self, Refusal};
+use crate::roster::Credentials;
 use corral_proto::request::ReconfigRequest;
 use corral_proto::{ErrorCode, ServerId, Zxid};
 use std::sync::Arc;
@@ -102,8 +102,8 @@ impl Peer {
         &mut self,
         now: Duration,
         from: ServerId,
- credentials: Option<&Credentials>,
- text: Option<&str>,
+        credentials: Option<&Credentials>,
+        text: Option<&str>,
         out: &mut Vec<Action>,
     ) {
         let is_newer = |text: &&str| {
@@ -118,7 +118,8 @@ impl Peer {
             Ok(next) => Arc::new(next),
             Err(error) => return tracing::warn!("the configuration in the vote of server {from} is ignored: {error}"),
         };
-        let would_usurp = next.ensemble().is_quorum_alone(self.options.me) && !self.may_have_activated(&next, credentials);
+        let would_usurp =
+            next.ensemble().is_quorum_alone(self.options.me) && !self.may_have_activated(&next, credentials);
         if would_usurp && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
             return tracing::warn!(
                 "configuration {:x} in the vote of server {from} is ignored: it makes this server a quorum by itself, but this server \

@@ -16,7 +16,7 @@ use super::{LogState, PeerOptions};
 use crate::admission::Admission;
 use crate::coverage::Probe;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
-use crate::message::{Extension, Message};
+use crate::message::{Extension, HELD_STAMP, Message, SERVE_FROM};
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -74,8 +74,21 @@ struct LinkTimeouts {
     has_taken_all: bool,
     /// The newest stamp of its clock, which pings return to it ([`super::lease`]).
     stamp: Option<u64>,
-    /// Newer stamps. Each is returned once the leader has committed what a follower may have committed early when it arrived.
+    /// Newer stamps, by what a follower may have committed early when they arrived. Until the leader has committed that, a ping returns
+    /// the stamp only with that condition, in fields that earlier releases ignore.
     held_stamps: BTreeMap<Zxid, u64>,
+}
+
+impl LinkTimeouts {
+    fn add_stamps(&self, mut ping: Message) -> Message {
+        if let Some(stamp) = self.stamp {
+            ping = ping.with_extension(Extension::Stamp, stamp);
+        }
+        match self.held_stamps.last_key_value() {
+            Some((zxid, stamp)) => ping.with_number(HELD_STAMP, *stamp).with_number(SERVE_FROM, zxid.0 as u64),
+            None => ping,
+        }
+    }
 }
 
 impl LearnerTimeouts {
@@ -271,11 +284,10 @@ impl LearnerTimeouts {
             out.extend(why.map(|why| LeaderAction::Drop(*link, why.to_owned())));
         }
         for link in leadership.served() {
-            let stamp = self.links.get(&link).and_then(|watched| watched.stamp);
             let ping = Message::about(PacketKind::Ping, proposed);
             out.push(LeaderAction::Send(
                 link,
-                stamp.map_or(ping.clone(), |stamp| ping.with_extension(Extension::Stamp, stamp)),
+                self.links.get(&link).map_or(ping.clone(), |watched| watched.add_stamps(ping)),
             ));
         }
         if self.beats.is_multiple_of(2) && leader.is_some() && leadership.is_established() {
