@@ -9,11 +9,12 @@
 //! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
 //! - `clients`: client connections, the order of their requests, and their watches;
 //! - `replica`: one member of the ensemble: it votes, orders, logs, applies and replies;
-//! - [`config`], `image`: the configuration, and its translation from the variables of ZooKeeper's container images;
+//! - [`config`]: the configuration;
 //! - `admin`: metrics, four-letter words and the admin server's pages;
 //! - `machine`: the order in which a core does all of this in one event-loop iteration;
 //! - `progress`, `conversion`: the import and export of Apache ZooKeeper's data, with progress messages;
-//! - [`process`]: threads, sockets, directories, startup.
+//! - [`process`]: threads, sockets, directories, startup;
+//! - `container`: the container image's entry point and health checks.
 //!
 //! All modules up to `machine` are free of clocks, sockets and threads, and access files only through the
 //! engine. The clippy configuration enforces this.
@@ -50,8 +51,6 @@ pub mod stages;
 
 pub mod config;
 
-mod image;
-
 #[doc(hidden)]
 pub mod admin;
 
@@ -64,3 +63,6 @@ mod progress;
 pub mod conversion;
 
 pub mod process;
+
+#[doc(hidden)]
+pub mod container;

@@ -10,7 +10,7 @@
 use clap::{CommandFactory, Parser};
 use corral_engine::disk::durability::Durability;
 use corral_server::config::{self, Defaults};
-use corral_server::process::container::{self, Launch};
+use corral_server::container::{self, Launch};
 use corral_server::process::logging::{Logger, LoggingOptions, warn_of_settings};
 use corral_server::process::start::{StartError, start};
 use corral_server::process::{host_defaults, manuals, security, usage};

@@ -17,7 +17,6 @@
 //! | `admin` | the HTTP admin server |
 //! | `core` | the event loop of a core |
 //! | `security`, `server`, `banner`, `start`, `embedded` | startup and shutdown |
-//! | `container` | the container image's entry point and health checks |
 //!
 //! | thread | writes | reads |
 //! |---|---|---|
@@ -82,9 +81,7 @@ pub mod start;
 
 pub mod embedded;
 
-#[doc(hidden)]
-pub mod container;
-
+pub(crate) use host::spawn;
 pub use server::Server;
 // These are shared with the workspace's binaries. `manuals` generates man pages and shell completions, `usage` prints help text
 // and command-line errors, and `variables` returns the environment variables. `logins` loads the server's SASL (JAAS) settings for

@@ -24,7 +24,7 @@ pub(super) const DRAIN: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// One line for the operator.
-pub(super) fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
+pub(crate) fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
     std::thread::Builder::new().name(name.to_owned()).spawn(body).map_err(|error| {
         format!("cannot start the thread {name}: {error}; raise the thread limit (ulimit -u, pids.max, TasksMax)")
     })

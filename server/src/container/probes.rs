@@ -5,10 +5,10 @@
 
 #![expect(clippy::disallowed_methods, reason = "a check waits for a server")]
 
+use super::layouts::plan::Properties;
 use super::runtime_dir::{REVERTED, RuntimeDir};
 use crate::config::{self, Config, Environment};
-use crate::image::plan::Properties;
-use crate::process::auth::client_security::{client_security, client_security_in};
+use crate::process::client_security::{client_security, client_security_in};
 use corral_net::client::{endpoints, four_letter_word};
 use corral_net::{ClientSecurity, Endpoint};
 use corral_zab::server_spec;

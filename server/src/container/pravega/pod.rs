@@ -3,7 +3,7 @@
 //! The first pod starts as an ensemble of one. Each further pod adds itself as an observer, becomes a voter in its readiness probe,
 //! and removes itself before it stops if the ensemble was scaled down.
 //!
-//! **Not here**: the files and the requests ([`crate::process`]).
+//! **Not here**: the files and the requests ([`super`]).
 
 use corral_proto::ServerId;
 use corral_zab::Configuration;

@@ -1,18 +1,22 @@
 //! The files and requests of the scripts that Pravega's operator runs in its pods. The paths are those of the operator's own image,
 //! so that either image starts on the other's volume.
 //!
-//! **Not here**: the decisions ([`crate::image::pravega`]).
+//! **Not here**: the decisions ([`pod`]).
+
+mod pod;
+
+pub(super) use pod::Script;
 
 use super::probes::{TIMEOUT, any, is_reverted, local_server, resolve, retry};
 use super::runtime_dir::{hostname, write_durably};
 use crate::config::text;
-use crate::image::pravega::{Pod, Promotion, merged_config};
 use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
 use corral_net::{ClientSecurity, Endpoint};
 use corral_proto::ErrorCode;
 use corral_proto::request::{PathWatch, ReconfigRequest, Request};
 use corral_proto::response::Response;
 use corral_zab::Configuration;
+use pod::{Pod, Promotion, merged_config};
 use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::time::Duration;

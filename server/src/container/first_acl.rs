@@ -3,10 +3,10 @@
 //! **Invariants**: a file in the data directory stands for the pending work, so a restart continues it. An ACL that was ever changed
 //! is left alone, so a server 1 that has lost its disk does not reset it.
 
+use super::layouts::plan::FirstAcl;
 use super::probes::{TIMEOUT, local_server, retry};
 use super::runtime_dir::{RuntimeDir, jaas_flag};
-use crate::image::plan::FirstAcl;
-use crate::process::host::spawn;
+use crate::process::spawn;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::ErrorCode;
 use corral_proto::acl::{Acl, AclList, encode_acls, perms};

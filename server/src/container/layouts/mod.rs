@@ -1,20 +1,17 @@
 //! The conventions of ZooKeeper's container images: translates their variables and directories into a [`Plan`] for the server.
 //!
-//! `command` interprets the command line, `detect` chooses the [`Layout`], and `official`, `bitnami` and `confluent` translate
-//! the variables of one image each. `pravega` has the decisions of that operator's scripts.
+//! `detect` chooses the [`Layout`], and `official`, `bitnami` and `confluent` translate the variables of one image each.
 //!
 //! **Invariants**: no I/O except through [`Container`]. Each variable of these images that is set has an effect, or is named in
 //! a warning. No message has the value of a password.
 //!
-//! **Not here**: writing the files and running the commands ([`crate::process`]), checking the values ([`crate::config`]).
+//! **Not here**: writing the files and running the commands ([`super`]), checking the values ([`crate::config`]).
 
 pub(crate) mod bitnami;
-pub(crate) mod command;
 mod confluent;
 mod detect;
 mod official;
 pub(crate) mod plan;
-pub(crate) mod pravega;
 #[cfg(test)]
 mod tests;
 mod variables;

@@ -2,7 +2,7 @@
 //!
 //! `server/packaging/image-tree` creates the links. Under any other name, the program is the ordinary server.
 
-use super::plan::Layout;
+use super::layouts::plan::Layout;
 use super::pravega::Script;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -5,20 +5,22 @@
 //! **Invariant**: it writes only into the data directory and the `runtime_dir`, so it works with any uid and a read-only root file
 //! system.
 //!
-//! **Not here**: what the commands and variables mean (`crate::image`).
+//! The decisions do no I/O: `command` interprets the command line, and `layouts` the variables.
 
+mod command;
 mod first_acl;
+mod layouts;
 mod pravega;
 mod probes;
 mod runtime_dir;
 
-use super::host::logging::warn_of_settings;
-use super::host::variables;
 use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
-use crate::image::command::{self, Command};
-use crate::image::plan::{Container, FirstAcl, Layout, MyId, Plan, Properties, Source};
-use crate::image::pravega::Script;
-use crate::image::{self, bitnami};
+use crate::process::logging::warn_of_settings;
+use crate::process::variables;
+use command::Command;
+use layouts::bitnami;
+use layouts::plan::{Container, FirstAcl, Layout, MyId, Plan, Properties, Source};
+use pravega::Script;
 use runtime_dir::{RuntimeDir, write_durably};
 use std::ffi::OsString;
 use std::ops::ControlFlow;
@@ -88,12 +90,12 @@ fn run(command: Command, environment: Environment) -> Result<Option<Launch>, Fai
     let finished = |result: Result<(), String>| result.map(|()| None).map_err(|why| Failure(1, why));
     match command {
         Command::Serve(layout, arguments) => {
-            let plan = image::translate(&environment, &RealContainer, layout).map_err(invalid)?;
+            let plan = layouts::translate(&environment, &RealContainer, layout).map_err(invalid)?;
             Launch::planned(plan, arguments, environment).map(Some)
         }
         Command::ServeConfigured(arguments) => Launch::configured(arguments, environment).map(Some),
         Command::ServeAsKafka(arguments) => {
-            Launch::configured(arguments, image::with_kafka_flags(environment)).map(Some)
+            Launch::configured(arguments, layouts::with_kafka_flags(environment)).map(Some)
         }
         // A configuration file as the first argument of the entry point.
         Command::Execute(file, rest) if fs::metadata(&file).is_ok_and(|it| it.is_file() && !is_program(&file, &it)) => {
@@ -141,8 +143,8 @@ impl Launch {
         environment.entry(IMAGE_VARIABLE.into()).or_default();
         Ok(Launch {
             arguments: arguments.into_iter().map(OsString::from).collect(),
-            warnings: image::ignored_variables(&environment, &RealContainer),
-            reverts: image::asks_to_revert(&environment).map_err(invalid)?,
+            warnings: layouts::ignored_variables(&environment, &RealContainer),
+            reverts: layouts::asks_to_revert(&environment).map_err(invalid)?,
             runtime_dir: RuntimeDir::create().ok().inspect(RuntimeDir::forget_last_run),
             environment,
             ..Launch::default()
@@ -189,11 +191,11 @@ impl Launch {
 
     /// Applies the image's defaults to the configuration, and tells the health checks where the server will listen.
     pub fn prepare(&self, config: &mut Config) {
-        let mut digests = config.settings.iter().rev().filter(|setting| setting.key == image::SUPER_DIGEST);
-        if let Some(last) = digests.next().filter(|_| self.environment.contains_key(image::SUPER_PASSWORD))
+        let mut digests = config.settings.iter().rev().filter(|setting| setting.key == layouts::SUPER_DIGEST);
+        if let Some(last) = digests.next().filter(|_| self.environment.contains_key(layouts::SUPER_PASSWORD))
             && digests.any(|other| other.value != last.value)
         {
-            let (key, variable) = (image::SUPER_DIGEST, image::SUPER_PASSWORD);
+            let (key, variable) = (layouts::SUPER_DIGEST, layouts::SUPER_PASSWORD);
             warn_of_settings(&[format!("{key} has no effect, because {variable} replaces it; remove one of the two")]);
         }
         let is_set = |key| config.settings.iter().any(|setting| setting.key == key);
