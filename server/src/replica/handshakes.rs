@@ -29,7 +29,7 @@ impl Replica {
     }
 
     /// The number of handshakes that wait.
-    pub(crate) fn handshakes_awaiting_commit(&self) -> usize {
+    pub fn handshakes_awaiting_commit(&self) -> usize {
         match &self.role {
             Role::Leading(leading) => leading.handshakes.len(),
             _ => 0,

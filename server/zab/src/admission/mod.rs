@@ -87,8 +87,12 @@ impl Context<'_> {
     /// Returns true if every quorum in which `id` may take part has another voter for which `has` is true. An id that is a quorum by
     /// itself cannot be fenced. An observer may be promoted, so it is fenced in the present quorums.
     fn fences(&self, id: ServerId, has: impl Fn(ServerId) -> bool) -> bool {
-        // Before the epoch is established, the old holder may have activated a pending change, and be leading alone.
-        let is_exempt = self.leadership.is_established() || self.membership.ensemble().is_quorum_alone(id);
+        let is_exempt = match self.membership.ensemble().is_quorum_alone(id) {
+            // The new server must take part in an election first, in which it checks that it may be that member.
+            true => id == self.me || !self.leadership.is_established(),
+            // In an earlier epoch, the old holder may have activated the pending change, and it may be leading alone.
+            false => self.leadership.is_established(),
+        };
         self.membership.configurations().map(|it| it.ensemble()).all(|voters| {
             self.membership.is_voter(id) && !voters.is_voter(id)
                 || is_exempt && voters.is_quorum_alone(id)
@@ -527,6 +531,14 @@ impl Admission {
                  or a quorum of {}, and none may be ahead of it. Start the missing servers, remove the lines of lost ones, or undo the edit",
                 list(context.membership.voters(), ", "),
                 list(before.voters().filter(|id| before.may_lead(*id)), ", ")
+            );
+            State::Waiting(first.clone(), None)
+        } else if let Some(sole) = unconfirmed
+            .filter(|id| is_due && context.membership.pending().is_some_and(|it| it.ensemble().is_quorum_alone(*id)))
+        {
+            tracing::warn!(
+                "server {id} at {address} is not admitted yet: a pending reconfiguration makes server {sole} a quorum by itself, and \
+                 its previous holder may have completed that. Start that host; if it is lost for good, return to static members"
             );
             State::Waiting(first.clone(), None)
         } else if let Some(unconfirmed) = unconfirmed.filter(|_| is_due) {

@@ -304,8 +304,9 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
     }
 }
 
-/// Three voters, of which the leader, server 3, has proposed to make `sole` the only one. The host [`RESTORED`] is an earlier clone of `sole`.
-fn shrinking_to(sole: i64) -> Cluster {
+/// Three voters, of which the leader, server 3, has proposed to make `sole` a quorum by itself, with or without weights. The host
+/// [`RESTORED`] is an earlier clone of `sole`.
+fn shrinking_to(sole: i64, by_weight: bool) -> Cluster {
     let options = PeerOptions { reconfig: Some(RECONFIG), ..PeerOptions::new(ServerId(0), TICK) };
     let mut cluster = Cluster::new(&[1, 2, 3], &[], &[], options);
     (1..=3).for_each(|id| cluster.identify(ServerId(id)));
@@ -314,26 +315,38 @@ fn shrinking_to(sole: i64) -> Cluster {
     cluster.duplicate(ServerId(sole), ServerId(RESTORED));
     cluster.member(ServerId(RESTORED)).disk = cluster.members[&ServerId(sole)].disk.clone();
     let observers = Vec::from_iter((1..=3).filter(|id| *id != sole));
-    cluster.reconfigure(ServerId(3), &configuration(&[sole], &observers), &mut Run::default()).unwrap();
+    let weighted = (1..=3).map(|id| (ServerId(id), Voter { weight: if id == sole { 3 } else { 1 }, group: Some(1) }));
+    let next = match by_weight {
+        true => Configuration::without_addresses(&Ensemble::new(weighted, []).unwrap()),
+        false => configuration(&[sole], &observers),
+    };
+    cluster.reconfigure(ServerId(3), &next, &mut Run::default()).unwrap();
     cluster
 }
 
 /// Regression: it learned the configuration from an observer, and led beside its original.
 #[test]
 fn a_clone_does_not_become_the_only_voter() {
-    let cluster = &mut shrinking_to(1);
-    assert_eq!(serving(cluster), 3);
-    crash(cluster, &[1]);
-    start(cluster, &[RESTORED]);
-    assert_eq!(serving(cluster), 0);
-    crash(cluster, &[RESTORED]);
-    start(cluster, &[1]);
-    assert_eq!(serving(cluster), 3);
+    for (by_weight, is_later_backup) in [(false, false), (true, false), (false, true), (true, true)] {
+        let cluster = &mut shrinking_to(1, by_weight);
+        assert_eq!(serving(cluster), 3);
+        crash(cluster, &[1]);
+        if is_later_backup {
+            let configured = cluster.members[&ServerId(RESTORED)].disk.membership.clone();
+            cluster.duplicate(ServerId(1), ServerId(RESTORED));
+            cluster.member(ServerId(RESTORED)).disk.membership = configured;
+        }
+        start(cluster, &[RESTORED]);
+        assert_eq!(serving(cluster), 0);
+        crash(cluster, &[RESTORED]);
+        start(cluster, &[1]);
+        assert_eq!(serving(cluster), 3);
+    }
 }
 
 #[test]
 fn an_id_is_not_transferred_while_its_holder_may_have_become_the_only_voter() {
-    let cluster = &mut shrinking_to(3);
+    let cluster = &mut shrinking_to(3, false);
     let is_pending = |cluster: &Cluster, _| cluster.configurations.last().unwrap().ensemble().voters().len() == 3;
     cluster.stabilize(TICK, is_pending, take);
     crash(cluster, &[1, 2]);

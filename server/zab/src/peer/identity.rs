@@ -119,8 +119,8 @@ impl Peer {
             .credentials
             .as_ref()
             .is_some_and(|own| Credentials::are_unrelated((me, own), (id, theirs), self.membership.ensemble()));
-        if is_unrelated && self.next_unrelated_report <= now {
-            self.next_unrelated_report = now + self.options.tick * REPORT_TICKS;
+        if is_unrelated && self.next_rejection_report <= now {
+            self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
             tracing::error!(
                 "server {id} at {address} is ignored: it has the data of another ensemble than this server. Find out which of \
                  the two has the wrong volume, move its data aside, and start it with the current members in its configuration file"

@@ -144,8 +144,8 @@ pub struct Peer {
     /// The driver has yet to take the credentials.
     has_new_credentials: bool,
     duplicates: u64,
-    /// A server of another ensemble is not reported before this time.
-    next_unrelated_report: Duration,
+    /// A rejected vote is not reported before this time.
+    next_rejection_report: Duration,
     election: Election,
     candidates: Candidates,
     epochs: MemberEpochs,
@@ -193,7 +193,7 @@ impl Peer {
             credentials: None,
             has_new_credentials: false,
             duplicates: 0,
-            next_unrelated_report: Duration::ZERO,
+            next_rejection_report: Duration::ZERO,
             election,
             candidates: Candidates::default(),
             epochs,

@@ -10,12 +10,14 @@
 
 use super::{Peer, Role};
 use crate::action::{Action, PeerPort};
+use crate::admission::REPORT_TICKS;
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
 use crate::reconfig::{self, Refusal};
 use crate::roster::Credentials;
+use corral_proto::peer::Notification;
 use corral_proto::request::ReconfigRequest;
 use corral_proto::{ErrorCode, ServerId, Zxid};
 use std::sync::Arc;
@@ -97,15 +99,15 @@ impl Peer {
     }
 
     /// Activates the configuration in a vote if it is newer, unless this peer has a leader that will tell it. An election starts
-    /// again if the members are others.
+    /// again if the members are others. Returns false if the vote must be ignored.
     pub(super) fn learn_configuration(
         &mut self,
         now: Duration,
         from: ServerId,
         credentials: Option<&Credentials>,
-        text: Option<&str>,
+        notification: &Notification<'_>,
         out: &mut Vec<Action>,
-    ) {
+    ) -> bool {
         let is_newer = |text: &&str| {
             Configuration::version_in(text).is_some_and(|version| {
                 version > self.membership.version() && version >= self.membership.version_floor()
@@ -113,19 +115,31 @@ impl Peer {
         };
         let is_open = matches!(self.role, Role::Looking) || self.leadership().is_some_and(|it| !it.is_established());
         let is_open = is_open && !mutation::is_on(Mutation::ConfigurationsInVotesAreIgnored);
-        let Some(text) = text.filter(|_| is_open && self.options.reconfig.is_some()).filter(is_newer) else { return };
+        let Some(text) = notification.config.filter(|_| is_open && self.options.reconfig.is_some()).filter(is_newer)
+        else {
+            return true;
+        };
         let next = match Configuration::parse(text) {
             Ok(next) => Arc::new(next),
-            Err(error) => return tracing::warn!("the configuration in the vote of server {from} is ignored: {error}"),
+            Err(error) => {
+                tracing::warn!("the configuration in the vote of server {from} is ignored: {error}");
+                return true;
+            }
         };
-        let would_usurp =
-            next.ensemble().is_quorum_alone(self.options.me) && !self.may_have_activated(&next, credentials);
+        let would_usurp = next.ensemble().is_quorum_alone(self.options.me)
+            && !self.may_have_activated(&next, notification.vote.epoch, credentials);
         if would_usurp && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
-            return tracing::warn!(
-                "configuration {:x} in the vote of server {from} is ignored: it makes this server a quorum by itself, but this server \
-                 has no data from that configuration. Stop it if it was replaced or is a copy; otherwise restore its data",
-                next.version().0
-            );
+            if self.next_rejection_report <= now {
+                self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
+                tracing::warn!(
+                    "configuration {:x} in the vote of server {from} is ignored: it makes this server a quorum by itself, but this server \
+                     has no data from that configuration. Stop it if it was replaced or is a copy; otherwise restore its data, and put \
+                     that configuration into its configuration file",
+                    next.version().0
+                );
+            }
+            // With weights, it would elect another voter, and get the configuration from that leader.
+            return self.membership.ensemble().is_quorum_alone(self.options.me);
         }
         Probe::ConfigurationFromVote.hit();
         let restarts = !next.has_same_members(self.membership.committed()) || !matches!(self.role, Role::Looking);
@@ -133,17 +147,19 @@ impl Peer {
         if restarts {
             self.start_election(now, &format!("server {from} has a newer configuration"), out);
         }
+        true
     }
 
     /// No configuration becomes active without a member that is a quorum alone in it. Returns false if this server cannot be that
-    /// member, because it has lost data, or is a clone or a predecessor. The configuration has come with the credentials `theirs`.
-    fn may_have_activated(&self, next: &Configuration, theirs: Option<&Credentials>) -> bool {
+    /// member, because it has lost data, or is a clone or a predecessor. The configuration has come in a vote with this `epoch`.
+    fn may_have_activated(&self, next: &Configuration, epoch: i64, theirs: Option<&Credentials>) -> bool {
         let (me, epochs) = (self.options.me, self.epochs);
         let is_displaced = self.credentials.clone().is_some_and(|mut own| {
             theirs.into_iter().for_each(|theirs| own.roster.merge(&theirs.roster));
-            own.is_displaced(me)
+            own.roster.excludes(me, own.incarnation)
         });
-        let has_change = epochs.last.max(Zxid::new(epochs.current, 0)) >= next.version();
+        let has_change =
+            epochs.last.max(Zxid::new(epochs.current, 0)) >= next.version() && i64::from(epochs.accepted) >= epoch;
         // An operator who restores the only voter also lists it as such.
         epochs.current > 0 && (has_change && !is_displaced || self.membership.ensemble().is_quorum_alone(me))
     }

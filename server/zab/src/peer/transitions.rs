@@ -181,7 +181,9 @@ impl Peer {
             return;
         }
         let (is_voter, version) = (self.membership.is_voter(from), self.membership.version());
-        self.learn_configuration(now, from, annex.credentials.as_ref(), notification.config, out);
+        if !self.learn_configuration(now, from, annex.credentials.as_ref(), notification, out) {
+            return;
+        }
         if let Some(credentials) = &annex.credentials {
             // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs its roster.
             if is_voter || self.membership.version() > version {
