@@ -488,6 +488,8 @@ impl Sequencer {
         match self.existing(tree, context.identities, request.path, perms::READ) {
             Ok(node) if check_version(node.stat.version, request.version).is_ok() => return Err(ErrorCode::NodeExists),
             Ok(_) | Err(ErrorCode::NoNode) => SubTxns::push(parts, &NO_CHANGE),
+            // Only the version needs the permission.
+            Err(ErrorCode::NoAuth) if request.version == -1 => return Err(ErrorCode::NodeExists),
             Err(error) => return Err(error),
         }
         Ok(())
@@ -506,12 +508,18 @@ impl Sequencer {
         match self.create(tree, context, OpCode::Create, request, NO_TTL) {
             Ok(creation) => SubTxns::push(parts, &creation.txn()),
             Err(ErrorCode::NodeExists) => SubTxns::push(parts, &NO_CHANGE),
+            // ClickHouse sends this for every ancestor of its root path, which it would not touch otherwise. `exists` reveals as much.
+            Err(ErrorCode::NoAuth)
+                if self.outstanding.get(tree, request.path).is_some() && path::is_valid(request.path) =>
+            {
+                SubTxns::push(parts, &NO_CHANGE)
+            }
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    /// Returns the number of deleted nodes. As with Keeper, the client needs DELETE on the parent and on each of them.
+    /// Returns the number of deleted nodes. As with single deletions, the client needs DELETE on the parent of each.
     fn remove_recursive(
         &mut self,
         tree: &Tree,

@@ -51,7 +51,7 @@ fn spend(left: &mut usize, amount: usize) -> Result<(), ErrorCode> {
 /// The paths of `root` and all its descendants, in which each node precedes its children. Empty if `root` does not exist.
 ///
 /// # Errors
-/// The error of `authorize` for one of the nodes, or [`TOO_LARGE`] if there are more than `limit` or the budget is exhausted.
+/// The error of `authorize` for a node with children, or [`TOO_LARGE`] if there are more than `limit` or the budget is exhausted.
 pub(super) fn collect(
     (tree, outstanding): (&Tree, &Outstanding),
     root: &str,
@@ -65,7 +65,9 @@ pub(super) fn collect(
         spend(&mut budget.work, LOOKUP_COST + path.len())?;
         let Some(node) = outstanding.get(tree, &path).filter(|_| !found.contains(&path)) else { return Ok(()) };
         budget.spend_on_acl(&node)?;
-        authorize(&node)?;
+        if node.num_children > 0 {
+            authorize(&node)?;
+        }
         // Children count as soon as their parent is found, so that a wide subtree fails before it is listed.
         spend(&mut nodes_left, usize::from(found.is_empty()) + node.num_children as usize)?;
         spend(&mut budget.txn_bytes, DELETE_LEN + path.len())?;

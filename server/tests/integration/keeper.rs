@@ -106,19 +106,39 @@ fn extended_reads_set_watches_and_a_removal_fires_them_for_each_node() {
 }
 
 #[test]
-fn a_filter_needs_the_permission_to_read_each_child() {
+fn a_protected_child_passes_every_filter_and_does_not_prevent_a_removal() {
     let (_server, mut client, _dir) = start(&[]);
     client.multi(&[ensure("/a", 0), ensure("/a/secret", 0), ensure("/a/open", 0)]);
     let nobody =
         corral_proto::acl::encode_acls([Acl { perms: 31, scheme: Some("ip"), id: Some("10.0.0.1") }].into_iter());
     let acl = AclList::from_encoded(&nobody).unwrap();
     client.standard(Request::SetAcl(SetAclRequest { path: "/a/secret", acl, version: -1 }));
-    assert_eq!(client.single(watched(list(Persistent, "/a"))), "NoAuth");
+    assert_eq!(client.single(list(Persistent, "/a")), "[open secret] of 2");
     let reads = [list(Ephemeral, "/a"), list(All, "/a"), read(Exists, "/a/secret"), list(All, "/a/secret")];
-    assert_eq!(client.multi_read(&reads), "12 NoAuth, 12 [open secret] of 2, 3 NoAuth, 12 NoAuth");
-    assert_eq!(client.single(remove("/a", 9)), "NoAuth");
-    client.single(ensure("/a/more", 0));
-    assert_eq!(client.events, [""; 0]);
+    assert_eq!(client.multi_read(&reads), "12 [secret] of 2, 12 [open secret] of 2, 3 NoAuth, 12 NoAuth");
+    assert_eq!(client.single(remove("/a", 9)), "ok");
+}
+
+/// Regression: ClickHouse could not read a KeeperMap table of 80 MB.
+#[test]
+fn replies_above_64_mib_are_sent_one_at_a_time_and_are_bounded_by_the_tree() {
+    let (server, mut client, _dir) = start(&[]);
+    (0..3).for_each(|number| create(&mut server.client(), &format!("/{number}"), &[b'x'; 1_000_000]).unwrap());
+    let reads = |count| [vec![read(GetData, "/0"); count], vec![read(Exists, "/")]].concat();
+    let values = |reply: String| reply.len() / 1_000_000;
+    let request = (22, Batch::encode(&reads(69)));
+    let mut slow = KeeperClient::connect(server.address);
+    slow.send(&request);
+    eventually("the first reply is built", || (server.metric("zk_held_bytes") >= 69e6).then_some(()));
+    std::thread::scope(|scope| {
+        let second = scope.spawn(|| values(KeeperClient::connect(server.address).multi_read(&reads(69))));
+        eventually("the second request has arrived", || (server.metric("zk_outstanding_requests") > 0.0).then_some(()));
+        (0..3).for_each(|_| assert_eq!(values(client.multi_read(&reads(30))), 30));
+        assert!(!second.is_finished());
+        drop(slow);
+        assert_eq!(second.join().unwrap(), 69);
+    });
+    assert_eq!(client.multi_read(&reads(71)), "MarshallingError");
 }
 
 #[test]

@@ -6,6 +6,8 @@
 //! **Not here**: replication between ClickHouse servers, for which chdb has no port.
 
 use crate::replacement::{JVM_OPTIONS, SETTINGS, summary};
+use corral_proto::AclList;
+use corral_proto::request::{Request, SetAclRequest};
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, rounds};
 use corral_testkit::keeper::{KeeperClient, check_only_reads, check_writes, remove};
 use corral_testkit::suites::script;
@@ -141,6 +143,22 @@ fn a_table_above_the_request_limit_is_read_and_dropped() {
     assert_eq!(engine.sql("SELECT sum(v) FROM m"), "2000");
     engine.sql("DROP TABLE m SYNC");
     assert_eq!(get(&mut server.client(), "/maps/m/data"), None);
+}
+
+/// Regression: both worked with ZooKeeper, and failed with the extensions.
+#[test]
+fn a_table_of_80_mb_below_a_read_only_root_is_created_and_read() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["jute.maxbuffer=12000000"]);
+    let mut client = server.client();
+    create(&mut client, "/maps", b"").unwrap();
+    client.request(&Request::SetAcl(SetAclRequest { path: "/", acl: AclList::READ_ONLY, version: -1 })).unwrap();
+    let mut engine = Engine::start(&[server.address]);
+    engine.sql("CREATE TABLE m (k UInt64, v String) ENGINE = KeeperMap('/m') PRIMARY KEY k");
+    for thousand in 0..8 {
+        engine.sql(&format!("INSERT INTO m SELECT {thousand} * 1000 + number, repeat('x', 10000) FROM numbers(1000)"));
+    }
+    assert_eq!(engine.sql("SELECT sum(length(v)) FROM m SETTINGS max_threads = 1"), "80000000");
 }
 
 /// Member 1 runs Apache's server, and is first the leader's follower and then the leader. Member 4 observes through a follower.

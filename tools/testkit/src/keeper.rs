@@ -91,6 +91,12 @@ impl KeeperClient {
         xids.map_while(reply).collect()
     }
 
+    /// Sends a request, and does not read its reply.
+    pub fn send(&mut self, (op, body): &(i32, Vec<u8>)) {
+        let frame = [&RequestHeader { xid: Xid(0), op: *op }.to_vec()[..], body].concat();
+        self.raw.send([frame]).expect("the connection is open");
+    }
+
     /// Sends all requests at once, and describes their replies.
     pub fn pipeline(&mut self, requests: &[(i32, Vec<u8>)]) -> Vec<String> {
         let describe_reply = |error: &i32, body: &[u8], op: &i32| {

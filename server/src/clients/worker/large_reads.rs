@@ -1,9 +1,10 @@
 //! Bounds the memory of large multiRead and getEphemerals requests over all cores, with backpressure.
 //!
 //! A connection takes a [`Share`] of one budget before it receives a request above `jute.maxbuffer`, and of another before its reply
-//! grows beyond [`LARGE`]. Shares are granted in the order in which they were requested.
+//! grows beyond [`LARGE`]. Shares are granted in the order in which they were requested. Only one reply at a time may be
+//! *oversized*, and its share lasts until the client has read it or has timed out.
 //!
-//! **Invariants**: whoever has a share for a reply waits for no other, so there is no deadlock; a client that is slow to send or to
+//! **Invariants**: whoever has a share for a large reply waits for no other, so there is no deadlock; a client that is slow to send or to
 //! read loses its share after [`GRACE`] and counts as a busy connection, so it cannot block the others.
 //!
 //! **Not here**: executing the reads ([`super::long_reads`]).
@@ -29,11 +30,12 @@ const POLL: Duration = Duration::from_millis(1);
 /// The sizes of the shares of one budget, by their place in the queue.
 type Queue = Arc<Mutex<BTreeMap<u64, usize>>>;
 
-/// The two budgets. Clones share them.
+/// The budgets. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct ReadBudgets {
     requests: Queue,
     replies: Queue,
+    oversized: Queue,
 }
 
 /// A part of a budget, or a place in the queue for one, until it is dropped.
@@ -72,6 +74,7 @@ enum Use {
     /// The request has arrived, and is not answered yet.
     Executing,
     Sending,
+    SendingOversized,
 }
 
 struct Holder {
@@ -98,11 +101,18 @@ impl LargeReads {
         Share::request(&self.budgets.replies, BYTES_MAX)
     }
 
+    /// Asks for the right to build an oversized reply.
+    pub(super) fn request_oversized(&self) -> Share {
+        Share::request(&self.budgets.oversized, BYTES_MAX)
+    }
+
     /// The reply has these `bytes`, which its connection holds until they are sent.
     pub(super) fn sends(&mut self, slot: u32, mut share: Share, bytes: usize) {
         share.bytes = bytes;
         share.queue.lock().insert(share.place, bytes);
-        self.holders.push(Holder { slot, share, usage: Use::Sending, since: None, progress: None });
+        let usage =
+            if Arc::ptr_eq(&share.queue, &self.budgets.oversized) { Use::SendingOversized } else { Use::Sending };
+        self.holders.push(Holder { slot, share, usage, since: None, progress: None });
     }
 
     /// A request of this connection has been answered, so its oldest share for one is free.
@@ -158,11 +168,11 @@ impl Worker {
             let is_queued = matches!(conn.waiting.front(), Some(PendingRequest::Aside { .. }));
             match holder.usage {
                 Use::Executing if conn.waiting.is_empty() => false,
-                Use::Sending if !conn.has_unread_replies() => {
+                Use::Sending | Use::SendingOversized if !conn.has_unread_replies() => {
                     conn.out.shrink();
                     false
                 }
-                Use::Waiting => true,
+                Use::Waiting | Use::SendingOversized => true,
                 Use::Receiving | Use::Executing if is_queued => {
                     (holder.since, holder.progress) = (None, None);
                     true

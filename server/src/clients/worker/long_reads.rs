@@ -50,13 +50,19 @@ struct LongRead {
     query: Query,
     /// Its share of the budget for replies, once it is large.
     share: Option<Share>,
+    /// Its right to an oversized reply, once it needs that.
+    oversized: Option<Share>,
     /// How its last slice ended, and the zxid of the tree at that time.
     outcome: Option<(Result<Progress, ErrorCode>, Zxid)>,
 }
 
 impl LongRead {
+    fn has_share(&self) -> bool {
+        self.share.is_some() || self.oversized.is_some()
+    }
+
     fn can_continue(&self) -> bool {
-        self.share.as_ref().is_none_or(Share::is_granted)
+        self.share.iter().chain(&self.oversized).all(Share::is_granted)
     }
 }
 
@@ -77,12 +83,12 @@ impl LongReads {
     }
 
     pub(super) fn has_share(&self) -> bool {
-        self.queue.iter().any(|read| read.share.is_some())
+        self.queue.iter().any(LongRead::has_share)
     }
 
     /// Queues the request of a connection.
     pub(super) fn push(&mut self, slot: u32, query: Query) {
-        self.queue.push_back(LongRead { slot, query, share: None, outcome: None });
+        self.queue.push_back(LongRead { slot, query, share: None, oversized: None, outcome: None });
     }
 
     /// Drops the request of a connection that is gone.
@@ -92,7 +98,7 @@ impl LongReads {
 
     /// Takes note of a change of the tree.
     pub(super) fn note(&mut self, change: &Change) {
-        for (_, read) in self.queue.iter_mut().enumerate().take_while(|(at, read)| *at == 0 || read.share.is_some()) {
+        for (_, read) in self.queue.iter_mut().enumerate().take_while(|(at, read)| *at == 0 || read.has_share()) {
             match &mut read.query {
                 Query::Multi(multi) => multi.note(change),
                 Query::Ephemerals(scan) => scan.note(change),
@@ -123,6 +129,18 @@ impl Worker {
             }
             _ => Ok(Progress::Lost),
         };
+        if progress.is_err()
+            && let Query::Multi(multi) = &mut read.query
+            && read.oversized.is_none()
+            && multi.allow_oversized(tree.bytes())
+        {
+            if !read.oversized.insert(self.large_reads.request_oversized()).is_granted() {
+                // It may wait for a slow client, so it keeps no memory from the others.
+                multi.restart();
+                read.share = None;
+            }
+            return;
+        }
         read.outcome = (progress != Ok(Progress::Partial)).then(|| (progress, tree.last_applied()));
         if read.outcome.is_none() && read.query.bytes() > LARGE {
             read.share.get_or_insert_with(|| self.large_reads.request_reply());
@@ -133,9 +151,11 @@ impl Worker {
     /// and before the next [`Worker::deliver`].
     pub fn finish_long_read(&mut self, now: Duration) {
         let finished = self.long_reads.queue.pop_front_if(|read| read.outcome.is_some());
-        let Some(LongRead { slot, query, share, outcome: Some((progress, zxid)) }) = finished else { return };
+        let Some(LongRead { slot, query, share, oversized, outcome: Some((progress, zxid)) }) = finished else {
+            return;
+        };
         self.large_reads.answered(slot);
-        share.into_iter().for_each(|share| self.large_reads.sends(slot, share, query.bytes()));
+        oversized.or(share).into_iter().for_each(|share| self.large_reads.sends(slot, share, query.bytes()));
         let Some((xid, since)) = self.end_aside(slot) else { return };
         let header = ReplyHeader { xid, zxid, error: 0 };
         match progress {

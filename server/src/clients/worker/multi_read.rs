@@ -33,8 +33,10 @@ use std::ops::{Range, RangeInclusive};
 
 /// Upper bound in bytes for the data and names in the reply. A small request can name the same large node thousands of times.
 const BYTES_MAX: usize = 16 << 20;
-/// The same for a client of Keeper. It cannot know of a bound, and batches reads that it would otherwise send one by one.
+/// The same for a client of Keeper, until its reply [may be oversized](MultiRead::allow_oversized).
 const KEEPER_BYTES_MAX: usize = 64 << 20;
+/// The length of a frame is a signed 32-bit number, and includes the header and the stat of each result.
+const OVERSIZED_BYTES_MAX: usize = i32::MAX as usize - (16 << 20);
 /// The least work of checking the owner and the ACL of a child in a filtered list, in bytes.
 const FILTER_COST: usize = 32;
 /// The children that are listed between two checks of the slice's limit.
@@ -121,6 +123,7 @@ pub(super) struct MultiRead {
     listing: Option<Listing>,
     /// The sum of all payloads.
     payload: usize,
+    payload_max: usize,
     /// The number of reads in the current round, and how many of them have not begun.
     round: usize,
     left_in_round: usize,
@@ -156,6 +159,7 @@ impl MultiRead {
             valid: BTreeSet::new(),
             listing: None,
             payload: 0,
+            payload_max: if form == ReplyForm::Standard { BYTES_MAX } else { KEEPER_BYTES_MAX },
             round: reads.len(),
             left_in_round: reads.len(),
             scale: 1,
@@ -163,6 +167,15 @@ impl MultiRead {
             acl_changes: 0,
             reads,
         }
+    }
+
+    /// Lets the reply have all `tree_bytes`, because ClickHouse batches by rows what it would otherwise read one by one. Returns false for
+    /// ZooKeeper's multiRead.
+    pub(super) fn allow_oversized(&mut self, tree_bytes: u64) -> bool {
+        if self.form != ReplyForm::Standard {
+            self.payload_max = OVERSIZED_BYTES_MAX.min(KEEPER_BYTES_MAX + tree_bytes as usize);
+        }
+        self.form != ReplyForm::Standard
     }
 
     /// Discards all results.
@@ -199,7 +212,7 @@ impl MultiRead {
     /// Executes one slice.
     ///
     /// # Errors
-    /// The reply would exceed [`BYTES_MAX`] or [`KEEPER_BYTES_MAX`].
+    /// The reply would exceed its limit.
     pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
         let (zxid, acl_changes) = (view.tree.last_applied(), view.tree.acl_changes());
         if std::mem::replace(&mut self.acl_changes, acl_changes) != acl_changes {
@@ -208,7 +221,6 @@ impl MultiRead {
         if std::mem::replace(&mut self.zxid, zxid) != zxid {
             self.invalidate(QUOTA_KEY..=QUOTA_KEY);
         }
-        let bytes_max = if self.form == ReplyForm::Standard { BYTES_MAX } else { KEEPER_BYTES_MAX };
         let mut work = 0;
         while work < limits.bytes.saturating_mul(self.scale) {
             let before = self.payload;
@@ -221,7 +233,7 @@ impl MultiRead {
             } else {
                 break;
             }
-            if self.payload > bytes_max {
+            if self.payload > self.payload_max {
                 return Err(ErrorCode::MarshallingError);
             }
             work += LOOKUP_COST + self.payload.saturating_sub(before);
@@ -280,27 +292,17 @@ impl MultiRead {
         let Some(Listing { index, stat, count, cursor }) = &mut self.listing else { return Progress::Complete };
         let (read, step) = (&mut self.reads[*index], limits.children.min(CHILDREN_STEP));
         let progress = match cursor {
-            Cursor::All(children) => Ok(children.step(view.tree, step, &mut read.result)),
+            Cursor::All(children) => children.step(view.tree, step, &mut read.result),
             Cursor::Filtered(walk, filter) => filter_step(view, (walk, *filter), step, (count, &mut read.result), work),
         };
-        match progress {
-            Ok(Progress::Complete) => {
-                let names = std::mem::take(&mut read.result);
-                let response = read.list_response(StrList::from_encoded(*count, &names), *stat);
-                self.payload += names.len() - std::mem::replace(&mut read.payload, names.len());
-                read.result = read.encode(self.form, Ok(response));
-            }
-            Ok(progress) => {
-                self.payload += read.result.len() - std::mem::replace(&mut read.payload, read.result.len());
-                return progress;
-            }
-            Err(error) => {
-                self.payload -= std::mem::take(&mut read.payload);
-                (read.result, read.error) = (read.encode(self.form, Err(error)), Some(error));
-            }
+        self.payload += read.result.len() - std::mem::replace(&mut read.payload, read.result.len());
+        if progress == Progress::Complete {
+            let names = std::mem::take(&mut read.result);
+            let response = read.list_response(StrList::from_encoded(*count, &names), *stat);
+            read.result = read.encode(self.form, Ok(response));
+            self.listing = None;
         }
-        self.listing = None;
-        Progress::Complete
+        progress
     }
 
     /// Sets the watches of a complete request. The caller must hold the tree's lock since the last slice.
@@ -351,22 +353,22 @@ impl MultiRead {
 
 /// Examines at most `step` more children, and appends the names of those that pass the filter.
 ///
-/// # Errors
-/// The client may not read one of them. The filter would tell it whether that child is ephemeral.
+/// A child that the client may not read passes every filter, as it would with ZooKeeper. That reveals nothing about it.
 fn filter_step(
     view: &View<'_>,
     (walk, filter): (&mut ChildWalk, ListFilter),
     step: u32,
     (count, names): (&mut u32, &mut Vec<u8>),
     work: &mut usize,
-) -> Result<Progress, ErrorCode> {
+) -> Progress {
     let enough = names.len() + *work + STEP_BYTES;
     for _ in 0..step {
-        let Some((id, name)) = walk.next(view.tree) else { return Ok(Progress::Complete) };
+        let Some((id, name)) = walk.next(view.tree) else { return Progress::Complete };
         let acl = view.tree.acl(id);
         *work += FILTER_COST.max(acl.encoded().len());
-        view.access.check(view.who, acl, perms::READ)?;
-        if view.tree.persisted(id).owner.is_session() == (filter == ListFilter::Ephemeral) {
+        if view.access.check(view.who, acl, perms::READ).is_err()
+            || view.tree.persisted(id).owner.is_session() == (filter == ListFilter::Ephemeral)
+        {
             put_string(names, name);
             *count += 1;
         }
@@ -374,5 +376,5 @@ fn filter_step(
             break;
         }
     }
-    Ok(Progress::Partial)
+    Progress::Partial
 }

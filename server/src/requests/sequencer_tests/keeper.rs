@@ -34,10 +34,12 @@ fn operations_that_fail_or_change_nothing() {
             (absent("/old", 3), "[NodeExists]"),
             (absent("/old", -1), "[NodeExists]"),
             (absent("/blind", 7), "[NoAuth]"),
+            (absent("/blind", -1), "[NodeExists]"),
             (absent("/old/", -1), "[BadArguments]"),
             (ensure("/old", 0), "[check /]"),
             (ensure("/mine", 1), "[check /]"),
-            (ensure("/locked/kid", 0), "[NoAuth]"),
+            (ensure("/locked/kid", 0), "[check /]"),
+            (ensure("/locked/new", 0), "[NoAuth]"),
             (ensure("/missing/x", 0), "[NoNode]"),
             (ensure("/mine/x", 0), "[NoChildrenForEphemerals]"),
             (ensure("/new", 2), "[BadArguments]"),
@@ -48,7 +50,7 @@ fn operations_that_fail_or_change_nothing() {
             (remove("/old", 0), "[NotEmpty]"),
             (remove("/locked/kid", 9), "[NoAuth]"),
             (remove("/locked/missing", 9), "[NoAuth]"),
-            (remove("/shut", 9), "[NoAuth]"),
+            (remove("/locked", 9), "[NoAuth]"),
             (remove("/", 99), "[BadArguments]"),
             (remove("/zookeeper", 99), "[BadArguments]"),
             (remove("/zookeeper/quota", 99), "[BadArguments]"),
@@ -58,7 +60,7 @@ fn operations_that_fail_or_change_nothing() {
             assert_eq!(rig.extended(&[write]), expected, "{write:?}");
         }
         let locked = standard(create_with("/open/kid/locked", AclList::READ_ONLY, 0));
-        assert_eq!(rig.extended(&[locked, remove("/open", 9)]), "[Ok, NoAuth]");
+        assert_eq!(rig.extended(&[locked, remove("/open", 9), absent("/", -1)]), "[Ok, Ok, NodeExists]");
         let undone = [remove("/open", 2), absent("/old", -1), ensure("/new", 0)];
         assert_eq!(rig.extended(&undone), "[Ok, NodeExists, RuntimeInconsistency]");
     });
