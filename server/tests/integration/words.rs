@@ -234,3 +234,14 @@ fn hash_reports_the_tree_digest_of_every_128th_txn() {
         .find_map(|line| line.strip_prefix("zk_digest_mismatches_count\t").map(str::to_owned));
     assert_eq!(differences.as_deref(), Some("0"));
 }
+
+/// Regression: Zabbix's template marked these items as unsupported.
+#[test]
+fn a_standalone_server_without_tls_reports_zero_where_zookeeper_does() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    create(&mut server.client(), "/a", b"").unwrap();
+    let names = "diff_count snap_count looking_count revalidate_count avg_election_time cnt_election_time proposal_count \
+        cnt_follower_sync_time unsuccessful_handshake outstanding_tls_handshake";
+    names.split(' ').for_each(|name| assert_eq!(server.metric(&format!("zk_{name}")), 0.0, "{name}"));
+}

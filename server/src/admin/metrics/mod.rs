@@ -168,15 +168,18 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
             2,
             text("peer_state", "The role and the phase of the protocol.", &format!("{verb} - {}", replica.phase)),
         );
-        all.extend(ensemble(replica, voters, report.uptime_ms));
+        all.push(gauge("quorum_size", "Members that vote.", voters));
         all.push(gauge(
             "member_list_mismatch",
             "1 if the configuration lists other members than those in force.",
             u8::from(facts.is_member_list_stale),
         ));
-        all.extend(apache::members(facts, replica));
     }
-    all.extend(report.tls.iter().flat_map(|state| tls(state, report.wall_ms)));
+    // As with ZooKeeper, a standalone server reports these as zero.
+    let as_member = if facts.members.is_some() { replica } else { &ReplicaReport::default() };
+    all.extend(ensemble(as_member, report.uptime_ms));
+    all.extend(apache::members(facts, as_member));
+    all.extend(tls(report.tls.as_ref(), report.wall_ms));
     all.extend(report.peer_certificate.iter().map(|certificate| {
         let help = "Days until the certificate for peer TLS and admin HTTPS expires.";
         gauge("quorum_tls_certificate_days_left", help, certificate.days_left(report.wall_ms))
@@ -271,19 +274,26 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     ]
 }
 
-fn tls(report: &TlsReport, wall_ms: i64) -> [Metric; 4] {
-    let days_left = report.certificate.days_left(wall_ms);
-    [
-        gauge("tls_certificate_days_left", "Days until the server's certificate expires.", days_left),
-        gauge("outstanding_tls_handshake", "TLS handshakes in progress.", report.in_progress),
-        counter("unsuccessful_handshake", "TLS handshakes that failed.", report.failed),
-        counter("tls_handshake_exceeded", "TLS handshakes aborted at the concurrency limit.", report.broken_off),
-    ]
+fn tls(report: Option<&TlsReport>, wall_ms: i64) -> Vec<Metric> {
+    let (in_progress, failed, aborted) =
+        report.map(|it| (it.in_progress, it.failed, it.broken_off)).unwrap_or_default();
+    let mut all = vec![
+        gauge("outstanding_tls_handshake", "TLS handshakes in progress.", in_progress),
+        counter("unsuccessful_handshake", "TLS handshakes that failed.", failed),
+        counter("tls_handshake_exceeded", "TLS handshakes aborted at the concurrency limit.", aborted),
+    ];
+    all.extend(report.map(|it| {
+        gauge(
+            "tls_certificate_days_left",
+            "Days until the server's certificate expires.",
+            it.certificate.days_left(wall_ms),
+        )
+    }));
+    all
 }
 
-fn ensemble(replica: &ReplicaReport, voters: usize, uptime_ms: u64) -> Vec<Metric> {
+fn ensemble(replica: &ReplicaReport, uptime_ms: u64) -> Vec<Metric> {
     let mut all = vec![
-        gauge("quorum_size", "Members that vote.", voters),
         counter("proposal_count", "Proposals that this server has made as a leader.", replica.proposed),
         counter("diff_count", "Learners that this server has synchronized from its log.", replica.synchronized.0),
         counter("snap_count", "Learners that this server has synchronized by snapshot.", replica.synchronized.1),
