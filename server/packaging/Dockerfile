@@ -5,14 +5,20 @@ COPY . .
 RUN cargo build --profile dist --locked -p corral-server -p corral-tools && target/dist/corral-tool notices >notices.txt
 
 FROM debian:trixie-slim
-# The programs load the Kerberos library only if a JAAS file asks for it. Existing health checks call nc and curl.
-RUN apt-get update && apt-get install -y --no-install-recommends libgssapi-krb5-2 netcat-openbsd curl && rm -rf /var/lib/apt/lists/*
+# The programs load the Kerberos library only if a JAAS file asks for it. Existing health checks call nc, curl and wget.
+RUN apt-get update && apt-get install -y --no-install-recommends libgssapi-krb5-2 netcat-openbsd curl wget && rm -rf /var/lib/apt/lists/*
+RUN useradd --uid 1000 --user-group --home-dir / --shell /bin/bash zookeeper
 COPY --from=build /src/target/dist/corral-server /src/target/dist/corral-tool /src/target/dist/corral-cli /usr/bin/
 COPY --from=build /src/notices.txt /usr/share/doc/corral/
 COPY server/packaging/image-tree /tmp/
 RUN sh /tmp/image-tree / && rm /tmp/image-tree
 USER 1000:1000
-# Compose hands a container's anonymous volumes to its successor only if the new image declares them, too.
-VOLUME ["/data", "/log", "/datalog", "/var/lib/zookeeper/data", "/var/lib/zookeeper/log"]
+# The official image's defaults, for start scripts. They are spelled unusually, so that the entry point can tell them from a user's values.
+ENV ZOO_CONF_DIR=//conf ZOO_DATA_DIR=//data ZOO_DATA_LOG_DIR=//datalog ZOO_LOG_DIR=//logs
+ENV ZOO_TICK_TIME=+2000 ZOO_INIT_LIMIT=+5 ZOO_SYNC_LIMIT=+2 ZOO_MAX_CLIENT_CNXNS=+60
+ENV ZOO_AUTOPURGE_PURGEINTERVAL=+0 ZOO_AUTOPURGE_SNAPRETAINCOUNT=+3 ZOO_STANDALONE_ENABLED=True ZOO_ADMINSERVER_ENABLED=True
+# Compose hands a container's anonymous volumes to its successor only if the new image declares them, too. Confluent's are not declared,
+# because they would hide the data on a volume at /var/lib/zookeeper.
+VOLUME ["/data", "/log", "/datalog"]
 EXPOSE 2181 2888 3888 8080
 ENTRYPOINT ["/docker-entrypoint.sh"]

@@ -119,6 +119,10 @@ fn main() -> ExitCode {
     if launch.environment.contains_key("NOTIFY_SOCKET") {
         warn_of_settings(&path_warnings(&config));
     }
+    match launch.check(&config) {
+        Ok(warnings) => warn_of_settings(&warnings),
+        Err(error) => return fail(3, &error),
+    }
     launch.prepare(&mut config);
     let data_dir = config.data_dir.clone();
     let (mut server, banner) = match start(config) {
@@ -178,8 +182,10 @@ fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &D
     errors.iter().for_each(|error| println!("error: {}", launch.attribute(&error.to_string())));
     let is_good = match config::load_in(&launch.environment, file, settings, defaults)
         .inspect(|(config, _)| path_warnings(config).iter().for_each(|warning| println!("warning: {warning}")))
-        .map(|(config, _)| security::check(&config))
-    {
+        .map(|(config, _)| {
+            launch.check(&config)?.iter().for_each(|warning| println!("warning: {warning}"));
+            security::check(&config).map_err(|error| error.to_string())
+        }) {
         Ok(Ok(summary)) => {
             summary.warnings.iter().for_each(|warning| println!("warning: {warning}"));
             summary.lines.iter().for_each(|line| println!("{}", launch.attribute(line)));

@@ -394,6 +394,8 @@ pub const KEYS: &[Key] = &[
     supported("datadir.autocreate", Kind::Bool, "true", "creates missing data directories"),
     supported("datadir.fence", Kind::Bool, "false",
         "keeps ZooKeeper from starting empty on Corral's directories; imported directories are always fenced"),
+    supported("datadir.allowStandalone", Kind::Bool, "false",
+        "lets a standalone server use the data of an ensemble's member; otherwise an import or a container refuses that, and any other start warns"),
     supported("snapCount", Kind::Int(0, i32::MAX as i64), "100000",
         "maximum number of transactions between snapshots; the actual number is random, at least half of this; if \
          it is not set, a large tree waits longer"),

@@ -225,6 +225,19 @@ impl Config {
     pub fn early_commit(&self) -> bool {
         effective::EffectiveSettings::new(self.settings.clone()).flag("replica.earlyCommit")
     }
+
+    /// Checks that this server may use the data of an ensemble's member.
+    pub(crate) fn check_member_data(&self) -> Result<(), &'static str> {
+        if self.members.is_some()
+            || effective::EffectiveSettings::new(self.settings.clone()).flag("datadir.allowStandalone")
+        {
+            return Ok(());
+        }
+        Err(
+            "this is the data of an ensemble's member, and a standalone server would diverge from that ensemble; configure the members, \
+or set datadir.allowStandalone=true if the ensemble no longer runs",
+        )
+    }
 }
 
 /// The HTTP ports for operators.

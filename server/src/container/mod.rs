@@ -5,7 +5,7 @@
 //! **Invariant**: it writes only into the data directory and the `runtime_dir`, so it works with any uid and a read-only root file
 //! system.
 //!
-//! The decisions do no I/O: `command` interprets the command line, and `layouts` the variables.
+//! The decisions do no I/O: `command` interprets the command line, `layouts` the variables, and `volumes` the mounts.
 
 mod command;
 mod first_acl;
@@ -13,13 +13,16 @@ mod layouts;
 mod pravega;
 mod probes;
 mod runtime_dir;
+mod volumes;
 
 use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
 use crate::process::logging::warn_of_settings;
+use crate::process::store::real_path;
 use crate::process::variables;
 use command::Command;
+use corral_engine::history::epochs::Epochs;
 use layouts::bitnami;
-use layouts::plan::{Container, FirstAcl, Layout, MyId, Plan, Properties, Source};
+use layouts::plan::{FirstAcl, Layout, MyId, Plan, Properties, Source};
 use pravega::Script;
 use runtime_dir::{RuntimeDir, write_durably};
 use std::ffi::OsString;
@@ -29,6 +32,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
+use volumes::{Container, Directories, SEARCHED_MAX, START_EMPTY};
 
 /// How the server is to be started.
 #[derive(Default)]
@@ -45,6 +49,7 @@ pub struct Launch {
     runtime_dir: Option<RuntimeDir>,
     generated: Option<(PathBuf, Properties)>,
     exposes_admin: bool,
+    may_start_empty: bool,
     first_acl: Option<FirstAcl>,
 }
 
@@ -66,6 +71,14 @@ impl Container for RealContainer {
     fn exists(&self, path: &Path) -> bool {
         path.exists()
     }
+
+    fn list(&self, dir: &Path) -> Vec<PathBuf> {
+        fs::read_dir(dir).into_iter().flatten().take(SEARCHED_MAX).flatten().map(|entry| entry.path()).collect()
+    }
+
+    fn resolve(&self, path: &Path) -> PathBuf {
+        real_path(path)
+    }
 }
 
 /// Interprets the command line of this process. Breaks with the exit code if there is no server to start.
@@ -76,7 +89,7 @@ pub fn enter() -> ControlFlow<ExitCode, Launch> {
         let arguments = std::env::args_os().skip(1).collect();
         return ControlFlow::Continue(Launch { arguments, environment, ..Launch::default() });
     };
-    match command.map_err(invalid).and_then(|command| run(command, environment)) {
+    match command.map_err(invalid).and_then(|command| run(command, layouts::without_image_defaults(environment))) {
         Ok(Some(launch)) => ControlFlow::Continue(launch),
         Ok(None) => ControlFlow::Break(ExitCode::SUCCESS),
         Err(Failure(code, why)) => {
@@ -144,7 +157,8 @@ impl Launch {
         Ok(Launch {
             arguments: arguments.into_iter().map(OsString::from).collect(),
             warnings: layouts::ignored_variables(&environment, &RealContainer),
-            reverts: layouts::asks_to_revert(&environment).map_err(invalid)?,
+            reverts: layouts::is_on(&environment, "CORRAL_REVERT").map_err(invalid)?,
+            may_start_empty: layouts::is_on(&environment, START_EMPTY).map_err(invalid)?,
             runtime_dir: RuntimeDir::create().ok().inspect(RuntimeDir::forget_last_run),
             environment,
             ..Launch::default()
@@ -162,6 +176,11 @@ impl Launch {
                 if let Some(jaas) = &plan.jaas {
                     let path = write("jaas.conf", jaas)?;
                     properties.set("sasl.jaasFile", &path.display().to_string(), "the generated JAAS file");
+                }
+                if let Some(port) =
+                    plan.fallback_port.filter(|_| !arguments.iter().any(|it| it.contains("secureClientPort=")))
+                {
+                    properties.set("clientPort", &port, "ZOO_PORT");
                 }
                 let path = write("zoo.cfg", &properties.text())?;
                 own.extend(["--config".into(), path.display().to_string()]);
@@ -187,6 +206,35 @@ impl Launch {
     /// Makes a message about the configuration name variables, instead of the lines that were generated from them.
     pub fn attribute(&self, message: &str) -> String {
         self.generated.as_ref().map_or_else(|| message.to_owned(), |(path, lines)| lines.attribute(path, message))
+    }
+
+    /// Checks the directories and the ports of a server in a container, and returns warnings.
+    ///
+    /// # Errors
+    /// One line for the operator, if the server would start on the wrong data.
+    pub fn check(&self, config: &Config) -> Result<Vec<String>, String> {
+        let Some(layout) = self.environment.get(IMAGE_VARIABLE) else { return Ok(Vec::new()) };
+        let peers = config.members.iter().flat_map(|members| members.all.keys().filter(|id| **id != members.me));
+        let directories = Directories {
+            data: &config.data_dir,
+            log: &config.log_dir,
+            peers: peers.map(ToString::to_string).collect(),
+        };
+        if !self.may_start_empty {
+            directories.check_empty_start(&RealContainer)?;
+        }
+        if matches!(Epochs::are_in(&config.data_dir), Ok(true)) {
+            config.check_member_data().map_err(|why| format!("{}: {why}", config.data_dir.display()))?;
+        }
+        let mut warnings = directories.warnings(&RealContainer);
+        if let Some(port) = config.client_port
+            && layout == Layout::Bitnami.name()
+            && self.generated.is_some()
+            && config.tls.as_ref().is_some_and(|tls| tls.port.is_some())
+        {
+            warnings.push(format!("port {port} accepts plaintext clients although TLS is on; set ZOO_PORT_NUMBER=off to close it, and remove it from the server lines of a reconfigured ensemble"));
+        }
+        Ok(warnings)
     }
 
     /// Applies the image's defaults to the configuration, and tells the health checks where the server will listen.
@@ -243,7 +291,7 @@ fn write_my_id(plan: &Plan) -> Result<(), String> {
         };
         format!("{}: uid {uid} cannot write there: {error}; {advice}", dir.display())
     };
-    let has_data = RealContainer.has_data(&dir.to_string_lossy());
+    let has_data = (&RealContainer as &dyn Container).has_data(dir);
     if has_data {
         rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).map_err(|error| explain(error.into()))?;
     }

@@ -1,8 +1,9 @@
 //! The variables and directories of Bitnami's ZooKeeper image, including the JAAS file that it generates.
 
-use super::plan::{Container, FirstAcl, Layout, MyId, Plan, Properties, Source};
+use super::plan::{FirstAcl, Layout, MyId, Plan, Properties, Source};
 use super::variables::{Mapping, Variables};
 use crate::config::Environment;
+use crate::container::volumes::Container;
 use std::path::Path;
 
 pub(super) const DATA: &str = "/bitnami/zookeeper/data";
@@ -82,6 +83,14 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
             properties.set(&name["ZOO_CFG_".len()..].replace('_', "."), &variables.get_or(name, "")?, name);
         }
         servers(variables, &mut properties)?;
+        // The generation of the image that has this variable closes the plaintext port of a standalone server.
+        if variables.get("ALLOW_EMPTY_PASSWORD")?.is_some()
+            && variables.is_on("ZOO_TLS_CLIENT_ENABLE")?
+            && !properties.has_servers()
+            && variables.get("ZOO_CFG_clientPort")?.is_none()
+        {
+            properties.remove("clientPort");
+        }
         (plan.source, plan.jaas) = (Source::Generated(properties), Some(jaas).filter(|jaas| !jaas.is_empty()));
     }
     if let Some((user, password)) = users.first().filter(|_| id == 1) {
@@ -106,6 +115,18 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
     variables.map(&KEYS, &mut properties)?;
     for (name, key) in SWITCHES {
         properties.set(key, &variables.is_on(name)?.to_string(), name);
+    }
+    // Older generations have the admin server on, and health checks use it. Newer ones have it off, so it must not expose any data.
+    if variables.get("ZOO_ENABLE_ADMIN_SERVER")?.is_none()
+        && properties.get("admin.serverAddress").is_none()
+        && variables.names("ZOO_CFG_admin_").is_empty()
+    {
+        properties.set("admin.enableServer", "true", LAYOUT);
+        properties.set("admin.serverAddress", "127.0.0.1", LAYOUT);
+        properties.set("admin.snapshot.enabled", "false", LAYOUT);
+    }
+    if properties.get("clientPort") == Some("off") {
+        properties.remove("clientPort");
     }
     if variables.is_on("ZOO_ENABLE_PROMETHEUS_METRICS")? {
         let provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
@@ -145,13 +166,13 @@ fn servers(variables: &mut Variables<'_>, properties: &mut Properties) -> Result
     if entries.len() == 1 && properties.get("standaloneEnabled") != Some("false") {
         return Ok(());
     }
-    let port = properties.get("clientPort").unwrap_or_default().to_owned();
+    let port = properties.get("clientPort").map_or(String::new(), |port| format!(";{port}"));
     for (position, entry) in (1..).zip(&entries) {
         let with_id = entry.rsplit_once("::").and_then(|(address, id)| Some((address, id.parse::<u64>().ok()?)));
         let (address, id) = with_id.unwrap_or((entry, position));
         let key = format!("server.{id}");
         if properties.get(&key).is_none() {
-            properties.set(&key, &format!("{address};{port}"), "ZOO_SERVERS");
+            properties.set(&key, &format!("{address}{port}"), "ZOO_SERVERS");
         }
     }
     Ok(())

@@ -1,10 +1,11 @@
 //! The variables and directories of Confluent's ZooKeeper image.
 
-use super::plan::{Layout, MyId, Plan, Properties, Source};
+use super::plan::{Layout, MyId, Plan, Properties, Source, log_dir};
 use super::variables::Variables;
+use crate::container::volumes::Container;
 
 pub(super) const DATA: &str = "/var/lib/zookeeper/data";
-pub(super) const LOG: &str = "/var/lib/zookeeper/log";
+const LOG: &str = "/var/lib/zookeeper/log";
 const PREFIX: &str = "ZOOKEEPER_";
 
 /// The keys that a variable sets. Its name has the letters and digits of the key. The image ignores other variables, so they must
@@ -39,10 +40,10 @@ pub(super) fn is_variable(name: &str) -> bool {
     name == ID || LISTS.iter().any(|(list, _)| *list == name) || key(name).is_some()
 }
 
-pub(super) fn plan(variables: &mut Variables<'_>) -> Result<Plan, String> {
+pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> Result<Plan, String> {
     let mut properties = Properties::default();
     properties.set("dataDir", DATA, "the confluent layout");
-    properties.set("dataLogDir", LOG, "the confluent layout");
+    properties.set("dataLogDir", log_dir(container, DATA, LOG), "the confluent layout");
     for name in variables.names(PREFIX) {
         if let Some(key) = key(name) {
             properties.set(&key, &variables.get_or(name, "")?, name);
@@ -64,6 +65,9 @@ pub(super) fn plan(variables: &mut Variables<'_>) -> Result<Plan, String> {
     };
     let mut plan = Plan::new(Layout::Confluent, Source::Generated(properties), DATA);
     plan.my_id = my_id;
+    if !container.has_data(DATA) && !container.is_on_volume(DATA) {
+        variables.warn(format!("{DATA} is empty. If Confluent's image has kept data in anonymous volumes, stop this container, and mount them at {DATA} and {LOG}"));
+    }
     let flags: Result<Vec<String>, String> = JAVA_FLAGS.iter().map(|name| variables.get_or(name, "")).collect();
     plan.environment.insert("SERVER_JVMFLAGS".into(), flags?.join(" "));
     plan.log_level = variables.log_level("ZOOKEEPER_LOG4J_ROOT_LOGLEVEL")?;

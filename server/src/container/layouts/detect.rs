@@ -1,14 +1,15 @@
 //! Chooses the layout of a container whose command does not imply one.
 //!
-//! Stored data decides first, then a mounted volume or configuration file, and variables last: deployments often set variables of
-//! another image, which their own ignores.
+//! Stored data decides first. Then a layout with variables or a configuration file outranks one without. Deployments often also set
+//! variables of another image, which their own ignores, so a mounted volume decides next, and the number of variables last.
 //!
 //! **Invariant**: the server never starts in an empty directory while that of another layout has data.
 
-use super::plan::{Container, Layout};
+use super::plan::Layout;
 use super::variables::{names, parse_bool};
 use super::{bitnami, confluent, official};
 use crate::config::{self, Environment, IMAGE_VARIABLE};
+use crate::container::volumes::Container;
 use std::path::Path;
 
 const OFFICIAL_FILE: &str = "/conf/zoo.cfg";
@@ -16,13 +17,13 @@ const OFFICIAL_FILE: &str = "/conf/zoo.cfg";
 const SHARED: &str = "ZOO_SERVERS ZOO_TICK_TIME ZOO_INIT_LIMIT ZOO_SYNC_LIMIT ZOO_MAX_CLIENT_CNXNS ZOO_DATA_LOG_DIR \
     ZOO_4LW_COMMANDS_WHITELIST";
 /// The variables that only the official image has.
-const OFFICIAL: &str = "ZOO_MY_ID ZOO_DATA_DIR ZOO_CONF_DIR ZOO_LOG_DIR ZOO_CFG_EXTRA ZOO_STANDALONE_ENABLED \
+const OFFICIAL: &str = "ZOO_MY_ID ZOO_PORT ZOO_DATA_DIR ZOO_CONF_DIR ZOO_LOG_DIR ZOO_CFG_EXTRA ZOO_STANDALONE_ENABLED \
     ZOO_ADMINSERVER_ENABLED ZOO_AUTOPURGE_PURGEINTERVAL ZOO_AUTOPURGE_SNAPRETAINCOUNT ZOO_LOG4J_PROP";
 
 /// The layout with the strongest evidence, and the official one if there is none.
 ///
 /// # Errors
-/// The directories of several layouts have data, or a new server would ignore another layout's security settings.
+/// The directories of several layouts have data, or a new server would ignore another layout's volume or security settings.
 pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Result<Layout, String> {
     let file = container.read(Path::new(OFFICIAL_FILE)).ok();
     let in_file = file.and_then(|text| config::parse(Path::new(OFFICIAL_FILE), &text).ok()).unwrap_or_default();
@@ -46,18 +47,24 @@ pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Re
             last.name()
         ));
     }
-    let is_mounted = |layout| {
-        let (volumes, file): (&[&str], _) = match layout {
-            Layout::Official => (&[data_dir(layout), official::LOG, official::OWN_LOG], Some(OFFICIAL_FILE)),
-            Layout::Bitnami => (&["/bitnami", "/bitnami/zookeeper", bitnami::DATA], Some(bitnami::FILE)),
-            Layout::Confluent => (&["/var/lib/zookeeper", confluent::DATA, confluent::LOG], None),
-        };
-        volumes.iter().any(|dir| container.has_volume(dir)) || file.is_some_and(|it| container.exists(Path::new(it)))
+    let has_file = |layout| match layout {
+        Layout::Official => container.exists(Path::new(OFFICIAL_FILE)),
+        Layout::Bitnami => container.exists(Path::new(bitnami::FILE)),
+        Layout::Confluent => false,
     };
+    let is_mounted = |layout| has_file(layout) || container.is_on_volume(data_dir(layout));
     let variables = |layout| names(environment).filter(|name| owner(name, &environment[*name]) == Some(layout)).count();
     // Of equal elements, the last one is the maximum.
-    let best = Layout::ALL.into_iter().rev().max_by_key(|it| (with_data.contains(it), is_mounted(*it), variables(*it)));
-    let best = best.unwrap_or(Layout::Official);
+    let rank =
+        |it: &Layout| (with_data.contains(it), has_file(*it) || variables(*it) > 0, is_mounted(*it), variables(*it));
+    let best = Layout::ALL.into_iter().rev().max_by_key(rank).unwrap_or(Layout::Official);
+    // Only the official image starts without any variable of its own, so this may have been its deployment.
+    if with_data.is_empty() && !is_mounted(best) && is_mounted(Layout::Official) {
+        let (dir, best) = (data_dir(Layout::Official), best.name());
+        return Err(format!(
+            "the variables are those of the {best} image, which does not use the volume at {dir}; set {IMAGE_VARIABLE} to official or {best}"
+        ));
+    }
     // With data, the image that has written it ignored these variables, too.
     let is_on = |name: &&str| with_data.is_empty() && parse_bool(&environment[*name]) != Some(false);
     for name in names(environment).filter(is_on).filter(|name| config::looks_like_security(name)) {
@@ -77,7 +84,7 @@ fn owner(name: &str, value: &str) -> Option<Layout> {
     let is_in = |list: &str| list.split(' ').any(|known| known == name);
     match name {
         "ZOO_SERVERS" if value.contains('=') => Some(Layout::Official),
-        "ZOO_SERVERS" | "ALLOW_ANONYMOUS_LOGIN" => Some(Layout::Bitnami),
+        "ZOO_SERVERS" | "ALLOW_ANONYMOUS_LOGIN" | "ALLOW_EMPTY_PASSWORD" => Some(Layout::Bitnami),
         _ if is_in(SHARED) => None,
         _ if is_in(OFFICIAL) => Some(Layout::Official),
         _ if name.starts_with("ZOO_") => bitnami::is_variable(name).then_some(Layout::Bitnami),

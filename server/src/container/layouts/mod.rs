@@ -17,8 +17,9 @@ mod tests;
 mod variables;
 
 use crate::config::{Environment, IMAGE_VARIABLE};
+use crate::container::volumes::Container;
 use base64::Engine as _;
-use plan::{Container, Layout, Plan, Source};
+use plan::{Layout, Plan, Source};
 use sha1::{Digest, Sha1};
 use variables::Variables;
 
@@ -46,14 +47,14 @@ pub(crate) fn translate(
     let mut plan = match layout {
         Layout::Official => official::plan(&mut variables, container)?,
         Layout::Bitnami => bitnami::plan(&mut variables, container)?,
-        Layout::Confluent => confluent::plan(&mut variables)?,
+        Layout::Confluent => confluent::plan(&mut variables, container)?,
     };
     if let Some(password) = variables.get(SUPER_PASSWORD)? {
         let hash = base64::engine::general_purpose::STANDARD.encode(Sha1::digest(format!("super:{password}")));
         plan.overrides.push(format!("{SUPER_DIGEST}=super:{hash}"));
     }
     let others = [official::DATA, bitnami::DATA, confluent::DATA];
-    if !container.has_data(&plan.data_dir.to_string_lossy())
+    if !container.has_data(&plan.data_dir)
         && let Some(other) = others.into_iter().find(|dir| container.has_data(dir))
     {
         variables.warn(format!("{other} contains data, but the {} layout does not use it", layout.name()));
@@ -78,12 +79,20 @@ pub(crate) fn with_kafka_flags(mut environment: Environment) -> Environment {
     environment
 }
 
-/// Returns true if `CORRAL_REVERT` asks for the conversion back to ZooKeeper's format.
+/// Removes the variables that still have the values of the Dockerfile, which exports them for start scripts.
+pub(crate) fn without_image_defaults(mut environment: Environment) -> Environment {
+    let dockerfile = include_str!("../../../packaging/Dockerfile");
+    let exported = dockerfile.lines().filter_map(|line| line.strip_prefix("ENV ")).flat_map(str::split_whitespace);
+    environment.retain(|name, value| !exported.clone().any(|pair| pair.split_once('=') == Some((name, value))));
+    environment
+}
+
+/// The value of one of Corral's own switches, which are off by default.
 ///
 /// # Errors
 /// The value is no boolean.
-pub(crate) fn asks_to_revert(environment: &Environment) -> Result<bool, String> {
-    let value = environment.get("CORRAL_REVERT").filter(|value| !value.is_empty());
-    let invalid = |value| format!("CORRAL_REVERT: {value:?} is invalid; allowed: true or false");
+pub(crate) fn is_on(environment: &Environment, name: &str) -> Result<bool, String> {
+    let value = environment.get(name).filter(|value| !value.is_empty());
+    let invalid = |value| format!("{name}: {value:?} is invalid; allowed: true or false");
     value.map_or(Ok(false), |value| variables::parse_bool(value).ok_or_else(|| invalid(value)))
 }

@@ -1,14 +1,15 @@
 //! The variables and directories of Docker's official ZooKeeper image, and the defaults of Corral's image without any of them.
 
-use super::plan::{Container, Layout, MyId, Plan, Properties, Source};
+use super::plan::{Layout, MyId, Plan, Properties, Source, log_dir};
 use super::variables::{Mapping, Variables};
 use crate::config;
+use crate::container::volumes::Container;
 use std::path::Path;
 
 pub(super) const DATA: &str = "/data";
-pub(super) const LOG: &str = "/datalog";
+const LOG: &str = "/datalog";
 /// The log volume of Corral's own image.
-pub(super) const OWN_LOG: &str = "/log";
+const OWN_LOG: &str = "/log";
 
 const KEYS: [Mapping; 9] = [
     ("ZOO_TICK_TIME", "tickTime", "2000"),
@@ -30,33 +31,44 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
     let is_official = has_file || !variables.names("ZOO_").is_empty() || used_log == Some(LOG);
     if !is_official {
         let mut plan = Plan::new(Layout::Official, Source::Overrides, DATA);
-        let settings = ["dataDir=/data", "dataLogDir=/log", "clientPort=2181", "clientPortAddress=0.0.0.0"];
+        let log = format!("dataLogDir={}", log_dir(container, DATA, OWN_LOG));
+        let settings = ["dataDir=/data", &log, "clientPort=2181", "clientPortAddress=0.0.0.0"];
         plan.overrides = settings.map(str::to_owned).into();
         return Ok(plan);
     }
     let source = match has_file {
         true => Source::File(file),
-        false => Source::Generated(properties(variables, &data_dir, used_log.unwrap_or(LOG))?),
+        false => {
+            Source::Generated(properties(variables, &data_dir, log_dir(container, &data_dir, used_log.unwrap_or(LOG)))?)
+        }
     };
     let mut plan = Plan::new(Layout::Official, source, &data_dir);
     plan.my_id = MyId::IfMissing(variables.server_id("ZOO_MY_ID")?.unwrap_or(1));
     plan.environment.insert("ZOOCFGDIR".into(), variables.get_or("ZOOCFGDIR", &conf_dir)?);
     plan.log_level = variables.log_level("ZOO_LOG4J_PROP")?;
     plan.exposes_admin = true;
+    if matches!(&plan.source, Source::Generated(properties) if !properties.has_client_port()) {
+        plan.fallback_port = Some(port(variables)?);
+    }
     Ok(plan)
+}
+
+/// The image for ZooKeeper 3.4 has this variable, because its server lines have no client port.
+fn port(variables: &mut Variables<'_>) -> Result<String, String> {
+    variables.get_or("ZOO_PORT", "2181")
 }
 
 /// The log directory that has data, or else a volume.
 fn used_log_dir(container: &dyn Container) -> Option<&'static str> {
     let with_data = [LOG, OWN_LOG].into_iter().find(|dir| container.has_data(dir));
-    let of_zookeeper = container.exists(&Path::new(DATA).join("version-2")).then_some(LOG);
-    with_data.or(of_zookeeper).or_else(|| [LOG, OWN_LOG].into_iter().find(|dir| container.has_volume(dir)))
+    let of_zookeeper = (!container.list(&Path::new(DATA).join("version-2")).is_empty()).then_some(LOG);
+    with_data.or(of_zookeeper).or_else(|| [LOG, OWN_LOG].into_iter().find(|dir| container.is_on_volume(dir)))
 }
 
-fn properties(variables: &mut Variables<'_>, data_dir: &str, log_dir: &'static str) -> Result<Properties, String> {
+fn properties(variables: &mut Variables<'_>, data_dir: &str, log_dir: &str) -> Result<Properties, String> {
     let mut properties = Properties::default();
     properties.set("dataDir", data_dir, "ZOO_DATA_DIR");
-    variables.map(&[("ZOO_DATA_LOG_DIR", "dataLogDir", log_dir)], &mut properties)?;
+    properties.set("dataLogDir", &variables.get_or("ZOO_DATA_LOG_DIR", log_dir)?, "ZOO_DATA_LOG_DIR");
     variables.map(&KEYS, &mut properties)?;
     // These have whole lines of the file, separated by white space.
     for name in ["ZOO_SERVERS", "ZOO_CFG_EXTRA"] {
@@ -67,9 +79,9 @@ fn properties(variables: &mut Variables<'_>, data_dir: &str, log_dir: &'static s
     }
     if !properties.has_servers() {
         if properties.get("standaloneEnabled").is_some_and(|value| value.eq_ignore_ascii_case("false")) {
-            properties.set("server.1", "localhost:2888:3888;2181", "ZOO_SERVERS");
+            properties.set("server.1", &format!("localhost:2888:3888;{}", port(variables)?), "ZOO_SERVERS");
         } else if properties.get("clientPort").is_none() {
-            properties.set("clientPort", "2181", "ZOO_SERVERS");
+            properties.set("clientPort", &port(variables)?, "ZOO_PORT");
         }
     }
     Ok(properties)

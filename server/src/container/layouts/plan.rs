@@ -1,36 +1,10 @@
-//! What the translation of an image's variables sees of the container, and what it returns.
+//! What the translation of an image's variables returns.
 //!
 //! **Invariant**: a generated file reads back as the keys and values that were put in, whatever characters they have.
 
 use crate::config::Environment;
-use std::io;
+use crate::container::volumes::Container;
 use std::path::{Path, PathBuf};
-
-/// The container's file system.
-pub(crate) trait Container {
-    /// Reads a text file.
-    fn read(&self, path: &Path) -> io::Result<String>;
-    /// Returns true if there is such a file or directory.
-    fn exists(&self, path: &Path) -> bool;
-
-    /// Returns true if ZooKeeper or Corral has stored data in this directory.
-    fn has_data(&self, dir: &str) -> bool {
-        ["version-2", "corral-log", "corral-identity"].iter().any(|name| self.exists(&Path::new(dir).join(name)))
-    }
-
-    /// Returns true if the user has mounted a volume at `dir`. The anonymous volumes that the runtime creates for the image do not
-    /// count; their names have 64 hexadecimal digits.
-    fn has_volume(&self, dir: &str) -> bool {
-        let is_anonymous = |root: &str| {
-            let names = root.split("/volumes/").skip(1).filter_map(|rest| rest.split('/').next());
-            names.into_iter().any(|name| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit()))
-        };
-        self.read(Path::new("/proc/self/mountinfo")).unwrap_or_default().lines().any(|line| {
-            let mut fields = line.split(' ').skip(3);
-            matches!((fields.next(), fields.next()), (Some(root), Some(at)) if at == dir && !is_anonymous(root))
-        })
-    }
-}
 
 /// The image whose variables and directories apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,6 +74,8 @@ pub(crate) struct Plan {
     pub(crate) log_level: Option<&'static str>,
     /// The admin server listens on all addresses, unless the configuration names one.
     pub(crate) exposes_admin: bool,
+    /// The client port if nothing else sets one, not even for TLS.
+    pub(crate) fallback_port: Option<String>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -116,6 +92,7 @@ impl Plan {
             environment: Environment::new(),
             log_level: None,
             exposes_admin: false,
+            fallback_port: None,
             warnings: Vec::new(),
         }
     }
@@ -135,8 +112,12 @@ struct Line {
 impl Properties {
     /// Sets a key, and replaces its earlier value.
     pub(crate) fn set(&mut self, key: &str, value: &str, variable: &str) {
-        self.0.retain(|line| line.key != key);
+        self.remove(key);
         self.0.push(Line { key: key.into(), value: value.into(), variable: variable.into() });
+    }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        self.0.retain(|line| line.key != key);
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {
@@ -145,6 +126,14 @@ impl Properties {
 
     pub(super) fn has_servers(&self) -> bool {
         self.0.iter().any(|line| line.key.starts_with("server.") || line.key == "dynamicConfigFile")
+    }
+
+    /// Returns true if a line sets a client port, or names a file that may.
+    pub(super) fn has_client_port(&self) -> bool {
+        self.0.iter().any(|Line { key, value, .. }| {
+            ["clientPort", "secureClientPort", "dynamicConfigFile"].contains(&key.as_str())
+                || key.starts_with("server.") && value.contains(';')
+        })
     }
 
     /// The text of the file.
@@ -168,4 +157,13 @@ impl Properties {
             message.replace(&format!("{}:{}", path.display(), index + 1), &line.variable)
         })
     }
+}
+
+/// The log directory if no variable names one. It is the image's `default`, unless that would put a new log off the user's only volume.
+pub(super) fn log_dir<'a>(container: &dyn Container, data_dir: &'a str, default: &'a str) -> &'a str {
+    let is_in_data_dir = match container.has_data(data_dir) {
+        true => container.exists(&Path::new(data_dir).join("corral-log")),
+        false => container.is_on_volume(data_dir) && !container.is_on_volume(default),
+    };
+    if is_in_data_dir && !container.has_data(default) { data_dir } else { default }
 }

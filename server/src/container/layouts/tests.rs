@@ -3,23 +3,9 @@
 use super::plan::MyId;
 use super::*;
 use crate::config::{self, Defaults};
+use crate::container::volumes::tests::Files;
 use corral_net::sasl::Jaas;
-use std::io;
 use std::path::Path;
-
-/// Paths and their contents.
-struct Files<'a>(&'a [(&'a str, &'a str)]);
-
-impl Container for Files<'_> {
-    fn read(&self, path: &Path) -> io::Result<String> {
-        let found = self.0.iter().find(|(name, _)| Path::new(name) == path);
-        found.map(|(_, text)| (*text).to_owned()).ok_or(io::ErrorKind::NotFound.into())
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        self.read(path).is_ok()
-    }
-}
 
 /// `variables` are separated by `|`.
 fn plan(variables: &str, files: &[(&str, &str)]) -> Result<Plan, String> {
@@ -103,7 +89,7 @@ fn confluents_variables() {
     assert_has(&plan, "dataDir=/var/lib/zookeeper/data dataLogDir=/var/lib/zookeeper/log clientPort=7 server.3=c:1:2");
     assert_has(&plan, "jute.maxbuffer=4096 ssl.quorum.ocsp=false 4lw.commands.whitelist=* traceFile=/t");
     assert_eq!((&plan.my_id, plan.environment["SERVER_JVMFLAGS"].trim()), (&MyId::Always(1), "-Dzookeeper.skipACL=no"));
-    assert!(plan.warnings[0].ends_with("confluent layout: KAFKA_JMX_PORT, ZOOKEEPER_DATA_DIR"), "{:?}", plan.warnings);
+    assert!(plan.warnings[1].ends_with("confluent layout: KAFKA_JMX_PORT, ZOOKEEPER_DATA_DIR"), "{:?}", plan.warnings);
 }
 
 #[test]
@@ -126,16 +112,18 @@ fn errors_name_the_variable() {
 }
 
 #[test]
-fn data_decides_before_volumes_and_volumes_before_variables() {
+fn data_and_then_volumes_decide_between_the_variables_of_several_images() {
     let mixed = "ALLOW_ANONYMOUS_LOGIN=yes|ZOOKEEPER_CLIENT_PORT=1|ZOOKEEPER_TICK_TIME=1";
     let volume = ("/proc/self/mountinfo", "1 2 0:3 /docker/volumes/zk/_data /bitnami rw - ext4 /dev/a rw\n");
     let layout = |files: &[(&str, &str)]| plan(mixed, files).map(|plan| plan.layout);
     assert_eq!(layout(&[]), Ok(Layout::Confluent));
     assert_eq!(layout(&[volume]), Ok(Layout::Bitnami));
-    assert_eq!(layout(&[volume, ("/data/version-2", "")]), Ok(Layout::Official));
-    let own_file = [("/conf/zoo.cfg", "dataDir=/var/lib/zookeeper/data/"), ("/var/lib/zookeeper/data/version-2", "")];
+    assert_eq!(layout(&[volume, ("/data/version-2/snapshot.0", "")]), Ok(Layout::Official));
+    let own_file =
+        [("/conf/zoo.cfg", "dataDir=/var/lib/zookeeper/data/"), ("/var/lib/zookeeper/data/version-2/snapshot.0", "")];
     assert_eq!(layout(&own_file), Ok(Layout::Official));
-    let both = layout(&[("/data/version-2", ""), ("/bitnami/zookeeper/data/corral-identity", "")]).unwrap_err();
+    let both =
+        layout(&[("/data/version-2/snapshot.0", ""), ("/bitnami/zookeeper/data/corral-identity", "")]).unwrap_err();
     assert!(both.ends_with("set CORRAL_IMAGE to official or bitnami"), "{both}");
 }
 
@@ -143,11 +131,15 @@ fn data_decides_before_volumes_and_volumes_before_variables() {
 #[test]
 fn security_settings_do_not_depend_on_a_guess() {
     let volume = ("/proc/self/mountinfo", "1 2 0:3 /srv/zk /data rw\n");
-    assert!(plan("ZOO_ENABLE_AUTH=yes", &[volume]).unwrap_err().starts_with("ZOO_ENABLE_AUTH is a security setting"));
-    assert_eq!(plan("ZOO_ENABLE_AUTH=no", &[volume]).unwrap().layout, Layout::Official);
-    let with_data = plan("ZOO_ENABLE_AUTH=yes", &[volume, ("/data/version-2", "")]).unwrap();
+    assert!(
+        plan("ZOO_MY_ID=1|ZOO_ENABLE_AUTH=yes", &[volume])
+            .unwrap_err()
+            .starts_with("ZOO_ENABLE_AUTH is a security setting")
+    );
+    assert_eq!(plan("ZOO_MY_ID=1|ZOO_ENABLE_AUTH=no", &[volume]).unwrap().layout, Layout::Official);
+    let with_data = plan("ZOO_ENABLE_AUTH=yes", &[volume, ("/data/version-2/snapshot.0", "")]).unwrap();
     assert!(with_data.warnings[0].ends_with("ZOO_ENABLE_AUTH"), "{:?}", with_data.warnings);
-    let forced = plan("CORRAL_IMAGE=bitnami|ALLOW_ANONYMOUS_LOGIN=yes", &[("/data/version-2", "")]).unwrap();
+    let forced = plan("CORRAL_IMAGE=bitnami|ALLOW_ANONYMOUS_LOGIN=yes", &[("/data/version-2/snapshot.0", "")]).unwrap();
     assert!(forced.warnings.iter().any(|it| it.starts_with("/data contains data")), "{:?}", forced.warnings);
 
     let environment = with_kafka_flags([("KAFKA_OPTS".to_owned(), "-Da=b".to_owned())].into_iter().collect());
@@ -158,16 +150,49 @@ fn security_settings_do_not_depend_on_a_guess() {
 fn the_log_stays_on_the_volume_that_has_it() {
     let anonymous = format!("1 2 0:3 /docker/volumes/{}/_data", "0f".repeat(32));
     let mounts = |own: &str, other: &str| format!("1 2 0:3 /srv/zk {own} rw\n{anonymous} {other} rw\n");
+    let only_data = mounts("/data", "/datalog");
     let (own_log, datalog) = (mounts("/log", "/datalog"), mounts("/datalog", "/log"));
     for (variables, file, expected) in [
         ("", ("", ""), "/log"),
+        ("", ("/proc/self/mountinfo", only_data.as_str()), "/data"),
+        ("ZOO_MY_ID=1", ("/proc/self/mountinfo", only_data.as_str()), "/data"),
+        ("ZOO_DATA_LOG_DIR=/datalog", ("/proc/self/mountinfo", only_data.as_str()), "/datalog"),
+        ("ZOO_MY_ID=1", ("/data/corral-log", ""), "/data"),
         ("", ("/proc/self/mountinfo", own_log.as_str()), "/log"),
         ("", ("/proc/self/mountinfo", datalog.as_str()), "/datalog"),
-        ("", ("/data/version-2", ""), "/datalog"),
+        ("", ("/data/version-2/snapshot.0", ""), "/datalog"),
         ("", ("/datalog/corral-log", ""), "/datalog"),
         ("ZOO_MY_ID=1", ("", ""), "/datalog"),
         ("ZOO_MY_ID=1", ("/log/corral-log", ""), "/log"),
     ] {
         assert_has(&plan(variables, &[file]).unwrap(), &format!("dataDir=/data dataLogDir={expected} clientPort=2181"));
+    }
+}
+
+/// Regression: a claim selected Confluent's layout, which then failed for lack of its variables.
+#[test]
+fn variables_outrank_a_mount() {
+    let layout = |variables, at| {
+        plan(variables, &[("/proc/self/mountinfo", &format!("1 2 0:3 /srv {at} rw"))]).map(|it| it.layout)
+    };
+    assert_eq!(layout("ZOO_DATA_DIR=/var/lib/zookeeper/data", "/var/lib/zookeeper"), Ok(Layout::Official));
+    assert_eq!(layout("ZOOKEEPER_CLIENT_PORT=1", "/bitnami"), Ok(Layout::Confluent));
+    assert!(layout("ZOOKEEPER_CLIENT_PORT=1", "/data").unwrap_err().ends_with("to official or confluent"));
+}
+
+#[test]
+fn a_plaintext_port_is_not_opened_by_default_beside_tls() {
+    let fallback = |more| plan(&format!("ZOO_SERVERS=server.1=a:1:2{more}"), &[]).unwrap().fallback_port;
+    let expected = [Some("2181".into()), Some("7".into()), None, None];
+    assert_eq!(["", "|ZOO_PORT=7", ";9", "|ZOO_CFG_EXTRA=secureClientPort=9"].map(fallback), expected);
+    for (variables, is_open) in [
+        ("ALLOW_ANONYMOUS_LOGIN=yes", true),
+        ("ALLOW_EMPTY_PASSWORD=yes", false),
+        ("ALLOW_EMPTY_PASSWORD=yes|ZOO_SERVERS=a:1:2,b:1:2", true),
+        ("ALLOW_ANONYMOUS_LOGIN=yes|ZOO_SERVERS=a:1:2,b:1:2|ZOO_PORT_NUMBER=off", false),
+    ] {
+        let tls = "ZOO_TLS_CLIENT_ENABLE=yes|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k|ZOO_TLS_CLIENT_AUTH=none";
+        let plan = plan(&format!("{variables}|{tls}"), &[]).unwrap();
+        assert_eq!(settings(&plan).iter().any(|line| line.ends_with("2181")), is_open, "{variables}");
     }
 }

@@ -4,8 +4,9 @@
 //!
 //! **Not here**: what the variables mean.
 
-use super::plan::{Container, Layout, Properties};
+use super::plan::{Layout, Properties};
 use crate::config::Environment;
+use crate::container::volumes::Container;
 use std::collections::BTreeSet;
 use std::path::Path;
 

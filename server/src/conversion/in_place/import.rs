@@ -138,6 +138,9 @@ fn open(volumes: Volumes<'_>, config: &Config) -> Result<Directory, ConversionEr
         return Err(refuse(&volumes.data.join(LEVEL), why));
     }
     let source = Directory::open(volumes.data, volumes.log)?;
+    if source.epochs.accepted.is_some() {
+        config.check_member_data().map_err(|why| refuse(&source.path, why))?;
+    }
     let bind = |port| TcpListener::bind((config.client_address.as_deref().unwrap_or("0.0.0.0"), port));
     if let Some(port) = config.client_port
         && bind(port).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)

@@ -17,6 +17,7 @@ use corral_engine::disk::removal;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::disk::trial::{MODES, Trial};
 use corral_engine::disk::{LogIo, WriteMode};
+use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::layout::LOG_DIR;
 use corral_engine::history::{DataLayout, History, check_usable, log_location};
@@ -70,6 +71,12 @@ impl Store {
         }
         let mut history = opened?;
         in_place::keep_fences(volumes, config);
+        // Earlier releases have allowed this, so only an import and a container refuse it.
+        if let Err(why) = config.check_member_data()
+            && Epochs::are_in(&config.data_dir)?
+        {
+            tracing::warn!("{}: {why}", config.data_dir.display());
+        }
         delete(history.take_unfinished());
         let (log_home, log_dir) = (&history.layout().log_home, history.layout().log_dir());
         let chosen = ChosenMode::new(config, log_home, &log_dir);
@@ -122,7 +129,7 @@ pub(super) fn refusal(error: ConversionError, data_dir: &Path) -> StorageError {
 }
 
 /// The path without symbolic links, as far as it exists.
-fn real_path(dir: &Path) -> PathBuf {
+pub(crate) fn real_path(dir: &Path) -> PathBuf {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let real = |above: &Path| Some(above.canonicalize().ok()?.join(dir.strip_prefix(above).ok()?));
     dir.ancestors().find_map(real).unwrap_or_else(|| dir.clone())

@@ -9,7 +9,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 /// A container with a uid that the image does not know, and new volumes at these mount points.
-fn spec(runtime: &Runtime, volumes: &str, variables: &str) -> Spec {
+pub(super) fn spec(runtime: &Runtime, volumes: &str, variables: &str) -> Spec {
     let mounts = words(volumes).into_iter().map(|at| (runtime.volume(&at[1..]), at)).collect();
     Spec {
         host: 1,
@@ -92,4 +92,43 @@ fn health_checks_use_tls_if_there_is_no_other_port() {
     container.await_success(&words("corral-health ready"));
     assert!(std::net::TcpStream::connect(runtime.address(1, 2181)).is_err());
     container.stop();
+}
+
+/// Regression: there was no user `zookeeper`, no `wget`, no `ZOO_PORT`, no exported variable, and no admin server in Bitnami's layout.
+#[test]
+fn the_scripts_and_health_checks_of_the_original_images_work() {
+    let script = "chown -R zookeeper $ZOO_DATA_DIR && printf '%s\\n' clientPort=2181 dataDir=$ZOO_DATA_DIR tickTime=$ZOO_TICK_TIME \
+        admin.enableServer=$ZOO_ADMINSERVER_ENABLED >$ZOO_CONF_DIR/zoo.cfg";
+    let ruok = "wget -q -O - localhost:8080/commands/ruok";
+    for (volumes, variables, script, check) in [
+        ("/data /conf", "", script, ruok),
+        ("/data", "ZOO_PORT=2182 ZOO_SERVERS=server.1=localhost:2888:3888", "true", "nc -z localhost 2182"),
+        ("/bitnami", "ALLOW_ANONYMOUS_LOGIN=yes", "true", ruok),
+    ] {
+        let runtime = Runtime::new(1);
+        give(&runtime.volume("data"), 1000);
+        let command = vec!["bash".into(), "-c".into(), format!("{script} && exec zkServer.sh start-foreground")];
+        let container = runtime.start(&Spec { uid: 1000, command, ..spec(&runtime, volumes, variables) });
+        container.await_success(&words("corral-health ready"));
+        container.await_success(&words(check));
+        assert_eq!(std::net::TcpStream::connect(runtime.address(1, 8080)).is_ok(), volumes != "/bitnami");
+        let output = container.stop();
+        assert!(!output.contains("no effect") && !output.contains("lost with this container"), "{output}");
+    }
+}
+
+#[test]
+fn bitnamis_plaintext_port_is_closed_or_reported_with_tls() {
+    let runtime = Runtime::new(1);
+    let key = Ca::new(&runtime.volume("secrets"), "ca").issue("server");
+    let tls = format!(
+        "ALLOW_ANONYMOUS_LOGIN=yes ZOO_TLS_CLIENT_ENABLE=yes ZOO_TLS_CLIENT_AUTH=none ZOO_TLS_CLIENT_KEYSTORE_FILE=/secrets/{}",
+        key.file_name().unwrap().display()
+    );
+    for (more, is_open) in [("", true), ("ZOO_PORT_NUMBER=off", false)] {
+        let container = runtime.start(&spec(&runtime, "/bitnami /secrets", &format!("{tls} {more}")));
+        container.await_success(&words("corral-health ready"));
+        assert_eq!(std::net::TcpStream::connect(runtime.address(1, 2181)).is_ok(), is_open);
+        assert_eq!(container.stop().contains("port 2181 accepts plaintext clients"), is_open);
+    }
 }

@@ -1,9 +1,9 @@
-//! The container image and the Helm chart, without a container engine: `runtime` runs the image's file tree in namespaces.
+//! The container image as `.ci/image` has built it, which `runtime` runs in namespaces.
 //!
-//! **Not here**: the translation of each variable, which has unit tests, and crashes during an import.
+//! **Not here**: the translation of each variable, which has unit tests, crashes during an import, and the chart (`tests/chart`).
 
-mod chart;
 mod entry_point;
 mod operator;
 mod runtime;
 mod volumes;
+mod wrong_data;

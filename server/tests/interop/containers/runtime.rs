@@ -1,43 +1,53 @@
 //! A small container runtime: the image's file tree as a read-only root, in new mount, PID, UTS and network namespaces.
 //!
-//! The tree has the links of `packaging/image-tree`, the programs of this build, and this machine's libraries and shell tools.
+//! The files, the variables, the anonymous volumes and the entry point are those of the image that `.ci/image` has built.
 //!
 //! **Invariant**: no process outlives its test, even if the test panics.
 
 use corral_testkit::network::Network;
 use corral_testkit::zookeeper::Release;
-use corral_testkit::{WAIT_MAX, built, eventually, external, signal, succeed, temp_dir};
+use corral_testkit::{WAIT_MAX, built, eventually, external, signal, temp_dir};
 use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-const PROGRAMS: [&str; 3] = ["corral-server", "corral-cli", "corral-tool"];
-const TOOLS: &str = "bash cat env getent grep install ln mkdir sed setpriv sleep sort";
-const PATH: &str = "PATH=/usr/local/bin:/usr/bin";
-/// Takes the root, the host name, pairs of a source and a mount point, `--`, and the command.
+/// Takes the image's files, a directory for the container, the host name, pairs of a source and a mount point, `--`, and the command.
 const ENTER: &str = r#"set -e
-root=$1; echo "$2" >/proc/sys/kernel/hostname; shift 2
-mount --bind "$root" "$root"
+root=$2/root; echo "$3" >/proc/sys/kernel/hostname
+mount -t tmpfs layer "$2"; mkdir "$root" "$2/upper" "$2/work"
+mount -t overlay image -o "lowerdir=$1,upperdir=$2/upper,workdir=$2/work" "$root"; shift 3
 mount -t proc proc "$root/proc"
+mount --bind /dev "$root/dev"
 mount -t tmpfs shm "$root/dev/shm"
-for path in /dev/null /dev/urandom /usr/lib /usr/lib64; do [ ! -e $path ] || mount --bind $path "$root$path"; done
+ln -sf /run/names/hosts "$root/etc/hosts"; echo "hosts: files" >"$root/etc/nsswitch.conf"
 while [ "$1" != -- ]; do mkdir -p "$root$2"; mount --bind "$1" "$root$2"; shift 2; done; shift
 mount -o remount,bind,ro "$root"
 exec chroot "$root" "$@""#;
 
-pub(super) fn packaging(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(name)
+/// A part of the image, which must have the server of this build.
+fn image(part: &str) -> PathBuf {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/image");
+    let modified = |path: PathBuf| fs::metadata(path).and_then(|file| file.modified()).ok();
+    let is_current = modified(dir.join("config.json")) > modified(built("corral-server"));
+    assert!(is_current, "the image is missing or older than the server; run .ci/install image && .ci/image");
+    dir.join(part)
+}
+
+/// A list in the image's configuration, or the keys of a map.
+fn configured(field: &str) -> Vec<String> {
+    let config: serde_json::Value = serde_json::from_slice(&fs::read(image("config.json")).unwrap()).unwrap();
+    match &config[field] {
+        serde_json::Value::Object(map) => map.keys().cloned().collect(),
+        list => serde_json::from_value(list.clone()).unwrap_or_default(),
+    }
 }
 
 /// The Dockerfile's `ENTRYPOINT`, followed by these arguments.
 pub(super) fn entry_point(arguments: &str) -> Vec<String> {
-    let dockerfile = fs::read_to_string(packaging("Dockerfile")).unwrap();
-    assert!(!dockerfile.contains("\nCMD"), "the tests assume that there are no default arguments");
-    let line = dockerfile.lines().find_map(|line| line.strip_prefix("ENTRYPOINT ")).unwrap();
-    [serde_json::from_str(line).unwrap(), words(arguments)].concat()
+    [configured("Entrypoint"), if arguments.is_empty() { configured("Cmd") } else { words(arguments) }].concat()
 }
 
 pub(super) fn words(text: &str) -> Vec<String> {
@@ -62,8 +72,8 @@ impl Spec {
     /// The command that runs `command` as the container's user, with its variables.
     fn as_user(&self, command: &[String]) -> Vec<String> {
         let user = format!("/usr/bin/setpriv --reuid {} --regid 0 --clear-groups --pdeathsig KILL", self.uid);
-        let environment = format!("/usr/bin/env -i {PATH} HOSTNAME={}", self.hostname);
-        [&words(&user), &words(&environment), &self.variables, command].concat()
+        let environment = format!("/usr/bin/env -i HOSTNAME={}", self.hostname);
+        [&words(&user), &words(&environment), &configured("Env"), &self.variables, command].concat()
     }
 }
 
@@ -71,31 +81,15 @@ pub(super) struct Runtime {
     dir: tempfile::TempDir,
     net: [u8; 3],
     network: Network,
-    logs: AtomicUsize,
+    numbers: AtomicUsize,
 }
 
 impl Runtime {
-    /// Builds the image, and connects this many hosts.
+    /// Connects this many hosts.
     pub(super) fn new(hosts: usize) -> Runtime {
         let (dir, net) = (temp_dir(), [10, 249, 0]);
-        let root = dir.path().join("root");
-        for path in "usr/bin usr/lib usr/lib64 etc proc tmp dev/shm".split(' ') {
-            fs::create_dir_all(root.join(path)).unwrap();
-        }
-        ["bin", "lib", "lib64"].iter().for_each(|name| symlink(format!("usr/{name}"), root.join(name)).unwrap());
-        ["dev/null", "dev/urandom"].iter().for_each(|name| fs::write(root.join(name), "").unwrap());
-        symlink("/proc/self/fd", root.join("dev/fd")).unwrap();
-        fs::write(root.join("etc/nsswitch.conf"), "hosts: files\n").unwrap();
-        let bin = root.join("usr/bin");
-        PROGRAMS.iter().for_each(|name| fs::hard_link(built(name), bin.join(name)).unwrap());
-        TOOLS.split(' ').for_each(|name| _ = fs::copy(Path::new("/usr/bin").join(name), bin.join(name)).unwrap());
-        // The Dockerfile runs the script inside the image, with this argument.
-        let mut build = external("unshare");
-        build
-            .args(["--mount", "--uts", "sh", "-c", &ENTER.replace("remount,bind,ro", "remount,bind,rw"), "sh"])
-            .arg(&root);
-        succeed(build.args(["build", "--", "bash", "-s", "/"]).stdin(File::open(packaging("image-tree")).unwrap()));
-        let runtime = Runtime { dir, net, network: Network::new(net, hosts), logs: AtomicUsize::new(0) };
+        ["names", "layer"].iter().for_each(|name| fs::create_dir(dir.path().join(name)).unwrap());
+        let runtime = Runtime { dir, net, network: Network::new(net, hosts), numbers: AtomicUsize::new(0) };
         runtime.set_names(&[]);
         runtime
     }
@@ -110,7 +104,7 @@ impl Runtime {
         let lines = names.iter().map(|(host, name)| format!("{} {name}\n", self.address(*host, 0).ip()));
         let new = self.dir.path().join("hosts");
         fs::write(&new, format!("127.0.0.1 localhost\n{}", lines.collect::<String>())).unwrap();
-        fs::rename(new, self.dir.path().join("root/etc/hosts")).unwrap();
+        fs::rename(new, self.dir.path().join("names/hosts")).unwrap();
     }
 
     /// The directory of a volume that any uid can write. It is created if it does not exist.
@@ -121,8 +115,13 @@ impl Runtime {
         path
     }
 
+    /// A new volume with a name like those that containerd generates.
+    pub(super) fn anonymous_volume(&self) -> PathBuf {
+        self.volume(&format!("{:064x}", self.numbers.fetch_add(1, Ordering::Relaxed)))
+    }
+
     fn spawn(&self, command: &mut Command) -> Process {
-        let log = self.dir.path().join(format!("{}.log", self.logs.fetch_add(1, Ordering::Relaxed)));
+        let log = self.dir.path().join(format!("{}.log", self.numbers.fetch_add(1, Ordering::Relaxed)));
         let file = File::create(&log).unwrap();
         let child =
             corral_testkit::Process::spawn(command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file));
@@ -132,8 +131,12 @@ impl Runtime {
     pub(super) fn start(&self, spec: &Spec) -> Container {
         let mut command = self.network.inside(spec.host, Path::new("unshare"));
         command.args(["--mount", "--uts", "--pid", "--fork", "--kill-child", "sh", "-c", ENTER, "sh"]);
-        command.arg(self.dir.path().join("root")).arg(&spec.hostname);
-        spec.mounts.iter().for_each(|(source, at)| _ = command.arg(source).arg(at));
+        command.arg(image("root")).arg(self.dir.path().join("layer")).arg(&spec.hostname);
+        let mut mounts = Vec::from_iter(configured("Volumes").into_iter().map(|at| (self.anonymous_volume(), at)));
+        mounts.retain(|(_, at)| spec.mounts.iter().all(|(_, own)| own != at));
+        mounts.extend(spec.mounts.iter().cloned().chain([(self.dir.path().join("names"), "/run/names".into())]));
+        mounts.sort_by_key(|(_, at)| at.len());
+        mounts.iter().for_each(|(source, at)| _ = command.arg(source).arg(at));
         command.arg("--").args(spec.as_user(&spec.command));
         Container { process: self.spawn(&mut command), spec: spec.clone() }
     }
@@ -147,7 +150,7 @@ impl Runtime {
     pub(super) fn start_zookeeper(&self, host: usize, release: Release, lines: &str) -> Process {
         let file = self.dir.path().join(format!("zoo-{host}.cfg"));
         fs::write(&file, format!("tickTime=2000\npreAllocSize=1024\nadmin.enableServer=false\n{lines}\n")).unwrap();
-        let hosts = format!("jdk.net.hosts.file={}", self.dir.path().join("root/etc/hosts").display());
+        let hosts = format!("jdk.net.hosts.file={}", self.dir.path().join("names/hosts").display());
         self.spawn(&mut self.network.wrap(host, &release.server(&file, &[hosts])))
     }
 }

@@ -1,0 +1,71 @@
+//! The entry point serves the data on the user's volumes, or says why it cannot.
+
+use super::entry_point::spec;
+use super::runtime::{Runtime, Spec, give};
+use super::volumes::connect;
+use corral_net::client::Session;
+use corral_testkit::zookeeper::Release;
+use corral_testkit::{WAIT_MAX, create};
+
+/// Runs a new container, and creates a node. Returns true if it existed already, and the container's output.
+fn finds_node(runtime: &Runtime, spec: &Spec) -> (bool, String) {
+    let container = runtime.start(spec);
+    let result = create(&mut connect(runtime.address(1, 2181), Session::new(WAIT_MAX)), "/kept", b"");
+    let exists =
+        result.inspect_err(|error| assert_eq!(error.code(), Some(corral_proto::ErrorCode::NodeExists))).is_err();
+    (exists, container.stop())
+}
+
+#[track_caller]
+fn assert_refused(runtime: &Runtime, spec: &Spec, reason: &str) {
+    let (code, output) = runtime.run(spec);
+    assert!(code == 3 && output.contains(reason), "{output}");
+}
+
+/// Regression: anonymous volumes of the image took the log, or hid the claim.
+#[test]
+fn writes_outlive_a_container_with_one_volume() {
+    for (volume, variables) in [
+        ("/data", ""),
+        ("/data", "ZOO_MY_ID=1"),
+        ("/var/lib/zookeeper", "ZOO_DATA_DIR=/var/lib/zookeeper/data ZOO_DATA_LOG_DIR=/var/lib/zookeeper/log"),
+        ("/var/lib/zookeeper/data", "ZOOKEEPER_CLIENT_PORT=2181"),
+    ] {
+        let runtime = Runtime::new(1);
+        let spec = spec(&runtime, volume, variables);
+        assert_eq!([(); 2].map(|()| finds_node(&runtime, &spec).0), [false, true], "{variables}");
+    }
+}
+
+#[test]
+fn a_server_does_not_start_empty_in_front_of_a_volume_with_data() {
+    let runtime = Runtime::new(1);
+    let mut right = spec(&runtime, "/claim", "ZOO_DATA_DIR=/claim/zk");
+    finds_node(&runtime, &right);
+    for variables in ["", "ZOO_DATA_DIR=/claim", "ZOO_DATA_DIR=/claim/other"] {
+        assert_refused(&runtime, &spec(&runtime, "/claim", variables), "a mounted volume has data in /claim/zk");
+    }
+    let (has_node, output) = finds_node(&runtime, &spec(&runtime, "/claim", "CORRAL_START_EMPTY=true"));
+    assert!(!has_node && output.contains("/log: dataLogDir is on an anonymous volume"), "{output}");
+    assert!(finds_node(&runtime, &right).0);
+    right.mounts.push((runtime.anonymous_volume(), "/claim/zk".into()));
+    assert_refused(&runtime, &right, "an anonymous volume at /claim/zk hides");
+}
+
+/// Regression: a pod that had lost its server lines accepted writes beside its ensemble.
+#[test]
+fn a_members_data_runs_standalone_only_on_request() {
+    let runtime = Runtime::new(1);
+    let with = |variables| spec(&runtime, "/data", &format!("ZOO_DATA_LOG_DIR=/data {variables}"));
+    let data = runtime.volume("data");
+    std::fs::write(data.join("myid"), "1").unwrap();
+    let lines = "initLimit=5\nsyncLimit=2\nstandaloneEnabled=false\nserver.1=localhost:2888:3888;2181";
+    let zookeeper = runtime.start_zookeeper(1, Release::V3_9, &format!("dataDir={}\n{lines}", data.display()));
+    create(&mut connect(runtime.address(1, 2181), Session::new(WAIT_MAX)), "/kept", b"").unwrap();
+    drop(zookeeper);
+    give(&data, with("").uid);
+    for accepted in ["ZOO_STANDALONE_ENABLED=false", "ZOO_CFG_EXTRA=datadir.allowStandalone=true"] {
+        assert_refused(&runtime, &with(""), "this is the data of an ensemble's member");
+        assert!(finds_node(&runtime, &with(accepted)).0);
+    }
+}
