@@ -1,11 +1,16 @@
-# The names and defaults are those of Bitnami's ZooKeeper chart, except for image, resources, logLevel, the probes, and the
-# sections revert, scaling and metrics.dashboard. docs/containers.md describes the upgrade from that chart.
+# The names and defaults are those of Bitnami's ZooKeeper chart, except for image, resources, logLevel, usePasswordFiles,
+# enableServiceLinks, the probes, revert, scaling, the two steps and metrics.dashboard. files/classes.yaml lists the values of that
+# chart which are ignored or refused, and docs/kubernetes.md describes the upgrade from it.
 
 global:
   imageRegistry: ""
   imagePullSecrets: []
   defaultStorageClass: ""
   storageClass: ""
+  compatibility:
+    openshift:
+      # Omits the user and group ids: auto (on OpenShift), force or disabled.
+      adaptSecurityContext: auto
 
 # The name is part of the selector and of the claims' names, so it stays "zookeeper" by default.
 nameOverride: ""
@@ -27,11 +32,13 @@ image:
 
 replicaCount: 1
 minServerId: 1
+# The members of an ensemble that extends beyond this release, as HOST:PORT:PORT::ID. It requires scaling.enabled=false.
+zooServers: ""
 
 # Converts each pod's volume back to ZooKeeper's format, instead of running a server.
 revert: false
 
-# A change of replicaCount reconfigures the running ensemble, in Helm hooks. Do not disable this after it has been enabled.
+# A change of replicaCount reconfigures the running ensemble, in Helm hooks. A running ensemble cannot disable this.
 scaling:
   enabled: true
   # The password of the super user "super", with which the hooks authenticate. It is generated if both are empty. Set one of them
@@ -66,6 +73,8 @@ existingConfigmap: ""
 extraEnvVars: []
 extraEnvVarsCM: ""
 extraEnvVarsSecret: ""
+# Passes the passwords to the servers as mounted files, instead of environment variables.
+usePasswordFiles: false
 
 auth:
   client:
@@ -78,6 +87,8 @@ auth:
     existingSecret: ""
   quorum:
     enabled: false
+    # A running ensemble enables SASL in the steps 1, 2 and 3, with one upgrade each. Only step 3 rejects unauthenticated peers.
+    step: 3
     learnerUser: ""
     learnerPassword: ""
     serverUsers: ""
@@ -100,7 +111,10 @@ tls:
     passwordsSecretName: ""
     passwordsSecretKeystoreKey: ""
     passwordsSecretTruststoreKey: ""
-  quorum: *tls
+  quorum:
+    <<: *tls
+    # A running ensemble enables TLS in the steps 1, 2 and 3, with one upgrade each. Only step 3 rejects plaintext peers.
+    step: 3
   resources: {}
 
 persistence:
@@ -120,11 +134,21 @@ persistence:
     storageClass: ""
     selector: {}
 
+# An init container that changes the owner of the volumes, for storage that does not support fsGroup.
+volumePermissions:
+  enabled: false
+  resources: {}
+  containerSecurityContext:
+    enabled: true
+    runAsUser: 0
+
+# The ports client, follower and election are part of the membership, so a running ensemble cannot change them.
 containerPorts:
   client: 2181
   tls: 3181
   follower: 2888
   election: 3888
+  adminServer: 8080
   metrics: 9141
 
 service:
@@ -143,9 +167,13 @@ service:
   loadBalancerIP: ""
   loadBalancerSourceRanges: []
   sessionAffinity: None
+  sessionAffinityConfig: {}
+  externalTrafficPolicy: Cluster
+  extraPorts: []
   annotations: {}
   headless:
     annotations: {}
+    # Replaces the suffix "headless".
     servicenameOverride: ""
 
 networkPolicy:
@@ -162,6 +190,7 @@ networkPolicy:
 metrics:
   enabled: false
   service:
+    type: ClusterIP
     port: 9141
     annotations:
       prometheus.io/scrape: "true"
@@ -175,6 +204,11 @@ metrics:
     additionalLabels: {}
     relabelings: []
     metricRelabelings: []
+    selector: {}
+    honorLabels: false
+    jobLabel: ""
+    scheme: ""
+    tlsConfig: {}
   # Corral's alert rules, and these additional ones.
   prometheusRule:
     enabled: false
@@ -197,6 +231,10 @@ resources:
 startupProbe: {enabled: true, periodSeconds: 5, timeoutSeconds: 6, failureThreshold: 720}
 livenessProbe: {enabled: true, periodSeconds: 10, timeoutSeconds: 6, failureThreshold: 6}
 readinessProbe: {enabled: true, periodSeconds: 5, timeoutSeconds: 6, failureThreshold: 3}
+customStartupProbe: {}
+customLivenessProbe: {}
+customReadinessProbe: {}
+lifecycleHooks: {}
 
 podSecurityContext:
   enabled: true
@@ -217,6 +255,7 @@ serviceAccount:
   create: true
   name: ""
   annotations: {}
+  automountServiceAccountToken: false
 automountServiceAccountToken: false
 
 pdb:
@@ -228,6 +267,7 @@ pdb:
 podManagementPolicy: Parallel
 updateStrategy:
   type: RollingUpdate
+revisionHistoryLimit: 10
 podLabels: {}
 podAnnotations: {}
 # soft, hard, or empty. The presets apply only if affinity is empty.
@@ -244,6 +284,9 @@ topologySpreadConstraints: []
 priorityClassName: ""
 schedulerName: ""
 hostAliases: []
+enableServiceLinks: false
+dnsPolicy: ""
+dnsConfig: {}
 extraVolumes: []
 extraVolumeMounts: []
 initContainers: []

@@ -12,8 +12,18 @@
 {{ default .Release.Namespace .Values.namespaceOverride }}
 {{- end }}
 
+{{/* Sets $.installed to the spec of the StatefulSet in the cluster, which is empty if there is none or no access. */}}
+{{- define "corral.loadInstalled" -}}
+{{- if not (hasKey . "installed") }}
+{{- $_ := set . "installed" (default dict (lookup "apps/v1" "StatefulSet" (include "corral.namespace" .) (include "corral.fullname" .)).spec) }}
+{{- end }}
+{{- end }}
+
+{{/* The override is a suffix. A StatefulSet that has it as its whole serviceName keeps that, because the field is immutable. */}}
 {{- define "corral.headless" -}}
-{{ default (printf "%s-headless" (include "corral.fullname" .)) .Values.service.headless.servicenameOverride | trunc 63 | trimSuffix "-" }}
+{{- include "corral.loadInstalled" . }}
+{{- $suffix := default "headless" .Values.service.headless.servicenameOverride -}}
+{{ ternary $suffix (printf "%s-%s" (include "corral.fullname" .) $suffix) (eq $suffix (get .installed "serviceName")) | trunc 63 | trimSuffix "-" }}
 {{- end }}
 
 {{- define "corral.domain" -}}
@@ -25,16 +35,21 @@
 {{ include "corral.fullname" (first .) }}-{{ last . }}.{{ include "corral.domain" (first .) }}
 {{- end }}
 
-{{/* Takes (list $ component). */}}
+{{/* Custom name and instance labels enter the selector, but an installed selector is immutable. Takes (list $ component). */}}
 {{- define "corral.selector" -}}
-app.kubernetes.io/name: {{ include "corral.name" (first .) | quote }}
-app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+{{- $ := first . }}
+{{- include "corral.loadInstalled" $ }}
+{{- $custom := include "corral.render" (list $ (merge dict $.Values.podLabels $.Values.commonLabels)) | fromYaml }}
+{{- $labels := merge dict (dig "selector" "matchLabels" dict $.installed) $custom -}}
+app.kubernetes.io/name: {{ default (include "corral.name" $) (get $labels "app.kubernetes.io/name") | quote }}
+app.kubernetes.io/instance: {{ default $.Release.Name (get $labels "app.kubernetes.io/instance") | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
 {{/* A value that may contain templates, as YAML. Takes (list $ value). */}}
 {{- define "corral.render" -}}
-{{ tpl (ternary (last .) (toYaml (last .)) (kindIs "string" (last .))) (first .) }}
+{{- $text := ternary (last .) (toYaml (last .)) (kindIs "string" (last .)) -}}
+{{ if contains "{{" $text }}{{ tpl $text (first .) }}{{ else }}{{ $text }}{{ end }}
 {{- end }}
 
 {{/* A number or a text, quoted. Helm would print a large number with an exponent. */}}
@@ -67,55 +82,53 @@ annotations: {{- include "corral.render" (list $ .) | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/* The image and the privileges of a container. */}}
-{{- define "corral.container" -}}
+{{/* OpenShift assigns the user and group ids itself, and rejects fixed ones. Takes (list $ context). */}}
+{{- define "corral.securityContext" -}}
+{{- $context := last . }}
+{{- $mode := dig "compatibility" "openshift" "adaptSecurityContext" "auto" (first .).Values.global }}
+{{- if or (eq $mode "force") (and (eq $mode "auto") ((first .).Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+{{- $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}
+{{- end }}
+{{- if not $context.seLinuxOptions }}{{ $context = omit $context "seLinuxOptions" }}{{ end }}
+{{- if $context.enabled }}
+securityContext: {{- omit $context "enabled" | toYaml | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- define "corral.image" -}}
 {{- $image := .Values.image -}}
 {{- $name := list (default $image.registry .Values.global.imageRegistry) $image.repository | compact | join "/" -}}
 image: {{ ternary (printf "%s:%v" $name (default .Chart.AppVersion $image.tag)) (printf "%s@%s" $name $image.digest) (empty $image.digest) | quote }}
 imagePullPolicy: {{ $image.pullPolicy }}
-{{- if .Values.containerSecurityContext.enabled }}
-securityContext: {{- omit .Values.containerSecurityContext "enabled" | toYaml | nindent 2 }}
 {{- end }}
+
+{{/* The image and the privileges of a container. */}}
+{{- define "corral.container" -}}
+{{ include "corral.image" . }}
+{{- include "corral.securityContext" (list $ .Values.containerSecurityContext) }}
 {{- end }}
 
 {{/* What the pods of the servers and of the hooks have in common. */}}
 {{- define "corral.pod" -}}
 automountServiceAccountToken: {{ .Values.automountServiceAccountToken }}
-enableServiceLinks: false
+enableServiceLinks: {{ default false .Values.enableServiceLinks }}
 {{- with concat .Values.global.imagePullSecrets .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ if kindIs "map" . }}{{ .name | quote }}{{ else }}{{ quote . }}{{ end }}
   {{- end }}
 {{- end }}
-{{- if .Values.podSecurityContext.enabled }}
-securityContext: {{- omit .Values.podSecurityContext "enabled" | toYaml | nindent 2 }}
-{{- end }}
-{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" "schedulerName" "hostAliases" }}
+{{- include "corral.securityContext" (list $ .Values.podSecurityContext) }}
+{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" "schedulerName" "hostAliases" "dnsPolicy" "dnsConfig" }}
 {{- with index $.Values $key }}
 {{ $key }}: {{- include "corral.render" (list $ .) | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* A variable from a secret. Takes (list name secret key isOptional). */}}
-{{- define "corral.secretVariable" -}}
-- name: {{ index . 0 }}
-  valueFrom:
-    secretKeyRef: {name: {{ index . 1 | quote }}, key: {{ index . 2 | quote }}, optional: {{ index . 3 }}}
-{{- end }}
-
 {{/* The name of the user's secret, or of the chart's. Takes (list $ existingSecret suffix). */}}
 {{- define "corral.secret" -}}
 {{ default (printf "%s-%s" (include "corral.fullname" (first .)) (last .)) (tpl (index . 1) (first .)) }}
-{{- end }}
-
-{{/* The passwords of the stores of one side, which PEM files do not need. Takes (list $ isOptional side). */}}
-{{- define "corral.storePasswords" -}}
-{{- $tls := index (first .).Values.tls (last .) -}}
-{{- $secret := include "corral.secret" (list (first .) $tls.passwordsSecretName (printf "%s-tls-pass" (last .))) -}}
-{{ include "corral.secretVariable" (list (printf "ZOO_TLS_%s_KEYSTORE_PASSWORD" (upper (last .))) $secret (default "keystore-password" $tls.passwordsSecretKeystoreKey) (index . 1)) }}
-{{ include "corral.secretVariable" (list (printf "ZOO_TLS_%s_TRUSTSTORE_PASSWORD" (upper (last .))) $secret (default "truststore-password" $tls.passwordsSecretTruststoreKey) (index . 1)) }}
 {{- end }}
 
 {{/* The init container that prepares the stores of these sides. Takes (list $ sides). */}}

@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata: {{- include "corral.metadata" (dict "root" $ "suffix" "-metrics" "component" "metrics" "annotations" .Values.metrics.service.annotations) | nindent 2 }}
 spec:
+  type: {{ .Values.metrics.service.type }}
   # A member without a quorum is not ready, but must be scraped.
   publishNotReadyAddresses: true
   selector: {{- include "corral.selector" (list $ "zookeeper") | nindent 4 }}
@@ -14,14 +15,17 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata: {{- include "corral.metadata" (dict "root" $ "namespace" .namespace "component" "metrics" "labels" .additionalLabels) | nindent 2 }}
 spec:
+  {{- with .jobLabel }}
+  jobLabel: {{ quote . }}
+  {{- end }}
   namespaceSelector:
     matchNames: [{{ include "corral.namespace" $ | quote }}]
   selector:
-    matchLabels: {{- include "corral.selector" (list $ "metrics") | nindent 6 }}
+    matchLabels: {{- include "corral.render" (list $ (merge (include "corral.selector" (list $ "metrics") | fromYaml) (default dict .selector))) | nindent 6 }}
   endpoints:
     - port: http-metrics
       path: /metrics
-      {{- range $key, $value := pick . "interval" "scrapeTimeout" "relabelings" "metricRelabelings" }}
+      {{- range $key, $value := pick . "interval" "scrapeTimeout" "relabelings" "metricRelabelings" "honorLabels" "scheme" "tlsConfig" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}

@@ -5,7 +5,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "corral.metadata" (dict "root" $ "name" .Values.serviceAccount.name "annotations" .Values.serviceAccount.annotations) | nindent 2 }}
-automountServiceAccountToken: false
+automountServiceAccountToken: {{ default false .Values.serviceAccount.automountServiceAccountToken }}
 {{- end }}
 {{- with .Values.pdb }}{{ if .create }}
 ---

@@ -1,32 +1,16 @@
 {{- /* A value that is not given keeps what the cluster has, so generated passwords and certificates survive upgrades. */ -}}
 {{- $fullname := include "corral.fullname" . }}
 {{- $namespace := include "corral.namespace" . }}
-{{- $secrets := dict }}
-{{- if and (include "corral.scales" .) (not .Values.scaling.existingSecret) }}
-{{- $_ := set $secrets "scaling" (dict "super-password" .Values.scaling.password) }}
-{{- end }}
-{{- with .Values.auth.client }}{{ if and .enabled (not .existingSecret) }}
-{{- $_ := set $secrets "client-auth" (dict "client-password" .clientPassword "server-password" .serverPasswords) }}
-{{- end }}{{ end }}
-{{- with .Values.auth.quorum }}{{ if and .enabled (not .existingSecret) }}
-{{- $_ := set $secrets "quorum-auth" (dict "quorum-learner-password" .learnerPassword "quorum-server-password" .serverPasswords) }}
-{{- end }}{{ end }}
-{{- range $side := list "client" "quorum" }}
-{{- with index $.Values.tls $side }}{{ if and .enabled (not .passwordsSecretName) }}
-{{- $_ := set $secrets (printf "%s-tls-pass" $side) (dict "keystore-password" .keystorePassword "truststore-password" .truststorePassword) }}
-{{- end }}{{ end }}
-{{- end }}
-{{- range $suffix, $given := $secrets }}
-{{- $stored := default dict (lookup "v1" "Secret" $namespace (printf "%s-%s" $fullname $suffix)).data }}
+{{- range $suffix, $secret := include "corral.passwords" . | fromJson }}
 {{- /* The keys of one secret share a generated password, so that the user who logs in matches the one who is accepted. */}}
 {{- $generated := randAlphaNum 24 }}
 ---
 apiVersion: v1
 kind: Secret
-metadata: {{- include "corral.metadata" (dict "root" $ "suffix" (printf "-%s" $suffix)) | nindent 2 }}
+metadata: {{- include "corral.metadata" (dict "root" $ "suffix" (printf "-%s" $suffix) "annotations" (dict "corral/revision" $secret.revision)) | nindent 2 }}
 data:
-  {{- range $key, $value := $given }}
-  {{ $key }}: {{ if $value }}{{ ternary (int64 $value) $value (kindIs "float64" $value) | toString | b64enc | quote }}{{ else }}{{ default (b64enc $generated) (get $stored $key) | quote }}{{ end }}
+  {{- range $key, $value := $secret.data }}
+  {{ $key }}: {{ default (b64enc $generated) $value | quote }}
   {{- end }}
 {{- end }}
 {{- range $side := list "client" "quorum" }}

@@ -13,7 +13,10 @@ spec:
 metadata: {{- include "corral.metadata" (dict "root" $ "annotations" $service.annotations) | nindent 2 }}
 spec:
   type: {{ $service.type }}
-  {{- range $key := list "clusterIP" "loadBalancerIP" "loadBalancerSourceRanges" "sessionAffinity" }}
+  {{- $keys := list "clusterIP" "sessionAffinity" "sessionAffinityConfig" }}
+  {{- if ne $service.type "ClusterIP" }}{{ $keys = append $keys "externalTrafficPolicy" }}{{ end }}
+  {{- if eq $service.type "LoadBalancer" }}{{ $keys = concat $keys (list "loadBalancerIP" "loadBalancerSourceRanges") }}{{ end }}
+  {{- range $key := $keys }}
   {{- with index $service $key }}
   {{ $key }}: {{ toJson . }}
   {{- end }}
@@ -33,5 +36,7 @@ spec:
     {{- if $isHeadless }}
     - {name: tcp-follower, port: {{ $service.ports.follower }}, targetPort: follower}
     - {name: tcp-election, port: {{ $service.ports.election }}, targetPort: election}
+    {{- else if $service.extraPorts }}
+    {{- include "corral.render" (list $ $service.extraPorts) | nindent 4 }}
     {{- end }}
 {{- end }}

@@ -7,58 +7,13 @@
 {{- if .Values.dataLogDir }}
 {{- $volumes = append $volumes (dict "name" "data-log" "path" .Values.dataLogDir "values" $persistence.dataLogDir) }}
 {{- end }}
-{{- $variables := dict
-  "ZOO_DATA_LOG_DIR" .Values.dataLogDir
-  "ZOO_PORT_NUMBER" $ports.client
-  "ZOO_TICK_TIME" .Values.tickTime
-  "ZOO_INIT_LIMIT" .Values.initLimit
-  "ZOO_SYNC_LIMIT" .Values.syncLimit
-  "ZOO_PRE_ALLOC_SIZE" .Values.preAllocSize
-  "ZOO_SNAPCOUNT" .Values.snapCount
-  "ZOO_MAX_CLIENT_CNXNS" .Values.maxClientCnxns
-  "ZOO_MAX_SESSION_TIMEOUT" .Values.maxSessionTimeout
-  "ZOO_4LW_COMMANDS_WHITELIST" .Values.fourlwCommandsWhitelist
-  "ZOO_LISTEN_ALLIPS_ENABLED" .Values.listenOnAllIPs
-  "ZOO_AUTOPURGE_INTERVAL" .Values.autopurge.purgeInterval
-  "ZOO_AUTOPURGE_RETAIN_COUNT" .Values.autopurge.snapRetainCount
-  "ZOO_LOG_LEVEL" .Values.logLevel
-  "ZOO_ENABLE_AUTH" .Values.auth.client.enabled
-  "ALLOW_ANONYMOUS_LOGIN" (not .Values.auth.client.enabled)
-  "JVMFLAGS" .Values.jvmFlags
-  "CORRAL_REVERT" .Values.revert }}
-{{- if include "corral.scales" . }}
-{{- $_ := merge $variables (dict "ZOO_RECONFIG_ENABLED" "yes" "ZOO_CFG_standaloneEnabled" "false") }}
-{{- else }}
-{{- $_ := set $variables "ZOO_SERVERS" (include "corral.servers" .) }}
-{{- end }}
-{{- if .Values.metrics.enabled }}
-{{- $_ := merge $variables (dict "ZOO_ENABLE_PROMETHEUS_METRICS" "yes" "ZOO_PROMETHEUS_METRICS_PORT_NUMBER" $ports.metrics) }}
-{{- end }}
-{{- with .Values.auth.client }}{{ if .enabled }}
-{{- $_ := merge $variables (dict "ZOO_CLIENT_USER" .clientUser "ZOO_SERVER_USERS" .serverUsers) }}
-{{- end }}{{ end }}
-{{- with .Values.auth.quorum }}{{ if .enabled }}
-{{- $_ := merge $variables (dict "ZOO_ENABLE_QUORUM_AUTH" "yes" "ZOO_QUORUM_LEARNER_USER" .learnerUser "ZOO_QUORUM_SERVER_USERS" .serverUsers) }}
-{{- end }}{{ end }}
-{{- if .Values.tls.client.enabled }}
-{{- $_ := merge $variables (dict "ZOO_TLS_PORT_NUMBER" $ports.tls "ZOO_TLS_CLIENT_AUTH" .Values.tls.client.auth) }}
-{{- end }}
-{{- if .Values.tls.quorum.enabled }}
-{{- $_ := set $variables "ZOO_TLS_QUORUM_CLIENT_AUTH" .Values.tls.quorum.auth }}
-{{- end }}
-{{- range $sides }}
-{{- $_ := set $variables (printf "ZOO_TLS_%s_ENABLE" (upper .)) "yes" }}
-{{- $_ := set $variables (printf "ZOO_TLS_%s_KEYSTORE_FILE" (upper .)) (printf "/stores/%s.keystore" .) }}
-{{- $_ := set $variables (printf "ZOO_TLS_%s_TRUSTSTORE_FILE" (upper .)) (printf "/stores/%s.truststore" .) }}
-{{- end }}
-{{- range .Values.extraEnvVars }}
-{{- $_ := unset $variables .name }}
-{{- end }}
+{{- $passwordFiles := ternary dict (include "corral.passwordVariables" . | fromYaml) (empty .Values.usePasswordFiles) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "corral.metadata" (dict "root" $) | nindent 2 }}
 spec:
   replicas: {{ .Values.replicaCount }}
+  revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}
   serviceName: {{ include "corral.headless" . }}
   podManagementPolicy: {{ .Values.podManagementPolicy }}
   updateStrategy: {{- toYaml .Values.updateStrategy | nindent 4 }}
@@ -69,7 +24,10 @@ spec:
       labels: {{- include "corral.render" (list $ (merge (include "corral.selector" (list $ "zookeeper") | fromYaml) .Values.podLabels .Values.commonLabels)) | nindent 8 }}
       annotations:
         {{- /* A changed file or password restarts the pods. */}}
-        checksum/settings: {{ list .Values.configuration .Values.auth .Values.tls .Values.scaling.password | toJson | sha256sum }}
+        checksum/configuration: {{ tpl .Values.configuration $ | sha256sum }}
+        {{- range $suffix, $secret := include "corral.passwords" . | fromJson }}
+        corral/{{ $suffix }}-revision: {{ quote $secret.revision }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- include "corral.render" (list $ .) | nindent 8 }}
         {{- end }}
@@ -99,8 +57,20 @@ spec:
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{- include "corral.render" (list $ .) | nindent 8 }}
       {{- end }}
-      {{- if or $sides .Values.initContainers }}
+      {{- if or $sides .Values.initContainers (.Values.volumePermissions).enabled }}
       initContainers:
+        {{- with .Values.volumePermissions }}{{ if .enabled }}
+        {{- $owner := printf "%d:%d" (int64 $.Values.containerSecurityContext.runAsUser) (int64 $.Values.podSecurityContext.fsGroup) }}
+        - name: volume-permissions
+          {{- include "corral.image" $ | nindent 10 }}
+          {{- include "corral.securityContext" (list $ .containerSecurityContext) | indent 10 }}
+          command: [find, /volumes, -mindepth, "1", -name, .snapshot, -prune, -o, -exec, chown, -h, {{ quote $owner }}, "{}", "+"]
+          resources: {{- toYaml .resources | nindent 12 }}
+          volumeMounts:
+            {{- range $volumes }}
+            - {name: {{ .name }}, mountPath: /volumes/{{ .name }}}
+            {{- end }}
+        {{- end }}{{ end }}
         {{- with .Values.initContainers }}
         {{- include "corral.render" (list $ .) | nindent 8 }}
         {{- end }}
@@ -111,52 +81,14 @@ spec:
       containers:
         - name: zookeeper
           {{- include "corral.container" . | nindent 10 }}
-          command:
-            - bash
-            - -c
-            - ZOO_SERVER_ID=$((${HOSTNAME##*-} + {{ .Values.minServerId }})) exec /entrypoint.sh /run.sh
-          env:
-            {{- range $name, $value := $variables }}
-            {{- if and (not (kindIs "invalid" $value)) (toString $value) }}
-            - {name: {{ $name }}, value: {{ include "corral.text" $value }}}
-            {{- end }}
-            {{- end }}
-            {{- if include "corral.scales" . }}
-            {{- /* The list is not part of the pod template, so scaling restarts no pod. */}}
-            - name: ZOO_SERVERS
-              valueFrom:
-                configMapKeyRef: {name: {{ $fullname }}-servers, key: servers}
-            {{- include "corral.secretVariable" (list "CORRAL_SUPER_PASSWORD" (include "corral.secret" (list $ .Values.scaling.existingSecret "scaling")) "super-password" false) | nindent 12 }}
-            {{- end }}
-            {{- if .Values.auth.client.enabled }}
-            {{- $secret := include "corral.secret" (list $ .Values.auth.client.existingSecret "client-auth") }}
-            {{- include "corral.secretVariable" (list "ZOO_CLIENT_PASSWORD" $secret "client-password" false) | nindent 12 }}
-            {{- include "corral.secretVariable" (list "ZOO_SERVER_PASSWORDS" $secret "server-password" false) | nindent 12 }}
-            {{- end }}
-            {{- if .Values.auth.quorum.enabled }}
-            {{- $secret := include "corral.secret" (list $ .Values.auth.quorum.existingSecret "quorum-auth") }}
-            {{- include "corral.secretVariable" (list "ZOO_QUORUM_LEARNER_PASSWORD" $secret "quorum-learner-password" false) | nindent 12 }}
-            {{- include "corral.secretVariable" (list "ZOO_QUORUM_SERVER_PASSWORDS" $secret "quorum-server-password" false) | nindent 12 }}
-            {{- end }}
-            {{- range $sides }}
-            {{- include "corral.storePasswords" (list $ false .) | nindent 12 }}
-            {{- end }}
-            {{- with .Values.extraEnvVars }}
-            {{- include "corral.render" (list $ .) | nindent 12 }}
-            {{- end }}
-          {{- if or .Values.extraEnvVarsCM .Values.extraEnvVarsSecret }}
-          envFrom:
-            {{- with .Values.extraEnvVarsCM }}
-            - configMapRef: {name: {{ tpl . $ | quote }}}
-            {{- end }}
-            {{- with .Values.extraEnvVarsSecret }}
-            - secretRef: {name: {{ tpl . $ | quote }}}
-            {{- end }}
-          {{- end }}
+          {{- $members := ternary "managed" "custom" (include "corral.wanted" . | fromJson).isManaged }}
+          command: [bash, -c, {{ .Files.Get "files/start.sh" | quote }}, start.sh, {{ include "corral.text" .Values.minServerId }}, {{ $members }}]
+          {{- include "corral.environment" . | nindent 10 }}
           ports:
             - {name: client, containerPort: {{ $ports.client }}}
             - {name: follower, containerPort: {{ $ports.follower }}}
             - {name: election, containerPort: {{ $ports.election }}}
+            - {name: http-admin, containerPort: {{ default 8080 $ports.adminServer }}}
             {{- if .Values.tls.client.enabled }}
             - {name: client-tls, containerPort: {{ $ports.tls }}}
             {{- end }}
@@ -166,12 +98,18 @@ spec:
           {{- /* Pods that start one at a time cannot wait for a quorum. */}}
           {{- $ready := ternary "ready" "live" (eq .Values.podManagementPolicy "Parallel") }}
           {{- range $probe, $check := dict "startupProbe" "live" "livenessProbe" "live" "readinessProbe" $ready }}
-          {{- with index $.Values $probe }}{{ if .enabled }}
+          {{- $custom := index $.Values (print "custom" (title $probe)) }}
+          {{- with index $.Values $probe }}{{ if $custom }}
+          {{ $probe }}: {{- include "corral.render" (list $ $custom) | nindent 12 }}
+          {{- else if .enabled }}
           {{ $probe }}:
             exec:
               command: [corral-health, {{ $check }}]
             {{- omit . "enabled" "probeCommandTimeout" | toYaml | nindent 12 }}
           {{- end }}{{ end }}
+          {{- end }}
+          {{- with .Values.lifecycleHooks }}
+          lifecycle: {{- include "corral.render" (list $ .) | nindent 12 }}
           {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
@@ -184,6 +122,9 @@ spec:
             {{- end }}
             {{- if $sides }}
             - {name: stores, mountPath: /stores, readOnly: true}
+            {{- end }}
+            {{- if $passwordFiles }}
+            - {name: zookeeper-secrets, mountPath: /passwords, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- include "corral.render" (list $ .) | nindent 12 }}
@@ -212,6 +153,14 @@ spec:
         {{- end }}
         {{- if $sides }}
         {{- include "corral.storesVolumes" (list $ false $sides) | nindent 8 }}
+        {{- end }}
+        {{- with $passwordFiles }}
+        - name: zookeeper-secrets
+          projected:
+            sources:
+              {{- range $variable, $_ := . }}
+              - secret: {name: {{ quote .name }}, items: [{key: {{ quote .key }}, path: {{ $variable }}}]}
+              {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- include "corral.render" (list $ .) | nindent 8 }}

@@ -1,9 +1,7 @@
 {{- /* Rejects values that would be unsafe to ignore, or that cannot work. It renders nothing. */ -}}
+{{- $_ := include "corral.classify" . }}
 {{- if regexMatch "^bitnami[a-z]*/zookeeper$" .Values.image.repository }}
 {{- fail "image.repository names Bitnami's image; set the values under image to those of Corral's image" }}
-{{- end }}
-{{- range $key, $_ := omit .Values.auth "client" "quorum" }}
-{{- fail (printf "auth.%s is not supported; use the values under auth.client and auth.quorum" $key) }}
 {{- end }}
 {{- if and .Values.auth.client.enabled (not (and .Values.auth.client.clientUser .Values.auth.client.serverUsers)) }}
 {{- fail "auth.client.enabled requires auth.client.clientUser and auth.client.serverUsers" }}
@@ -25,4 +23,57 @@
 {{- end }}
 {{- if and (gt (int .Values.replicaCount) 1) (or .Values.persistence.existingClaim .Values.persistence.dataLogDir.existingClaim) }}
 {{- fail "several replicas cannot share an existingClaim; name the claims data-FULLNAME-N and data-log-FULLNAME-N instead" }}
+{{- end }}
+{{- range $section := list "tls" "auth" }}
+{{- if not (has (index $.Values $section | dig "quorum" "step" 3 | int) (list 1 2 3)) }}
+{{- fail (printf "%s.quorum.step is invalid; set it to 1, 2 or 3" $section) }}
+{{- end }}
+{{- end }}
+
+{{- /* The rest checks the effective settings, whether values, extra variables or a zoo.cfg define them. */}}
+{{- $wanted := include "corral.wanted" . | fromJson }}
+{{- $keys := $wanted.keys }}
+{{- $replicas := int .Values.replicaCount }}
+{{- $source := ternary "your zoo.cfg" "the extra environment variables" $wanted.hasFile }}
+{{- if and (include "corral.scales" .) (not (and $wanted.isManaged $wanted.reconfigures)) }}
+{{- fail "zooServers or an extra environment variable overrides the membership that scaling manages; set scaling.enabled=false, or remove the override" }}
+{{- end }}
+{{- if and $wanted.env.ZOO_SERVER_ID (ne (get $wanted.env "ZOO_SERVER_ID") (toString .Values.minServerId)) }}
+{{- fail "the extra environment variable ZOO_SERVER_ID has no effect; remove it, and set minServerId" }}
+{{- end }}
+{{- if and $wanted.hasFile .Values.zooServers }}
+{{- fail "zooServers has no effect with your own zoo.cfg; remove it, and list the members there" }}
+{{- end }}
+{{- if $keys }}
+  {{- if and (gt $replicas (max 1 (len $wanted.members))) (not $wanted.hasHiddenMembers) }}
+  {{- fail (printf "replicaCount is %d, but %d members are configured; list every replica in %s" $replicas (len $wanted.members) (ternary $source "zooServers" $wanted.hasFile)) }}
+  {{- end }}
+  {{- $ports := dict }}
+  {{- if not (and $wanted.hasFile (or .Values.service.disableBaseClientPort $wanted.hasHiddenMembers)) }}{{ $_ := set $ports "client" "clientPort" }}{{ end }}
+  {{- if .Values.tls.client.enabled }}{{ $_ := set $ports "tls" "secureClientPort" }}{{ end }}
+  {{- if .Values.metrics.enabled }}{{ $_ := set $ports "metrics" "metricsProvider.httpPort" }}{{ end }}
+  {{- range $name, $key := $ports }}
+    {{- $port := index $.Values.containerPorts $name | toString }}
+    {{- if ne $port (get $keys $key) }}
+    {{- fail (printf "containerPorts.%s is %s, but %s is %q in %s; set both to the same port" $name $port $key (get $keys $key) $source) }}
+    {{- end }}
+  {{- end }}
+  {{- range $section, $key := dict "tls" "sslQuorum" "auth" "quorum.auth.enableSasl" }}
+    {{- if and (index $.Values $section).quorum.enabled (not (get $wanted.steps $section)) }}
+    {{- fail (printf "%s.quorum.enabled has no effect with %s; set %s=true there" $section $source $key) }}
+    {{- end }}
+  {{- end }}
+  {{- if and $wanted.hasFile .Values.auth.client.enabled (not (regexMatch "sasl.jaasFile|auth.login.config" (toJson $wanted))) }}
+  {{- fail "auth.client.enabled has no effect with your zoo.cfg; mount a JAAS file, and set sasl.jaasFile there" }}
+  {{- end }}
+  {{- $mounts := list "/bitnami/zookeeper" .Values.dataLogDir | compact }}
+  {{- range include "corral.render" (list $ .Values.extraVolumeMounts) | fromYamlArray }}{{ $mounts = append $mounts .mountPath }}{{ end }}
+  {{- range $key, $path := pick $keys "dataDir" "dataLogDir" }}
+    {{- $isMounted := eq $path "?" }}
+    {{- range $mounts }}{{ $isMounted = or $isMounted (hasPrefix (print (clean .) "/") (print (clean $path) "/")) }}{{ end }}
+    {{- if not $isMounted }}
+    {{- fail (printf "%s is %s in %s, which is on no volume; use a directory below %s" $key $path $source (join " or " $mounts)) }}
+    {{- end }}
+  {{- end }}
+  {{- if and $replicas (not .Values.revert) }}{{ include "corral.checkTransition" (list $ $wanted) }}{{ end }}
 {{- end }}

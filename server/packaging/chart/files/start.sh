@@ -1,0 +1,25 @@
+#!/bin/bash
+# start.sh MIN_SERVER_ID managed|custom: starts the server of a pod.
+#
+# The id and the reconfigured members on a claim outrank the variables. If the chart manages the members, a pod whose claim contradicts
+# the values exits, because it would be ready without listening where the services point.
+set -euo pipefail
+ordinal=${HOSTNAME##*-} data=/bitnami/zookeeper/data
+export ZOO_SERVER_ID=$((ordinal + $1))
+refuse() { echo "$1" >&2; exit 1; }
+
+if [ "$2" = managed ] && [ "${CORRAL_REVERT:-}" != true ] && [ -f $data/myid ]; then
+  id=$(tr -dc 0-9 <$data/myid) members=$data/membership/zoo.cfg.dynamic
+  [ "$id" = "$ZOO_SERVER_ID" ] || refuse "$data/myid is $id, but this pod is server $ZOO_SERVER_ID; set minServerId=$((id - ordinal))"
+  read -ra servers <<<"$ZOO_SERVERS"
+  own=${servers[ordinal]:-}
+  # Only a reconfig request makes a version whose counter is not zero.
+  if [ -n "$own" ] && stored=$(grep -s "^server\.$id=" $members) && ! grep -qE '^version=(0|.*0{8})$' $members; then
+    [[ $stored == *\;* ]] || stored+=";$ZOO_PORT_NUMBER"
+    [[ "$stored;" == "server.$id=${own%::*}:"*[:\;]"$ZOO_PORT_NUMBER;"* ]] ||
+      refuse "$members has $stored; restore that host and those ports, or delete $data/membership on all claims while no pod runs"
+    # The only voter does not start with a list of several. It goes on alone until the hook adds the others.
+    if [ "$(grep -c :participant $members)" = 1 ] && [[ $stored == *:participant* ]]; then export ZOO_SERVERS=$own; fi
+  fi
+fi
+exec /entrypoint.sh /run.sh
