@@ -1,0 +1,281 @@
+#!/usr/bin/env python3
+"""The life of a release under a real API server, controllers and Helm, with pods that run the built image.
+
+It needs root. `test_cluster.py -k WORD` selects tests. After a failure, the logs of the pods stay in the directory that it prints.
+"""
+
+import json
+import os
+import shutil
+import sys
+import tempfile
+import unittest
+import urllib.request
+from pathlib import Path
+
+import control_plane
+from control_plane import api, eventually
+from helm import CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, SECURE, HelmError
+from kubelet import Kubelet
+from release import NAME, Release, shell
+
+# The variable may name a copy of Bitnami's chart.
+ZOOKEEPER = os.environ.get("CORRAL_TEST_ZOOKEEPER_CHART", Path(__file__).with_name("zookeeper-chart"))
+STATIC = {"scaling.enabled": False}
+# This shortens a hook that can never succeed.
+DOOMED = {"scaling.timeoutSeconds": 7}
+
+
+class Case(unittest.TestCase):
+    kubelet = None
+
+    def setUp(self):
+        self.release = Release(self.kubelet)
+        self.addCleanup(self.release.uninstall)
+
+    def scale(self, replicas, values=None, *flags):
+        self.release.apply(replicas, values, *flags)
+        self.release.check(replicas)
+
+    def refused(self, message, replicas, values=None):
+        with self.assertRaisesRegex(HelmError, message):
+            self.release.submit(replicas, values)
+
+    def rollback_refused(self, message, revision):
+        pods = self.release.pods()
+        with self.assertRaisesRegex(HelmError, "pre-scale"):
+            self.release.helm("rollback", str(revision))
+        self.assertIn(message, self.release.log("pre-scale"))
+        # Helm leaves the release pending until a rollback to the deployed revision.
+        self.release.helm("rollback")
+        self.assertEqual(self.release.pods(), pods)
+
+
+class Takeover(Case):
+    def take_over_and_revert(self, version, replicas, sizes):
+        release, old = self.release, {"image.tag": version}
+        release.values |= {"dataLogDir": "/bitnami/zookeeper/dataLog"}
+        release.apply(replicas, old, chart=ZOOKEEPER)
+        self.refused("static members", replicas + 2)
+        with release.under_writes():
+            for size in [replicas, *sizes]:
+                self.scale(size)
+        release.apply(size, {"revert": True})
+        if size > 1:
+            self.refused("is reverted", size)
+        release.apply(size, old, chart=ZOOKEEPER)
+        eventually("ZooKeeper accepts a write", release.write)
+        for pod in release.pods():
+            release.check_writes(f"{pod.address}:2181")
+
+    def test_one_replica_of_3_8(self):
+        self.take_over_and_revert("3.8", 1, [])
+
+    def test_one_replica_of_3_9(self):
+        self.take_over_and_revert("3.9", 1, [3])
+
+    def test_three_replicas_of_3_8(self):
+        self.take_over_and_revert("3.8", 3, [])
+
+    def test_three_replicas_of_3_9(self):
+        self.take_over_and_revert("3.9", 3, [1])
+
+    def test_ensemble_across_releases(self):
+        release, other = self.release, Release(self.kubelet)
+        self.addCleanup(other.uninstall)
+        hosts = [f"{NAME}-0.{NAME}-headless.{it.namespace}.svc.cluster.local:2888:3888" for it in (release, other)]
+        servers = {"zooServers": f"{hosts[0]}::1 {hosts[1]}::2"}
+        release.apply(1, servers, chart=ZOOKEEPER)
+        other.apply(1, servers | STATIC | {"minServerId": 2})
+        eventually("a write succeeds", release.write)
+        self.refused("zooServers", 1, servers)
+        self.refused("static members", 1)
+        self.refused("static members", 1, STATIC)
+        release.apply(1, servers | STATIC)
+        eventually("a write succeeds", release.write)
+        release.check_writes(f"{other.pods()[0].address}:2181")
+
+    def test_immutable_fields(self):
+        override, name = {"service.headless.servicenameOverride": "peers"}, {"commonLabels": {"app.kubernetes.io/name": "mine"}}
+        both = override | name | {"podLabels": {"app.kubernetes.io/instance": "{{ .Release.Name }}-pods"}}
+        for old, new in [(override | name, override | name), ({"serviceName": "peers"}, both)]:
+            self.release.submit(0, old, chart=ZOOKEEPER)
+            self.release.submit(0, new)
+            self.release.uninstall()
+
+
+class Membership(Case):
+    def test_scaling_and_rollback_under_writes(self):
+        release = self.release
+        release.values |= {"metrics.enabled": True}
+        self.scale(3)
+        first = release.pods()[0]
+        with release.under_writes():
+            self.scale(5)
+            self.scale(1)
+            release.helm("rollback", "1")
+            release.await_rollout()
+        release.check(3)
+        self.assertIs(release.pods()[0], first, "scaling has restarted a pod")
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{first.address}:9141/metrics") as reply:
+            self.assertIn(b"\nznode_count ", reply.read())
+
+    def test_growth_that_restarts_the_only_voter(self):
+        self.scale(2)
+        self.scale(1)
+        self.scale(3, {"logLevel": "WARN"}, "--wait")
+
+    def test_reinstall_with_other_replicas(self):
+        release = self.release
+        self.scale(1)
+        eventually("a write succeeds", release.write)
+        for replicas in (3, 2):
+            release.uninstall()
+            self.scale(replicas)
+        release.uninstall()
+        self.refused("may have writes", 1, STATIC)
+        self.refused("post-scale", 1, DOOMED)
+        self.scale(2)
+
+    def test_reinstall_with_other_addresses(self):
+        release = self.release
+        self.scale(2)
+        self.scale(1)
+        eventually("a write succeeds", release.write)
+        for values, message in [
+            ({"minServerId": 5}, "set minServerId=1"),
+            ({"dataLogDir": "/wal"}, "Move the log"),
+            ({"containerPorts.client": 2182}, "restore that host and those ports"),
+        ]:
+            release.uninstall()
+            self.refused("post-scale", 1, values | DOOMED)
+            eventually(f"the pod logs {message!r}", lambda message=message: message in release.log("0"))
+        self.scale(1)
+
+    def test_changes_that_cannot_roll(self):
+        release = self.release
+        self.scale(2)
+        eventually("a write succeeds", release.write)
+        api(f"namespaces/{release.namespace}/configmaps", "POST", {"metadata": {"name": "extra"}, "data": {"ZOO_CFG_server_9": "a:1:2"}})
+        for values, message in [
+            ({"containerPorts.client": 2182}, "change service.ports.client instead"),
+            ({"containerPorts.follower": 2889}, "cannot become"),
+            ({"containerPorts.election": 3889}, "cannot become"),
+            ({"minServerId": 2}, "cannot become"),
+            ({"clusterDomain": "example"}, "cannot become"),
+            ({"dataLogDir": "/wal"}, "dataLogDir cannot be added"),
+            ({"extraEnvVarsCM": "extra"}, "overrides the membership"),
+            ({"configuration": "server.1=a:1:2;2181\nserver.2=b:1:2;2181"}, "reconfiguration cannot be disabled"),
+            (STATIC, "reconfiguration cannot be disabled"),
+            (QUORUM_TLS, "tls.quorum.step=1"),
+            (QUORUM_SASL, "auth.quorum.step=1"),
+        ]:
+            with self.subTest(values):
+                self.refused(message, 2, values)
+        release.apply(0)
+        self.scale(2, QUORUM_TLS | {"containerPorts.client": 2182, "containerPorts.election": 3889})
+        self.rollback_refused("ports of running members cannot change", 1)
+
+    def test_remedies_on_a_stopped_ensemble(self):
+        release, port = self.release, {"containerPorts.client": 2182}
+        self.scale(1)
+        self.scale(2)
+        eventually("a write succeeds", release.write)
+        release.apply(2, {"revert": True})
+        release.apply(0)
+        self.scale(2)
+        release.apply(0)
+        for members in (self.kubelet.home / release.namespace).glob("claims/*/data/membership"):
+            shutil.rmtree(members)
+        self.scale(2, port)
+
+    def test_static_members(self):
+        self.scale(1, STATIC)
+        eventually("a write succeeds", self.release.write)
+        self.refused("static members", 3, STATIC)
+        self.release.apply(0, STATIC)
+        self.scale(3, STATIC)
+        self.refused("may have writes", 1, STATIC)
+        self.rollback_refused("the static voters are not", 1)
+        self.scale(3)
+        self.rollback_refused("cannot disable reconfiguration", 3)
+
+    def test_own_configuration(self):
+        release = self.release
+        lines = "dataDir=/bitnami/zookeeper/data\nclientPort=2181\ninitLimit=10\nsyncLimit=5\npreAllocSize=1024\n"
+        servers = [f"server.{it + 4}={NAME}-{it}.{NAME}-headless.{release.namespace}.svc.cluster.local:2888:3888\n" for it in (0, 1)]
+        release.values |= {"minServerId": 4}
+        release.apply(2, {"configuration": lines + "".join(servers)})
+        release.check(2, first_id=4)
+        self.refused("static members", 1, {"configuration": lines})
+        release.apply(2)
+        release.check(2, first_id=4)
+
+
+class Security(Case):
+    def test_scaling_with_tls_and_sasl(self):
+        def logged_in(ordinal, *command):
+            return release.pods()[ordinal].container.execute("zkCli.sh", *command)
+
+        release = self.release
+        release.values |= SECURE | {"usePasswordFiles": True}
+        self.scale(2)
+        eventually("the root is restricted", lambda: "'ann" in logged_in(0, "getAcl", "/").stdout)
+        self.assertIsNone(shell(f"{release.pods()[0].address}:2181", "create", "/public"))
+        self.refused("reject each other", 2, {"auth.quorum.learnerPassword": "new", "auth.quorum.serverPasswords": "new"})
+        self.refused("does not trust the CA", 2, {"tls.quorum.existingSecret": f"{NAME}-client-crt"})
+        self.scale(1)
+        logged_in(0, "create", "/private", "alone").check_returncode()
+        self.scale(3)
+        self.assertIn("alone", logged_in(2, "get", "/private").stdout)
+
+    def test_quorum_tls_and_sasl_in_steps(self):
+        def step(number):
+            return QUORUM_TLS | QUORUM_SASL | {"tls.quorum.step": number, "auth.quorum.step": number}
+
+        self.scale(3)
+        with self.release.under_writes():
+            self.release.submit(3, step(1) | {"updateStrategy.rollingUpdate.partition": 3})
+            self.refused("from step 0", 3, step(2))
+            for number in (1, 2, 3):
+                self.scale(3, step(number))
+            self.refused("quorum.step=2", 3)
+            self.rollback_refused("cannot skip a step", 1)
+            for values in (step(2), step(1), {}):
+                self.scale(3, values)
+
+    def test_rotation_of_the_quorum_login(self):
+        for learner, users in [("old", "old"), ("old", "old,new"), ("new", "old,new"), ("new", "new")]:
+            login = {"learnerUser": learner, "learnerPassword": learner, "serverUsers": users, "serverPasswords": users}
+            self.scale(2, {"auth.quorum": login | {"enabled": True}})
+
+    def test_growth_that_switches_clients_to_tls(self):
+        self.scale(1)
+        self.release.apply(2, CLIENT_TLS | {"service.disableBaseClientPort": True})
+        self.assertEqual(shell(f"{self.release.pods()[1].address}:2181", "config").count(":participant"), 2)
+
+    def test_only_a_changed_password_restarts_the_pods(self):
+        templates = []
+        for password in ("first", "first", "second", ""):
+            self.release.submit(0, {"scaling.password": password})
+            templates.append(json.dumps(self.release.get(f"statefulsets/{NAME}", "apis/apps/v1")["spec"]["template"]))
+        self.assertEqual([templates.index(it) for it in templates], [0, 0, 2, 2])
+
+    def test_volume_permissions(self):
+        data = self.kubelet.home / self.release.namespace / f"claims/data-{NAME}-0/data"
+        data.mkdir(mode=0o700, parents=True)
+        self.scale(1, {"volumePermissions.enabled": True})
+
+
+if __name__ == "__main__":
+    control_plane.isolate()
+    os.umask(0o022)
+    home = Path(tempfile.mkdtemp(prefix="corral-chart-"))
+    home.chmod(0o755)
+    print(f"logs: {home}", flush=True)
+    control_plane.start(home)
+    Case.kubelet = Kubelet(home)
+    Case.kubelet.start()
+    if not unittest.main(exit=False, verbosity=2, warnings="ignore").result.wasSuccessful():
+        sys.exit(1)
+    shutil.rmtree(home, ignore_errors=True)

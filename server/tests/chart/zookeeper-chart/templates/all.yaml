@@ -1,0 +1,46 @@
+{{- /* The objects that an upgrade takes over. */}}
+{{- $name := printf "%s-zookeeper" .Release.Name }}
+{{- $service := printf "%s-%s" $name (default "headless" .Values.service.headless.servicenameOverride) }}
+{{- $service = default $service .Values.serviceName }}
+{{- $labels := dict "app.kubernetes.io/name" "zookeeper" "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/component" "zookeeper" }}
+{{- $labels = merge (pick .Values.commonLabels "app.kubernetes.io/name" "app.kubernetes.io/instance") $labels | toJson }}
+{{- $servers := "" }}
+{{- range until (int .Values.replicaCount) }}
+{{- $servers = printf "%s %s-%d.%s.%s.svc.cluster.local:2888:3888::%d" $servers $name . $service $.Release.Namespace (add . $.Values.minServerId) }}
+{{- end }}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: {{ $name }}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: {{ $service }}}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{ $labels }}
+  ports: [{name: tcp-client, port: 2181, targetPort: client}]
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: {{ $name }}}
+spec:
+  replicas: {{ .Values.replicaCount }}
+  podManagementPolicy: Parallel
+  serviceName: {{ $service }}
+  selector: {matchLabels: {{ $labels }}}
+  template:
+    metadata: {labels: {{ $labels }}}
+    spec:
+      serviceAccountName: {{ $name }}
+      containers:
+        - name: zookeeper
+          image: bitnami/zookeeper:{{ .Values.image.tag }}
+          env:
+            - {name: ZOO_SERVERS, value: {{ default $servers .Values.zooServers | quote }}}
+            - {name: ZOO_DATA_LOG_DIR, value: {{ quote .Values.dataLogDir }}}
+          volumeMounts: [{name: data, mountPath: /bitnami/zookeeper}]
+  volumeClaimTemplates:
+    {{- range list "data" (and .Values.dataLogDir "data-log") | compact }}
+    - {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: {{ . }}}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 8Gi}}}}
+    {{- end }}

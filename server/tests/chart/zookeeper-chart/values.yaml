@@ -1,0 +1,10 @@
+# The values of the stand-in. The tag selects the release of ZooKeeper that kubelet.py runs.
+image: {tag: "3.9"}
+dataLogDir: ""
+replicaCount: 1
+minServerId: 1
+zooServers: ""
+commonLabels: {}
+service: {headless: {servicenameOverride: ""}}
+# The whole name of the headless service.
+serviceName: ""
