@@ -115,8 +115,7 @@ impl Peer {
         };
         let is_open = matches!(self.role, Role::Looking) || self.leadership().is_some_and(|it| !it.is_established());
         let is_open = is_open && !mutation::is_on(Mutation::ConfigurationsInVotesAreIgnored);
-        let Some(text) = notification.config.filter(|_| is_open && self.options.reconfig.is_some()).filter(is_newer)
-        else {
+        let Some(text) = notification.config.filter(|_| is_open).filter(is_newer) else {
             return true;
         };
         let next = match Configuration::parse(text) {
@@ -126,20 +125,26 @@ impl Peer {
                 return true;
             }
         };
-        let would_usurp = next.ensemble().is_quorum_alone(self.options.me)
+        // A member with a static list adopts nothing, but it may be an old host from before reconfiguration was enabled.
+        let may_gain_quorum = self.options.reconfig.is_some() || !self.membership.is_quorum_alone(self.options.me);
+        let would_usurp = may_gain_quorum
+            && next.ensemble().is_quorum_alone(self.options.me)
             && !self.may_have_activated(&next, notification.vote.epoch, credentials);
         if would_usurp && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
             if self.next_rejection_report <= now {
                 self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
                 tracing::warn!(
                     "configuration {:x} in the vote of server {from} is ignored: it makes this server a quorum by itself, but this server \
-                     has no data from that configuration. Stop it if it was replaced or is a copy; otherwise restore its data, and put \
-                     that configuration into its configuration file",
+                     may not be the one that activated it. Stop it if it was replaced or is a copy. Otherwise keep its predecessor \
+                     stopped, restore the newest data of any member, and put that configuration into its configuration file",
                     next.version().0
                 );
             }
             // With weights, it would elect another voter, and get the configuration from that leader.
             return self.membership.ensemble().is_quorum_alone(self.options.me);
+        }
+        if self.options.reconfig.is_none() {
+            return true;
         }
         Probe::ConfigurationFromVote.hit();
         let restarts = !next.has_same_members(self.membership.committed()) || !matches!(self.role, Role::Looking);
