@@ -138,6 +138,7 @@ impl Worker {
                 // It may wait for a slow client, so it keeps no memory from the others.
                 multi.restart();
                 read.share = None;
+                self.large_reads.answered(read.slot);
             }
             return;
         }

@@ -116,10 +116,18 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
     for (name, key) in SWITCHES {
         properties.set(key, &variables.is_on(name)?.to_string(), name);
     }
+    if variables.is_on("ZOO_ENABLE_PROMETHEUS_METRICS")? {
+        let provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+        properties.set("metricsProvider.className", provider, "ZOO_ENABLE_PROMETHEUS_METRICS");
+        variables
+            .map(&[("ZOO_PROMETHEUS_METRICS_PORT_NUMBER", "metricsProvider.httpPort", "7000")], &mut properties)?;
+    }
     // Older generations have the admin server on, and health checks use it. Newer ones have it off, so it must not expose any data.
     if variables.get("ZOO_ENABLE_ADMIN_SERVER")?.is_none()
         && properties.get("admin.serverAddress").is_none()
         && variables.names("ZOO_CFG_admin_").is_empty()
+        && !(variables.get_or("JVMFLAGS", "")? + &variables.get_or("SERVER_JVMFLAGS", "")?).contains("zookeeper.admin.")
+        && properties.get("metricsProvider.httpPort") != Some(properties.get("admin.serverPort").unwrap_or("8080"))
     {
         properties.set("admin.enableServer", "true", LAYOUT);
         properties.set("admin.serverAddress", "127.0.0.1", LAYOUT);
@@ -127,12 +135,6 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
     }
     if properties.get("clientPort") == Some("off") {
         properties.remove("clientPort");
-    }
-    if variables.is_on("ZOO_ENABLE_PROMETHEUS_METRICS")? {
-        let provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
-        properties.set("metricsProvider.className", provider, "ZOO_ENABLE_PROMETHEUS_METRICS");
-        variables
-            .map(&[("ZOO_PROMETHEUS_METRICS_PORT_NUMBER", "metricsProvider.httpPort", "7000")], &mut properties)?;
     }
     if variables.is_on("ZOO_TLS_CLIENT_ENABLE")? {
         let keys = [("ZOO_TLS_PORT_NUMBER", "secureClientPort", "3181"), ("ZOO_TLS_CLIENT_AUTH", "ssl.clientAuth", "")];

@@ -65,7 +65,8 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
     };
     let mut plan = Plan::new(Layout::Confluent, Source::Generated(properties), DATA);
     plan.my_id = my_id;
-    if !container.has_data(DATA) && !container.is_on_volume(DATA) {
+    // A volume above them had only the mount points of the anonymous volumes.
+    if !container.has_data(DATA) && (!container.is_on_volume(DATA) || container.is_on_volume("/var/lib/zookeeper")) {
         variables.warn(format!("{DATA} is empty. If Confluent's image has kept data in anonymous volumes, stop this container, and mount them at {DATA} and {LOG}"));
     }
     let flags: Result<Vec<String>, String> = JAVA_FLAGS.iter().map(|name| variables.get_or(name, "")).collect();

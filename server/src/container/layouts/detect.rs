@@ -65,8 +65,9 @@ pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Re
             "the variables are those of the {best} image, which does not use the volume at {dir}; set {IMAGE_VARIABLE} to official or {best}"
         ));
     }
-    // With data, the image that has written it ignored these variables, too.
-    let is_on = |name: &&str| with_data.is_empty() && parse_bool(&environment[*name]) != Some(false);
+    // With data, the image that has written it ignored these variables, too. Data on an anonymous volume may be a leftover.
+    let is_on =
+        |name: &&str| (with_data.is_empty() || !is_mounted(best)) && parse_bool(&environment[*name]) != Some(false);
     for name in names(environment).filter(is_on).filter(|name| config::looks_like_security(name)) {
         if let Some(other) = owner(name, &environment[name]).filter(|other| *other != best) {
             let (name, best, other) = (name.escape_debug(), best.name(), other.name());

@@ -162,7 +162,11 @@ impl Properties {
 /// The log directory if no variable names one. It is the image's `default`, unless that would put a new log off the user's only volume.
 pub(super) fn log_dir<'a>(container: &dyn Container, data_dir: &'a str, default: &'a str) -> &'a str {
     let is_in_data_dir = match container.has_data(data_dir) {
-        true => container.exists(&Path::new(data_dir).join("corral-log")),
+        true => {
+            let is_log = |path: &PathBuf| path.file_stem().is_some_and(|stem| stem == "log");
+            container.exists(&Path::new(data_dir).join("corral-log"))
+                || container.list(&Path::new(data_dir).join("version-2")).iter().any(is_log)
+        }
         false => container.is_on_volume(data_dir) && !container.is_on_volume(default),
     };
     if is_in_data_dir && !container.has_data(default) { data_dir } else { default }

@@ -139,6 +139,9 @@ fn security_settings_do_not_depend_on_a_guess() {
     assert_eq!(plan("ZOO_MY_ID=1|ZOO_ENABLE_AUTH=no", &[volume]).unwrap().layout, Layout::Official);
     let with_data = plan("ZOO_ENABLE_AUTH=yes", &[volume, ("/data/version-2/snapshot.0", "")]).unwrap();
     assert!(with_data.warnings[0].ends_with("ZOO_ENABLE_AUTH"), "{:?}", with_data.warnings);
+    assert!(
+        plan("ZOO_ENABLE_AUTH=yes", &[("/data/corral-identity", "")]).unwrap_err().contains("is a security setting")
+    );
     let forced = plan("CORRAL_IMAGE=bitnami|ALLOW_ANONYMOUS_LOGIN=yes", &[("/data/version-2/snapshot.0", "")]).unwrap();
     assert!(forced.warnings.iter().any(|it| it.starts_with("/data contains data")), "{:?}", forced.warnings);
 
@@ -158,6 +161,7 @@ fn the_log_stays_on_the_volume_that_has_it() {
         ("ZOO_MY_ID=1", ("/proc/self/mountinfo", only_data.as_str()), "/data"),
         ("ZOO_DATA_LOG_DIR=/datalog", ("/proc/self/mountinfo", only_data.as_str()), "/datalog"),
         ("ZOO_MY_ID=1", ("/data/corral-log", ""), "/data"),
+        ("ZOO_MY_ID=1", ("/data/version-2/log.1", ""), "/data"),
         ("", ("/proc/self/mountinfo", own_log.as_str()), "/log"),
         ("", ("/proc/self/mountinfo", datalog.as_str()), "/datalog"),
         ("", ("/data/version-2/snapshot.0", ""), "/datalog"),
@@ -194,5 +198,16 @@ fn a_plaintext_port_is_not_opened_by_default_beside_tls() {
         let tls = "ZOO_TLS_CLIENT_ENABLE=yes|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k|ZOO_TLS_CLIENT_AUTH=none";
         let plan = plan(&format!("{variables}|{tls}"), &[]).unwrap();
         assert_eq!(settings(&plan).iter().any(|line| line.ends_with("2181")), is_open, "{variables}");
+    }
+}
+
+#[test]
+fn bitnamis_default_admin_server_yields_to_explicit_settings() {
+    let metrics = "ZOO_ENABLE_PROMETHEUS_METRICS=yes|ZOO_PROMETHEUS_METRICS_PORT_NUMBER=8080";
+    for (variables, is_on) in [("", true), ("JVMFLAGS=-Dzookeeper.admin.enableServer=false", false), (metrics, false)] {
+        assert_has(
+            &plan(&format!("ALLOW_ANONYMOUS_LOGIN=yes|{variables}"), &[]).unwrap(),
+            &format!("admin.enableServer={is_on}"),
+        );
     }
 }
