@@ -30,7 +30,7 @@ pub(crate) trait Container {
 /// A mount other than the root and the kernel's file systems.
 struct Mount {
     at: PathBuf,
-    /// The runtime has created it for a `VOLUME` of the image, and discards it with the container.
+    /// The runtime has created it because the image declares it, and discards it with the container.
     is_anonymous: bool,
 }
 

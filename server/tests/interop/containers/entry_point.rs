@@ -99,13 +99,13 @@ fn health_checks_use_tls_if_there_is_no_other_port() {
 fn the_scripts_and_health_checks_of_the_original_images_work() {
     let script = "chown -R zookeeper $ZOO_DATA_DIR && printf '%s\\n' clientPort=2181 dataDir=$ZOO_DATA_DIR tickTime=$ZOO_TICK_TIME \
         admin.enableServer=$ZOO_ADMINSERVER_ENABLED >$ZOO_CONF_DIR/zoo.cfg";
+    let runtime = Runtime::new(1);
     let ruok = "wget -q -O - localhost:8080/commands/ruok";
     for (volumes, variables, script, check) in [
         ("/data /conf", "", script, ruok),
         ("/data", "ZOO_PORT=2182 ZOO_SERVERS=server.1=localhost:2888:3888", "true", "nc -z localhost 2182"),
         ("/bitnami", "ALLOW_ANONYMOUS_LOGIN=yes", "true", ruok),
     ] {
-        let runtime = Runtime::new(1);
         give(&runtime.volume("data"), 1000);
         let command = vec!["bash".into(), "-c".into(), format!("{script} && exec zkServer.sh start-foreground")];
         let container = runtime.start(&Spec { uid: 1000, command, ..spec(&runtime, volumes, variables) });
@@ -114,6 +114,7 @@ fn the_scripts_and_health_checks_of_the_original_images_work() {
         assert_eq!(std::net::TcpStream::connect(runtime.address(1, 8080)).is_ok(), volumes != "/bitnami");
         let output = container.stop();
         assert!(!output.contains("no effect") && !output.contains("lost with this container"), "{output}");
+        runtime.delete_volumes();
     }
 }
 

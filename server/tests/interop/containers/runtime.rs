@@ -45,7 +45,7 @@ fn configured(field: &str) -> Vec<String> {
     }
 }
 
-/// The Dockerfile's `ENTRYPOINT`, followed by these arguments.
+/// The image's entry point, followed by these arguments.
 pub(super) fn entry_point(arguments: &str) -> Vec<String> {
     [configured("Entrypoint"), if arguments.is_empty() { configured("Cmd") } else { words(arguments) }].concat()
 }
@@ -113,6 +113,10 @@ impl Runtime {
         fs::create_dir_all(&path).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).unwrap();
         path
+    }
+
+    pub(super) fn delete_volumes(&self) {
+        fs::remove_dir_all(self.dir.path().join("volumes")).unwrap();
     }
 
     /// A new volume with a name like those that containerd generates.

@@ -25,15 +25,16 @@ fn assert_refused(runtime: &Runtime, spec: &Spec, reason: &str) {
 /// Regression: anonymous volumes of the image took the log, or hid the claim.
 #[test]
 fn writes_outlive_a_container_with_one_volume() {
+    let runtime = Runtime::new(1);
     for (volume, variables) in [
         ("/data", ""),
         ("/data", "ZOO_MY_ID=1"),
         ("/var/lib/zookeeper", "ZOO_DATA_DIR=/var/lib/zookeeper/data ZOO_DATA_LOG_DIR=/var/lib/zookeeper/log"),
         ("/var/lib/zookeeper/data", "ZOOKEEPER_CLIENT_PORT=2181"),
     ] {
-        let runtime = Runtime::new(1);
         let spec = spec(&runtime, volume, variables);
         assert_eq!([(); 2].map(|()| finds_node(&runtime, &spec).0), [false, true], "{variables}");
+        runtime.delete_volumes();
     }
 }
 
