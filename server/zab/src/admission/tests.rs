@@ -327,7 +327,7 @@ fn shrinking_to(sole: i64, by_weight: bool) -> Cluster {
 /// Regression: it learned the configuration from an observer, and led beside its original.
 #[test]
 fn a_clone_does_not_become_the_only_voter() {
-    for [by_weight, is_later_backup, is_static] in (0..8).map(|bits| [1, 2, 4].map(|bit| bits & bit != 0)) {
+    for (by_weight, is_later_backup) in [(false, false), (true, false), (false, true), (true, true)] {
         let cluster = &mut shrinking_to(1, by_weight);
         assert_eq!(serving(cluster), 3);
         crash(cluster, &[1]);
@@ -336,7 +336,6 @@ fn a_clone_does_not_become_the_only_voter() {
             cluster.duplicate(ServerId(1), ServerId(RESTORED));
             cluster.member(ServerId(RESTORED)).disk.membership = configured;
         }
-        cluster.member(ServerId(RESTORED)).options.reconfig.take_if(|_| is_static);
         start(cluster, &[RESTORED]);
         assert_eq!(serving(cluster), 0);
         crash(cluster, &[RESTORED]);

@@ -115,7 +115,8 @@ impl Peer {
         };
         let is_open = matches!(self.role, Role::Looking) || self.leadership().is_some_and(|it| !it.is_established());
         let is_open = is_open && !mutation::is_on(Mutation::ConfigurationsInVotesAreIgnored);
-        let Some(text) = notification.config.filter(|_| is_open).filter(is_newer) else {
+        let Some(text) = notification.config.filter(|_| is_open && self.options.reconfig.is_some()).filter(is_newer)
+        else {
             return true;
         };
         let next = match Configuration::parse(text) {
@@ -125,10 +126,7 @@ impl Peer {
                 return true;
             }
         };
-        // A member with a static list adopts nothing, but it may be an old host from before reconfiguration was enabled.
-        let may_gain_quorum = self.options.reconfig.is_some() || !self.membership.is_quorum_alone(self.options.me);
-        let would_usurp = may_gain_quorum
-            && next.ensemble().is_quorum_alone(self.options.me)
+        let would_usurp = next.ensemble().is_quorum_alone(self.options.me)
             && !self.may_have_activated(&next, notification.vote.epoch, credentials);
         if would_usurp && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
             if self.next_rejection_report <= now {
@@ -142,9 +140,6 @@ impl Peer {
             }
             // With weights, it would elect another voter, and get the configuration from that leader.
             return self.membership.ensemble().is_quorum_alone(self.options.me);
-        }
-        if self.options.reconfig.is_none() {
-            return true;
         }
         Probe::ConfigurationFromVote.hit();
         let restarts = !next.has_same_members(self.membership.committed()) || !matches!(self.role, Role::Looking);
