@@ -151,7 +151,7 @@ fn a_table_of_80_mb_below_a_read_only_root_is_created_and_read() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &["jute.maxbuffer=12000000"]);
     let mut client = server.client();
-    create(&mut client, "/maps", b"").unwrap();
+    ["/maps", "/sessions"].into_iter().for_each(|path| create(&mut client, path, b"").unwrap());
     client.request(&Request::SetAcl(SetAclRequest { path: "/", acl: AclList::READ_ONLY, version: -1 })).unwrap();
     let mut engine = Engine::start(&[server.address]);
     engine.sql("CREATE TABLE m (k UInt64, v String) ENGINE = KeeperMap('/m') PRIMARY KEY k");
