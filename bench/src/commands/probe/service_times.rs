@@ -65,7 +65,7 @@ impl WakeUp {
 /// A turn's system calls: to sleep, to look at the ring and the sockets, and to read the clock. With this value, one
 /// client's write to a log in memory takes as long as `corral-bench load` has measured, 31 us.
 const TURN_US: Time = Time(4.0);
-/// The code of a server takes about 1.1 us for a write when many clients saturate it (`docs/measuring.md`).
+/// The code of a server takes about 1.1 us for a write when many clients saturate it.
 const REQUEST_US: Time = Time(1.0);
 
 /// A disk or thread that waits for a shorter time does not fall asleep.
