@@ -3,8 +3,7 @@
 //! Such a reply reflects the tree at its last slice. The events of earlier changes are sent as usual, and so precede it (R3).
 //!
 //! **Invariants**: a worker executes one such request at a time, in the order of arrival unless one waits for memory; the
-//! requests behind it on its connection
-//! wait; no delivery comes between its last slice and its reply.
+//! requests behind it on its connection wait; no delivery comes between its last slice and its reply.
 //!
 //! **Not here**: the slices ([`super::multi_read`], [`super::ephemerals`]), getChildren ([`super::long_lists`]).
 
@@ -52,6 +51,8 @@ struct LongRead {
     share: Option<Share>,
     /// Its right to an oversized reply, once it needs that.
     oversized: Option<Share>,
+    /// It has given up the share of its request, while it waited for that right.
+    has_released_request: bool,
     /// How its last slice ended, and the zxid of the tree at that time.
     outcome: Option<(Result<Progress, ErrorCode>, Zxid)>,
 }
@@ -88,7 +89,14 @@ impl LongReads {
 
     /// Queues the request of a connection.
     pub(super) fn push(&mut self, slot: u32, query: Query) {
-        self.queue.push_back(LongRead { slot, query, share: None, oversized: None, outcome: None });
+        self.queue.push_back(LongRead {
+            slot,
+            query,
+            share: None,
+            oversized: None,
+            has_released_request: false,
+            outcome: None,
+        });
     }
 
     /// Drops the request of a connection that is gone.
@@ -137,7 +145,7 @@ impl Worker {
             if !read.oversized.insert(self.large_reads.request_oversized()).is_granted() {
                 // It may wait for a slow client, so it keeps no memory from the others.
                 multi.restart();
-                read.share = None;
+                (read.share, read.has_released_request) = (None, true);
                 self.large_reads.answered(read.slot);
             }
             return;
@@ -152,10 +160,14 @@ impl Worker {
     /// and before the next [`Worker::deliver`].
     pub fn finish_long_read(&mut self, now: Duration) {
         let finished = self.long_reads.queue.pop_front_if(|read| read.outcome.is_some());
-        let Some(LongRead { slot, query, share, oversized, outcome: Some((progress, zxid)) }) = finished else {
+        let Some(LongRead { slot, query, share, oversized, has_released_request, outcome: Some((progress, zxid)) }) =
+            finished
+        else {
             return;
         };
-        self.large_reads.answered(slot);
+        if !has_released_request {
+            self.large_reads.answered(slot);
+        }
         oversized.or(share).into_iter().for_each(|share| self.large_reads.sends(slot, share, query.bytes()));
         let Some((xid, since)) = self.end_aside(slot) else { return };
         let header = ReplyHeader { xid, zxid, error: 0 };
