@@ -12,7 +12,7 @@ use corral_engine::disk::durability::Durability;
 use corral_server::config::{self, Defaults};
 use corral_server::container::{self, Launch};
 use corral_server::process::logging::{Logger, LoggingOptions, warn_of_settings};
-use corral_server::process::start::{StartError, start};
+use corral_server::process::start::{StartError, start_with};
 use corral_server::process::{host_defaults, manuals, security, usage};
 use crossbeam::channel::{Sender, bounded, select};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
@@ -125,7 +125,7 @@ fn main() -> ExitCode {
     }
     launch.prepare(&mut config);
     let data_dir = config.data_dir.clone();
-    let (mut server, banner) = match start(config) {
+    let (mut server, banner) = match start_with(config, launch.dropped_voters) {
         Ok(started) => started,
         Err(error @ StartError::Store(_)) => return fail(3, &error.to_string()),
         Err(error @ StartError::Ports(_)) => return fail(14, &error.to_string()),

@@ -140,8 +140,9 @@ pub fn find(mountinfo: &str, dir: &Path, mounted: MountedAs) -> Option<FileSyste
     found.map(|(_, file_system)| file_system)
 }
 
-/// The kernel writes spaces, line ends, commas in options and some other characters as `\ooo`, three octal digits.
-fn unescape(field: &str) -> String {
+/// Decodes a field of the mount table. The kernel writes spaces, line ends, commas in options and some other characters as `\ooo`,
+/// three octal digits.
+pub fn unescape(field: &str) -> String {
     let mut parts = field.split('\\');
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {

@@ -18,6 +18,7 @@
 mod access;
 pub mod client;
 mod data_paths;
+mod dropped_voters;
 mod effective;
 mod file;
 mod foreign_members;
@@ -46,6 +47,7 @@ mod tls;
 mod unknown_keys;
 
 pub use data_paths::unsafe_data_paths;
+pub(crate) use dropped_voters::check_voters;
 pub use file::{Origin, Setting, parse};
 pub use foreign_members::retire_foreign_members;
 pub use host::HostConfig;
@@ -233,10 +235,8 @@ impl Config {
         {
             return Ok(());
         }
-        Err(
-            "this is the data of an ensemble's member, and a standalone server would diverge from that ensemble; configure the members, \
-or set datadir.allowStandalone=true if the ensemble no longer runs",
-        )
+        Err("this is the data of an ensemble's member, and a standalone server would diverge from that ensemble; \
+             configure the members, or set datadir.allowStandalone=true if the ensemble no longer runs")
     }
 }
 

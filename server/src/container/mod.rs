@@ -17,6 +17,7 @@ mod volumes;
 
 use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
 use crate::process::logging::warn_of_settings;
+use crate::process::start::DroppedVoters;
 use crate::process::store::real_path;
 use crate::process::variables;
 use command::Command;
@@ -32,7 +33,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
-use volumes::{Container, Directories, SEARCHED_MAX, START_EMPTY};
+use volumes::{Container, Directories, Entry, START_EMPTY};
+
+/// This is a link to `corral-server` in the image, and nowhere else.
+const ENTRY_POINT: &str = "/docker-entrypoint.sh";
 
 /// How the server is to be started.
 #[derive(Default)]
@@ -45,6 +49,9 @@ pub struct Launch {
     pub warnings: Vec<String>,
     /// Convert the data back to ZooKeeper's format, and then wait to be stopped.
     pub reverts: bool,
+    /// A container refuses them, because its member list is generated from variables.
+    pub dropped_voters: DroppedVoters,
+    is_in_container: bool,
     /// `None` outside a container, or if no such directory is writable.
     runtime_dir: Option<RuntimeDir>,
     generated: Option<(PathBuf, Properties)>,
@@ -72,8 +79,15 @@ impl Container for RealContainer {
         path.exists()
     }
 
-    fn list(&self, dir: &Path) -> Vec<PathBuf> {
-        fs::read_dir(dir).into_iter().flatten().take(SEARCHED_MAX).flatten().map(|entry| entry.path()).collect()
+    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+        let entry =
+            |it: fs::DirEntry| Entry { is_dir: it.file_type().is_ok_and(|kind| kind.is_dir()), path: it.path() };
+        match fs::read_dir(dir) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                Ok(Vec::new())
+            }
+            entries => entries?.map(|it| it.map(entry)).collect(),
+        }
     }
 
     fn resolve(&self, path: &Path) -> PathBuf {
@@ -85,11 +99,13 @@ impl Container for RealContainer {
 pub fn enter() -> ControlFlow<ExitCode, Launch> {
     let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     let environment = variables();
-    let Some(command) = words.split_first().and_then(|(program, arguments)| command::parse(program, arguments)) else {
-        let arguments = std::env::args_os().skip(1).collect();
-        return ControlFlow::Continue(Launch { arguments, environment, ..Launch::default() });
+    let launch = match words.split_first().and_then(|(program, arguments)| command::parse(program, arguments)) {
+        Some(command) => {
+            command.map_err(invalid).and_then(|command| run(command, layouts::without_image_defaults(environment)))
+        }
+        None => Launch::direct(environment).map(Some),
     };
-    match command.map_err(invalid).and_then(|command| run(command, layouts::without_image_defaults(environment))) {
+    match launch {
         Ok(Some(launch)) => ControlFlow::Continue(launch),
         Ok(None) => ControlFlow::Break(ExitCode::SUCCESS),
         Err(Failure(code, why)) => {
@@ -151,6 +167,34 @@ fn execute(program: &str, arguments: &[String], environment: &Environment) -> Fa
 }
 
 impl Launch {
+    /// A server that was called under its own name. In the image, it gets the checks of a container, but none of its defaults.
+    fn direct(environment: Environment) -> Result<Launch, Failure> {
+        let is_in_image = std::env::current_exe().is_ok_and(|program| real_path(Path::new(ENTRY_POINT)) == program);
+        let base = match is_in_image || environment.contains_key(IMAGE_VARIABLE) {
+            true => Launch::in_container(environment)?,
+            false => Launch { environment, ..Launch::default() },
+        };
+        Ok(Launch { arguments: std::env::args_os().skip(1).collect(), ..base })
+    }
+
+    /// Enables the checks against a start on the wrong data, as far as the variables do not waive them.
+    fn in_container(environment: Environment) -> Result<Launch, Failure> {
+        let is_on = |name| layouts::is_on(&environment, name).map_err(invalid);
+        let remedy = "restore the member list or the number of replicas, or set CORRAL_DROP_VOTERS=true if the other \
+                      servers are gone for good";
+        Ok(Launch {
+            is_in_container: true,
+            may_start_empty: is_on(START_EMPTY)?,
+            dropped_voters: if is_on("CORRAL_DROP_VOTERS")? {
+                DroppedVoters::Warn
+            } else {
+                DroppedVoters::Refuse(remedy)
+            },
+            environment,
+            ..Launch::default()
+        })
+    }
+
     /// A server whose configuration is in its arguments.
     fn configured(arguments: Vec<String>, mut environment: Environment) -> Result<Launch, Failure> {
         environment.entry(IMAGE_VARIABLE.into()).or_default();
@@ -158,10 +202,8 @@ impl Launch {
             arguments: arguments.into_iter().map(OsString::from).collect(),
             warnings: layouts::ignored_variables(&environment, &RealContainer),
             reverts: layouts::is_on(&environment, "CORRAL_REVERT").map_err(invalid)?,
-            may_start_empty: layouts::is_on(&environment, START_EMPTY).map_err(invalid)?,
             runtime_dir: RuntimeDir::create().ok().inspect(RuntimeDir::forget_last_run),
-            environment,
-            ..Launch::default()
+            ..Launch::in_container(environment)?
         })
     }
 
@@ -213,7 +255,9 @@ impl Launch {
     /// # Errors
     /// One line for the operator, if the server would start on the wrong data.
     pub fn check(&self, config: &Config) -> Result<Vec<String>, String> {
-        let Some(layout) = self.environment.get(IMAGE_VARIABLE) else { return Ok(Vec::new()) };
+        if !self.is_in_container {
+            return Ok(Vec::new());
+        }
         let peers = config.members.iter().flat_map(|members| members.all.keys().filter(|id| **id != members.me));
         let directories = Directories {
             data: &config.data_dir,
@@ -228,11 +272,14 @@ impl Launch {
         }
         let mut warnings = directories.warnings(&RealContainer);
         if let Some(port) = config.client_port
-            && layout == Layout::Bitnami.name()
+            && self.environment.get(IMAGE_VARIABLE).is_some_and(|layout| layout == Layout::Bitnami.name())
             && self.generated.is_some()
             && config.tls.as_ref().is_some_and(|tls| tls.port.is_some())
         {
-            warnings.push(format!("port {port} accepts plaintext clients although TLS is on; set ZOO_PORT_NUMBER=off to close it, and remove it from the server lines of a reconfigured ensemble"));
+            warnings.push(format!(
+                "port {port} accepts plaintext clients although TLS is on; set ZOO_PORT_NUMBER=off to close it, and \
+                 remove it from the server lines of a reconfigured ensemble"
+            ));
         }
         Ok(warnings)
     }

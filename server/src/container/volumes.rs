@@ -5,6 +5,7 @@
 //!
 //! **Not here**: choosing the directories ([`super::layouts`]).
 
+use corral_engine::disk::filesystem::unescape;
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,21 @@ use std::path::{Path, PathBuf};
 pub(super) const START_EMPTY: &str = "CORRAL_START_EMPTY";
 /// A volume is searched for data down to this depth, and in this many directories, because it may have anything else.
 const SEARCH_DEPTH: usize = 4;
-pub(super) const SEARCHED_MAX: usize = 4096;
+const SEARCHED_MAX: usize = 100_000;
+
+/// An entry of a directory.
+pub(crate) struct Entry {
+    pub(super) path: PathBuf,
+    /// False for a symbolic link.
+    pub(super) is_dir: bool,
+}
+
+impl Entry {
+    /// Empty if it is not UTF-8.
+    pub(super) fn name(&self) -> &str {
+        self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+    }
+}
 
 /// The container's file system.
 pub(crate) trait Container {
@@ -22,7 +37,7 @@ pub(crate) trait Container {
     /// Returns true if there is such a file or directory.
     fn exists(&self, path: &Path) -> bool;
     /// The entries of a directory. Empty for anything else.
-    fn list(&self, dir: &Path) -> Vec<PathBuf>;
+    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
     /// The absolute path without symbolic links, as far as it exists.
     fn resolve(&self, path: &Path) -> PathBuf;
 }
@@ -32,13 +47,24 @@ struct Mount {
     at: PathBuf,
     /// The runtime has created it because the image declares it, and discards it with the container.
     is_anonymous: bool,
+    is_writable: bool,
+}
+
+/// The result of searching the user's volumes.
+#[derive(Default)]
+struct Search {
+    /// The directories with data.
+    found: Vec<PathBuf>,
+    /// Why a writable volume may have more of them.
+    gap: Option<String>,
 }
 
 impl Mount {
     /// Parses a line of `/proc/self/mountinfo`.
     fn parse(line: &str) -> Option<Mount> {
         let mut fields = line.split(' ').skip(3);
-        let (root, at) = (fields.next()?, PathBuf::from(fields.next()?.replace("\\040", " ")));
+        let (root, at) = (fields.next()?, PathBuf::from(unescape(fields.next()?)));
+        let is_writable = fields.next()?.starts_with("rw");
         // Docker, podman and containerd name such a volume with 64 hexadecimal digits.
         let is_id = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
         let is_anonymous = matches!(
@@ -46,19 +72,33 @@ impl Mount {
             [.., "volumes", name] | [.., name, "_data"] if is_id(name)
         );
         let is_system = at.parent().is_none() || ["/proc", "/sys", "/dev"].iter().any(|dir| at.starts_with(dir));
-        (!is_system).then_some(Mount { at, is_anonymous })
+        (!is_system).then_some(Mount { at, is_anonymous, is_writable })
     }
 }
 
 impl dyn Container + '_ {
     /// Returns true if ZooKeeper or Corral has stored data in this directory.
     pub(super) fn has_data(&self, dir: impl AsRef<Path>) -> bool {
-        let path = |name| dir.as_ref().join(name);
-        // An import that was interrupted has left its staging directory.
-        let is_staged = |entry: &PathBuf| has_prefix(entry, "corral-import-");
-        ["corral-log", "corral-identity"].into_iter().any(|name| self.exists(&path(name)))
-            || !self.list(&path("version-2")).is_empty()
-            || self.list(dir.as_ref()).iter().any(is_staged)
+        self.list(dir.as_ref()).is_ok_and(|entries| entries.iter().any(|entry| self.is_data(entry)))
+    }
+
+    fn is_data(&self, entry: &Entry) -> bool {
+        match entry.name() {
+            "corral-log" | "corral-identity" => true,
+            "version-2" => !self.is_empty(&entry.path),
+            // An import that was interrupted has left its staging directory.
+            name => name.starts_with("corral-import-"),
+        }
+    }
+
+    /// Returns true if `dir` is known to have no entries.
+    pub(super) fn is_empty(&self, dir: impl AsRef<Path>) -> bool {
+        self.list(dir.as_ref()).is_ok_and(|entries| entries.is_empty())
+    }
+
+    /// Returns true if something is mounted exactly at `dir`.
+    pub(super) fn is_mount_point(&self, dir: impl AsRef<Path>) -> bool {
+        self.mounts().iter().any(|mount| mount.at == dir.as_ref())
     }
 
     /// Returns true if `dir` is on a volume that the user has mounted.
@@ -78,26 +118,35 @@ impl dyn Container + '_ {
         mounts
     }
 
-    /// The directories with data on the volume at `root`.
-    fn search(&self, root: &Path) -> Vec<PathBuf> {
-        let (mut queue, mut found) = (VecDeque::from([(root.to_owned(), 0)]), Vec::new());
+    fn search_volumes(&self) -> Search {
+        let mut search = Search::default();
+        for volume in self.mounts().into_iter().filter(|mount| !mount.is_anonymous) {
+            let gap = self.search(&volume.at, &mut search.found);
+            search.gap = search.gap.or(gap.filter(|_| volume.is_writable));
+        }
+        search
+    }
+
+    /// Adds the directories with data on the volume at `root`. Returns why there may be more.
+    fn search(&self, root: &Path, found: &mut Vec<PathBuf>) -> Option<String> {
+        let (mut queue, mut gap) = (VecDeque::from([(root.to_owned(), 0)]), None);
         for _ in 0..SEARCHED_MAX {
-            let Some((dir, depth)) = queue.pop_front() else { break };
-            if self.has_data(&dir) {
-                found.push(dir);
-            } else if depth < SEARCH_DEPTH {
-                // Storage systems show their snapshots in hidden directories.
-                let visible = self.list(&dir).into_iter().filter(|entry| !has_prefix(entry, "."));
-                queue.extend(visible.map(|entry| (entry, depth + 1)));
-                queue.truncate(SEARCHED_MAX);
+            let Some((dir, depth)) = queue.pop_front() else { return gap };
+            match self.list(&dir) {
+                Err(error) => gap = Some(format!("{} cannot be searched for data: {error}", dir.display())),
+                Ok(entries) if entries.iter().any(|entry| self.is_data(entry)) => found.push(dir),
+                Ok(entries) if depth < SEARCH_DEPTH => {
+                    // Storage systems show their snapshots in hidden directories.
+                    let is_searched =
+                        |it: &Entry| it.is_dir && !it.name().starts_with('.') && it.name() != "lost+found";
+                    queue.extend(entries.into_iter().filter(is_searched).map(|entry| (entry.path, depth + 1)));
+                    queue.truncate(SEARCHED_MAX);
+                }
+                Ok(_) => {}
             }
         }
-        found
+        Some(format!("{} has too many directories to be searched for data", root.display()))
     }
-}
-
-fn has_prefix(path: &Path, prefix: &str) -> bool {
-    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
 }
 
 /// The directories of a server that is about to start.
@@ -118,31 +167,35 @@ impl Directories<'_> {
         if container.has_data(self.data) || container.has_data(self.log) {
             return Ok(());
         }
-        if let [above @ .., Mount { at, is_anonymous: true }] = &container.mounts_above(self.data)[..]
+        if let [above @ .., Mount { at, is_anonymous: true, .. }] = &container.mounts_above(self.data)[..]
             && let Some(hidden) = above.iter().find(|mount| !mount.is_anonymous)
         {
             let (at, hidden) = (at.display(), hidden.at.display());
             return Err(format!(
-                "{data}: an anonymous volume at {at} hides that part of the volume at {hidden}; mount that part at {at}, too, {remedy}"
+                "{data}: an anonymous volume at {at} hides that part of the volume at {hidden}; mount that \
+                 part at {at}, too, {remedy}"
             ));
         }
-        let volumes = container.mounts().into_iter().filter(|mount| !mount.is_anonymous);
-        let found: Vec<PathBuf> = volumes.flat_map(|mount| container.search(&mount.at)).collect();
+        let Search { found, gap } = container.search_volumes();
         let is_of_peer = |dir: &PathBuf| {
             container.read(&dir.join("myid")).ok().map(|id| self.peers.iter().any(|peer| peer == id.trim()))
         };
         // A log directory has no `myid`.
         let is_shared = container.is_on_volume(self.data) && found.iter().any(|dir| is_of_peer(dir) == Some(true));
-        match found.iter().find(|dir| !is_shared || is_of_peer(dir) == Some(false)) {
-            Some(other) => Err(format!(
-                "{data}: dataDir is empty, but a mounted volume has data in {}; correct dataDir, the mount or CORRAL_IMAGE, {remedy}",
+        match (found.iter().find(|dir| !is_shared || is_of_peer(dir) == Some(false)), gap) {
+            (Some(other), _) => Err(format!(
+                "{data}: dataDir is empty, but a mounted volume has data in {}; correct dataDir, the mount or \
+                 CORRAL_IMAGE, {remedy}",
                 other.display()
             )),
-            None => Ok(()),
+            (None, Some(gap)) => {
+                Err(format!("{data}: dataDir has no readable data, and {gap}; correct the user or the mount, {remedy}"))
+            }
+            (None, None) => Ok(()),
         }
     }
 
-    /// One warning for each directory that is on no volume.
+    /// One warning for each directory that is on no volume, and one for the data on a volume that such a `dataDir` may hide.
     pub(super) fn warnings(&self, container: &dyn Container) -> Vec<String> {
         let warning = |(key, dir): (&str, &Path)| {
             let place = match container.mounts_above(dir).last() {
@@ -155,7 +208,15 @@ impl Directories<'_> {
             ))
         };
         let log = (self.log != self.data).then_some(("dataLogDir", self.log));
-        std::iter::once(("dataDir", self.data)).chain(log).filter_map(warning).collect()
+        let mut warnings = Vec::from_iter(std::iter::once(("dataDir", self.data)).chain(log).filter_map(warning));
+        let is_unused = |dir: &&PathBuf| [self.data, self.log].iter().all(|own| container.resolve(own) != **dir);
+        if !container.is_on_volume(self.data)
+            && let Some(other) = container.search_volumes().found.iter().find(is_unused)
+        {
+            warnings
+                .push(format!("{}: this volume has data that the server does not use; check dataDir", other.display()));
+        }
+        warnings
     }
 }
 
@@ -176,9 +237,10 @@ pub(super) mod tests {
             self.0.iter().any(|(name, _)| Path::new(name).starts_with(path))
         }
 
-        fn list(&self, dir: &Path) -> Vec<PathBuf> {
+        fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
             let paths = self.0.iter().flat_map(|(name, _)| Path::new(name).ancestors());
-            paths.filter(|path| path.parent() == Some(dir)).map(Path::to_owned).collect()
+            let entry = |path: &Path| Entry { path: path.to_owned(), is_dir: self.read(path).is_err() };
+            Ok(paths.filter(|path| path.parent() == Some(dir)).map(entry).collect())
         }
 
         fn resolve(&self, path: &Path) -> PathBuf {

@@ -23,7 +23,7 @@ use super::storage::volume_size;
 use crate::admin::environment::{environment, log_storage, user_name};
 use crate::admin::report::ServerFacts;
 use crate::config::processors::listed;
-use crate::config::{Config, check_not_replaced};
+use crate::config::{Config, check_not_replaced, check_voters};
 use crate::requests::audit::log_server;
 use corral_engine::StorageError;
 use corral_engine::history::restore::{Progress, Restored};
@@ -59,18 +59,36 @@ pub enum StartError {
 ///
 /// # Errors
 /// See [`StartError`].
-pub fn start(mut config: Config) -> Result<(Server, String), StartError> {
+pub fn start(config: Config) -> Result<(Server, String), StartError> {
+    start_with(config, DroppedVoters::Warn)
+}
+
+/// What a start does if the configuration lacks voters that may have the only copies of acknowledged writes.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum DroppedVoters {
+    /// It logs a warning. ZooKeeper starts, too.
+    #[default]
+    Warn,
+    /// It fails, and the error ends with this remedy.
+    Refuse(&'static str),
+}
+
+/// Like [`start`], with a policy for a configuration that has dropped voters.
+///
+/// # Errors
+/// See [`StartError`].
+pub fn start_with(mut config: Config, dropped_voters: DroppedVoters) -> Result<(Server, String), StartError> {
     if let Some(user) = &mut config.access.audited_by {
         *user = user_name().into();
     }
     let user = config.access.audited_by.clone();
-    let started = start_threads(config);
+    let started = start_threads(config, dropped_voters);
     let result = if started.is_ok() { "success" } else { "failure" };
     user.into_iter().for_each(|user| log_server(&user, "serverStart", result));
     started
 }
 
-fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
+fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(Server, String), StartError> {
     let (certificates, peer_certificates) = (certificates::for_clients(&config)?, certificates::for_peers(&config)?);
     let mut warnings: Vec<String> = certificates.iter().flat_map(|it| it.warnings()).collect();
     warnings.extend(peer_certificates.iter().flat_map(|it| it.warnings()));
@@ -117,6 +135,17 @@ fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     let members = config.members.as_ref();
     let own = members.zip(handshake).map(|(members, handshake)| {
         let epochs = store.history.epochs(recovered.last)?;
+        match (check_voters(&members.membership, epochs.credentials(), tree.config().0), dropped_voters) {
+            (Ok(()), _) => {}
+            (Err(why), DroppedVoters::Warn) => {
+                tracing::warn!("{}: {why}; keep the dropped servers stopped", config.data_dir.display());
+            }
+            (Err(why), DroppedVoters::Refuse(remedy)) => {
+                return Err(
+                    StorageError::Refused { path: config.data_dir.clone(), why: format!("{why}; {remedy}") }.into()
+                );
+            }
+        }
         let ports = Ports::open(members, config.quorum_listen_on_all, config.port_retries);
         ports.map(|ports| (epochs, ports, handshake)).map_err(StartError::Ports)
     });

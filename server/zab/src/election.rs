@@ -515,15 +515,15 @@ impl Election {
 
     /// Stops passing over a candidate that a voter has just elected, and that still lacks a quorum itself. That voter may have counted a
     /// server that the candidate cannot hear. Otherwise it would blame the candidate next, and the members would pass it over in turns.
-    fn reconsider(&mut self, now: Duration, followers: ReceivedVote, out: &mut Outbox) {
-        let leader = followers.vote.leader;
-        if let Some(&candidates) = self.ballots.get(&leader)
-            && candidates.state == PeerState::Looking
-            && candidates.agrees_with(&followers)
+    fn reconsider(&mut self, now: Duration, of_follower: ReceivedVote, out: &mut Outbox) {
+        let leader = of_follower.vote.leader;
+        if let Some(&of_candidate) = self.ballots.get(&leader)
+            && of_candidate.state == PeerState::Looking
+            && of_candidate.agrees_with(&of_follower)
             && leader != self.me
             && self.passed_over.remove(&leader)
         {
-            self.compare(now, leader, candidates, out);
+            self.compare(now, leader, of_candidate, out);
         }
     }
 

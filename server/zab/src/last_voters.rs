@@ -15,7 +15,8 @@ use std::fmt;
 /// The most lists in a record, and the most voters in a list. They bound the size of a vote.
 const LISTS_MAX: usize = 3;
 const VOTERS_MAX: usize = 64;
-const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
+/// The generations of this record and of the roster begin with an epoch, so that those of a later leader win.
+pub(crate) const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
 
 /// A voter, with its group and its weight if there are groups.
 type Entry = (ServerId, Option<(u32, u32)>);

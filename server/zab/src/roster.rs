@@ -16,14 +16,13 @@
 //! **Not here**: when a leader appoints and confirms (`admission`).
 
 use crate::ensemble::Ensemble;
-use crate::last_voters::LastVoters;
+use crate::last_voters::{GENERATIONS_PER_EPOCH, LastVoters};
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// The most ids in a roster. The oldest appointments are forgotten, and a leader repeats those of its learners.
 pub const IDS_MAX: usize = 256;
-const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
 
 /// Distinguishes the servers that have used one id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -94,6 +93,11 @@ impl Roster {
             let oldest = self.holders.iter().min_by_key(|(_, holder)| **holder).map(|(id, _)| *id);
             self.holders.retain(|id, _| Some(*id) != oldest);
         }
+    }
+
+    /// The voters of the last leaders, if they have other quorums than `voters`. `None` if no leader has recorded its voters.
+    pub fn former_voters(&self, voters: &Ensemble) -> Option<Vec<Ensemble>> {
+        self.voters.ids().next().map(|_| self.voters.other_than(voters))
     }
 
     /// The incarnation that was last appointed for `id`.

@@ -2,10 +2,13 @@
 
 use super::plan::{Layout, MyId, Plan, Properties, Source, log_dir};
 use super::variables::Variables;
-use crate::container::volumes::Container;
+use crate::container::volumes::{Container, START_EMPTY};
+use std::path::Path;
 
 pub(super) const DATA: &str = "/var/lib/zookeeper/data";
 const LOG: &str = "/var/lib/zookeeper/log";
+/// A new named volume above these directories is a copy of the image's, and so has this file.
+const NEW_VOLUME: &str = "/var/lib/zookeeper/.from-corral-image";
 const PREFIX: &str = "ZOOKEEPER_";
 
 /// The keys that a variable sets. Its name has the letters and digits of the key. The image ignores other variables, so they must
@@ -65,13 +68,28 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
     };
     let mut plan = Plan::new(Layout::Confluent, Source::Generated(properties), DATA);
     plan.my_id = my_id;
-    // A volume above them had only the mount points of the anonymous volumes.
-    if !container.has_data(DATA) && (!container.is_on_volume(DATA) || container.is_on_volume("/var/lib/zookeeper")) {
-        variables.warn(format!("{DATA} is empty. If Confluent's image has kept data in anonymous volumes, stop this container, and mount them at {DATA} and {LOG}"));
-    }
+    check_anonymous_volumes(variables, container)?;
     let flags: Result<Vec<String>, String> = JAVA_FLAGS.iter().map(|name| variables.get_or(name, "")).collect();
     plan.environment.insert("SERVER_JVMFLAGS".into(), flags?.join(" "));
     plan.log_level = variables.log_level("ZOOKEEPER_LOG4J_ROOT_LOGLEVEL")?;
     plan.exposes_admin = true;
     Ok(plan)
+}
+
+/// Confluent's image declares both directories as volumes. Unless the user mounts each, its data is in anonymous volumes, and a volume
+/// above them has only their mount points.
+fn check_anonymous_volumes(variables: &mut Variables<'_>, container: &dyn Container) -> Result<(), String> {
+    if container.has_data(DATA) || container.is_mount_point(DATA) || variables.is_on(START_EMPTY)? {
+        return Ok(());
+    }
+    let advice = format!(
+        "{DATA} is empty; if Confluent's image has kept data in anonymous volumes, mount them at {DATA} and {LOG}"
+    );
+    if !container.is_on_volume(DATA) {
+        variables.warn(advice);
+    } else if container.exists(Path::new(DATA)) && container.is_empty(DATA) && !container.exists(Path::new(NEW_VOLUME))
+    {
+        return Err(format!("{advice}, or else set {START_EMPTY}=true to start with an empty tree"));
+    }
+    Ok(())
 }

@@ -61,7 +61,7 @@ fn port(variables: &mut Variables<'_>) -> Result<String, String> {
 /// The log directory that has data, or else a volume.
 fn used_log_dir(container: &dyn Container) -> Option<&'static str> {
     let with_data = [LOG, OWN_LOG].into_iter().find(|dir| container.has_data(dir));
-    let of_zookeeper = (!container.list(&Path::new(DATA).join("version-2")).is_empty()).then_some(LOG);
+    let of_zookeeper = (!container.is_empty(Path::new(DATA).join("version-2"))).then_some(LOG);
     with_data.or(of_zookeeper).or_else(|| [LOG, OWN_LOG].into_iter().find(|dir| container.is_on_volume(dir)))
 }
 

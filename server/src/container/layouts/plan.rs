@@ -4,6 +4,7 @@
 
 use crate::config::Environment;
 use crate::container::volumes::Container;
+use crate::conversion::apache::directory::log_zxid;
 use std::path::{Path, PathBuf};
 
 /// The image whose variables and directories apply.
@@ -163,9 +164,9 @@ impl Properties {
 pub(super) fn log_dir<'a>(container: &dyn Container, data_dir: &'a str, default: &'a str) -> &'a str {
     let is_in_data_dir = match container.has_data(data_dir) {
         true => {
-            let is_log = |path: &PathBuf| path.file_stem().is_some_and(|stem| stem == "log");
+            let files = container.list(&Path::new(data_dir).join("version-2")).unwrap_or_default();
             container.exists(&Path::new(data_dir).join("corral-log"))
-                || container.list(&Path::new(data_dir).join("version-2")).iter().any(is_log)
+                || files.iter().any(|it| log_zxid(it.name()).is_some())
         }
         false => container.is_on_volume(data_dir) && !container.is_on_volume(default),
     };
