@@ -80,6 +80,15 @@ class Takeover(Case):
     def test_three_replicas_of_3_9(self):
         self.take_over_and_revert("3.9", 3, [1])
 
+    def test_fewer_replicas_on_the_claims_of_zookeeper(self):
+        release = self.release
+        release.apply(3, chart=ZOOKEEPER)
+        eventually("a write succeeds", release.write)
+        release.uninstall()
+        self.refused("post-scale", 1, DOOMED)
+        eventually("the pod refuses", lambda: "was written with the voters 1, 2, 3" in release.log("0"))
+        self.scale(3)
+
     def test_ensemble_across_releases(self):
         release, other = self.release, Release(self.kubelet)
         self.addCleanup(other.uninstall)
@@ -260,6 +269,14 @@ class Security(Case):
             self.release.submit(0, {"scaling.password": password})
             templates.append(json.dumps(self.release.get(f"statefulsets/{NAME}", "apis/apps/v1")["spec"]["template"]))
         self.assertEqual([templates.index(it) for it in templates], [0, 0, 2, 2])
+
+    def test_a_password_in_the_configuration_has_no_checksum(self):
+        versions = []
+        for password in ("first", "first", "second"):
+            self.release.submit(0, {"configuration": f"clientPort=2181\nssl.keyStore.password={password}\n"})
+            template = self.release.get(f"statefulsets/{NAME}", "apis/apps/v1")["spec"]["template"]
+            versions.append(template["metadata"]["annotations"]["checksum/configuration"].split("-"))
+        self.assertEqual(versions, [[versions[0][0], revision] for revision in "113"])
 
     def test_volume_permissions(self):
         data = self.kubelet.home / self.release.namespace / f"claims/data-{NAME}-0/data"

@@ -202,6 +202,7 @@ class Rendering(unittest.TestCase):
             (variable("ZOO_PEER_TYPE", "observer"), "overrides the membership"),
             (variable("ZOO_SERVER_ID", "7"), "set minServerId"),
             (variable("ZOO_PORT_NUMBER", "2182"), "containerPorts.client is 2181"),
+            (variable("ZOO_PORT_NUMBER", "off"), "block the port with service.disableBaseClientPort"),
             (variable("ZOO_CFG_clientPort", "2182"), "containerPorts.client is 2181"),
             (variable("ZOO_TLS_CLIENT_ENABLE", "no") | CLIENT_TLS, "containerPorts.tls is 3181"),
             (variable("ZOO_DATA_LOG_DIR", "/log"), "on no volume"),

@@ -54,3 +54,16 @@ ZOO_TLS_{{ upper $side }}_KEYSTORE_PASSWORD: {name: {{ $name }}, key: {{ default
 ZOO_TLS_{{ upper $side }}_TRUSTSTORE_PASSWORD: {name: {{ $name }}, key: {{ default "truststore-password" .passwordsSecretTruststoreKey | quote }}}
 {{- end }}{{ end }}
 {{- end }}
+
+{{/* A checksum of the user's zoo.cfg without its passwords. If it has any, the revision that last changed the file follows. */}}
+{{- define "corral.configurationVersion" -}}
+{{- $file := tpl .Values.configuration $ }}
+{{- $public := regexReplaceAll `(?i)(password|superDigest)(\\\r?\n|.)*` $file "" }}
+{{- $version := sha256sum $public }}
+{{- if ne $public $file }}
+  {{- $stored := lookup "v1" "ConfigMap" (include "corral.namespace" $) (include "corral.fullname" $) }}
+  {{- $version = print $version "-" .Release.Revision }}
+  {{- if eq $file (dig "data" "zoo.cfg" "" $stored) }}{{ $version = dig "metadata" "annotations" "corral/version" $version $stored }}{{ end }}
+{{- end }}
+{{- $version }}
+{{- end }}

@@ -24,7 +24,7 @@ spec:
       labels: {{- include "corral.render" (list $ (merge (include "corral.selector" (list $ "zookeeper") | fromYaml) .Values.podLabels .Values.commonLabels)) | nindent 8 }}
       annotations:
         {{- /* A changed file or password restarts the pods. */}}
-        checksum/configuration: {{ tpl .Values.configuration $ | sha256sum }}
+        checksum/configuration: {{ include "corral.configurationVersion" . | quote }}
         {{- range $suffix, $secret := include "corral.passwords" . | fromJson }}
         corral/{{ $suffix }}-revision: {{ quote $secret.revision }}
         {{- end }}

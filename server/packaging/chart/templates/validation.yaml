@@ -41,6 +41,9 @@
 {{- if and $wanted.env.ZOO_SERVER_ID (ne (get $wanted.env "ZOO_SERVER_ID") (toString .Values.minServerId)) }}
 {{- fail "the extra environment variable ZOO_SERVER_ID has no effect; remove it, and set minServerId" }}
 {{- end }}
+{{- if eq (get $keys "clientPort") "off" }}
+{{- fail "the chart's hooks need the plaintext port in the member list; remove ZOO_PORT_NUMBER=off, and block the port with service.disableBaseClientPort and networkPolicy.enabled" }}
+{{- end }}
 {{- if and $wanted.hasFile .Values.zooServers }}
 {{- fail "zooServers has no effect with your own zoo.cfg; remove it, and list the members there" }}
 {{- end }}
