@@ -5,50 +5,87 @@
 //!
 //! **Not here**: a list that is stored in the data directory, which outranks such an edit (`member_source`).
 
-use corral_proto::{ServerId, Zxid};
+use corral_proto::ServerId;
 use corral_zab::roster::Credentials;
-use corral_zab::{Configuration, Ensemble, Membership};
+use corral_zab::{Configuration, Ensemble};
 
-/// Compares the `configured` voters with those under which the data was written. `credentials` is the line in the epochs file, and
-/// `config_node` the restored content of `/zookeeper/config`.
+/// Compares the `configured` voters with those under which a member's data was written. `credentials` is the line in the epochs
+/// file, and `config_node` the restored content of `/zookeeper/config`.
 ///
 /// # Errors
 /// A description of the difference, without a remedy.
 pub(crate) fn check_voters(
-    configured: &Membership,
+    configured: &Configuration,
     credentials: Option<&str>,
     config_node: &[u8],
 ) -> Result<(), String> {
-    if configured.version() > Zxid::ZERO || configured.is_edited() {
+    let voters = configured.ensemble();
+    // With a record of the former voters, a leader waits for a quorum of them, or for all of its own.
+    if let Some(recorded) = Credentials::new(0, credentials).roster().former_voters(voters) {
+        return recorded.iter().try_for_each(|former| compare("the data", former, voters, voters.voters().len()));
+    }
+    // ZooKeeper and earlier releases keep no record, so any majority of the servers with data can elect it.
+    let published = Configuration::parse(&String::from_utf8_lossy(config_node)).ok();
+    if let Some(published) = &published {
+        if configured.version().counter() > 0 && configured.version() > published.version() {
+            return Ok(());
+        }
+        let former = published.ensemble();
+        let promoted = voters.voters().filter(|id| former.is_member(*id) && !former.is_voter(*id)).count();
+        compare("the last snapshot", former, voters, (voters.voters().len() / 2 + 1).saturating_sub(promoted))?;
+    }
+    if is_default_list(configured) && !published.as_ref().is_some_and(is_default_list) {
+        return Err(
+            "this is the data of an ensemble's member, but the configuration has only localhost, so acknowledged \
+                    writes may be lost"
+                .into(),
+        );
+    }
+    Ok(())
+}
+
+/// Returns true for the list that the official image generates if `ZOO_SERVERS` is missing.
+fn is_default_list(list: &Configuration) -> bool {
+    list.servers().values().flat_map(|server| &server.addresses).map(|it| &it.quorum.host).eq(["localhost"])
+}
+
+/// Fails if voters were dropped, and `electors` of the remaining ones need not intersect a `former` quorum.
+fn compare(source: &str, former: &Ensemble, voters: &Ensemble, electors: usize) -> Result<(), String> {
+    let electing: Vec<ServerId> = voters.voters().filter(|id| former.is_voter(*id)).take(electors).collect();
+    if former.voters().all(|id| voters.is_voter(id)) || !former.is_quorum(|id| !electing.contains(&id)) {
         return Ok(());
     }
-    let voters = configured.ensemble();
-    // With a record of the former voters, a leader waits for a quorum of them, or for all of its own. ZooKeeper and earlier releases
-    // keep no record, so any majority can elect it.
-    let (former, electors) = match Credentials::new(0, credentials).roster().former_voters(voters) {
-        Some(recorded) => (recorded, voters.voters().len()),
-        None => {
-            let published = Configuration::parse(&String::from_utf8_lossy(config_node));
-            (Vec::from_iter(published.map(|it| Ensemble::clone(it.ensemble()))), voters.voters().len() / 2 + 1)
-        }
-    };
-    let has_disjoint_quorum = |former: &&Ensemble| {
-        let electing: Vec<ServerId> = voters.voters().filter(|id| former.is_voter(*id)).take(electors).collect();
-        former.voters().any(|id| !voters.is_voter(id)) && former.is_quorum(|id| !electing.contains(&id))
-    };
-    let list = |it: &Ensemble| Vec::from_iter(it.voters().map(|id| id.to_string())).join(", ");
-    former.iter().find(has_disjoint_quorum).map_or(Ok(()), |former| {
-        Err(format!(
-            "the data was written with the voters {}, but the configuration has {}, so acknowledged writes may be lost",
-            list(former),
-            list(voters)
-        ))
-    })
+    let [former, voters] = [former, voters].map(|it| Vec::from_iter(it.voters().map(|id| id.to_string())).join(", "));
+    Err(format!(
+        "{source} was written with the voters {former}, but the configuration has {voters}, so acknowledged writes may \
+         be lost"
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_without_a_record_is_judged_by_its_snapshot() {
+        let (three, local) = ("server.1=a:1:2 server.2=b:1:2 server.3=c:1:2", "server.1=localhost:2888:3888");
+        for (node, configured, passes) in [
+            ("", local, false),
+            ("server.1=a:1:2", local, false),
+            (local, local, true),
+            ("", "server.1=a:1:2", true),
+            (three, "server.1=a:1:2 version=100000000", false),
+            (three, "server.1=a:1:2 version=100000007", true),
+            (&format!("{three} server.4=d:1:2:observer"), "server.1=a:1:2 server.2=b:1:2 server.4=d:1:2", false),
+        ] {
+            let list = Configuration::parse(&configured.replace(' ', "\n")).unwrap();
+            assert_eq!(
+                check_voters(&list, None, node.replace(' ', "\n").as_bytes()).is_ok(),
+                passes,
+                "{node} to {configured}"
+            );
+        }
+    }
 
     #[test]
     fn voters_may_be_dropped_if_the_next_leader_has_every_write() {
@@ -67,9 +104,10 @@ mod tests {
         ] {
             let (node, record) =
                 (Configuration::without_addresses(&ensemble(former)).to_string(), format!("1.0 1 voters:1:{former}"));
-            let passes = |record| check_voters(&Membership::of(&ensemble(configured)), record, node.as_bytes()).is_ok();
+            let passes = |record| {
+                check_voters(&Configuration::without_addresses(&ensemble(configured)), record, node.as_bytes()).is_ok()
+            };
             assert_eq!([Some(&*record), None].map(passes), expected, "{former} to {configured}");
         }
-        assert_eq!(check_voters(&Membership::of(&ensemble("1")), None, b""), Ok(()));
     }
 }

@@ -86,6 +86,11 @@ pub(super) fn read_configuration(
     read_optional(path, read)?.map(|text| Configuration::parse(&text).map_err(invalid)).transpose()
 }
 
+/// Returns true if a member list is stored with the data.
+pub(crate) fn has_stored_members(data_dir: &Path) -> bool {
+    data_dir.join(DIR).join(COMMITTED).exists()
+}
+
 /// Refuses to start a server whose id has moved to another host, unless its data has moved there, too.
 pub(crate) fn check_not_replaced(
     members: &Members,

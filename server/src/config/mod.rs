@@ -55,7 +55,7 @@ pub use loading::{check, check_in, check_settings, check_settings_in, load, load
 pub(crate) use member_source::{configured_members, is_same_list};
 pub use members::{MemberAddress, Members};
 pub use membership_files::MembershipFiles;
-pub(crate) use membership_files::check_not_replaced;
+pub(crate) use membership_files::{check_not_replaced, has_stored_members};
 pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};
 pub use sasl::{JaasFile, SaslConfig};

@@ -180,8 +180,8 @@ impl Launch {
     /// Enables the checks against a start on the wrong data, as far as the variables do not waive them.
     fn in_container(environment: Environment) -> Result<Launch, Failure> {
         let is_on = |name| layouts::is_on(&environment, name).map_err(invalid);
-        let remedy = "restore the member list or the number of replicas, or set CORRAL_DROP_VOTERS=true if the other \
-                      servers are gone for good";
+        let remedy = "restore the member list or the number of replicas with which the ensemble last ran. If this is that \
+                      list, or the other servers are lost, keep them stopped for good and set CORRAL_DROP_VOTERS=true";
         Ok(Launch {
             is_in_container: true,
             may_start_empty: is_on(START_EMPTY)?,

@@ -122,7 +122,9 @@ impl dyn Container + '_ {
         let mut search = Search::default();
         for volume in self.mounts().into_iter().filter(|mount| !mount.is_anonymous) {
             let gap = self.search(&volume.at, &mut search.found);
-            search.gap = search.gap.or(gap.filter(|_| volume.is_writable));
+            // Keys and secrets are often unreadable.
+            let may_have_data = volume.is_writable && !["/etc", "/run"].iter().any(|dir| volume.at.starts_with(dir));
+            search.gap = search.gap.or(gap.filter(|_| may_have_data));
         }
         search
     }

@@ -23,15 +23,16 @@ use super::storage::volume_size;
 use crate::admin::environment::{environment, log_storage, user_name};
 use crate::admin::report::ServerFacts;
 use crate::config::processors::listed;
-use crate::config::{Config, check_not_replaced, check_voters};
+use crate::config::{Config, check_not_replaced, check_voters, has_stored_members};
 use crate::requests::audit::log_server;
 use corral_engine::StorageError;
+use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::{Progress, Restored};
-use corral_engine::history::superseded;
+use corral_engine::history::{from_backup, superseded};
 use corral_net::tls::TlsError;
 use rand::{Rng, SeedableRng};
 use rustix::thread::sched_getaffinity;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// Why a server did not start, as one line for the operator.
@@ -71,6 +72,16 @@ pub enum DroppedVoters {
     Warn,
     /// It fails, and the error ends with this remedy.
     Refuse(&'static str),
+}
+
+impl DroppedVoters {
+    fn apply(self, data_dir: &Path, why: &str) -> Result<(), StorageError> {
+        if let DroppedVoters::Refuse(remedy) = self {
+            return Err(StorageError::Refused { path: data_dir.to_owned(), why: format!("{why}; {remedy}") });
+        }
+        tracing::warn!("{}: {why}; keep the dropped servers stopped", data_dir.display());
+        Ok(())
+    }
 }
 
 /// Like [`start`], with a policy for a configuration that has dropped voters.
@@ -134,17 +145,12 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
     let size = TreeSize::new(tree, recovered);
     let members = config.members.as_ref();
     let own = members.zip(handshake).map(|(members, handshake)| {
+        let dir = &config.data_dir;
+        let was_member = Epochs::are_in(dir)? && from_backup::read(dir).is_none();
         let epochs = store.history.epochs(recovered.last)?;
-        match (check_voters(&members.membership, epochs.credentials(), tree.config().0), dropped_voters) {
-            (Ok(()), _) => {}
-            (Err(why), DroppedVoters::Warn) => {
-                tracing::warn!("{}: {why}; keep the dropped servers stopped", config.data_dir.display());
-            }
-            (Err(why), DroppedVoters::Refuse(remedy)) => {
-                return Err(
-                    StorageError::Refused { path: config.data_dir.clone(), why: format!("{why}; {remedy}") }.into()
-                );
-            }
+        if was_member && epochs.current() > 0 && !has_stored_members(dir) {
+            check_voters(members.membership.committed(), epochs.credentials(), tree.config().0)
+                .or_else(|why| dropped_voters.apply(dir, &why))?;
         }
         let ports = Ports::open(members, config.quorum_listen_on_all, config.port_retries);
         ports.map(|ports| (epochs, ports, handshake)).map_err(StartError::Ports)

@@ -2,6 +2,7 @@
 
 import itertools
 import re
+import shutil
 import subprocess
 import threading
 from contextlib import contextmanager
@@ -53,6 +54,14 @@ class Release:
     def uninstall(self):
         self.helm("uninstall", "--ignore-not-found")
         eventually("the pods are gone", lambda: not self.pods())
+
+    def delete_claims(self, *ordinals):
+        for name in (f"data-{NAME}-{it}" for it in ordinals):
+            path = f"namespaces/{self.namespace}/persistentvolumeclaims/{name}"
+            # The controller that would remove the finalizer does not run.
+            api(path, "PATCH", {"metadata": {"finalizers": None}})
+            api(path, "DELETE")
+            shutil.rmtree(self.kubelet.home / self.namespace / "claims" / name)
 
     def pods(self):
         """The servers' pods, in the order of their ordinals."""

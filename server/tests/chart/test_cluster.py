@@ -86,7 +86,18 @@ class Takeover(Case):
         eventually("a write succeeds", release.write)
         release.uninstall()
         self.refused("post-scale", 1, DOOMED)
-        eventually("the pod refuses", lambda: "was written with the voters 1, 2, 3" in release.log("0"))
+        eventually("the pod refuses", lambda: "may have writes that this pod lacks" in release.log("0"))
+        self.scale(3)
+
+    def test_zookeeper_that_was_shrunk(self):
+        release = self.release
+        for replicas in (3, 1):
+            release.apply(replicas, chart=ZOOKEEPER)
+            eventually("ZooKeeper serves", lambda: shell(f"{release.pods()[0].address}:2181", "sync", "/"))
+        eventually("a write succeeds", release.write)
+        self.refused("left over from a larger ensemble", 1)
+        release.delete_claims(1, 2)
+        self.scale(1, {"extraEnvVars": [{"name": "CORRAL_DROP_VOTERS", "value": "true"}]})
         self.scale(3)
 
     def test_ensemble_across_releases(self):
@@ -145,6 +156,17 @@ class Membership(Case):
         self.refused("may have writes", 1, STATIC)
         self.refused("post-scale", 1, DOOMED)
         self.scale(2)
+
+    def test_reinstall_without_the_first_claim(self):
+        release = self.release
+        self.scale(3)
+        eventually("a write succeeds", release.write)
+        self.refused("a revert cannot change replicaCount", 1, {"revert": True})
+        release.uninstall()
+        self.refused("that the reverted members lack", 1, {"revert": True})
+        release.delete_claims(0)
+        self.refused("would start empty", 1)
+        self.scale(3)
 
     def test_reinstall_with_other_addresses(self):
         release = self.release

@@ -56,6 +56,8 @@ check_transition() {
 
 reconcile() {
   local present id voter
+  # A standalone ZooKeeper may still publish the voters of an ensemble that it once belonged to.
+  if [[ $PHASE = pre && $(nc -w 2 "$(host "$first_id")" "$open_port" <<<srvr 2>&1) = *'Mode: standalone'* ]]; then return; fi
   if ! present=$(voters "${ids[@]}"); then
     echo "no pod serves clients; read their logs, and on retained claims start with the previous replicaCount and ports" >&2
     # An ensemble that is down must not block the upgrade that repairs it, unless that deletes pods.

@@ -5,11 +5,16 @@
 # the values exits, because it would be ready without listening where the services point.
 set -euo pipefail
 ordinal=${HOSTNAME##*-} data=/bitnami/zookeeper/data
+members=$data/membership/zoo.cfg.dynamic
 export ZOO_SERVER_ID=$((ordinal + $1))
 refuse() { echo "$1" >&2; exit 1; }
 
+# Only a stored member list shows that the owner of a surplus claim was removed. An empty pod with peers gets its data from them.
+if [[ -n ${SURPLUS_CLAIM:-} && ${CORRAL_REVERT:-} != true && ! -f $members && ($ZOO_SERVERS != *' '?* || -d $data/version-2) ]]; then
+  refuse "the claim $SURPLUS_CLAIM may have writes that this pod lacks; restore the replicaCount with which the ensemble last ran. If this is that count, delete the claim and upgrade again"
+fi
 if [ "$2" = managed ] && [ "${CORRAL_REVERT:-}" != true ] && [ -f $data/myid ]; then
-  id=$(tr -dc 0-9 <$data/myid) members=$data/membership/zoo.cfg.dynamic
+  id=$(tr -dc 0-9 <$data/myid)
   [ "$id" = "$ZOO_SERVER_ID" ] || refuse "$data/myid is $id, but this pod is server $ZOO_SERVER_ID; set minServerId=$((id - ordinal))"
   read -ra servers <<<"$ZOO_SERVERS"
   own=${servers[ordinal]:-}

@@ -70,6 +70,9 @@ env:
   - name: ZOO_SERVERS
     valueFrom:
       configMapKeyRef: {name: {{ include "corral.fullname" . }}-servers, key: servers}
+  - name: SURPLUS_CLAIM
+    valueFrom:
+      configMapKeyRef: {name: {{ include "corral.fullname" . }}-servers, key: surplusClaim, optional: true}
   {{- end }}
   {{- range $name, $reference := $passwords }}
   {{- if $.Values.usePasswordFiles }}

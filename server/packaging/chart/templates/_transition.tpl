@@ -14,8 +14,14 @@ paused or broken release can always be corrected.
 {{- $pause := "stop the ensemble first, by an upgrade with replicaCount=0" }}
 {{- include "corral.loadInstalled" $ }}
 {{- $servers := lookup "v1" "ConfigMap" $namespace (print $name "-servers") | dig "data" "servers" "" }}
-{{- if and $new.isManaged (not $scales) (ne $replicas (int $.installed.replicas)) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-%d" $name $replicas)) }}
-  {{- fail (printf "the claim data-%s-%d may have writes that %d static members lack; raise replicaCount and shrink with scaling.enabled=true, or delete the claim if it is obsolete" $name $replicas $replicas) }}
+{{- $surplus := include "corral.surplusClaim" $ }}
+{{- if and $surplus (not $scales) (ne $replicas (int $.installed.replicas)) $new.isManaged }}
+  {{- fail (printf "the claim %s may have writes that %d static members lack; raise replicaCount and shrink with scaling.enabled=true, or delete the claim if it is obsolete" $surplus $replicas) }}
+{{- end }}
+{{- $hasClaim := or (not $.Values.persistence.enabled) $.Values.persistence.existingClaim }}
+{{- range until $replicas }}{{ $hasClaim = or $hasClaim (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-%d" $name .)) }}{{ end }}
+{{- if and $surplus (not $hasClaim) }}
+  {{- fail (printf "all replicas would start empty beside the claim %s; install the previous replicaCount, or delete the claim if it is obsolete" $surplus) }}
 {{- end }}
 {{- range until (int $.installed.replicas) }}
   {{- $pod := lookup "v1" "Pod" $namespace (printf "%s-%d" $name .) }}
@@ -45,6 +51,9 @@ paused or broken release can always be corrected.
       {{- fail (printf "%s has the static members [%s], which a rolling update cannot change; keep replicaCount, zooServers, minServerId, clusterDomain and containerPorts, and scale once scaling.enabled=true is rolled out" $where (join " " $old.members)) }}
     {{- else if and $old.members (not $new.members) (not $new.hasHiddenMembers) (eq (get $old.keys "standaloneEnabled") "false") }}
       {{- fail (printf "%s is a member and cannot become standalone; add standaloneEnabled=false and server.%s to your zoo.cfg" $where (first $old.members)) }}
+    {{- end }}
+    {{- if and $surplus $scales (not $old.reconfigures) }}
+      {{- fail (printf "the claim %s is left over from a larger ensemble, and could outvote the present one later; delete it. If ZooKeeper was shrunk, also set CORRAL_DROP_VOTERS=true in extraEnvVars for this upgrade" $surplus) }}
     {{- end }}
     {{- if and (or $new.isManaged $new.reconfigures) (ne (get $old.keys "clientPort") (get $new.keys "clientPort")) }}
       {{- fail (printf "the client port %s of %s is part of the membership; keep containerPorts.client, and change service.ports.client instead" (get $old.keys "clientPort") $where) }}
@@ -105,5 +114,27 @@ paused or broken release can always be corrected.
       {{- fail (printf "pod %s and an updated pod would reject each other's auth.quorum login; add a server user, switch the learner to it and remove the old user in three upgrades, or %s" $pod.metadata.name $remedy) }}
     {{- end }}
   {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The name of the first retained claim beyond the replicas, if there is one. */}}
+{{- define "corral.surplusClaim" -}}
+{{- $found := "" }}
+{{- range until 7 }}
+  {{- $claim := printf "data-%s-%d" (include "corral.fullname" $) (add $.Values.replicaCount .) }}
+  {{- if and (not $found) (lookup "v1" "PersistentVolumeClaim" (include "corral.namespace" $) $claim) }}{{ $found = $claim }}{{ end }}
+{{- end }}
+{{- $found }}
+{{- end }}
+
+{{/* A revert runs no hooks, so it must convert every member. */}}
+{{- define "corral.checkRevert" -}}
+{{- include "corral.loadInstalled" . }}
+{{- $installed := int .installed.replicas }}
+{{- $surplus := include "corral.surplusClaim" . }}
+{{- if and $installed (ne $installed (int .Values.replicaCount)) }}
+  {{- fail (printf "a revert cannot change replicaCount from %d; keep all other values with --reuse-values" $installed) }}
+{{- else if and (not $installed) $surplus }}
+  {{- fail (printf "the claim %s may have writes that the reverted members lack; start the ensemble before you revert it" $surplus) }}
 {{- end }}
 {{- end }}

@@ -14,6 +14,7 @@ metadata: {{- include "corral.metadata" (dict "root" $ "suffix" "-servers") | ni
 data:
   servers: {{ include "corral.servers" . | quote }}
   state: {{ quote $state }}
+  surplusClaim: {{ include "corral.surplusClaim" . | quote }}
 {{- /* With no replicas, the ensemble is paused and keeps its members. */}}
 {{- if and (int .Values.replicaCount) (not .Values.revert) }}
 {{- range $phase, $events := dict "pre" "pre-upgrade,pre-rollback" "post" "post-install,post-upgrade,post-rollback" }}

@@ -80,3 +80,4 @@
   {{- end }}
   {{- if and $replicas (not .Values.revert) }}{{ include "corral.checkTransition" (list $ $wanted) }}{{ end }}
 {{- end }}
+{{- if and $replicas .Values.revert }}{{ include "corral.checkRevert" . }}{{ end }}
