@@ -168,6 +168,26 @@ class Membership(Case):
         self.refused("would start empty", 1)
         self.scale(3)
 
+    def test_a_revert_converts_all_voters(self):
+        release = self.release
+        self.scale(1)
+        release.apply(1, {"revert": True})
+        release.apply(0)
+        self.scale(2)
+        self.rollback_refused("a revert cannot change replicaCount", 2)
+        release.uninstall()
+        self.refused("post-scale", 1, DOOMED)
+        release.submit(1, {"revert": True})
+        api(f"namespaces/{release.namespace}/pods/{NAME}-0", "DELETE")
+        eventually("the pod refuses", lambda: "2 voters, which must all be reverted" in release.log("0"))
+
+    def test_fewer_replicas_on_the_claims_of_static_members(self):
+        self.scale(3, STATIC)
+        self.release.uninstall()
+        self.refused("post-scale", 2, DOOMED)
+        eventually("the pod refuses", lambda: "may have writes that this pod lacks" in self.release.log("0"))
+        self.scale(3)
+
     def test_reinstall_with_other_addresses(self):
         release = self.release
         self.scale(2)

@@ -182,7 +182,8 @@ class Rendering(unittest.TestCase):
         self.assertIn({"name": "data", "persistentVolumeClaim": {"claimName": "mine"}}, spec["template"]["spec"]["volumes"])
 
     def test_no_hook_runs_without_servers_or_with_foreign_members(self):
-        for values in ({"revert": True}, {"replicaCount": 0}, {"configuration": FILE}, STATIC | variable("ZOO_SERVERS", "a:1:2 b:1:2")):
+        self.assertEqual(re.findall("helm.sh/hook: (.*)", render({"revert": True})), ["pre-rollback"])
+        for values in ({"replicaCount": 0}, {"configuration": FILE}, STATIC | variable("ZOO_SERVERS", "a:1:2 b:1:2")):
             self.assertNotIn("kind: Job", render(values))
 
     def test_contradictions_are_refused(self):

@@ -57,7 +57,7 @@ check_transition() {
 reconcile() {
   local present id voter
   # A standalone ZooKeeper may still publish the voters of an ensemble that it once belonged to.
-  if [[ $PHASE = pre && $(nc -w 2 "$(host "$first_id")" "$open_port" <<<srvr 2>&1) = *'Mode: standalone'* ]]; then return; fi
+  if [[ $PHASE = pre && $(nc -w 10 "$(host "$first_id")" "$open_port" <<<srvr 2>&1) = *'Mode: standalone'* ]]; then return; fi
   if ! present=$(voters "${ids[@]}"); then
     echo "no pod serves clients; read their logs, and on retained claims start with the previous replicaCount and ports" >&2
     # An ensemble that is down must not block the upgrade that repairs it, unless that deletes pods.
@@ -78,6 +78,11 @@ reconcile() {
   for id in "${ids[@]}"; do [ "$(voters "$id")" = "$wanted" ] || return; done
 }
 
+# A rollback to a revision with revert=true changes no members, so it must convert all of them.
+if [ "$PHASE" = revert ]; then
+  [[ ${INSTALLED_STATE:-$STATE} = "$replicas "* ]] || refuse "a revert cannot change replicaCount; upgrade with --reuse-values and revert=true instead"
+  exit
+fi
 mapfile -t ids < <(seq "$first_id" $((first_id + replicas - 1)))
 wanted=$(for id in "${ids[@]}"; do line "$id"; done)
 if [ "$PHASE" = pre ] && [ -n "${INSTALLED_STATE:-}" ]; then check_transition; fi

@@ -9,9 +9,21 @@ members=$data/membership/zoo.cfg.dynamic
 export ZOO_SERVER_ID=$((ordinal + $1))
 refuse() { echo "$1" >&2; exit 1; }
 
-# Only a stored member list shows that the owner of a surplus claim was removed. An empty pod with peers gets its data from them.
-if [[ -n ${SURPLUS_CLAIM:-} && ${CORRAL_REVERT:-} != true && ! -f $members && ($ZOO_SERVERS != *' '?* || -d $data/version-2) ]]; then
+# Only a stored member list shows that the owner of a surplus claim was removed, and only if ZooKeeper has not run since.
+# An empty pod with peers gets its data from them.
+may_lack_writes() {
+  if [ -d $data/version-2 ]; then
+    [ "${CORRAL_REVERT:-}" != true ]
+  else
+    [ ! -f $members ] && { [[ $ZOO_SERVERS != *' '?* ]] || grep -qs '^current=[1-9]' $data/epochs; }
+  fi
+}
+if [ -n "${SURPLUS_CLAIM:-}" ] && may_lack_writes; then
   refuse "the claim $SURPLUS_CLAIM may have writes that this pod lacks; restore the replicaCount with which the ensemble last ran. If this is that count, delete the claim and upgrade again"
+fi
+if [[ $2 = managed && ${CORRAL_REVERT:-} = true && -f $members && ! -d $data/version-2 ]]; then
+  voters=$(grep -c :participant $members)
+  ((voters <= $(wc -w <<<"$ZOO_SERVERS"))) || refuse "the ensemble has $voters voters, which must all be reverted; upgrade with that replicaCount and revert=false first"
 fi
 if [ "$2" = managed ] && [ "${CORRAL_REVERT:-}" != true ] && [ -f $data/myid ]; then
   id=$(tr -dc 0-9 <$data/myid)

@@ -16,13 +16,15 @@ data:
   state: {{ quote $state }}
   surplusClaim: {{ include "corral.surplusClaim" . | quote }}
 {{- /* With no replicas, the ensemble is paused and keeps its members. */}}
-{{- if and (int .Values.replicaCount) (not .Values.revert) }}
-{{- range $phase, $events := dict "pre" "pre-upgrade,pre-rollback" "post" "post-install,post-upgrade,post-rollback" }}
+{{- if int .Values.replicaCount }}
+{{- $phases := dict "pre" "pre-upgrade,pre-rollback" "post" "post-install,post-upgrade,post-rollback" }}
+{{- if .Values.revert }}{{ $phases = dict "revert" "pre-rollback" }}{{ end }}
+{{- range $phase, $events := $phases }}
 {{- $hook := dict "helm.sh/hook" $events "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata: {{- include "corral.metadata" (dict "root" $ "name" (printf "%s-%s-scale" (include "corral.fullname" $ | trunc 52) $phase) "component" "scaling" "annotations" $hook) | nindent 2 }}
+metadata: {{- include "corral.metadata" (dict "root" $ "name" (printf "%s-%s-scale" (include "corral.fullname" $ | trunc 52) (replace "revert" "pre" $phase)) "component" "scaling" "annotations" $hook) | nindent 2 }}
 spec:
   activeDeadlineSeconds: {{ $.Values.scaling.timeoutSeconds }}
   # The script retries by itself, and exits with an error only to refuse a change.
