@@ -35,7 +35,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use cli::output::print_stderr;
 use commands::{capture, disks, doctor, load, powercut, predict, probe};
 use compare::CompareOptions;
-use corral_server::process::{manuals, usage};
+use corral_server::cli::{manuals, usage};
 use disks::{AttachedOptions, DisksOptions, ServeOptions};
 use doctor::DoctorOptions;
 use html::ReportOptions;

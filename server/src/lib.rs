@@ -1,19 +1,21 @@
 //! A coordination server that is wire-compatible with Apache ZooKeeper.
 //!
 //! The API of this crate is [`process::embedded`], which runs a server inside another program, and [`config`], which reads
-//! `zoo.cfg`. The other modules are public only for the simulator, the tools and the tests. They are hidden from this
-//! documentation, and may change in any release.
+//! `zoo.cfg` into [`options`]. The other modules are public only for the simulator, the tools and the tests. They are hidden from
+//! this documentation, and may change in any release.
 //!
 //! Each module imports only from those listed above it:
+//! - [`options`], [`config`]: the configuration;
 //! - `transfer`: the snapshots and log ranges that a leader sends to a learner; the protocol itself is in [`corral_zab`];
 //! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
 //! - `clients`: client connections, the order of their requests, and their watches;
 //! - `replica`: one member of the ensemble: it votes, orders, logs, applies and replies;
-//! - [`config`]: the configuration;
 //! - `admin`: metrics, four-letter words and the admin server's pages;
 //! - `machine`: the order in which a core does all of this in one event-loop iteration;
 //! - `progress`, `conversion`: the import and export of Apache ZooKeeper's data, with progress messages;
-//! - [`process`]: threads, sockets, directories, startup;
+//! - `os`, `cli`: wrappers around the operating system, and the command-line support of all programs;
+//! - `auth`, `storage`: loading certificates and logins, and opening the data directories;
+//! - [`process`]: threads, sockets and startup;
 //! - `container`: the container image's entry point and health checks.
 //!
 //! All modules up to `machine` are free of clocks, sockets and threads, and access files only through the
@@ -26,6 +28,9 @@ pub mod coverage;
 #[doc(hidden)]
 pub mod mutation;
 mod sync;
+
+pub mod config;
+pub mod options;
 
 #[doc(hidden)]
 pub mod transfer;
@@ -49,8 +54,6 @@ pub mod replica;
 #[doc(hidden)]
 pub mod stages;
 
-pub mod config;
-
 #[doc(hidden)]
 pub mod admin;
 
@@ -61,6 +64,18 @@ mod progress;
 
 #[doc(hidden)]
 pub mod conversion;
+
+#[doc(hidden)]
+pub mod os;
+
+#[doc(hidden)]
+pub mod cli;
+
+#[doc(hidden)]
+pub mod auth;
+
+#[doc(hidden)]
+pub mod storage;
 
 pub mod process;
 

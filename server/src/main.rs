@@ -9,11 +9,13 @@
 
 use clap::{CommandFactory, Parser};
 use corral_engine::disk::durability::Durability;
+use corral_server::cli::logging::{Logger, LoggingOptions, warn_of_settings};
+use corral_server::cli::{manuals, usage};
 use corral_server::config::{self, Defaults};
 use corral_server::container::{self, Launch};
-use corral_server::process::logging::{Logger, LoggingOptions, warn_of_settings};
+use corral_server::os::host_defaults;
+use corral_server::process::security;
 use corral_server::process::start::{StartError, start_with};
-use corral_server::process::{host_defaults, manuals, security, usage};
 use crossbeam::channel::{Sender, bounded, select};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
@@ -100,7 +102,7 @@ fn main() -> ExitCode {
         return fail(1, &format!("cannot install the signal handlers: {error}"));
     }
     if reverts {
-        let report = match corral_server::process::revert(&config) {
+        let report = match corral_server::storage::revert(&config) {
             Ok(report) => report,
             Err(error) => return fail(3, &error.to_string()),
         };

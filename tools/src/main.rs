@@ -5,7 +5,7 @@
 
 use clap::{CommandFactory, Parser, Subcommand};
 use corral_engine::disk::metered::Metered;
-use corral_server::process::{manuals, usage};
+use corral_server::cli::{manuals, usage};
 use corral_tools::{backup, ensemble, export, import, log, migrate, notices, sim, snapshot};
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;

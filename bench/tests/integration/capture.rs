@@ -5,7 +5,7 @@ use corral_net::{ClientSecurity, Endpoint};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetDataRequest};
 use corral_proto::response::Response;
 use corral_proto::{AclList, MultiOp, MultiRequest, Request};
-use corral_server::process::client_security::client_security;
+use corral_server::cli::client_security::client_security;
 use corral_testkit::bench::{Capture, bench, replay, server};
 use corral_testkit::own_certificate::certify;
 use corral_testkit::{Server, WAIT_MAX, temp_dir};

@@ -8,7 +8,7 @@
 use super::commands;
 use super::http::{Method, Request, Response};
 use super::words::NOT_SERVING;
-use crate::requests::acl::AccessOptions;
+use crate::options::AccessOptions;
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_proto::Zxid;

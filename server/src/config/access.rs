@@ -7,8 +7,7 @@
 use super::ConfigError;
 use super::effective::{EffectiveSettings, bad};
 use super::keys;
-use crate::requests::acl::AccessOptions;
-use crate::requests::scheme::{DigestOptions, Hash, SaslOptions, Scheme};
+use crate::options::{AccessOptions, DigestOptions, Hash, SaslOptions, Scheme};
 use std::sync::Arc;
 
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";

@@ -3,7 +3,7 @@
 //! **Not here**: the limit itself ([`crate::requests::throttle`]).
 
 use super::effective::EffectiveSettings;
-use crate::requests::throttle::{RandomRefusals, ThrottleOptions};
+use crate::options::{RandomRefusals, ThrottleOptions};
 use std::time::Duration;
 
 /// `None` if the number of clients is not limited.

@@ -62,11 +62,7 @@ pub use sasl::{JaasFile, SaslConfig};
 pub use tls::TlsConfig;
 pub(crate) use unknown_keys::{IMAGE_VARIABLE, looks_like_security};
 
-use crate::replica::LocalSessions;
-use crate::requests::acl::AccessOptions;
-use crate::requests::reaper::ReaperOptions;
-use crate::requests::sequencer::SequencerOptions;
-use crate::requests::throttle::ThrottleOptions;
+use crate::options::{AccessOptions, LocalSessions, ReaperOptions, SequencerOptions, ThrottleOptions};
 use corral_engine::disk::{BlockSize, LogIo, LogSync};
 use corral_engine::snapshot::format::Compression;
 use corral_net::tls::Hosts;

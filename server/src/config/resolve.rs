@@ -29,9 +29,7 @@ use super::{
     Choice, Config, ConfigError, Defaults, FourLetterWords, HttpConfig, LogConfig, Members, ScrubConfig,
     SnapshotConfig, VolumeShare,
 };
-use crate::replica::LocalSessions;
-use crate::requests::reaper::ReaperOptions;
-use crate::requests::sequencer::SequencerOptions;
+use crate::options::{LocalSessions, ReaperOptions, SequencerOptions};
 use corral_engine::disk::{BlockSize, LogIo, LogSync};
 use corral_engine::snapshot::format::Compression;
 use corral_net::tls::Hosts;

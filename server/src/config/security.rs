@@ -6,7 +6,7 @@
 
 use super::effective::EffectiveSettings;
 use super::{Config, Https, Setting};
-use crate::requests::scheme::Scheme;
+use crate::options::Scheme;
 use corral_net::tls::ClientAuth;
 
 /// How the keys begin that decide who may connect, who is who, and who may do what.

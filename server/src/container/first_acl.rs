@@ -6,7 +6,7 @@
 use super::layouts::plan::FirstAcl;
 use super::probes::{TIMEOUT, local_server, retry};
 use super::runtime_dir::{RuntimeDir, jaas_flag};
-use crate::process::spawn;
+use crate::os::spawn;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::ErrorCode;
 use corral_proto::acl::{Acl, AclList, encode_acls, perms};

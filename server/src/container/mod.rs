@@ -15,11 +15,11 @@ mod probes;
 mod runtime_dir;
 mod volumes;
 
+use crate::cli::logging::warn_of_settings;
 use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
-use crate::process::logging::warn_of_settings;
+use crate::os::variables;
 use crate::process::start::DroppedVoters;
-use crate::process::store::real_path;
-use crate::process::variables;
+use crate::storage::store::real_path;
 use command::Command;
 use corral_engine::history::epochs::Epochs;
 use layouts::bitnami;

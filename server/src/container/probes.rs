@@ -7,8 +7,8 @@
 
 use super::layouts::plan::Properties;
 use super::runtime_dir::{REVERTED, RuntimeDir};
+use crate::cli::client_security::{client_security, client_security_in};
 use crate::config::{self, Config, Environment};
-use crate::process::client_security::{client_security, client_security_in};
 use corral_net::client::{endpoints, four_letter_word};
 use corral_net::{ClientSecurity, Endpoint};
 use corral_zab::server_spec;

@@ -3,11 +3,11 @@
 
 use super::security;
 use super::server::Server;
-use super::storage::store::Store;
 use crate::admin::protected::owns_root;
 use crate::config::processors::listed;
 use crate::config::{Config, HostConfig, Https};
 use crate::requests::identity::Identities;
+use crate::storage::store::Store;
 use corral_engine::Tree;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;

@@ -24,13 +24,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-use super::host::host_defaults;
 use super::server::Server;
 use crate::config;
+use crate::os::host_defaults;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-pub use crate::process::start::{StartError, start};
+pub use super::start::{StartError, start};
 
 /// Options of an embedded server.
 #[derive(Clone, Debug)]

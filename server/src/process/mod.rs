@@ -1,17 +1,16 @@
-//! The I/O of a server: its threads, sockets and directories, and its startup. To run a server inside another program, use
-//! [`embedded`].
+//! A server's threads, its sockets and its startup. To run a server inside another program, use [`embedded`].
 //!
-//! Each core has one thread with an event loop. `core-0` also owns the log and the replica, which is the ZAB state machine (the
-//! counterpart of ZooKeeper's `QuorumPeer`). The other cores only serve clients.
+//! Each core has one thread with an event loop. `core-0` also owns the log and the replica, which orders and applies the
+//! writes, and drives the ZAB state machine in [`corral_zab`]. The other cores only serve clients.
 //! The logic of an event-loop iteration does no I/O and is in [`crate::machine`]. The modules here wait, read and write.
 //! Each of them imports only from those listed above it:
 //!
 //! | module | job |
 //! |---|---|
-//! | `host` | threads, CPU affinity, file descriptors, name resolution, and the log on stderr |
-//! | `auth` | loads certificates and SASL settings |
-//! | `shared` | the state that all threads share, and the queues between them |
-//! | `storage` | opens and monitors the data directories, and runs snapshots and scrubbing |
+//! | `pinning`, `dedicated` | CPU affinity, and the other tuning for a dedicated host |
+//! | `resolver`, `moving_port` | name resolution and rebinding, which must not block a core |
+//! | `state` | the state that all threads share, and the queues between them |
+//! | `directory_monitor`, `storage_jobs` | the threads that monitor the directories, take snapshots and scrub |
 //! | `peers` | connections to other members: handshakes, votes, and transfers to learners |
 //! | `clients` | client sockets and their TLS handshakes |
 //! | `admin` | the HTTP admin server |
@@ -48,17 +47,16 @@
 
 #![expect(clippy::disallowed_methods, reason = "this is where the clock is read")]
 
-mod host;
+mod dedicated;
+mod pinning;
 
-mod auth;
+mod moving_port;
+mod resolver;
 
-// Its former path.
-#[doc(hidden)]
-pub use crate::conversion;
+mod state;
 
-mod shared;
-
-mod storage;
+mod directory_monitor;
+mod storage_jobs;
 
 mod peers;
 
@@ -81,17 +79,16 @@ pub mod start;
 
 pub mod embedded;
 
-pub(crate) use host::spawn;
 pub use server::Server;
-// These are shared with the workspace's binaries. `manuals` generates man pages and shell completions, `usage` prints help text
-// and command-line errors, and `variables` returns the environment variables. `logins` loads the server's SASL (JAAS) settings for
-// authenticating clients. `client_options` and `client_security` are the TLS and SASL option and settings of Corral's own client
-// programs.
 #[doc(hidden)]
-pub use {
-    auth::{certificates, client_options, client_security, logins},
-    core::environment::replica_options,
-    host::{host_defaults, logging, manuals, usage, variables},
-    peers::sasl as peer_sasl,
-    storage::{revert::revert, store},
+pub use {core::environment::replica_options, peers::sasl as peer_sasl};
+
+// The released paths of what has moved out of this module.
+#[doc(hidden)]
+pub use crate::{
+    auth::{certificates, logins},
+    cli::{client_options, client_security, logging, manuals, usage},
+    conversion,
+    os::{host_defaults, variables},
+    storage::{revert, store},
 };

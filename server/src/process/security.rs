@@ -2,13 +2,13 @@
 //!
 //! **Invariant**: the check loads the same files in the same way as startup does, and changes nothing.
 //!
-//! **Not here**: settings without effect ([`crate::config`]), loading each part ([`super::auth::certificates`], [`super::auth::logins`],
+//! **Not here**: settings without effect ([`crate::config`]), loading each part ([`crate::auth::certificates`], [`crate::auth::logins`],
 //! [`super::peers::sasl`]).
 
-use super::auth::{certificates, logins};
 use super::peers::sasl;
+use crate::auth::{certificates, logins};
 use crate::config::{Config, Https};
-use crate::requests::scheme::Scheme;
+use crate::options::Scheme;
 use corral_net::tls::ClientAuth;
 
 /// What `--check-config` prints about security.

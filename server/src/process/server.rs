@@ -5,29 +5,29 @@
 //! **Not here**: recovery, and everything else that happens before the threads start ([`super::start`]).
 
 use super::admin::http::Http;
-use super::auth::certificates::Certificates;
 use super::clients::listening::Listeners;
 use super::clients::tls_acceptor::TlsAcceptor;
 use super::core::environment::{MemberStartup, StartupState};
 use super::core::event_loop::Core;
-use super::host::pinning::Pinning;
-use super::host::{descriptors_max, open_descriptors, spawn};
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
-use super::shared::login_threads::Logins;
-use super::shared::reports::{Reports, Wanted};
-use super::shared::side_activity::SideActivity;
-use super::shared::tls_state::TlsState;
-use super::shared::word_replies::Lane;
-use super::shared::{CoreHandle, Shared, WAKE_UP};
-use super::storage::store::Store;
+use super::pinning::Pinning;
+use super::state::login_threads::Logins;
+use super::state::reports::{Reports, Wanted};
+use super::state::side_activity::SideActivity;
+use super::state::tls_state::TlsState;
+use super::state::word_replies::Lane;
+use super::state::{CoreHandle, ServerState, WAKE_UP};
 use crate::admin::report::ServerFacts;
 use crate::admin::storage::{DirectoryFigures, StorageFigures, newest_snapshot};
+use crate::auth::certificates::Certificates;
 use crate::budget::LargeRequests;
 use crate::clients::worker::LoginOptions;
 use crate::config::Config;
 use crate::machine::{CoreExchange, Host};
+use crate::os::{descriptors_max, open_descriptors, spawn};
 use crate::requests::audit::log_server;
+use crate::storage::store::Store;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::Restored;
 use corral_net::WakeUp;
@@ -63,7 +63,7 @@ impl Host for WakeUps {
 
 /// A running server.
 pub struct Server {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<ServerState>,
     threads: Vec<JoinHandle<()>>,
     ended: Receiver<Result<(), String>>,
     secure_address: Option<SocketAddr>,
@@ -153,7 +153,7 @@ impl Server {
             newest_snapshot: newest_snapshot(&facts.snapshot_dir),
             reading: None,
         };
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ServerState {
             unused_descriptors: (descriptors_max().saturating_sub(open_descriptors()) / 2).into(),
             config,
             pinning,

@@ -5,26 +5,26 @@
 
 #![expect(clippy::disallowed_methods, reason = "the duration of the recovery is only logged")]
 
-use super::auth::certificates;
-use super::auth::logins;
 use super::banner::{self, Described, TreeSize};
-use super::host::dedicated;
-use super::host::logging;
-use super::host::moving_port::is_local;
-use super::host::pinning::Pinning;
+use super::dedicated;
+use super::moving_port::is_local;
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
+use super::pinning::Pinning;
 use super::security;
 use super::server::{Opened, Server};
-use super::storage::last_end;
-use super::storage::restore_progress;
-use super::storage::store::Store;
-use super::storage::volume_size;
 use crate::admin::environment::{environment, log_storage, user_name};
 use crate::admin::report::ServerFacts;
+use crate::auth::certificates;
+use crate::auth::logins;
+use crate::cli::logging;
 use crate::config::processors::listed;
 use crate::config::{Config, check_not_replaced, check_voters, has_stored_members};
 use crate::requests::audit::log_server;
+use crate::storage::last_end;
+use crate::storage::restore_progress;
+use crate::storage::store::Store;
+use crate::storage::volume_size;
 use corral_engine::StorageError;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::{Progress, Restored};

@@ -9,10 +9,11 @@
 
 use super::following::{Asker, Forwarded};
 use super::leading::LeaderState;
-use super::local_sessions::{LocalSessions, Scope};
+use super::local_sessions::Scope;
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, charge, millis};
 use crate::clients::delivery::Item;
 use crate::mutation::{self, Mutation};
+use crate::options::LocalSessions;
 use crate::requests::identity::Identities;
 use crate::requests::sequencer::TxnContext;
 use crate::requests::session::{self, ConnId, Owner};

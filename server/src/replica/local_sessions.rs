@@ -11,6 +11,7 @@
 
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, millis};
 use crate::clients::delivery::Item;
+use crate::options::LocalSessions;
 use crate::requests::session::{ConnId, Owner};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use corral_engine::Tree;
@@ -23,18 +24,6 @@ use corral_proto::{CreateMode, MultiOp, OpCode, Request, SessionId, Xid};
 use corral_zab::PeerOptions;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
-
-/// Whether new sessions are local.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LocalSessions {
-    /// All sessions are global.
-    #[default]
-    Off,
-    /// New sessions are local, and cannot create ephemeral nodes.
-    WithoutUpgrade,
-    /// New sessions are local until they create an ephemeral node.
-    WithUpgrade,
-}
 
 /// How a request goes on.
 #[derive(Clone, Copy, PartialEq, Eq)]

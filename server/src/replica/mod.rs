@@ -40,19 +40,17 @@ mod reconfig;
 mod txn_ages;
 mod verification;
 
+pub use crate::options::LocalSessions;
 pub use figures::ReplicaCounters;
-pub use local_sessions::LocalSessions;
 pub use reconfig::with_logged_change;
 pub use txn_ages::TxnTimes;
 
 use crate::clients::delivery::{Delivery, Item};
 use crate::clients::worker::{View, answer_piggybacked};
 use crate::mutation::{self, Mutation};
-use crate::requests::acl::AccessOptions;
+use crate::options::{AccessOptions, ReaperOptions, SequencerOptions};
 use crate::requests::answer::build_reply;
 use crate::requests::audit::log_ephemerals;
-use crate::requests::reaper::ReaperOptions;
-use crate::requests::sequencer::SequencerOptions;
 use crate::requests::session::{ConnId, SessionIds, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest, prefetch};

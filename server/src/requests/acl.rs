@@ -8,50 +8,14 @@
 //! **Not here**: how each scheme compares ids ([`super::scheme`]).
 
 use super::identity::Identities;
-use super::scheme::{DigestOptions, SUPER, SaslOptions, Scheme};
+use super::scheme::{SUPER, Scheme};
+pub use crate::options::AccessOptions;
 use corral_proto::acl::encode_acls;
 use corral_proto::identity::encode_ids;
 use corral_proto::{Acl, AclList, ErrorCode, Jute};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::sync::Arc;
-
-/// The settings for access control. The defaults are Apache's.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AccessOptions {
-    /// No ACL is checked: every client may do everything (`skipACL`).
-    pub skip: bool,
-    /// The settings of the scheme `digest`. None if the scheme is switched off.
-    pub digest: Option<DigestOptions>,
-    /// The subject of the certificate with which a client may do everything
-    /// (`X509AuthenticationProvider.superUser`).
-    pub super_subject: Option<Arc<str>>,
-    /// The settings of the scheme `sasl`. None if no client can have such an identity.
-    pub sasl: Option<SaslOptions>,
-    /// A connection needs an identity of one of these schemes before it may send requests other than `auth` and
-    /// `sasl`. Empty: no identity is needed.
-    pub enforced: Vec<Scheme>,
-    /// This server checks access before a write goes to the leader (`enableEagerACLCheck`).
-    pub checks_early: bool,
-    /// Changes are written to the audit log (`audit.enable`). The text is the user of the server's process.
-    pub audited_by: Option<Arc<str>>,
-}
-
-impl Default for AccessOptions {
-    fn default() -> AccessOptions {
-        let digest = Some(DigestOptions::default());
-        AccessOptions {
-            skip: false,
-            digest,
-            super_subject: None,
-            sasl: None,
-            enforced: Vec::new(),
-            checks_early: false,
-            audited_by: None,
-        }
-    }
-}
 
 impl AccessOptions {
     /// Returns true if the ACL gives the client at least one of the permissions in `wanted` (bits of
@@ -215,6 +179,7 @@ fn is_world(entry: &Acl<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::{DigestOptions, SaslOptions};
     use corral_proto::acl::perms;
 
     const ANYONE: Acl<'static> = Acl { perms: perms::READ, scheme: Some("world"), id: Some("anyone") };

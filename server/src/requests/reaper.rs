@@ -6,31 +6,13 @@
 //!
 //! **Not here**: the rule for deletion ([`Tree::is_expired`]), the txn for it ([`super::sequencer`]).
 
+pub use crate::options::ReaperOptions;
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use std::time::Duration;
 
 /// Upper bound on the nodes that one step checks.
 const STEP: usize = 1024;
-
-/// The settings of the reaper.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReaperOptions {
-    /// The interval between two checks of all nodes (`znode.container.checkIntervalMs`).
-    pub every: Duration,
-    /// The shortest time between two deletions (from `znode.container.maxPerMinute`).
-    pub min_pause: Duration,
-    /// How long a container is kept that never had a child, in ms. None: for ever
-    /// (`znode.container.maxNeverUsedIntervalMs`).
-    pub unused_ms: Option<i64>,
-}
-
-impl Default for ReaperOptions {
-    /// The defaults of Apache.
-    fn default() -> ReaperOptions {
-        ReaperOptions { every: Duration::from_secs(60), min_pause: Duration::from_millis(6), unused_ms: None }
-    }
-}
 
 /// The state of the reaper between two steps.
 pub struct Reaper {

@@ -10,48 +10,16 @@
 //! ([`super::acl`]).
 
 use super::identity::Identities;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+pub use crate::options::{DigestOptions, Hash, SaslOptions, Scheme};
 use corral_net::sasl::is_principal;
 use corral_net::tls::distinguished_name;
-use sha1::{Digest, Sha1};
-use sha2::{Sha256, Sha512};
-use sha3::Sha3_256;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The scheme of an identity that may do everything. It cannot be in an ACL, and a client cannot authenticate
 /// with it by name.
 pub const SUPER: &str = "super";
 
-/// An authentication scheme.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scheme {
-    /// The address of the client.
-    Ip,
-    /// A user name and the hash of a password.
-    Digest,
-    /// The subject of a certificate.
-    X509,
-    /// The user of a login with SASL.
-    Sasl,
-}
-
 impl Scheme {
-    /// The scheme with this name. None if this server does not know it.
-    pub fn from_name(name: &str) -> Option<Scheme> {
-        [Scheme::Ip, Scheme::Digest, Scheme::X509, Scheme::Sasl].into_iter().find(|scheme| scheme.name() == name)
-    }
-
-    /// The name of the scheme in identities and ACLs.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Scheme::Ip => "ip",
-            Scheme::Digest => "digest",
-            Scheme::X509 => "x509",
-            Scheme::Sasl => "sasl",
-        }
-    }
-
     /// Returns true if a client has to prove identities of this scheme. Only such identities replace `auth` in
     /// an ACL.
     pub const fn needs_proof(self) -> bool {
@@ -127,56 +95,6 @@ fn parse_address(text: &str) -> Option<IpAddr> {
     bytes.next().is_none().then_some(IpAddr::V4(address))
 }
 
-/// The hash function of `digest` (`DigestAuthenticationProvider.digestAlg`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the algorithms' own")]
-pub enum Hash {
-    #[default]
-    Sha1,
-    Sha256,
-    Sha512,
-    Sha3,
-}
-
-impl Hash {
-    /// All hash functions.
-    pub const ALL: [Hash; 4] = [Hash::Sha1, Hash::Sha256, Hash::Sha512, Hash::Sha3];
-
-    /// The name of the hash function in Java.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Hash::Sha1 => "SHA1",
-            Hash::Sha256 => "SHA-256",
-            Hash::Sha512 => "SHA-512",
-            Hash::Sha3 => "SHA3-256",
-        }
-    }
-
-    /// Returns true if `id` ends in a hash of the right length, so that some password could produce it.
-    pub fn is_valid_id(self, id: &str) -> bool {
-        let (_, hash) = id.split_once(':').unwrap_or_default();
-        STANDARD.decode(hash).is_ok() && hash.len() == self.base64("").len()
-    }
-
-    fn base64(self, text: &str) -> String {
-        match self {
-            Hash::Sha1 => STANDARD.encode(Sha1::digest(text)),
-            Hash::Sha256 => STANDARD.encode(Sha256::digest(text)),
-            Hash::Sha512 => STANDARD.encode(Sha512::digest(text)),
-            Hash::Sha3 => STANDARD.encode(Sha3_256::digest(text)),
-        }
-    }
-}
-
-/// The settings of `digest`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DigestOptions {
-    /// The hash function.
-    pub hash: Hash,
-    /// The identity `user:hash` of the super user. A client with this identity also gets [`SUPER`].
-    pub super_digest: Option<String>,
-}
-
 impl DigestOptions {
     /// The identity `user:hash` for these credentials. The hash covers the whole text, user name included.
     pub fn identity(&self, user_and_password: &str) -> String {
@@ -193,15 +111,6 @@ impl DigestOptions {
             false => who.with(&[own]),
         }
     }
-}
-
-/// The settings of `sasl`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SaslOptions {
-    /// Users who also get [`SUPER`] (`superUser`).
-    pub super_users: Vec<String>,
-    /// An id in ACLs that stands for every user (`letAnySaslUserDoX`).
-    pub any_user: Option<String>,
 }
 
 #[cfg(test)]

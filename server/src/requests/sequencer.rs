@@ -16,7 +16,8 @@ use super::outstanding::{NodeState, Outstanding};
 use super::prefetch;
 use super::subtree::{self, DELETE_LEN, SearchBudget};
 use crate::mutation::{self, Mutation};
-use crate::requests::acl::AccessOptions;
+use crate::options::AccessOptions;
+pub use crate::options::SequencerOptions;
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_engine::tree::quota::Quota;
@@ -58,33 +59,6 @@ pub struct Sequencer {
     acl_growth_left: usize,
     /// See [`Sequencer::take_search_work`].
     search_work: usize,
-}
-
-/// Settings that decide which requests succeed and what txns contain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SequencerOptions {
-    /// Clients may create nodes with a TTL (`extendedTypesEnabled`).
-    pub ttl_nodes: bool,
-    /// Txns carry the digest of the leader's tree, and learners compare it with their own (`digest.enabled`).
-    pub digests: bool,
-    /// Writes that exceed a hard quota fail (`enforceQuota`).
-    pub enforces_quotas: bool,
-    /// Clients may use the extensions of ClickHouse Keeper (`keeper.extensions`).
-    pub keeper_extensions: bool,
-    /// Upper bound on the bytes of a txn with a recursive removal (`jute.maxbuffer`), so that Apache's learners accept it.
-    pub removal_bytes_max: usize,
-}
-
-impl Default for SequencerOptions {
-    fn default() -> SequencerOptions {
-        SequencerOptions {
-            ttl_nodes: false,
-            digests: true,
-            enforces_quotas: false,
-            keeper_extensions: false,
-            removal_bytes_max: 0xf_ffff,
-        }
-    }
 }
 
 /// The zxid, time and origin of the txn that a request becomes.

@@ -11,39 +11,10 @@
 //!
 //! **Not here**: what happens to a client that is refused ([`crate::replica`] closes its connection).
 
+pub use crate::options::{RandomRefusals, ThrottleOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::time::Duration;
-
-/// The settings of a throttle (`connection_throttle_*`).
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct ThrottleOptions {
-    /// The number of tokens in a full bucket. At least 1.
-    pub tokens: u32,
-    /// The number of tokens in a refill.
-    pub refill: u32,
-    /// The interval between two refills, in ms. At least 1.
-    pub refill_every_ms: u32,
-    /// The tokens that a new session takes.
-    pub new_session: u32,
-    /// The tokens that a client takes when it resumes its session.
-    pub resumed_session: u32,
-    /// How handshakes are refused at random. `None` if they are not.
-    pub random: Option<RandomRefusals>,
-}
-
-/// How the share of handshakes that are refused at random changes.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct RandomRefusals {
-    /// The minimum time between two changes of the share.
-    pub every: Duration,
-    /// The share grows by this much when the bucket is empty.
-    pub increase: f64,
-    /// The share shrinks by this much when the bucket is nearly full.
-    pub decrease: f64,
-    /// The bucket is nearly full when at most this many tokens are missing.
-    pub missing_max: u32,
-}
 
 /// The state of a throttle, for the metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

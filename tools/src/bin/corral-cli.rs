@@ -1,6 +1,6 @@
 //! `corral-cli`: a shell for servers that speak the ZooKeeper protocol. See [`corral_tools::shell`].
 
-use corral_server::process::manuals;
+use corral_server::cli::manuals;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {

@@ -25,7 +25,7 @@ use change::{Change, Named};
 use clap::{Args, Subcommand};
 use corral_net::ClientSecurity;
 use corral_proto::ServerId;
-use corral_server::process::client_options::ClientOptions;
+use corral_server::cli::client_options::ClientOptions;
 use local::{Local, LocalMember, Location, STEP, TIMEOUT, chosen, members, server_program};
 use probe::Access;
 use remote::{AdminEndpoint, Host, Remote};

@@ -15,8 +15,8 @@ use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, ClientError, Session};
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
+use corral_server::cli::client_options::ClientOptions;
 use corral_server::config::text;
-use corral_server::process::client_options::ClientOptions;
 use rules::{Finding, Weight};
 use serde_json::json;
 use server::{ServerView, TIMEOUT};
@@ -84,7 +84,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     servers.iter().for_each(|server| found.extend(rules::of_server(server, &members, file.is_some())));
     found.extend(missing(&members, options.check.len()));
     if let Some((path, text)) = &file {
-        found.extend(rules::of_file(path, text, &members, &corral_server::process::variables()));
+        found.extend(rules::of_file(path, text, &members, &corral_server::os::variables()));
     }
     let found = rules::joined(found);
     if options.json {

@@ -4,7 +4,7 @@
 
 use super::commands;
 use clap::{Arg, ArgAction, Command};
-use corral_server::process::client_options::ABOUT;
+use corral_server::cli::client_options::ABOUT;
 
 /// The options and commands of `corral-cli`.
 pub fn command() -> Command {

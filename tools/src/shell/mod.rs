@@ -23,7 +23,7 @@ pub mod words;
 
 use crate::failure::Failure;
 use command::Command;
-use corral_server::process::client_options::ABOUT;
+use corral_server::cli::client_options::ABOUT;
 use crossbeam::channel::{Receiver, Sender, bounded};
 use error::Error;
 use options::Options;

@@ -4,7 +4,7 @@ use super::error::Error;
 use super::session::Target;
 use corral_engine::tree::path::is_valid;
 use corral_net::ClientSecurity;
-use corral_server::process::client_security::client_security;
+use corral_server::cli::client_security::client_security;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -243,8 +243,8 @@ mod tests {
     use super::super::log::Log;
     use super::*;
     use corral_net::listener::listen;
-    use corral_server::process::certificates;
-    use corral_server::process::client_security::client_security;
+    use corral_server::auth::certificates;
+    use corral_server::cli::client_security::client_security;
     use corral_testkit::own_certificate::certify;
     use std::collections::BTreeMap;
     use std::net::{self, SocketAddr};

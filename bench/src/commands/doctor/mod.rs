@@ -32,7 +32,7 @@ use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::host::{Host, IS_DEBUG, Machine};
 use corral_server::config::Config;
-use corral_server::process::store::ChosenMode;
+use corral_server::storage::store::ChosenMode;
 use other_writers::OtherWriters;
 use report::DoctorReport;
 use snapshots::SnapshotWriter;

@@ -11,7 +11,7 @@ use super::workload::values::ValueSizes;
 use super::workload::{KeyChoice, Mix, Shape};
 use crate::cli::arguments::{parse_count, parse_duration, parse_host, parse_rate, parse_setting};
 use clap::Args;
-use corral_server::process::client_options::ClientOptions;
+use corral_server::cli::client_options::ClientOptions;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

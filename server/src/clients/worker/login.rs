@@ -11,8 +11,8 @@
 use super::Worker;
 use super::conn::{Login, Phase};
 use super::incoming::Incoming;
+use crate::options::Scheme;
 use crate::requests::identity::Identities;
-use crate::requests::scheme::Scheme;
 use crate::requests::session::ConnId;
 use corral_net::sasl::{Acceptor, Acceptors, NameRules, Nonce, Refused, Step};
 use corral_proto::response::Response;

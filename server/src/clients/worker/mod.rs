@@ -58,7 +58,7 @@ use crate::budget::{Bounds, Budget, BudgetState, LargeRequests};
 use crate::clients::watch::Watches;
 use crate::clients::watch_filter::FilterEntries;
 use crate::mutation::{self, Mutation};
-use crate::requests::acl::AccessOptions;
+use crate::options::AccessOptions;
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;

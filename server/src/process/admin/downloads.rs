@@ -11,8 +11,8 @@
 use crate::admin::exact_snapshot::{Walk, write_exact};
 use crate::admin::report::Extra;
 use crate::admin::storage::newest_snapshot;
-use crate::process::host::spawn;
-use crate::process::shared::Shared;
+use crate::os::spawn;
+use crate::process::state::ServerState;
 use crate::transfer::SnapshotEncoder;
 use corral_engine::disk::pace::Pace;
 use corral_engine::txnlog::LiveLogReader;
@@ -75,7 +75,7 @@ impl Downloads {
     /// Starts to make a snapshot. `None` if it is too early for another one.
     pub(crate) fn start(
         &mut self,
-        shared: &Arc<Shared>,
+        shared: &Arc<ServerState>,
         interval: Duration,
         is_sent: bool,
     ) -> Option<Result<Download, String>> {
@@ -110,7 +110,7 @@ impl Download {
 }
 
 struct Job<'a> {
-    shared: &'a Shared,
+    shared: &'a ServerState,
     wanted: Weak<()>,
 }
 

@@ -17,10 +17,10 @@ use crate::admin::pages::Page;
 use crate::admin::protected::Protected;
 use crate::admin::{Readings, SAMPLE_EVERY};
 use crate::config::{HttpConfig, Https};
-use crate::process::host::spawn;
-use crate::process::shared::reports::Wanted;
-use crate::process::shared::shedding::Shedding;
-use crate::process::shared::{Shared, WAKE_UP};
+use crate::os::spawn;
+use crate::process::state::reports::Wanted;
+use crate::process::state::shedding::Shedding;
+use crate::process::state::{ServerState, WAKE_UP};
 use crate::requests::identity::Identities;
 use corral_net::WakeUp;
 use corral_net::listener;
@@ -159,7 +159,7 @@ impl Http {
     }
 
     /// Starts the thread. It ends when the server stops.
-    pub(crate) fn start(mut self, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
+    pub(crate) fn start(mut self, shared: Arc<ServerState>) -> Result<JoinHandle<()>, String> {
         let body = move || {
             if let Err(error) = self.run(&shared) {
                 tracing::error!("the admin server has stopped: it cannot poll for events: {error}");
@@ -168,7 +168,7 @@ impl Http {
         spawn("admin", body)
     }
 
-    fn run(&mut self, shared: &Arc<Shared>) -> io::Result<()> {
+    fn run(&mut self, shared: &Arc<ServerState>) -> io::Result<()> {
         let mut events = Events::with_capacity(4 * CONNS_MAX);
         while !shared.stopping() {
             self.wake_up.about_to_sleep();
@@ -193,7 +193,7 @@ impl Http {
 
     /// Takes the next sample for the status page, if it is time. If a core is stuck, the sample is late, and has what happened
     /// until then.
-    fn sample(&mut self, now: Duration, shared: &Arc<Shared>) {
+    fn sample(&mut self, now: Duration, shared: &Arc<ServerState>) {
         match &self.sampling {
             Sampling::Due(at) if now >= *at => self.sampling = Sampling::Wanted(shared.want_reports(&[])),
             Sampling::Wanted(wanted) if shared.reported(wanted) => {
@@ -238,7 +238,7 @@ impl Http {
     }
 
     /// Finds out which of the new connections use TLS.
-    fn detect_protocol(&mut self, shared: &Shared) {
+    fn detect_protocol(&mut self, shared: &ServerState) {
         if self.conns.iter().any(|conn| matches!(conn.state, State::Arriving)) {
             let conns = std::mem::take(&mut self.conns).into_iter();
             self.conns = conns.filter_map(|conn| conn.arrived(shared, self.config.https)).collect();
@@ -262,7 +262,7 @@ fn listen(host: &str, port: u16) -> io::Result<listener::Listener> {
 
 impl Conn {
     /// Begins to receive the request, if it is clear whether the connection uses TLS. `None` if it is to be closed.
-    fn arrived(mut self, shared: &Shared, https: Https) -> Option<Conn> {
+    fn arrived(mut self, shared: &ServerState, https: Https) -> Option<Conn> {
         let (State::Arriving, Stream::Plain(socket)) = (&self.state, &self.stream) else { return Some(self) };
         let mut start = [0; 5];
         let is_tls = match socket.peek(&mut start) {
@@ -314,7 +314,7 @@ impl Conn {
     }
 
     /// Returns true if what it waits for is there.
-    fn is_ready(&self, shared: &Shared) -> bool {
+    fn is_ready(&self, shared: &ServerState) -> bool {
         match &self.state {
             State::Waiting { wanted, .. } => shared.reported(wanted),
             State::Making { download, .. } => download.is_ready(),
@@ -328,7 +328,7 @@ impl Conn {
     fn proceed(
         &mut self,
         now: Duration,
-        shared: &Arc<Shared>,
+        shared: &Arc<ServerState>,
         config: &HttpConfig,
         readings: &mut Readings,
         downloads: &mut Downloads,
@@ -474,7 +474,7 @@ fn refill(bytes: &mut Vec<u8>, rest: &mut Option<Rest>) -> bool {
 fn begin(
     request: &Request,
     (remote, certificate): (IpAddr, Option<&[u8]>),
-    shared: &Arc<Shared>,
+    shared: &Arc<ServerState>,
     config: &HttpConfig,
     only_metrics: bool,
     downloads: &mut Downloads,
@@ -523,7 +523,7 @@ fn begin(
 
 /// Begins to send the result of a download. `None` if nobody waits for it.
 fn made_known(
-    shared: &Shared,
+    shared: &ServerState,
     made: Result<Made, Failed>,
     command: Protected,
     is_head: bool,
@@ -544,7 +544,7 @@ fn made_known(
 }
 
 /// Logs and counts a failed request for a snapshot. Returns the response.
-fn has_failed(shared: &Shared, command: Protected, why: &str) -> Response {
+fn has_failed(shared: &ServerState, command: Protected, why: &str) -> Response {
     shared.downloads_failed[0].fetch_add(1, Ordering::Relaxed);
     tracing::warn!("a request for a snapshot over HTTP has failed: {why}");
     command.failed("500 Internal Server Error", why)

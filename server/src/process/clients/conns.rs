@@ -4,7 +4,7 @@
 //! **Invariants**: a socket has the same slot number here and in the worker; a socket that the worker does
 //! not want to read for now is put on a list and read again without an event.
 //!
-//! **Not here**: where they come from ([`crate::process::shared::arrivals`]), a single socket ([`super::sockets`]), what frames
+//! **Not here**: where they come from ([`crate::process::state::arrivals`]), a single socket ([`super::sockets`]), what frames
 //! mean ([`crate::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
 
 use super::sockets::{Got, SCRATCH, Socket, State};
@@ -13,12 +13,12 @@ use crate::admin::words;
 use crate::clients::worker::{Worker, is_multi_read};
 use crate::machine::Machine;
 use crate::machine::Member;
-use crate::process::host::DRAIN;
 use crate::process::peers::socket::PeerSocket;
-use crate::process::shared::Shared;
-use crate::process::shared::arrivals::Arrival;
-use crate::process::shared::shedding::{Candidate, Part};
-use crate::process::shared::word_replies::WordReply;
+use crate::process::state::DRAIN;
+use crate::process::state::ServerState;
+use crate::process::state::arrivals::Arrival;
+use crate::process::state::shedding::{Candidate, Part};
+use crate::process::state::word_replies::WordReply;
 use crate::replica::Now;
 use crate::requests::prefetch;
 use crate::stages::side_work::SideWork;
@@ -47,7 +47,7 @@ const LONG_REPLY: usize = 256 << 10;
 /// The client connections of one core.
 pub(crate) struct Conns {
     core: usize,
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     registry: Registry,
     sockets: Vec<Option<Socket>>,
     /// Sockets to read again without an event. They were still readable when the worker wanted no more.
@@ -97,7 +97,7 @@ fn watch(socket: &mut Socket, slot: u32, ring: Option<&mut Ring>, registry: &Reg
 }
 
 impl Conns {
-    pub(crate) fn new(core: usize, shared: Arc<Shared>, registry: Registry) -> Conns {
+    pub(crate) fn new(core: usize, shared: Arc<ServerState>, registry: Registry) -> Conns {
         Conns {
             core,
             shared,

@@ -3,21 +3,21 @@
 //! **Not here**: opening sockets ([`super::listening`]), the ports for other members ([`crate::process::peers::ports`]).
 
 use super::listening::listen;
-use crate::process::host::moving_port::MovingPort;
-use crate::process::shared::Shared;
+use crate::process::moving_port::MovingPort;
+use crate::process::state::ServerState;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
 use std::sync::Arc;
 
 /// The two ports for clients.
 pub(crate) struct ClientPorts {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     plain: MovingPort,
     secure: MovingPort,
 }
 
 impl ClientPorts {
     /// The ports of a server that has started with this line.
-    pub(crate) fn new(shared: &Arc<Shared>, own: &ServerSpec) -> ClientPorts {
+    pub(crate) fn new(shared: &Arc<ServerState>, own: &ServerSpec) -> ClientPorts {
         let config = &shared.config;
         let secure = config.tls.as_ref().and_then(|tls| tls.port.clone());
         let bound = |host: Option<String>, port| Endpoint { host: host.unwrap_or_else(|| "0.0.0.0".to_owned()), port };
@@ -40,7 +40,7 @@ impl ClientPorts {
     }
 }
 
-fn rebind(shared: &Shared, wanted: Option<&Endpoint>, is_secure: bool) -> Result<(), String> {
+fn rebind(shared: &ServerState, wanted: Option<&Endpoint>, is_secure: bool) -> Result<(), String> {
     if is_secure && shared.tls.is_none() {
         tracing::warn!("TLS clients are not served, because this server was started without TLS for clients");
         return Ok(());

@@ -9,14 +9,14 @@
 //! handshake has a deadline. A client's certificate is verified before its first request.
 //!
 //! **Not here**: whose certificates are accepted ([`corral_net::tls`]), limits on connections
-//! ([`crate::process::shared::arrivals`]).
+//! ([`crate::process::state::arrivals`]).
 
-use crate::process::auth::certificates::Certificates;
-use crate::process::host::DRAIN;
-use crate::process::host::spawn;
-use crate::process::shared::arrivals::Arrival;
-use crate::process::shared::tls_state::TlsState;
-use crate::process::shared::{Shared, WAKE_UP};
+use crate::auth::certificates::Certificates;
+use crate::os::spawn;
+use crate::process::state::DRAIN;
+use crate::process::state::arrivals::Arrival;
+use crate::process::state::tls_state::TlsState;
+use crate::process::state::{ServerState, WAKE_UP};
 use crate::requests::identity::Identities;
 use corral_net::WakeUp;
 use corral_net::listener::Listener;
@@ -107,7 +107,7 @@ impl PendingConn {
     }
 
     /// What the connection says about the client.
-    fn identities(&self, shared: &Shared) -> Result<Identities, &'static str> {
+    fn identities(&self, shared: &ServerState) -> Result<Identities, &'static str> {
         let who = Identities::from_address(self.remote.ip());
         let Some(shown) = self.stream.as_ref().and_then(Stream::certificate) else { return Ok(who) };
         let subject = Certificate::parse(shown).ok_or("its certificate cannot be read")?.subject;
@@ -145,7 +145,7 @@ impl TlsAcceptor {
     }
 
     /// Starts the thread. It ends when the server stops.
-    pub(crate) fn start(mut self, index: usize, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
+    pub(crate) fn start(mut self, index: usize, shared: Arc<ServerState>) -> Result<JoinHandle<()>, String> {
         spawn(&format!("tls-{index}"), move || {
             let tls = shared.tls.as_ref().expect("there are such threads only with TLS");
             if let Err(error) = self.run(index, &shared, tls) {
@@ -154,7 +154,7 @@ impl TlsAcceptor {
         })
     }
 
-    fn run(&mut self, index: usize, shared: &Shared, tls: &TlsState) -> io::Result<()> {
+    fn run(&mut self, index: usize, shared: &ServerState, tls: &TlsState) -> io::Result<()> {
         let mut events = Events::with_capacity(1024);
         while !shared.stopping() {
             self.wake_up.about_to_sleep();
@@ -193,7 +193,7 @@ impl TlsAcceptor {
         Ok(())
     }
 
-    fn accept(&mut self, shared: &Shared, tls: &TlsState, now: Duration) {
+    fn accept(&mut self, shared: &ServerState, tls: &TlsState, now: Duration) {
         while let Some(next) = self.next.take().or_else(|| self.next_client(shared, tls)) {
             if self.pending.len() + self.leaving.len() >= self.max_pending && !self.evict_oldest(shared, tls, now) {
                 self.next = Some(next);
@@ -208,7 +208,7 @@ impl TlsAcceptor {
     }
 
     /// The next client at the listeners. `None` if none waits there.
-    fn next_client(&mut self, shared: &Shared, tls: &TlsState) -> Option<(TcpStream, SocketAddr, State)> {
+    fn next_client(&mut self, shared: &ServerState, tls: &TlsState) -> Option<(TcpStream, SocketAddr, State)> {
         if !self.has_waiting {
             return None;
         }
@@ -249,7 +249,7 @@ impl TlsAcceptor {
     }
 
     /// Aborts the oldest handshake, unless it is new. Returns whether a slot is free now.
-    fn evict_oldest(&mut self, shared: &Shared, tls: &TlsState, now: Duration) -> bool {
+    fn evict_oldest(&mut self, shared: &ServerState, tls: &TlsState, now: Duration) -> bool {
         let oldest = self.pending.iter().min_by_key(|(_, conn)| conn.since);
         let Some((slot, _)) = oldest.filter(|(_, conn)| now >= conn.since + EVICTION_GRACE) else { return false };
         tls.figures.broken_off.fetch_add(1, Ordering::Relaxed);
@@ -258,7 +258,7 @@ impl TlsAcceptor {
     }
 
     /// Carries a handshake on. If it is over, the client leaves for a core.
-    fn proceed(&mut self, slot: usize, shared: &Shared, tls: &TlsState, now: Duration) {
+    fn proceed(&mut self, slot: usize, shared: &ServerState, tls: &TlsState, now: Duration) {
         let Some(conn) = self.pending.get_mut(slot) else { return };
         if let State::Refused(_) = conn.state {
             if has_left(conn) {
@@ -297,7 +297,7 @@ impl TlsAcceptor {
     }
 
     /// Closes the connections of clients that have taken too long.
-    fn close_late(&mut self, shared: &Shared, tls: &TlsState, now: Duration) {
+    fn close_late(&mut self, shared: &ServerState, tls: &TlsState, now: Duration) {
         let timeout = Duration::from_millis(shared.config.sessionless_cnxn_timeout_ms.into());
         for slot in 0..self.pending.capacity() {
             match self.pending.get(slot) {
@@ -315,12 +315,12 @@ impl TlsAcceptor {
         }
     }
 
-    fn turn_out(&mut self, slot: usize, shared: &Shared, tls: &TlsState, why: &str) {
+    fn turn_out(&mut self, slot: usize, shared: &ServerState, tls: &TlsState, why: &str) {
         tracing::debug!("the TLS handshake with {} was aborted: {why}", self.pending[slot].remote);
         self.remove(slot, shared, tls);
     }
 
-    fn remove(&mut self, slot: usize, shared: &Shared, tls: &TlsState) {
+    fn remove(&mut self, slot: usize, shared: &ServerState, tls: &TlsState) {
         let conn = self.take(slot, tls);
         shared.dismiss(conn.remote.ip());
     }
@@ -335,7 +335,7 @@ impl TlsAcceptor {
     }
 
     /// Passes clients on to the cores.
-    fn leave(&mut self, shared: &Shared) {
+    fn leave(&mut self, shared: &ServerState) {
         while let Some(arrival) = self.leaving.pop() {
             let home = shared.choose_core();
             let handed_over = shared.cores[home].handed_over.push(arrival);

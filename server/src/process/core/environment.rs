@@ -12,23 +12,23 @@ use crate::machine::{
     CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, RestoreObserver, ScrubOptions, StreamPiece,
     TransferRequest,
 };
+use crate::os::spawn;
 use crate::process::clients::conns::Conns;
-use crate::process::host::spawn;
+use crate::process::directory_monitor::DirectoryMonitor;
 use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::Ports;
 use crate::process::peers::socket::PeerSocket;
 use crate::process::peers::transfers;
-use crate::process::shared::side_activity::SideActivity;
-use crate::process::shared::{LINKS, Shared};
-use crate::process::storage::directory_monitor::DirectoryMonitor;
-use crate::process::storage::jobs::HistoryThreads;
-use crate::process::storage::last_end;
-use crate::process::storage::newcomer::newcomer;
-use crate::process::storage::restore_progress;
-use crate::process::storage::store::{DirectoryLock, Store};
+use crate::process::state::side_activity::SideActivity;
+use crate::process::state::{LINKS, ServerState};
+use crate::process::storage_jobs::HistoryThreads;
 use crate::replica::{Now, Replica, ReplicaOptions, with_logged_change};
 use crate::requests::session;
 use crate::stages::side_work::SideWork;
+use crate::storage::last_end;
+use crate::storage::newcomer::newcomer;
+use crate::storage::restore_progress;
+use crate::storage::store::{DirectoryLock, Store};
 use corral_engine::disk::device::Device;
 use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
@@ -80,7 +80,7 @@ pub(crate) struct MemberStartup {
 
 /// The outside of one core's machine.
 pub(crate) struct ThreadEnvironment {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ServerState>,
     pub(crate) conns: Conns,
     pub(crate) core_zero_io: Option<CoreZeroIo>,
 }
@@ -98,7 +98,7 @@ pub(crate) struct CoreZeroIo {
 impl CoreZeroIo {
     /// Opens the log, makes the ensemble member, and starts the threads for snapshots, checks and elections.
     pub(crate) fn new(
-        shared: &Arc<Shared>,
+        shared: &Arc<ServerState>,
         registry: Registry,
         begin: StartupState,
         seed: u64,
@@ -265,7 +265,7 @@ fn first_session(config: &Config, wall_ms: i64) -> SessionId {
     }
 }
 
-fn open_log(shared: &Arc<Shared>, options: &LogOptions, recovered: &Recovered) -> Result<Log<Device>, String> {
+fn open_log(shared: &Arc<ServerState>, options: &LogOptions, recovered: &Recovered) -> Result<Log<Device>, String> {
     let device = Device::open(&options.mode).map_err(|error| format!("cannot open the log's device: {error}"))?;
     let waker = shared.clone();
     let wake = Arc::new(move || waker.cores[0].wake_up.wake());

@@ -20,9 +20,9 @@ use crate::clients::worker::WorkerOptions;
 use crate::machine::{Machine, Member, half_tick};
 use crate::process::clients::conns::CoreMachine;
 use crate::process::clients::conns::{Conns, ring_of};
-use crate::process::shared::arrivals::Arrival;
-use crate::process::shared::placement::UtilizationMeter;
-use crate::process::shared::{LINKS, LISTENER, Shared, WAKE_UP};
+use crate::process::state::arrivals::Arrival;
+use crate::process::state::placement::UtilizationMeter;
+use crate::process::state::{LINKS, LISTENER, ServerState, WAKE_UP};
 use crate::replica::Now;
 use corral_engine::disk::ring::SocketEvent;
 use corral_net::listener::Listener;
@@ -43,7 +43,7 @@ const STOP_STEP: Duration = Duration::from_millis(5);
 
 pub(crate) struct Core {
     index: usize,
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     poll: Poll,
     listener: Option<Listener>,
     machine: CoreMachine,
@@ -57,7 +57,7 @@ pub(crate) struct Core {
     housekeeping: Duration,
     next_housekeeping: Duration,
     utilization: UtilizationMeter,
-    /// This core is counted in [`Shared::finished`].
+    /// This core is counted in [`ServerState::finished`].
     is_finished: bool,
     busy_poll: BusyPoll,
     /// The earliest time at which [`Core::yield_cpu`] may yield the CPU again.
@@ -83,7 +83,7 @@ impl Core {
     /// Creates a core. Only `core-0` gets `startup`, the storage and the state that were recovered at startup.
     pub(crate) fn new(
         index: usize,
-        shared: Arc<Shared>,
+        shared: Arc<ServerState>,
         poll: Poll,
         mut listener: Option<Listener>,
         startup: Option<StartupState>,

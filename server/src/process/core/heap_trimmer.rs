@@ -3,8 +3,8 @@
 //! The tree unmaps its own chunks, but its index and its long values come from the allocator, which keeps what is freed. Trimming
 //! can take tens of milliseconds, so another thread does it.
 
-use crate::process::shared::Shared;
-use crate::process::shared::background::Background;
+use crate::process::state::ServerState;
+use crate::process::state::background::Background;
 use corral_engine::disk::aligned::release_free_memory;
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use std::sync::Arc;
 const SHRUNK_MIN: u64 = 4 << 20;
 
 pub(super) struct HeapTrimmer {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     thread: Background<(), ()>,
     /// The largest size of the tree since the last trim.
     peak_bytes: u64,
 }
 
 impl HeapTrimmer {
-    pub(super) fn start(shared: &Arc<Shared>) -> Result<HeapTrimmer, String> {
+    pub(super) fn start(shared: &Arc<ServerState>) -> Result<HeapTrimmer, String> {
         let thread = Background::start(shared, "heap-trim", |(), _| release_free_memory())?;
         Ok(HeapTrimmer { shared: shared.clone(), thread, peak_bytes: 0 })
     }

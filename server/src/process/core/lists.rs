@@ -5,13 +5,13 @@
 //! **Invariant**: an item that exists from the first step to the last is listed exactly once. An item that is added or removed in
 //! the meantime may or may not be listed.
 //!
-//! **Not here**: who gets the lists ([`crate::process::shared::reports`]), their text ([`crate::admin`]), lists for clients
+//! **Not here**: who gets the lists ([`crate::process::state::reports`]), their text ([`crate::admin`]), lists for clients
 //! ([`crate::clients::worker`]).
 
 use crate::admin::report::{CoreLists, Extra};
 use crate::process::clients::conns::Conns;
 use crate::process::clients::conns::CoreMachine;
-use crate::process::shared::Shared;
+use crate::process::state::ServerState;
 use crate::stages::side_work::SideWork;
 use corral_engine::tree::NodeId;
 use corral_proto::SessionId;
@@ -55,7 +55,7 @@ impl ListingBuilder {
     /// Takes one step, and publishes the lists after the last one.
     pub(crate) fn advance(
         &mut self,
-        shared: &Shared,
+        shared: &ServerState,
         core: usize,
         reported: u64,
         machine: &CoreMachine,
@@ -81,7 +81,7 @@ impl ListingBuilder {
     }
 
     /// Returns what is left of `part`.
-    fn step(&mut self, part: Part, shared: &Shared, machine: &CoreMachine, conns: &Conns) -> Option<Part> {
+    fn step(&mut self, part: Part, shared: &ServerState, machine: &CoreMachine, conns: &Conns) -> Option<Part> {
         let worker = &machine.clients.worker;
         let watches = worker.watches();
         let next = |from: usize, end: usize| Some(from + STEP).filter(|next| *next < end);

@@ -8,12 +8,12 @@
 use crate::config::{Members, MembershipFiles, configured_members, is_same_list};
 use crate::machine::PeerPort;
 use crate::process::clients::rebinding::ClientPorts;
-use crate::process::host::moving_port::is_local;
+use crate::process::moving_port::is_local;
 use crate::process::peers::election::ElectionHandle;
 use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::{self, Ports};
 use crate::process::peers::socket::PeerSocket;
-use crate::process::shared::{LINKS, Shared};
+use crate::process::state::{LINKS, ServerState};
 use corral_engine::StorageError;
 use corral_engine::disk::files;
 use corral_net::listener::Listener;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 /// The sockets to and from other members.
 pub(super) struct PeerSockets {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     pub(super) registry: Registry,
     pub(super) election: ElectionHandle,
     members: Members,
@@ -44,7 +44,7 @@ pub(super) struct PeerSockets {
 impl PeerSockets {
     /// Starts the election thread.
     pub(super) fn start(
-        shared: &Arc<Shared>,
+        shared: &Arc<ServerState>,
         registry: Registry,
         members: Members,
         ports: Ports,

@@ -3,7 +3,7 @@
 //! **Not here**: which member is dialled when ([`crate::machine::VoteConns`]), and the handshake ([`super::handshake`]).
 
 use super::socket::PeerSocket;
-use crate::process::host::spawn;
+use crate::os::spawn;
 use corral_zab::server_spec::Endpoint;
 use crossbeam::channel::{RecvTimeoutError, bounded};
 use mio::net::TcpStream;

@@ -1,5 +1,5 @@
 //! The election thread, which provides sockets, name resolution and a clock to [`crate::machine::VoteConns`]. Host names are
-//! resolved on other threads ([`crate::process::host::resolver`]), so a hung lookup delays no vote. TLS and SASL handshakes
+//! resolved on other threads ([`crate::process::resolver`]), so a hung lookup delays no vote. TLS and SASL handshakes
 //! ([`super::handshake`]) also run on other threads, if a connection needs one.
 //!
 //! **Not here**: which connections there are, and what they carry ([`crate::machine::VoteConns`]).
@@ -11,10 +11,10 @@ use super::ports;
 use super::socket::PeerSocket;
 use crate::config::{Config, Members};
 use crate::machine::{Attempt, PeerEvent, PeerPort, VoteConns, VoteEnvironment, VoteOptions};
-use crate::process::host::moving_port::MovingPort;
-use crate::process::host::resolver::Resolver;
-use crate::process::host::spawn;
-use crate::process::shared::Shared;
+use crate::os::spawn;
+use crate::process::moving_port::MovingPort;
+use crate::process::resolver::Resolver;
+use crate::process::state::ServerState;
 use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_proto::ServerId;
@@ -74,7 +74,7 @@ pub(crate) struct ElectionHandle {
 impl ElectionHandle {
     /// Starts the thread. It accepts other members on `listener`.
     pub(crate) fn start(
-        shared: &Arc<Shared>,
+        shared: &Arc<ServerState>,
         members: &Members,
         listener: Listener,
         handshake: PeerHandshake,
@@ -211,7 +211,7 @@ impl Drop for ElectionHandle {
 }
 
 struct ElectionThread {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     poll: Poll,
     wake_up: Arc<WakeUp>,
     /// `None` while the port moves.
@@ -232,7 +232,7 @@ struct ElectionThread {
 
 /// Opens the streams to other members.
 struct Sockets {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     registry: Registry,
     resolver: Resolver<(ServerId, PeerPort), Way>,
     /// The resolver's threads run the handshake, if outbound connections need one.

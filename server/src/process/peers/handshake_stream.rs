@@ -5,7 +5,7 @@
 //!
 //! **Not here**: the handshake protocol ([`super::handshake`], [`super::sasl`]).
 
-use crate::process::host::DRAIN;
+use crate::process::state::DRAIN;
 use corral_net::tls::{Stream, begins_tls};
 use mio::net::TcpStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

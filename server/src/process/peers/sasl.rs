@@ -9,8 +9,8 @@
 //! **Not here**: the mechanisms ([`corral_net::sasl`]), when authentication takes place (`super::handshake`).
 
 use super::handshake_stream::{HandshakeStream, invalid};
+use crate::auth::logins::replay_cache;
 use crate::config::{Config, PeerSaslConfig};
-use crate::process::auth::logins::replay_cache;
 use corral_net::names::canonical_name;
 use corral_net::sasl::{Acceptors, Initiators, Names, Refused, SaslError, Step, fresh_nonce};
 use corral_net::tls::Hosts;

@@ -14,7 +14,7 @@
 #![expect(clippy::disallowed_methods, reason = "this is where the threads wait")]
 
 use crate::machine::StreamPiece;
-use crate::process::shared::Shared;
+use crate::process::state::ServerState;
 use crate::progress::ProgressTimer;
 use crate::transfer::{SnapshotEncoder, TransferError, read_log_range};
 use corral_proto::peer::Packet;
@@ -36,7 +36,7 @@ const WAIT: Duration = Duration::from_millis(2);
 const NARRATE_EVERY: Duration = Duration::from_secs(5);
 
 /// Sends the tree as it is at `zxid` or a little later. Stops early if the link is gone or the server stops.
-pub(crate) fn send_tree(shared: &Shared, zxid: Zxid, pieces: &Sender<StreamPiece>, wanted: &Weak<()>) {
+pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, pieces: &Sender<StreamPiece>, wanted: &Weak<()>) {
     let tree = &shared.exchange.tree;
     while tree.read().last_applied() < zxid {
         if shared.stopping() || wanted.strong_count() == 0 {
@@ -66,7 +66,7 @@ pub(crate) fn send_tree(shared: &Shared, zxid: Zxid, pieces: &Sender<StreamPiece
 }
 
 /// Sends a range of the log in `dir`. Stops early if the link is gone.
-pub(crate) fn send_log(shared: &Shared, dir: &Path, log_range: LogRange, pieces: &Sender<StreamPiece>) {
+pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, pieces: &Sender<StreamPiece>) {
     let mut out = Out { piece: Vec::with_capacity(2 * PIECE), shared, pieces };
     let LogRange { sid, have, upto, .. } = log_range;
     let read = read_log_range(dir, log_range, |packet| out.packet(packet));
@@ -101,7 +101,7 @@ struct Unwanted;
 
 struct Out<'a> {
     piece: Vec<u8>,
-    shared: &'a Shared,
+    shared: &'a ServerState,
     pieces: &'a Sender<StreamPiece>,
 }
 

@@ -13,7 +13,7 @@ use crate::commands::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE, KEYS_MAX};
 use crate::commands::load::workload::Mix;
 use crate::commands::load::workload::layout::Layout;
 use corral_server::config;
-use corral_server::process::host_defaults;
+use corral_server::os::host_defaults;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

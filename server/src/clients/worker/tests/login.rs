@@ -1,7 +1,7 @@
 //! Logins with SASL: what a client is told in each case, and that its other requests keep their order.
 
 use super::*;
-use crate::requests::scheme::{SaslOptions, Scheme};
+use crate::options::{SaslOptions, Scheme};
 use corral_net::sasl::{Acceptors, Initiator, Initiators, Jaas, NameRules, Names, Nonce};
 use std::path::Path;
 

@@ -18,7 +18,7 @@ use std::time::SystemTime;
 /// # Errors
 /// One line: a setting is wrong, or a file cannot be used.
 pub fn client_security(file: Option<&Path>) -> Result<ClientSecurity, String> {
-    client_security_in(&crate::process::host::variables(), file)
+    client_security_in(&crate::os::variables(), file)
 }
 
 /// The same with these variables instead of the process's.

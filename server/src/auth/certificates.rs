@@ -13,7 +13,7 @@
 
 use crate::admin::report::CertificateReport;
 use crate::config::{Config, client};
-use crate::process::host::spawn;
+use crate::os::spawn;
 use corral_net::tls::{ClientAuth, Loaded, PeerOptions, ServerConfig, ServerOptions, Stores, TlsError, date};
 use crossbeam::channel::{RecvTimeoutError, Sender, bounded};
 use parking_lot::Mutex;

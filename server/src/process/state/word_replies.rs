@@ -7,11 +7,11 @@
 //!
 //! **Not here**: the text ([`crate::admin::words`]), and collecting metrics from the cores ([`super::reports`]).
 
-use super::Shared;
+use super::ServerState;
 use super::reports::Wanted;
 use crate::admin::report::Extra;
 use crate::admin::words;
-use crate::process::host::spawn;
+use crate::os::spawn;
 use crate::stages::side_work::SideWork;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -35,7 +35,7 @@ pub(crate) struct Question {
 
 impl WordReply {
     /// Begins the reply. `core` is woken when it is ready.
-    pub(crate) fn begin(shared: &Shared, core: usize, word: &'static str) -> WordReply {
+    pub(crate) fn begin(shared: &ServerState, core: usize, word: &'static str) -> WordReply {
         if SHORT.contains(&word) {
             return WordReply::Short(word, shared.want_reports_on(core, Extra::of(word)));
         }
@@ -45,7 +45,7 @@ impl WordReply {
         WordReply::Queued(question)
     }
 
-    pub(crate) fn is_ready(&self, shared: &Shared) -> bool {
+    pub(crate) fn is_ready(&self, shared: &ServerState) -> bool {
         match self {
             WordReply::Short(_, wanted) => shared.reported(wanted),
             WordReply::Queued(question) => question.text.lock().is_some(),
@@ -53,7 +53,7 @@ impl WordReply {
     }
 
     /// The text, once it is ready.
-    pub(crate) fn take(&self, shared: &Shared) -> Option<String> {
+    pub(crate) fn take(&self, shared: &ServerState) -> Option<String> {
         match self {
             WordReply::Short(word, wanted) => {
                 shared.reported(wanted).then(|| words::answer(word, &shared.facts(), &shared.report(wanted)))
@@ -73,7 +73,7 @@ pub(crate) enum Lane {
 impl Lane {
     pub(crate) const ALL: [Lane; 2] = [Lane::Figures, Lane::Lists];
 
-    pub(crate) fn start_thread(self, shared: Arc<Shared>) -> Result<JoinHandle<()>, String> {
+    pub(crate) fn start_thread(self, shared: Arc<ServerState>) -> Result<JoinHandle<()>, String> {
         let name = match self {
             Lane::Figures => "words",
             Lane::Lists => "lists",
@@ -110,7 +110,7 @@ impl WordQueue {
     }
 
     /// Waits for the next word. `None` if the server stops.
-    fn next(&self, shared: &Shared) -> Option<Arc<Question>> {
+    fn next(&self, shared: &ServerState) -> Option<Arc<Question>> {
         let mut waiting = self.waiting.lock();
         loop {
             self.changed.wait_while(&mut waiting, |waiting| waiting.is_empty() && !shared.stopping());

@@ -5,8 +5,8 @@
 //! **Not here**: accepting ([`crate::process::core::event_loop`], [`crate::process::clients::tls_acceptor`]).
 
 use super::placement::{self, CoreLoad};
-use super::{CoreHandle, Shared};
-use crate::process::host::{descriptors_max, open_descriptors};
+use super::{CoreHandle, ServerState};
+use crate::os::{descriptors_max, open_descriptors};
 use crate::requests::identity::Identities;
 use corral_net::tls::Stream;
 use mio::net::TcpStream;
@@ -32,7 +32,7 @@ impl Arrival {
     }
 }
 
-impl Shared {
+impl ServerState {
     /// Returns true if the server must refuse a new connection, because it has too many.
     pub(crate) fn is_full(&self, remote: SocketAddr) -> bool {
         let (max, by) = self.conns_max();
@@ -91,7 +91,7 @@ const RESERVED_PER_CORE: u64 = 3;
 /// And for each member: its link, its election connections, a transfer and its pending handshakes.
 const RESERVED_PER_MEMBER: u64 = 24;
 
-impl Shared {
+impl ServerState {
     /// The most client connections, and what sets that limit. If there are few descriptors, clients get half of the unused ones.
     fn conns_max(&self) -> (u64, &'static str) {
         let members = self.facts().members.as_ref().map_or(0, |members| members.all.len());

@@ -9,7 +9,7 @@
 //!
 //! **Not here**: who may order this ([`crate::admin::protected`]), how a connection is closed ([`crate::process::clients::conns`]).
 
-use super::Shared;
+use super::ServerState;
 use super::reports::Wanted;
 use crate::admin::protected::Refused;
 use corral_proto::peer::PeerState;
@@ -45,7 +45,7 @@ pub(crate) struct Order {
 
 impl Order {
     /// Closes `percentage` percent of the connections, of each core the same share.
-    fn start(shared: &Shared, percentage: u8) -> Arc<Order> {
+    fn start(shared: &ServerState, percentage: u8) -> Arc<Order> {
         let (mut conns, mut before) = (0, 0);
         let parts = shared.cores.iter().map(|core| {
             conns += core.conns.load(Ordering::Relaxed);
@@ -77,7 +77,7 @@ pub(crate) struct Shedding {
 }
 
 impl Shedding {
-    pub(crate) fn new(shared: &Shared, percentage: u8) -> Shedding {
+    pub(crate) fn new(shared: &ServerState, percentage: u8) -> Shedding {
         Shedding { percentage, wanted: shared.want_reports(&[]), order: None }
     }
 
@@ -87,12 +87,12 @@ impl Shedding {
     }
 
     /// Returns true if [`Shedding::proceed`] can go on.
-    pub(crate) fn is_ready(&self, shared: &Shared) -> bool {
+    pub(crate) fn is_ready(&self, shared: &ServerState) -> bool {
         self.order.as_ref().map_or_else(|| shared.reported(&self.wanted), |order| order.is_done())
     }
 
     /// Goes on as far as possible. Returns the number of closed connections at the end, or why none is closed.
-    pub(crate) fn proceed(&mut self, shared: &Shared) -> Option<Result<usize, Refused>> {
+    pub(crate) fn proceed(&mut self, shared: &ServerState) -> Option<Result<usize, Refused>> {
         if !self.is_ready(shared) {
             return None;
         }

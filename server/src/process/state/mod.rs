@@ -15,12 +15,12 @@ pub(super) mod word_replies;
 
 use crate::admin::report::ServerFacts;
 use crate::admin::storage::StorageFigures;
+use crate::auth::certificates::Certificates;
 use crate::budget::LargeRequests;
 use crate::clients::worker::LoginStepDone;
 use crate::config::Config;
 use crate::machine::CoreExchange;
-use crate::process::auth::certificates::Certificates;
-use crate::process::host::pinning::Pinning;
+use crate::process::pinning::Pinning;
 use crate::replica::Now;
 use arrivals::Arrival;
 use corral_net::WakeUp;
@@ -47,8 +47,12 @@ pub(super) const LISTENER: Token = Token(usize::MAX - 1);
 /// are links to other members.
 pub(super) const LINKS: usize = 1 << 40;
 
+/// How long a closed connection is drained. With unread bytes, the kernel would send a reset, and the client
+/// could lose the last reply.
+pub(super) const DRAIN: Duration = Duration::from_secs(1);
+
 /// State shared by all threads of a server.
-pub(super) struct Shared {
+pub(super) struct ServerState {
     pub(super) config: Config,
     pub(super) pinning: Pinning,
     pub(super) started: Instant,
@@ -103,7 +107,7 @@ pub(super) struct CoreHandle {
     pub(super) shedding: ArrayQueue<Arc<Order>>,
 }
 
-impl Shared {
+impl ServerState {
     /// The facts about the server as they are now.
     pub(super) fn facts(&self) -> Arc<ServerFacts> {
         self.facts.lock().clone()

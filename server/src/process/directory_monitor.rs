@@ -4,13 +4,13 @@
 //!
 //! **Invariant**: a core waits for this thread only before it replaces the log and snapshots, which uses the same directories.
 //!
-//! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start ([`super::store`]).
+//! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start ([`crate::storage::store`]).
 
-use super::forecast::{Forecast, roughly};
-use super::store::{DirectoryLock, lock};
+use super::state::ServerState;
+use super::state::background::Background;
 use crate::admin::storage::{DirectoryFigures, newest_snapshot};
-use crate::process::shared::Shared;
-use crate::process::shared::background::Background;
+use crate::storage::forecast::{Forecast, roughly};
+use crate::storage::store::{DirectoryLock, lock};
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::filesystem::volume_bytes;
@@ -53,7 +53,7 @@ pub(crate) struct DirectoryStatus {
 
 /// The way to the thread.
 pub(crate) struct DirectoryMonitor {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     thread: Background<CheckRequest, DirectoryStatus>,
     /// The directory that was reported as late, and when that was last repeated.
     reported: Option<(PathBuf, Duration)>,
@@ -61,7 +61,7 @@ pub(crate) struct DirectoryMonitor {
 
 impl DirectoryMonitor {
     /// Starts the thread.
-    pub(crate) fn start(shared: &Arc<Shared>, history: &History) -> Result<DirectoryMonitor, String> {
+    pub(crate) fn start(shared: &Arc<ServerState>, history: &History) -> Result<DirectoryMonitor, String> {
         let mut checker = DirectoryChecker {
             shared: shared.clone(),
             history: history.clone(),
@@ -127,7 +127,7 @@ impl DirectoryMonitor {
 
 /// The part that runs on the thread.
 struct DirectoryChecker {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     history: History,
     /// Lock files that were made again. They are held as long as the server runs.
     locks: Vec<DirectoryLock>,
@@ -143,7 +143,7 @@ struct DirectoryChecker {
     forecasts: Vec<Forecast>,
 }
 
-fn forecasts(shared: &Shared, history: &History) -> Vec<Forecast> {
+fn forecasts(shared: &ServerState, history: &History) -> Vec<Forecast> {
     let [data, log] = history.layout().homes().map(|dir| dir.metadata().map(|dir| dir.dev()).ok());
     let volumes = if shared.config.snapshots.retain.is_some() { 0 } else { 1 + usize::from(data != log) };
     let segment_bytes = shared.config.log.segment_bytes.of(volume_bytes(&history.layout().log_home));

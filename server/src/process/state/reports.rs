@@ -6,9 +6,9 @@
 //!
 //! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it ([`crate::process::core::event_loop`], [`crate::process::core::lists`]).
 
-use super::Shared;
+use super::ServerState;
 use crate::admin::report::{CoreLists, CoreReport, Extra, ServerReport};
-use crate::process::host::{descriptors_max, open_descriptors};
+use crate::os::{descriptors_max, open_descriptors};
 use crate::replica::Now;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
@@ -75,7 +75,7 @@ impl Reports {
         self.requests.lock().extras[extra as usize] > before
     }
 
-    /// Lets the threads in [`Shared::wait_for_report`] look again.
+    /// Lets the threads in [`ServerState::wait_for_report`] look again.
     pub(crate) fn wake(&self) {
         let _requests = self.requests.lock();
         self.published.notify_all();
@@ -126,7 +126,7 @@ impl Reports {
     }
 }
 
-impl Shared {
+impl ServerState {
     /// Requests reports from all cores, and `extras` with them.
     pub(crate) fn want_reports(&self, extras: &[Extra]) -> Wanted {
         let wanted = self.reports.want(extras, None);

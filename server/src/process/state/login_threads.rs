@@ -4,9 +4,9 @@
 //! **Invariants**: a connection has at most one step here, so the queues are bounded by the connections; a result goes to the
 //! core that has sent the step.
 
-use super::Shared;
+use super::ServerState;
 use crate::clients::worker::{LoginOptions, LoginStep};
-use crate::process::host::spawn;
+use crate::os::spawn;
 use crossbeam::channel::{Receiver, Sender, unbounded};
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Logins {
     }
 
     /// Starts the threads, if they are needed. Nobody waits for their end: a step may hang with its disk.
-    pub(crate) fn start_threads(shared: &Arc<Shared>) -> Result<(), String> {
+    pub(crate) fn start_threads(shared: &Arc<ServerState>) -> Result<(), String> {
         let logins = &shared.logins;
         if !logins.options.as_ref().is_some_and(|options| options.runs_aside) {
             return Ok(());

@@ -2,10 +2,10 @@
 //!
 //! **Not here**: opening them ([`crate::process::clients::rebinding`]).
 
-use super::Shared;
+use super::ServerState;
 use corral_net::listener::Listener;
 
-impl Shared {
+impl ServerState {
     /// Returns true if the TLS threads accept the clients of this port, and not the cores.
     fn has_tls(&self, is_secure: bool) -> bool {
         is_secure || self.config.tls.as_ref().is_some_and(|tls| tls.is_unified)

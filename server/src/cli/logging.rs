@@ -3,12 +3,12 @@
 //! **Invariant**: messages cannot fill the disk. A call site that logs repeatedly is rate-limited to one message per second, and
 //! its next message says how many were suppressed. The audit log is not rate-limited.
 //!
-//! **Not here**: waiting for whoever reads the messages (`super::log_writer`), the transaction log
+//! **Not here**: waiting for whoever reads the messages (`super::stderr`), the transaction log
 //! ([`corral_engine::txnlog`]), the contents of the audit log ([`crate::requests::audit`]).
 
 #![expect(clippy::disallowed_methods, reason = "messages have a time, and systemd describes stderr in the environment")]
 
-use super::log_writer::LogWriter;
+use super::stderr::StderrWriter;
 use crate::requests::audit;
 use clap::ValueEnum;
 use jiff::Timestamp;
@@ -60,7 +60,7 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 pub struct Logger {
     format: Format,
     zone: TimeZone,
-    writer: LogWriter,
+    writer: StderrWriter,
 }
 
 impl Logger {
@@ -75,7 +75,7 @@ impl Logger {
             Zone::Utc => TimeZone::UTC,
             Zone::Local => TimeZone::system(),
         };
-        let logger = Logger { format, zone, writer: LogWriter::new() };
+        let logger = Logger { format, zone, writer: StderrWriter::new() };
         let (writer, print) = (logger.writer.clone(), std::panic::take_hook());
         std::panic::set_hook(Box::new(move |panic| {
             writer.flush(LAST_WORDS);
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn each_format_has_one_line_per_message() {
         let now: Timestamp = "2026-02-03T04:05:06.789Z".parse().unwrap();
-        let writer = LogWriter::new();
+        let writer = StderrWriter::new();
         let line = |format, zone| {
             Logger { format, zone, writer: writer.clone() }.line(now, Level::WARN, "corral", "one\ntwo\tthree")
         };

@@ -1,24 +1,11 @@
-//! What the server needs from the operating system apart from its disks and connections: threads, CPU affinity, file descriptors,
-//! name resolution, the environment and stderr.
+//! Small wrappers around the operating system: threads, the number of cores, environment variables and file descriptors.
 
-pub(super) mod dedicated;
-mod log_writer;
-pub mod logging;
-pub mod manuals;
-pub(super) mod moving_port;
-pub(super) mod pinning;
-pub(super) mod resolver;
-pub mod usage;
+#![expect(clippy::disallowed_methods, reason = "this is where threads are created")]
 
 use crate::config::{Defaults, Environment};
 use rustix::process::{Resource, getrlimit};
 use std::path::Path;
 use std::thread::JoinHandle;
-use std::time::Duration;
-
-/// How long a closed connection is drained. With unread bytes, the kernel would send a reset, and the client
-/// could lose the last reply.
-pub(super) const DRAIN: Duration = Duration::from_secs(1);
 
 /// Starts a thread.
 ///
@@ -41,7 +28,7 @@ pub fn variables() -> Environment {
 }
 
 /// The number of open descriptors. Since Linux 6.2, it is the size of the directory that lists them.
-pub(super) fn open_descriptors() -> u64 {
+pub(crate) fn open_descriptors() -> u64 {
     let dir = Path::new("/proc/self/fd");
     match dir.metadata().map_or(0, |list| list.len()) {
         0 => dir.read_dir().map_or(0, |entries| entries.count() as u64),
@@ -49,6 +36,6 @@ pub(super) fn open_descriptors() -> u64 {
     }
 }
 
-pub(super) fn descriptors_max() -> u64 {
+pub(crate) fn descriptors_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(i64::MAX as u64)
 }

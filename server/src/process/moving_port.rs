@@ -6,7 +6,7 @@
 //!
 //! **Not here**: opening sockets, and the threads that accept on them.
 
-use super::spawn;
+use crate::os::spawn;
 use corral_zab::server_spec::Endpoint;
 use crossbeam::channel::{RecvTimeoutError, Sender, TryRecvError, bounded};
 use parking_lot::Mutex;

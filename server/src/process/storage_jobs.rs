@@ -3,9 +3,9 @@
 //!
 //! **Not here**: when a job is due ([`crate::machine`]); how it is done ([`corral_engine::history`]).
 
+use super::state::ServerState;
+use super::state::background::{Background, Run};
 use crate::machine::{Job, JobEvent, ScrubEvent};
-use crate::process::shared::Shared;
-use crate::process::shared::background::{Background, Run};
 use crate::stages::side_work::SideWork;
 use corral_engine::StorageError;
 use corral_engine::disk::cold_read::Series;
@@ -31,7 +31,7 @@ pub(crate) struct HistoryThreads {
 
 impl HistoryThreads {
     /// Starts the threads.
-    pub(crate) fn start(shared: &Arc<Shared>, options: SnapshotOptions) -> Result<HistoryThreads, String> {
+    pub(crate) fn start(shared: &Arc<ServerState>, options: SnapshotOptions) -> Result<HistoryThreads, String> {
         let (rate_limit, dir) = (shared.config.scrub.rate_limit, options.dir.clone());
         let (taker, activity) = (shared.clone(), shared.side_activity.clone());
         let keeps_everything = shared.config.snapshots.retain.is_none();
@@ -86,7 +86,12 @@ impl HistoryThreads {
 }
 
 /// Writes to the snapshots' disk, if the directory is still the one that was opened.
-fn snapshot(shared: &Shared, options: &SnapshotOptions, job: Job, run: &Run<'_, Option<JobEvent>>) -> Option<JobEvent> {
+fn snapshot(
+    shared: &ServerState,
+    options: &SnapshotOptions,
+    job: Job,
+    run: &Run<'_, Option<JobEvent>>,
+) -> Option<JobEvent> {
     let (exchange, keep) = (&shared.exchange, shared.config.snapshots.retain);
     match job {
         Job::Snapshot { dir, wall_ms, damaged } => {

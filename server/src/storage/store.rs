@@ -10,7 +10,7 @@ use super::volume_size;
 use crate::config::{Choice, Config, Members, retire_foreign_members};
 use crate::conversion::error::ConversionError;
 use crate::conversion::in_place::{self, Volumes};
-use crate::process::host::spawn;
+use crate::os::spawn;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{self, RealFiles};
 use corral_engine::disk::removal;

@@ -3,11 +3,11 @@
 //!
 //! **Invariant**: at most one job runs at a time, and none after [`Background::interrupt`] until the next one begins.
 //!
-//! **Not here**: the jobs ([`crate::process::storage::jobs`], [`crate::process::storage::directory_monitor`]), and when they are due
+//! **Not here**: the jobs ([`crate::process::storage_jobs`], [`crate::process::directory_monitor`]), and when they are due
 //! ([`crate::machine`]).
 
-use super::Shared;
-use crate::process::host::spawn;
+use super::ServerState;
+use crate::os::spawn;
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,7 +46,7 @@ impl<Outcome> Run<'_, Outcome> {
 impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
     /// Starts the thread. `work` carries out a job and returns its last result.
     pub(crate) fn start(
-        shared: &Arc<Shared>,
+        shared: &Arc<ServerState>,
         name: &str,
         mut work: impl FnMut(Job, &Run<'_, Outcome>) -> Outcome + Send + 'static,
     ) -> Result<Background<Job, Outcome>, String> {

@@ -15,7 +15,7 @@ const SEGMENTS: u64 = 6;
 
 /// The history of one volume's free space.
 #[derive(Debug)]
-pub(super) struct Forecast {
+pub(crate) struct Forecast {
     segment_bytes: u64,
     /// The time and the free bytes at the beginning of the current measurement.
     base: Option<(Duration, u64)>,
@@ -24,13 +24,13 @@ pub(super) struct Forecast {
 }
 
 impl Forecast {
-    pub(super) fn new(segment_bytes: u64) -> Forecast {
+    pub(crate) fn new(segment_bytes: u64) -> Forecast {
         Forecast { segment_bytes, base: None, warned: None }
     }
 
     /// Takes a reading. Returns the expected time until the volume is full if a warning is due: at most once an hour, and whenever
     /// the estimate has halved.
-    pub(super) fn observe(&mut self, now: Duration, free: u64) -> Option<Duration> {
+    pub(crate) fn observe(&mut self, now: Duration, free: u64) -> Option<Duration> {
         let (since, before) = *self.base.get_or_insert((now, free));
         let (lost, enough) = (before.saturating_sub(free), (SEGMENTS * self.segment_bytes).max(before / 100));
         // On an almost full volume, a rough warning is better than none.
@@ -46,7 +46,7 @@ impl Forecast {
 }
 
 /// A rough duration: `3 days`, `17 hours`, `40 minutes`.
-pub(super) fn roughly(time: Duration) -> String {
+pub(crate) fn roughly(time: Duration) -> String {
     let units = [("days", 24 * 3600), ("hours", 3600), ("minutes", 60)];
     let (unit, seconds) =
         units.into_iter().find(|(_, seconds)| time.as_secs() >= 2 * seconds).unwrap_or(("seconds", 1));

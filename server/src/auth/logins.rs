@@ -4,7 +4,7 @@
 
 use crate::clients::worker::LoginOptions;
 use crate::config::{Config, SaslConfig};
-use crate::requests::scheme::Scheme;
+use crate::options::Scheme;
 use corral_net::sasl::{Acceptors, Names, fresh_nonce};
 use corral_net::tls::Password;
 use std::fs::OpenOptions;

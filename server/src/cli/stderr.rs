@@ -22,7 +22,7 @@ const BYTES_MAX: [usize; 2] = [1 << 20, 16 << 20];
 
 /// Where log lines go.
 #[derive(Clone)]
-pub(crate) struct LogWriter {
+pub(crate) struct StderrWriter {
     /// `None` if callers write by themselves.
     queue: Option<Arc<Queue>>,
 }
@@ -43,19 +43,19 @@ struct State {
     is_writing: bool,
 }
 
-impl LogWriter {
+impl StderrWriter {
     /// A writer for stderr.
-    pub(crate) fn new() -> LogWriter {
+    pub(crate) fn new() -> StderrWriter {
         let is_file = rustix::fs::fstat(std::io::stderr())
             .is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file());
         if is_file {
-            return LogWriter { queue: None };
+            return StderrWriter { queue: None };
         }
-        LogWriter::to(std::io::stderr())
+        StderrWriter::to(std::io::stderr())
     }
 
     /// A writer with a queue and a thread.
-    fn to(mut out: impl Write + Send + 'static) -> LogWriter {
+    fn to(mut out: impl Write + Send + 'static) -> StderrWriter {
         let queue = Arc::new(Queue::default());
         let own = queue.clone();
         let thread = std::thread::Builder::new().name("log-lines".to_owned()).spawn(move || {
@@ -64,7 +64,7 @@ impl LogWriter {
                 let _ = out.write_all(line.as_bytes());
             }
         });
-        LogWriter { queue: thread.ok().map(|_| queue) }
+        StderrWriter { queue: thread.ok().map(|_| queue) }
     }
 
     /// Writes a line, now or soon.
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn nobody_waits_for_a_reader_and_what_is_left_out_is_counted() {
         let (reader, out) = pipe().unwrap();
-        let writer = LogWriter::to(out);
+        let writer = StderrWriter::to(out);
         let line = format!("{}\n", "x".repeat(999));
         (0..3000).for_each(|_| writer.write(false, line.clone()));
         writer.write(true, "audit\n".to_owned());

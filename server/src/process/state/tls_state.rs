@@ -1,7 +1,7 @@
 //! What the threads that accept TLS clients share with the other threads: the certificates and the handshake counters.
 
 use crate::admin::report::TlsReport;
-use crate::process::auth::certificates::Certificates;
+use crate::auth::certificates::Certificates;
 use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_net::tls::ServerOptions;

@@ -1,0 +1,13 @@
+//! A server's data directories: opening and locking them, their capacity, and the markers that a start finds in them.
+//!
+//! **Not here**: the log and the snapshots themselves ([`corral_engine::history`]), and the threads that work on them ([`crate::process`]).
+
+pub(crate) mod forecast;
+pub(crate) mod last_end;
+pub(crate) mod newcomer;
+pub(crate) mod restore_progress;
+mod revert;
+pub mod store;
+pub(crate) mod volume_size;
+
+pub use revert::revert;
