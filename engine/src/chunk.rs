@@ -28,7 +28,7 @@ pub(crate) enum Chunk<T> {
     Huge(HugePage<T>),
 }
 
-impl<T: Copy> Chunk<T> {
+impl<T> Chunk<T> {
     pub(crate) const CAPACITY: usize = BYTES / size_of::<T>();
 
     /// An empty chunk whose memory follows its length.
@@ -36,13 +36,33 @@ impl<T: Copy> Chunk<T> {
         Chunk::Small(Vec::new())
     }
 
-    /// An empty chunk in a huge page, or in ordinary pages if the kernel has none.
+    /// An empty chunk in a huge page, or in ordinary pages if the kernel has none. A huge page runs no destructors, so elements
+    /// with one get a vector.
     pub(crate) fn huge() -> Chunk<T> {
-        Chunk::Huge(HugePage::map())
+        if std::mem::needs_drop::<T>() {
+            Chunk::Small(Vec::with_capacity(Self::CAPACITY))
+        } else {
+            Chunk::Huge(HugePage::map())
+        }
+    }
+
+    pub(crate) fn push(&mut self, value: T) {
+        assert!(self.len() < Self::CAPACITY, "a chunk does not grow beyond its capacity");
+        match self {
+            Chunk::Small(elements) => elements.push(value),
+            Chunk::Huge(page) => {
+                // SAFETY: the mapping has room for `CAPACITY` elements, and is aligned for any type.
+                unsafe { page.memory.add(page.len).write(value) };
+                page.len += 1;
+            }
+        }
     }
 
     /// Appends `count` copies of `value`.
-    pub(crate) fn grow(&mut self, count: usize, value: T) {
+    pub(crate) fn grow(&mut self, count: usize, value: T)
+    where
+        T: Copy,
+    {
         let len = self.len() + count;
         assert!(len <= Self::CAPACITY, "a chunk does not grow beyond its capacity");
         match self {

@@ -18,6 +18,8 @@ pub mod mutation;
 mod chunk;
 mod deprecated;
 pub mod disk;
+#[doc(hidden)]
+pub mod slots;
 pub mod txnlog;
 
 pub mod tree;

@@ -13,6 +13,7 @@ pub mod wake_up;
 pub mod client;
 pub mod endpoint;
 pub mod sasl;
+pub mod srvr;
 pub mod tls;
 
 pub use endpoint::{ClientLogin, ClientSecurity, Endpoint};

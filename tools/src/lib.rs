@@ -14,6 +14,7 @@
 //! [`corral_lab`].) They share their errors and exit codes ([`failure`]) and their output formats ([`notation`], [`time`]).
 
 pub mod failure;
+mod http;
 pub mod notation;
 pub mod time;
 

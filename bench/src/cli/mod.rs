@@ -8,4 +8,3 @@ pub(crate) mod input;
 pub(crate) mod interrupt;
 pub(crate) mod numbers;
 pub(crate) mod output;
-pub(crate) mod table;

@@ -26,7 +26,6 @@ mod nodes;
 pub mod path;
 pub mod prefetch;
 pub mod quota;
-mod slots;
 
 pub use node::NodeId;
 

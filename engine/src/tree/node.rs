@@ -6,7 +6,7 @@
 
 use super::acl::AclId;
 use super::heap::StringRef;
-use super::slots::Slots;
+use crate::slots::Slots;
 use corral_proto::{AclList, SessionId, StatPersisted, Zxid};
 use std::num::NonZeroU32;
 

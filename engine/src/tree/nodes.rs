@@ -16,8 +16,8 @@ use super::heap::{Heap, Moved, StringRef};
 use super::name_cache::NameCache;
 use super::node::{Extra, Node, NodeId, NodeImage, PackedExtra, RareFields, RareId};
 use super::path;
-use super::slots::Slots;
 use crate::chunk::CacheLines;
+use crate::slots::Slots;
 use corral_proto::jute::put_buffer;
 use corral_proto::{SessionId, Stat, StatPersisted, TreeDigest, Zxid};
 

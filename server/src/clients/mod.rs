@@ -3,7 +3,6 @@
 //!
 //! **Not here**: how requests are carried out ([`crate::replica`]), sockets ([`crate::process`]).
 
-mod chunked_slab;
 pub mod delivery;
 pub mod watch;
 pub mod watch_filter;

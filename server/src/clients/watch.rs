@@ -17,10 +17,10 @@
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.
 
-use super::chunked_slab::ChunkedSlab;
 use super::watch_filter::{FilterEntries, Scope};
 use super::watch_index::WatchIndex;
 use crate::mutation::{self, Mutation};
+use corral_engine::slots::Slots;
 use corral_engine::tree::{Change, path};
 use corral_proto::EventType;
 use corral_proto::request::WatcherType;
@@ -90,7 +90,7 @@ struct Watcher {
 
 // With a path of up to 23 bytes, a watch takes less than 100 bytes: these two structures, 32 bytes for the path, and its
 // entry in the index.
-const _: () = assert!(size_of::<Watched>() == 24 && size_of::<Watcher>() == 28);
+const _: () = assert!(Slots::<Watched>::SLOT_BYTES == 24 && Slots::<Watcher>::SLOT_BYTES == 28);
 
 impl Watcher {
     /// No two watchers have the same.
@@ -110,8 +110,8 @@ pub struct DataWatch<'a> {
 
 /// The watches of one core's connections. A connection is identified by its slot.
 pub struct Watches {
-    watched: ChunkedSlab<Watched>,
-    watchers: ChunkedSlab<Watcher>,
+    watched: Slots<Watched>,
+    watchers: Slots<Watcher>,
     /// Finds a watcher by the hash of its key. It has those of all paths with several watchers of one kind.
     by_key: WatchIndex,
     /// Finds a path by its hash.
@@ -131,8 +131,8 @@ impl Watches {
     /// No watches yet. The seed keeps clients from choosing paths whose hashes collide.
     pub fn new(seed: u64) -> Watches {
         Watches {
-            watched: ChunkedSlab::new(),
-            watchers: ChunkedSlab::new(),
+            watched: Slots::default(),
+            watchers: Slots::default(),
             by_key: WatchIndex::new(),
             index: WatchIndex::new(),
             hasher: FixedState::with_seed(seed),
@@ -175,17 +175,17 @@ impl Watches {
         let mode = mode as u8;
         let before = match self.own(watched, kind, slot) {
             Some(number) => {
-                let modes = &mut self.watchers[number as usize].modes;
+                let modes = &mut self.watchers[number].modes;
                 std::mem::replace(modes, *modes | mode)
             }
             None => {
-                let older_here = self.watched[watched as usize].first[kind as usize];
+                let older_here = self.watched[watched].first[kind as usize];
                 let older = self.by_conn.get(&slot).copied().unwrap_or(NONE);
                 let (newer_here, newer) = (NONE, NONE);
                 let watcher = Watcher { slot, watched, newer_here, older_here, newer, older, kind, modes: mode };
-                let number = self.watchers.insert(watcher) as Number;
-                self.watched[watched as usize].first[kind as usize] = number;
-                if let Some(beside) = self.watchers.get_mut(older_here as usize) {
+                let number = self.watchers.insert(|_| watcher);
+                self.watched[watched].first[kind as usize] = number;
+                if let Some(beside) = self.watchers.get_mut(older_here) {
                     beside.newer_here = number;
                     if beside.older_here == NONE {
                         self.enter(older_here);
@@ -195,7 +195,7 @@ impl Watches {
                     filter.insert(kind.scope(), path);
                 }
                 if older != NONE {
-                    self.watchers[older as usize].newer = number;
+                    self.watchers[older].newer = number;
                 }
                 self.by_conn.insert(slot, number);
                 0
@@ -205,33 +205,33 @@ impl Watches {
     }
 
     fn find(&self, path: &str) -> Option<Number> {
-        let is_it = |number: &Number| *self.watched[*number as usize].path == *path;
+        let is_it = |number: &Number| *self.watched[*number].path == *path;
         self.index.find(self.hasher.hash_one(path), is_it)
     }
 
     fn make(&mut self, path: &str) -> Number {
-        let number = self.watched.insert(Watched { path: path.into(), first: [NONE; 2] }) as Number;
+        let number = self.watched.insert(|_| Watched { path: path.into(), first: [NONE; 2] });
         let Watches { watched, index, hasher, .. } = self;
-        index.insert(number, |other| hasher.hash_one(&*watched[*other as usize].path));
+        index.insert(number, |other| hasher.hash_one(&*watched[*other].path));
         number
     }
 
     /// The watcher of a connection on a path.
     fn own(&self, watched: Number, kind: WatchKind, slot: u32) -> Option<Number> {
-        let newest = self.watched[watched as usize].first[kind as usize];
-        let watcher = self.watchers.get(newest as usize)?;
+        let newest = self.watched[watched].first[kind as usize];
+        let watcher = self.watchers.get(newest)?;
         if watcher.older_here == NONE {
             return (watcher.slot == slot).then_some(newest);
         }
         let key = (watched, kind as u8, slot);
-        let is_it = |number: &Number| self.watchers[*number as usize].key() == key;
+        let is_it = |number: &Number| self.watchers[*number].key() == key;
         self.by_key.find(self.hasher.hash_one(key), is_it)
     }
 
     /// Enters a watcher into the index.
     fn enter(&mut self, number: Number) {
         let Watches { watchers, by_key, hasher, .. } = self;
-        by_key.insert(number, |other| hasher.hash_one(watchers[*other as usize].key()));
+        by_key.insert(number, |other| hasher.hash_one(watchers[*other].key()));
     }
 
     /// Removes a watcher with this key from the index.
@@ -241,8 +241,8 @@ impl Watches {
 
     /// The watchers of a path, newest first.
     fn of_path(&self, watched: Number, kind: WatchKind) -> impl Iterator<Item = (Number, Watcher)> {
-        let one = |number: Number| self.watchers.get(number as usize).map(|watcher| (number, *watcher));
-        let first = self.watched[watched as usize].first[kind as usize];
+        let one = |number: Number| self.watchers.get(number).map(|watcher| (number, *watcher));
+        let first = self.watched[watched].first[kind as usize];
         std::iter::successors(one(first), move |(_, watcher)| one(watcher.older_here))
     }
 
@@ -253,8 +253,8 @@ impl Watches {
         self.recursive = self.recursive + recursive(after) - recursive(before);
         if let Some(filter) = &mut self.filter {
             match (recursive(before), recursive(after)) {
-                (0, 1) => filter.insert(Scope::Subtree, &self.watched[watched as usize].path),
-                (1, 0) => filter.remove(Scope::Subtree, &self.watched[watched as usize].path),
+                (0, 1) => filter.insert(Scope::Subtree, &self.watched[watched].path),
+                (1, 0) => filter.remove(Scope::Subtree, &self.watched[watched].path),
                 _ => {}
             }
         }
@@ -262,15 +262,15 @@ impl Watches {
 
     /// The number of slots for watches. A watch keeps its slot.
     pub fn slots(&self) -> usize {
-        self.watchers.capacity()
+        self.watchers.end()
     }
 
     /// The watches for changes of data in these slots.
     pub fn of_data(&self, slots: Range<usize>) -> impl Iterator<Item = DataWatch<'_>> {
-        let watchers = slots.filter_map(|slot| self.watchers.get(slot));
+        let watchers = slots.filter_map(|slot| self.watchers.get(slot as Number));
         watchers
             .filter(|watcher| watcher.kind == WatchKind::Data)
-            .map(|watcher| DataWatch { slot: watcher.slot, path: &self.watched[watcher.watched as usize].path })
+            .map(|watcher| DataWatch { slot: watcher.slot, path: &self.watched[watcher.watched].path })
     }
 
     /// Returns the connections that get an event for `change`, in the order of their registration. Removes
@@ -314,9 +314,9 @@ impl Watches {
     /// Returns the watchers of a path in the order of registration, and removes the watches that fire once.
     fn use_up(&mut self, kind: WatchKind, path: &str) -> SmallVec<[u32; 2]> {
         let mut slots = SmallVec::new();
-        let mut at = self.find(path).map_or(NONE, |watched| self.watched[watched as usize].first[kind as usize]);
+        let mut at = self.find(path).map_or(NONE, |watched| self.watched[watched].first[kind as usize]);
         while at != NONE {
-            let Watcher { slot, older_here, .. } = self.watchers[at as usize];
+            let Watcher { slot, older_here, .. } = self.watchers[at];
             slots.push(slot);
             self.clear(at, WatchMode::Once as u8);
             at = older_here;
@@ -327,7 +327,7 @@ impl Watches {
 
     /// Takes `modes` from a watcher, and removes it if none is left.
     fn clear(&mut self, number: Number, modes: u8) {
-        let watcher = &mut self.watchers[number as usize];
+        let watcher = &mut self.watchers[number];
         let had = watcher.modes;
         watcher.modes &= !modes;
         let (watched, has) = (watcher.watched, watcher.modes);
@@ -339,35 +339,35 @@ impl Watches {
 
     /// Removes a watcher from both lists, and its path if nobody else watches it.
     fn unlink(&mut self, number: Number) {
-        let watcher = self.watchers.remove(number as usize);
+        let watcher = self.watchers.remove(number);
         let Watcher { slot, watched, newer_here, older_here, newer, older, kind, .. } = watcher;
         match newer_here {
-            NONE => self.watched[watched as usize].first[kind as usize] = older_here,
-            newer_here => self.watchers[newer_here as usize].older_here = older_here,
+            NONE => self.watched[watched].first[kind as usize] = older_here,
+            newer_here => self.watchers[newer_here].older_here = older_here,
         }
         if older_here != NONE {
-            self.watchers[older_here as usize].newer_here = newer_here;
+            self.watchers[older_here].newer_here = newer_here;
         }
         if (newer_here, older_here) != (NONE, NONE) {
             self.strike(number, watcher.key());
-            let newest = self.watched[watched as usize].first[kind as usize];
-            let left = self.watchers[newest as usize];
+            let newest = self.watched[watched].first[kind as usize];
+            let left = self.watchers[newest];
             if left.older_here == NONE {
                 self.strike(newest, left.key());
             }
         } else if let Some(filter) = &mut self.filter {
-            filter.remove(kind.scope(), &self.watched[watched as usize].path);
+            filter.remove(kind.scope(), &self.watched[watched].path);
         }
         if older != NONE {
-            self.watchers[older as usize].newer = newer;
+            self.watchers[older].newer = newer;
         }
         match (newer, older) {
             (NONE, NONE) => drop(self.by_conn.remove(&slot)),
             (NONE, older) => drop(self.by_conn.insert(slot, older)),
-            (newer, older) => self.watchers[newer as usize].older = older,
+            (newer, older) => self.watchers[newer].older = older,
         }
-        if self.watched[watched as usize].first == [NONE; 2] {
-            let path = self.watched.remove(watched as usize).path;
+        if self.watched[watched].first == [NONE; 2] {
+            let path = self.watched.remove(watched).path;
             self.index.remove(watched, self.hasher.hash_one(&*path));
         }
     }
@@ -378,7 +378,7 @@ impl Watches {
         let watched = self.find(path);
         let has = |kind: WatchKind, modes: u8| {
             let own = watched.and_then(|watched| self.own(watched, kind, slot));
-            own.is_some_and(|number| self.watchers[number as usize].modes & modes != 0)
+            own.is_some_and(|number| self.watchers[number].modes & modes != 0)
         };
         match what {
             WatcherType::Children => has(WatchKind::Child, WatchMode::Once as u8),

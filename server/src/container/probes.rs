@@ -9,7 +9,8 @@ use super::layouts::plan::Properties;
 use super::runtime_dir::{REVERTED, RuntimeDir};
 use crate::cli::client_security::{client_security, client_security_in};
 use crate::config::{self, Config, Environment};
-use corral_net::client::{endpoints, four_letter_word};
+use corral_net::client::endpoints;
+use corral_net::srvr::Srvr;
 use corral_net::{ClientSecurity, Endpoint};
 use corral_zab::server_spec;
 use std::time::{Duration, Instant};
@@ -64,18 +65,16 @@ pub(super) fn is_reverted() -> bool {
 }
 
 /// The local server's answer to `srvr`.
-fn ask(environment: &Environment) -> Result<String, String> {
+fn ask(environment: &Environment) -> Result<Srvr, String> {
     let seconds = environment.get("ZOO_HC_TIMEOUT").and_then(|seconds| seconds.parse().ok()).filter(|it| *it > 0);
-    let answer = four_letter_word(local_server("")?, "srvr", seconds.map_or(TIMEOUT, Duration::from_secs));
+    let answer = Srvr::query(local_server("")?, seconds.map_or(TIMEOUT, Duration::from_secs));
     Some(answer.map_err(|error| error.to_string())?)
-        .filter(|it| !it.is_empty())
+        .filter(|it| it.first_line().is_some())
         .ok_or("the server did not answer".into())
 }
 
-/// The line with the mode in an answer to `srvr`.
-fn mode(answer: &str) -> Result<&str, String> {
-    let line = answer.lines().find(|line| line.starts_with("Mode: "));
-    line.ok_or_else(|| "the server is running, but has no leader and serves no clients".into())
+fn mode(answer: &Srvr) -> Result<&str, String> {
+    answer.mode().ok_or_else(|| "the server is running, but has no leader and serves no clients".into())
 }
 
 pub(super) fn live(environment: &Environment) -> Result<(), String> {
@@ -88,8 +87,8 @@ pub(super) fn ready(environment: &Environment) -> Result<(), String> {
 
 /// `zkServer.sh status`.
 pub(super) fn status(environment: &Environment) -> Result<(), String> {
-    let answer = if is_reverted() { "Mode: reverted".to_owned() } else { ask(environment)? };
-    println!("{}", mode(&answer)?);
+    let mode = if is_reverted() { "reverted".to_owned() } else { mode(&ask(environment)?)?.to_owned() };
+    println!("Mode: {mode}");
     Ok(())
 }
 
@@ -98,7 +97,7 @@ pub(super) fn await_ready(hosts: &str, timeout: Duration) -> Result<(), String> 
     let security = client_security(None)?;
     let serves = |host: &str| {
         let found = resolve(host, &security)?;
-        let ask = |endpoint| mode(&four_letter_word(endpoint, "srvr", TIMEOUT).map_err(|it| it.to_string())?).map(drop);
+        let ask = |endpoint| mode(&Srvr::query(endpoint, TIMEOUT).map_err(|it| it.to_string())?).map(drop);
         any(found, ask)
     };
     retry(timeout, || any(hosts.split('/').next().unwrap_or_default().split(','), serves))

@@ -5,13 +5,11 @@
 //!
 //! **Invariant**: recording never allocates and never fails.
 
+use hdrhistogram::Histogram;
 use std::time::Duration;
 
-/// The number of buckets for each power of two.
-const PARTS: usize = 16;
 /// Larger values are counted as this one. As a time in µs, these are 19 hours.
 const HIGHEST: u64 = (1 << 36) - 1;
-const BUCKETS: usize = bucket(HIGHEST) + 1;
 
 /// Number, sum and extremes of some values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,12 +58,15 @@ impl Tally {
 #[derive(Clone, Debug)]
 pub struct Distribution {
     all: Tally,
-    counts: Box<[u64; BUCKETS]>,
+    counts: Histogram<u64>,
 }
 
 impl Default for Distribution {
     fn default() -> Distribution {
-        Distribution { all: Tally::default(), counts: Box::new([0; BUCKETS]) }
+        Distribution {
+            all: Tally::default(),
+            counts: Histogram::new_with_bounds(1, HIGHEST, 1).expect("the bounds are valid"),
+        }
     }
 }
 
@@ -74,7 +75,7 @@ impl Distribution {
     pub fn record_n(&mut self, value: u64, count: u64) {
         if count > 0 {
             self.all.add_n(value, count);
-            self.counts[bucket(value.min(HIGHEST))] += count;
+            self.counts.saturating_record_n(value, count);
         }
     }
 
@@ -96,7 +97,7 @@ impl Distribution {
     /// Adds all values of another distribution.
     pub fn add(&mut self, other: &Distribution) {
         self.all = self.all.plus(&other.all);
-        self.counts.iter_mut().zip(other.counts.iter()).for_each(|(mine, theirs)| *mine += theirs);
+        self.counts.add(&other.counts).expect("all have the same bounds");
     }
 
     /// The value below or at which this fraction of the values lies. 0 if there are none.
@@ -108,40 +109,13 @@ impl Distribution {
     /// is not an older reading, and all values count.
     pub fn quantile_since(&self, earlier: &Distribution, quantile: f64) -> Option<u64> {
         let mut between = self.counts.clone();
-        let is_older = self.counts.iter().zip(earlier.counts.iter()).all(|(later, earlier)| later >= earlier);
-        if is_older {
-            between.iter_mut().zip(earlier.counts.iter()).for_each(|(later, earlier)| *later -= earlier);
-        }
-        value_at(&between, quantile)
+        let is_older = between.subtract(&earlier.counts).is_ok();
+        value_at(if is_older { &between } else { &self.counts }, quantile)
     }
 }
 
-fn value_at(counts: &[u64; BUCKETS], quantile: f64) -> Option<u64> {
-    let count: u64 = counts.iter().sum();
-    let wanted = ((count as f64 * quantile).ceil() as u64).max(1);
-    let mut seen = 0;
-    let found = counts.iter().position(|count| {
-        seen += count;
-        seen >= wanted
-    });
-    found.map(lowest)
-}
-
-/// The bucket of a value up to [`HIGHEST`].
-const fn bucket(value: u64) -> usize {
-    if value < PARTS as u64 {
-        return value as usize;
-    }
-    let power = value.ilog2() - PARTS.ilog2();
-    (power as usize + 1) * PARTS + (value >> power) as usize % PARTS
-}
-
-/// The smallest value of a bucket.
-const fn lowest(bucket: usize) -> u64 {
-    match bucket / PARTS {
-        0 => bucket as u64,
-        power => ((PARTS + bucket % PARTS) as u64) << (power - 1),
-    }
+fn value_at(counts: &Histogram<u64>, quantile: f64) -> Option<u64> {
+    (!counts.is_empty()).then(|| counts.lowest_equivalent(counts.value_at_quantile(quantile)))
 }
 
 fn micros(time: Duration) -> u64 {
@@ -151,16 +125,6 @@ fn micros(time: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_value_is_in_the_bucket_that_begins_below_it() {
-        assert_eq!((bucket(0), bucket(15), bucket(16), bucket(33), BUCKETS), (0, 15, 16, 32, 528));
-        for value in (0..36).flat_map(|power| [1 << power, (1 << power) + 1, (3 << power) / 2, (2 << power) - 1]) {
-            let begins = lowest(bucket(value));
-            assert!(begins <= value && value - begins <= value / 16, "{value} is in the bucket of {begins}");
-            assert_eq!(bucket(begins), bucket(value));
-        }
-    }
 
     #[test]
     fn percentiles_are_close_and_those_of_a_period_are_its_own() {
@@ -184,6 +148,6 @@ mod tests {
         other.record_n(5, 0);
         one.add(&other);
         assert_eq!((one.all().count, one.all().min, one.all().max), (3, 2000, u64::MAX));
-        assert_eq!(one.quantile(1.0), lowest(BUCKETS - 1));
+        assert_eq!(one.quantile(1.0), 31 << 31);
     }
 }

@@ -9,9 +9,10 @@ use crate::Failure;
 use crate::count::{self, Cost};
 use crate::page;
 use crate::real::{self, Figures, OUTSTANDING};
-use crate::run::{columns, members, write_file};
+use crate::run::{members, write_file};
 use crate::scenario::{Name, with_protocol};
 use clap::ValueEnum;
+use corral_table::Table;
 use maud::html;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -77,7 +78,7 @@ pub fn run(options: &CompareOptions, out: &mut dyn std::io::Write) -> Result<(),
     };
     match options.json {
         true => writeln!(out, "{}", serde_json::to_string(&rows).expect("rows are JSON"))?,
-        false => write!(out, "{}\n{about}\n", columns(&table))?,
+        false => write!(out, "{}\n{about}\n", Table::of_text(&table))?,
     }
     if let Some(file) = &options.html {
         let title = format!("Cost of one decision with {} members", options.members);

@@ -9,6 +9,7 @@ use crate::scenario::{Name, Subject, with_protocol};
 use crate::simulation::{Settings, Simulation};
 use crate::{diagram, page};
 use clap::ValueEnum;
+use corral_table::Table;
 use maud::html;
 use std::fs;
 use std::path::PathBuf;
@@ -67,7 +68,7 @@ fn play<P: Subject>(options: &RunOptions, out: &mut dyn std::io::Write) -> Resul
     let (title, verdict) = (format!("{name}, {}", scenario.name), verdict(&simulation));
     let events = &simulation.events[simulation.prologue..];
     writeln!(out, "{title}: {}\n", scenario.about)?;
-    write!(out, "{}\n{}", diagram::draw(events, options.members), columns(&verdict))?;
+    write!(out, "{}\n{}", diagram::draw(events, options.members), Table::of_text(&verdict))?;
     if let Some(file) = &options.html {
         let body = html! {
             h1 { (title) }
@@ -115,15 +116,4 @@ fn answer<P: Subject>(run: &Simulation<P>, write: Write, (asked, answered): (u64
         }
         _ => format!("{write} got no reply"),
     }
-}
-
-/// A table as text.
-pub(crate) fn columns(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
 }

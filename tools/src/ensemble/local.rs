@@ -4,12 +4,13 @@
 //!
 //! **Not here**: what is done to several members ([`super`]).
 
-use super::admin::{Admin, Way};
+use super::admin::Admin;
 use super::roll::Target;
-use super::view::{ANSWER, Counts, View, mode_and_zxid};
+use super::view::{ANSWER, Counts, View};
 use crate::failure::Failure;
+use crate::http::Route;
 use clap::Args;
-use corral_net::client::four_letter_word;
+use corral_net::srvr::Srvr;
 use corral_proto::ServerId;
 use corral_server::requests::scheme::{DigestOptions, Hash};
 use corral_zab::configuration::{Configuration, parse_version};
@@ -103,8 +104,8 @@ impl LocalMember {
     /// Its role (`leader`, `follower` or `observer`) and newest zxid, if it serves.
     pub(super) fn mode(&self) -> Option<(String, String)> {
         self.pid()?;
-        let answer = four_letter_word(self.client, "srvr", ANSWER).ok()?;
-        mode_and_zxid(&answer).map(|(mode, zxid)| (mode.to_owned(), zxid.to_owned()))
+        let srvr = Srvr::query(self.client, ANSWER).ok()?;
+        Some((srvr.mode()?.to_owned(), srvr.field("Zxid")?.to_owned()))
     }
 
     /// Starts `server` with its configuration.
@@ -332,7 +333,7 @@ impl Target for Local {
 
     fn admin(&self) -> Result<Admin, String> {
         let address = self.member.admin.ok_or("has no admin.serverPort in its zoo.cfg")?;
-        Ok(Admin { way: Way::Direct(vec![address]), identity: self.identity.clone() })
+        Ok(Admin { route: Route::Direct(vec![address]), identity: self.identity.clone() })
     }
 
     fn begin(&mut self) -> Result<(), String> {

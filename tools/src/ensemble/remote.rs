@@ -5,9 +5,10 @@
 //!
 //! **Not here**: what is restarted when ([`super::roll`]).
 
-use super::admin::{Admin, Way};
+use super::admin::Admin;
 use super::roll::Target;
 use super::view::{ANSWER, Counts, View};
+use crate::http::Route;
 use corral_net::ClientSecurity;
 use corral_net::Endpoint;
 use corral_net::client::{ClientError, endpoints, resolve};
@@ -118,15 +119,15 @@ impl Target for Remote {
     }
 
     fn admin(&self) -> Result<Admin, String> {
-        let way = match &self.admin.via {
-            Some(command) => Way::Command(self.host.insert_into(command)),
+        let route = match &self.admin.via {
+            Some(command) => Route::Command(self.host.insert_into(command)),
             None => {
                 let addresses = resolve(&self.host.name).map_err(|error| format!("cannot be queried: {error}"))?;
                 let admin = |address: SocketAddr| SocketAddr::new(address.ip(), self.admin.port);
-                Way::Direct(addresses.into_iter().map(admin).collect())
+                Route::Direct(addresses.into_iter().map(admin).collect())
             }
         };
-        Ok(Admin { way, identity: self.admin.identity.clone() })
+        Ok(Admin { route, identity: self.admin.identity.clone() })
     }
 
     fn begin(&mut self) -> Result<(), String> {

@@ -7,6 +7,7 @@
 
 use corral_net::Endpoint;
 use corral_net::client::four_letter_word;
+use corral_net::srvr::Srvr;
 use std::time::Duration;
 
 /// Timeout of a four-letter word.
@@ -29,13 +30,13 @@ impl View {
     /// # Errors
     /// Why it is no serving member, as a phrase that follows its name.
     pub(super) fn ask(server: impl Into<Endpoint>) -> Result<View, String> {
-        let answer = four_letter_word(server, "srvr", ANSWER).map_err(|error| format!("does not answer: {error}"))?;
+        let answer = Srvr::query(server, ANSWER).map_err(|error| format!("does not answer: {error}"))?;
         View::parse(&answer)
     }
 
-    fn parse(answer: &str) -> Result<View, String> {
-        let Some((mode, zxid)) = mode_and_zxid(answer) else {
-            return Err(match answer.lines().next() {
+    fn parse(answer: &Srvr) -> Result<View, String> {
+        let Some((mode, zxid)) = answer.mode().zip(answer.field("Zxid")) else {
+            return Err(match answer.first_line() {
                 Some(line) if line.ends_with("is not currently serving requests") => "does not serve".to_owned(),
                 Some(line) => format!("does not serve: {line}"),
                 None => "closes the connection without an answer".to_owned(),
@@ -48,7 +49,7 @@ impl View {
         }
         let digits = zxid.trim_start_matches("0x");
         let zxid = u64::from_str_radix(digits, 16).map_err(|_| format!("reports an invalid zxid: {zxid:?}"))?;
-        let clients = answer.lines().find_map(|line| line.strip_prefix("Connections: ")?.parse().ok());
+        let clients = answer.field("Connections").and_then(|count| count.parse().ok());
         // The connection over which it was asked is one of them.
         Ok(View { mode: mode.to_owned(), zxid, clients: clients.unwrap_or(0u64).saturating_sub(1) })
     }
@@ -58,12 +59,6 @@ impl View {
     pub(super) fn last_txn(&self) -> u64 {
         if self.zxid.trailing_zeros() >= 32 { 0 } else { self.zxid }
     }
-}
-
-/// The lines `Mode` and `Zxid` of the answer to `srvr`. `None` if the server does not serve.
-pub(super) fn mode_and_zxid(srvr: &str) -> Option<(&str, &str)> {
-    let value = |name: &str| srvr.lines().find_map(|line| line.strip_prefix(name));
-    Some((value("Mode: ")?, value("Zxid: ")?))
 }
 
 /// What `mntr` says about the members. Only a leader counts them.
@@ -137,7 +132,7 @@ mod tests {
             format!("Zookeeper version: 3.8.0\nConnections: 8\nZxid: 0x10000000a\nMode: {mode}\nNode count: 5\n")
         };
         let observer = View { clients: 7, ..view("observer", 0x1_0000_000a) };
-        assert_eq!(View::parse(&answer("observer")), Ok(observer));
+        assert_eq!(View::parse(&Srvr(answer("observer"))), Ok(observer));
         for (answer, why) in [
             (answer("standalone"), "runs standalone, not as a part of an ensemble"),
             (answer("read-only"), "does not serve writes: its mode is read-only"),
@@ -145,7 +140,7 @@ mod tests {
             ("HTTP/1.1 400 Bad Request\r\n".to_owned(), "does not serve: HTTP/1.1 400 Bad Request"),
             (String::new(), "closes the connection without an answer"),
         ] {
-            assert_eq!(View::parse(&answer), Err(why.to_owned()));
+            assert_eq!(View::parse(&Srvr(answer)), Err(why.to_owned()));
         }
     }
 

@@ -14,13 +14,14 @@ use super::source::{Segment, log_dir};
 use super::survey::{SegmentStats, Survey};
 use crate::failure::Failure;
 use crate::time;
+use corral_table::Table;
 use std::io::Write;
 use std::path::Path;
 
 const HEADS: [&str; 12] =
     ["SEGMENT", "FILE", "SIZE", "SALT", "BATCHES", "RECORDS", "FIRST", "LAST", "FROM", "TO", "USED", "STATE"];
-/// Columns of numbers, which are aligned to the right.
-const RIGHT: [usize; 5] = [0, 2, 4, 5, 10];
+/// The columns that are not numbers.
+const LEFT: [usize; 7] = [1, 3, 6, 7, 8, 9, 11];
 
 type Row = [String; HEADS.len()];
 
@@ -36,22 +37,7 @@ pub fn run(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
         rows.push(row(segment, tally, state(segment, tally, &survey)));
     }
     rows.push(total(&segments, &survey.tallies));
-    let mut widths = [0; HEADS.len()];
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.len().max(*width);
-        }
-    }
-    for row in &rows {
-        let mut line = String::new();
-        for (index, (cell, width)) in row.iter().zip(widths).enumerate() {
-            let cell = if RIGHT.contains(&index) { format!("{cell:>width$}") } else { format!("{cell:<width$}") };
-            line.push_str(if index > 0 { "  " } else { "" });
-            line.push_str(&cell);
-        }
-        writeln!(out, "{}", line.trim_end())?;
-    }
-    Ok(())
+    Ok(write!(out, "{}", Table::of_text(&rows).align_left(&LEFT))?)
 }
 
 fn row(segment: &Segment, tally: &SegmentStats, state: &str) -> Row {

@@ -17,6 +17,7 @@ use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
 use corral_server::cli::client_options::ClientOptions;
 use corral_server::config::text;
+use corral_table::Table;
 use rules::{Finding, Weight};
 use serde_json::json;
 use server::{ServerView, TIMEOUT};
@@ -140,7 +141,7 @@ fn print(servers: &[ServerView], found: &[Finding], out: &mut dyn Write) -> Resu
             let [version, mode] = [server.version(), server.mode().unwrap_or("-")].map(str::to_owned);
             [server.name.clone(), version, mode, number(nodes), number(bytes)]
         }));
-        table(&rows, out)?;
+        write!(out, "{}", Table::of_text(&rows))?;
         writeln!(out)?;
     }
     if found.is_empty() {
@@ -161,16 +162,5 @@ fn print(servers: &[ServerView], found: &[Finding], out: &mut dyn Write) -> Resu
             rows.push([String::new(), String::new(), format!("→ {}", finding.action)]);
         }
     }
-    table(&rows, out)
-}
-
-/// Prints rows in aligned columns.
-fn table<const N: usize>(rows: &[[String; N]], out: &mut dyn Write) -> Result<(), Failure> {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; N] = std::array::from_fn(width);
-    for row in rows {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
-        writeln!(out, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;
-    }
-    Ok(())
+    Ok(write!(out, "{}", Table::of_text(&rows))?)
 }

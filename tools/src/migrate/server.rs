@@ -1,13 +1,14 @@
 //! Queries a running server through the four-letter words, of which most servers allow only `srvr`, and through the admin
 //! server, which is enabled by default and also shows the configuration.
 
+use crate::http::Route;
 use corral_net::ClientSecurity;
 use corral_net::Endpoint;
 use corral_net::client::{ClientError, endpoints, four_letter_word};
+use corral_net::srvr::Srvr;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The longest wait for a reply.
@@ -18,8 +19,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct ServerView {
     /// The address under which it was asked.
     pub(super) name: String,
-    /// The lines of `srvr`. Empty if the server does not answer.
-    pub(super) srvr: BTreeMap<String, String>,
+    /// Its reply to `srvr`. Empty if the server does not answer.
+    pub(super) srvr: Srvr,
     /// Its metrics, without the prefix `zk_`. Empty if it does not show them.
     pub(super) metrics: BTreeMap<String, String>,
     /// The text of its configuration file, if it shows that.
@@ -43,10 +44,10 @@ impl ServerView {
     ) -> Result<(ServerView, Endpoint), ClientError> {
         let mut last = None;
         for endpoint in endpoints(name, security)? {
-            match four_letter_word(&endpoint, "srvr", TIMEOUT) {
-                Ok(text) => {
+            match Srvr::query(&endpoint, TIMEOUT) {
+                Ok(srvr) => {
                     let port = if security.tls.is_some() { "secureClientPort" } else { "clientPort" };
-                    return Ok((ServerView::at(name, &endpoint, port, &text, admin_port), endpoint));
+                    return Ok((ServerView::at(name, &endpoint, port, srvr, admin_port), endpoint));
                 }
                 Err(error) => last = Some(error),
             }
@@ -55,10 +56,10 @@ impl ServerView {
     }
 
     /// `port` is the key of the port at which the server was asked.
-    fn at(name: &str, endpoint: &Endpoint, port: &str, srvr: &str, admin_port: Option<u16>) -> ServerView {
+    fn at(name: &str, endpoint: &Endpoint, port: &str, srvr: Srvr, admin_port: Option<u16>) -> ServerView {
         let address = endpoint.address;
-        let pairs = |text: &str, separator| -> BTreeMap<String, String> {
-            let pairs = text.lines().filter_map(|line| line.split_once(separator));
+        let pairs = |text: &str| -> BTreeMap<String, String> {
+            let pairs = text.lines().filter_map(|line| line.split_once('\t'));
             pairs.map(|(name, value)| (name.trim_start_matches("zk_").to_owned(), value.to_owned())).collect()
         };
         let admin = SocketAddr::new(address.ip(), admin_port.unwrap_or(ADMIN_PORT));
@@ -74,12 +75,11 @@ impl ServerView {
         config = config.filter(|_| is_own);
         let mut metrics = fields("monitor");
         if metrics.is_empty() {
-            metrics =
-                four_letter_word(endpoint, "mntr", TIMEOUT).map_or_else(|_| BTreeMap::new(), |it| pairs(&it, "\t"));
+            metrics = four_letter_word(endpoint, "mntr", TIMEOUT).map_or_else(|_| BTreeMap::new(), |it| pairs(&it));
         }
         ServerView {
             name: name.to_owned(),
-            srvr: pairs(srvr, ": "),
+            srvr,
             metrics,
             config,
             properties: fields("system_properties"),
@@ -89,13 +89,13 @@ impl ServerView {
 
     /// The release, like `3.9.5`.
     pub(super) fn version(&self) -> &str {
-        let version = self.srvr.get("Zookeeper version").map_or("", String::as_str);
+        let version = self.srvr.field("Zookeeper version").unwrap_or_default();
         version.split(['-', ',']).next().unwrap_or_default()
     }
 
     /// The role. `None` if the server does not serve clients.
     pub(super) fn mode(&self) -> Option<&str> {
-        self.srvr.get("Mode").map(String::as_str)
+        self.srvr.mode()
     }
 
     /// A metric that is a number. `None` if the server does not show it.
@@ -123,19 +123,12 @@ fn is_of_another(settings: &BTreeMap<String, String>, config: Option<&str>, key:
 
 /// The response to a command of the admin server. `None` if there is no such server or command.
 fn command_of(admin: SocketAddr, command: &str) -> Option<Value> {
-    let mut stream = TcpStream::connect_timeout(&admin, TIMEOUT).ok()?;
-    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
-    // Responses to HTTP/1.0 are not chunked, and end with the connection.
-    stream.write_all(format!("GET /commands/{command} HTTP/1.0\r\nHost: {admin}\r\n\r\n").as_bytes()).ok()?;
-    let mut response = Vec::new();
-    stream.take(RESPONSE_MAX).read_to_end(&mut response).ok()?;
-    let body = response.windows(4).position(|window| window == b"\r\n\r\n")? + 4;
-    let fields: Value = serde_json::from_slice(&response[body..]).ok()?;
+    let fields = Route::Direct(vec![admin])
+        .send(&format!("GET /commands/{command}"), &[("Host", &admin.to_string())], "", TIMEOUT)
+        .ok()?
+        .fields;
     fields["error"].is_null().then_some(fields)
 }
-
-/// Upper bound for a response of the admin server, in bytes.
-const RESPONSE_MAX: u64 = 16 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -18,6 +18,7 @@ use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::txnlog::segment;
 use corral_net::client::four_letter_word;
+use corral_net::srvr::Srvr;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -349,8 +350,7 @@ impl Ensemble {
     /// Returns `leader`, `follower` or `observer`, or `None` while the member does not serve.
     pub fn mode(&self, id: usize) -> Option<String> {
         self.members[id - 1].child.as_ref()?;
-        let answer = four_letter_word(self.address(id), "srvr", Duration::from_secs(2)).ok()?;
-        answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+        Srvr::query(self.address(id), Duration::from_secs(2)).ok()?.mode().map(str::to_owned)
     }
 
     pub fn await_serving(&self, id: usize) -> String {

@@ -9,6 +9,7 @@ use super::server_timings::{self, ServerTimings};
 use super::slow_writes::{self, SlowWrite};
 use corral_net::Endpoint;
 use corral_net::client::four_letter_word;
+use corral_net::srvr::Srvr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value};
 use std::collections::BTreeMap;
@@ -144,15 +145,14 @@ fn parse_stat(stat: &str, ticks_per_second: u64) -> Option<Duration> {
 
 /// Asks a server for its version, mode, settings and environment.
 pub(crate) fn identify(host: &Endpoint) -> Server {
-    let answer = four_letter_word(host, "srvr", TIMEOUT).unwrap_or_default();
-    let after = |head: &str| answer.lines().find_map(|line| line.strip_prefix(head)).map(|rest| rest.trim().to_owned());
+    let srvr = Srvr::query(host, TIMEOUT).unwrap_or_default();
     // Corral and Apache ZooKeeper begin this line with different names.
-    let version = answer.lines().next().filter(|line| line.contains("version")).map(|line| line.trim().to_owned());
+    let version = srvr.first_line().filter(|line| line.contains("version")).map(str::to_owned);
     let [envi, conf] = ["envi", "conf"].map(|word| four_letter_word(host, word, TIMEOUT).unwrap_or_default());
     Server {
         address: host.address.to_string(),
         version,
-        mode: after("Mode:"),
+        mode: srvr.mode().map(str::to_owned),
         settings: parse_settings(&conf),
         environment: Some(ServerEnvironment::parse(&envi)),
         refused_words: refused(["envi", "conf"], [&envi, &conf]),

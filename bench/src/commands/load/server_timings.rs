@@ -6,8 +6,8 @@
 //!
 //! **Invariant**: values that cannot be read are left out, never estimated.
 
-use crate::cli::table::Table;
 use corral_engine::histogram::{Histogram, Summary};
+use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

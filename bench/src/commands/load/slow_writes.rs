@@ -6,7 +6,7 @@
 //! **Not here**: the distribution of the same times ([`super::server_timings`]).
 
 use super::server_timings::STAGES;
-use crate::cli::table::Table;
+use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -3,10 +3,10 @@
 use super::world::Measured;
 use crate::cli::numbers::{grouped, rate};
 use crate::cli::output::SCHEMA;
-use crate::cli::table::Table;
 use crate::commands::disks::Load;
 use crate::commands::probe::{Link, ServiceTimes};
 use crate::statistics::tenths;
+use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 use std::time::Duration;

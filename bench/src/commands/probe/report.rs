@@ -8,12 +8,12 @@
 use super::figures::{self, Figures, Floor, Measured};
 use super::plan::{Cell, STATES, State, size_name};
 use super::service_times::ServiceTimes;
-use crate::cli::table::Table;
 use crate::host::Machine;
 use crate::statistics::omission::StalledTime;
 use corral_engine::disk::LogIo;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 

@@ -4,9 +4,9 @@
 
 use super::condition::{Condition, Metric};
 use super::subjects::{Line, Metrics, Subject};
-use crate::cli::table::printable;
 use crate::commands::disks::analysis::rule::MATERIAL;
 use crate::statistics::median;
+use corral_table::printable;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {

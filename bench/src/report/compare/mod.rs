@@ -20,11 +20,11 @@ mod workloads;
 
 use crate::cli::numbers::grouped;
 use crate::cli::output::{cannot_write, create, overwrite, print, print_stderr};
-use crate::cli::table::Table;
 use crate::report::saved::Saved;
 use crate::statistics::change::Change;
 use crate::statistics::median;
 use condition::{Condition, Metric};
+use corral_table::Table;
 use fitness::Fit;
 use gate::{Gate, Verdict, percent};
 use std::collections::BTreeMap;

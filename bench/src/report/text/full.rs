@@ -3,7 +3,6 @@
 //! **Not here**: what the report says ([`crate::report::model`]); the default output ([`super::summary`]).
 
 use crate::cli::numbers::{cell, counted, grouped};
-use crate::cli::table;
 use crate::commands::disks::analysis::figures::{Figures, NO_ROLLOVER};
 use crate::commands::disks::analysis::modes;
 use crate::commands::disks::analysis::names::letter;
@@ -67,8 +66,8 @@ impl DisksModel<'_> {
         self.warnings.iter().for_each(|warning| line("WARNING", format_args!("{warning}")));
     }
 
-    fn results(&self) -> table::Table {
-        let mut text = table::Table::new();
+    fn results(&self) -> corral_table::Table {
+        let mut text = corral_table::Table::new();
         for table in self.report.tables.iter().filter(|table| !table.rows.is_empty()) {
             text.blank_row();
             text.row(
@@ -107,8 +106,8 @@ impl DisksModel<'_> {
     }
 
     /// How far the high percentiles can be trusted: their intervals, and the stalls that they are based on.
-    fn tails(&self) -> table::Table {
-        let mut text = table::Table::new();
+    fn tails(&self) -> corral_table::Table {
+        let mut text = corral_table::Table::new();
         let is_known = |row: &Row| row.figures.p99_interval_us.is_some();
         for table in self.report.tables.iter().filter(|table| table.rows.iter().any(is_known)) {
             text.blank_row();

@@ -5,8 +5,8 @@ mod summary;
 
 use super::model::DisksModel;
 use crate::cli::numbers::time;
-use crate::cli::table::printable;
 use crate::commands::disks::DisksReport;
+use corral_table::printable;
 use std::path::Path;
 use summary::{LABEL, LINES_MAX};
 

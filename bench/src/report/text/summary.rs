@@ -7,12 +7,12 @@
 
 use super::full::{CORRECTED, DOUBTFUL, head, latencies};
 use crate::cli::numbers::{counted, grouped};
-use crate::cli::table::{self, elided, printable};
 use crate::commands::disks::analysis::names::letter;
 use crate::commands::disks::plan::once;
 use crate::commands::disks::{Row, Table};
 use crate::report::model::Conclusion;
 use crate::report::model::DisksModel;
+use corral_table::{elided, printable};
 use std::path::PathBuf;
 
 pub(super) const LINES_MAX: usize = 30;
@@ -65,7 +65,7 @@ impl DisksModel<'_> {
         let (names, rows) = (self.report.names(), || shown.iter().flat_map(|(_, rows)| rows));
         let has_letters = rows().any(|row| names.plain(row.cell).chars().count() > NAME_MAX)
             && rows().any(|row| names.plain(row.cell) != names.lettered(row.cell));
-        let mut text = table::Table::new();
+        let mut text = corral_table::Table::new();
         for (table, rows) in &shown {
             let has_ratios = table.winner.is_some() && table.rows.len() > 1;
             let ratio = if has_ratios { "vs best (95% CI)" } else { "" };

@@ -15,19 +15,29 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The crates, lowest layer first, each with the workspace crates that it may use.
-pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 10] = [
+pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
+    ("tools/table", &[]),
     ("net/proto", &[]),
     ("engine", &["corral-proto"]),
     ("net", &["corral-proto"]),
     ("tools/testkit", &["corral-proto", "corral-engine", "corral-net"]),
     ("server/zab", &["corral-proto", "corral-engine"]),
     ("server", &["corral-proto", "corral-engine", "corral-net", "corral-zab"]),
-    ("bench", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
-    ("tools/lab", &["corral-proto", "corral-engine", "corral-zab"]),
+    ("bench", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
+    ("tools/lab", &["corral-table", "corral-proto", "corral-engine", "corral-zab"]),
     ("tools/sim", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
     (
         "tools",
-        &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server", "corral-lab", "corral-sim"],
+        &[
+            "corral-table",
+            "corral-proto",
+            "corral-engine",
+            "corral-net",
+            "corral-zab",
+            "corral-server",
+            "corral-lab",
+            "corral-sim",
+        ],
     ),
 ];
 

@@ -6,7 +6,6 @@
 //! **Invariants**: no I/O. Scripts rely on the names in the JSON.
 
 use crate::cli::numbers::{cell, time};
-use crate::cli::table::{Table, printable};
 use crate::commands::disks::analysis::directory::DirReport;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::plan::{Load, Scene};
@@ -15,6 +14,7 @@ use crate::commands::probe::figures::Floor;
 use crate::host::Machine;
 use crate::host::origin::Origin;
 use crate::statistics::{Candidate, median, rank, tenths};
+use corral_table::{Table, printable};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;

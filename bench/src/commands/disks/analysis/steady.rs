@@ -10,13 +10,13 @@
 //! **Not here**: change-point detection ([`crate::statistics::change_points`]); measuring ([`crate::commands::disks::run::visit`]).
 
 use crate::cli::numbers::grouped;
-use crate::cli::table::Table;
 use crate::commands::disks::plan::{Load, Scene};
 use crate::commands::load::report::{LongStall, Moment, Outcome};
 use crate::host::origin::{Origin, Record};
 use crate::statistics::change_points::{SIDE_MIN, change_points};
 use crate::statistics::trends::{Throughput, collapses, drift, slowest};
 use crate::statistics::{median, tenths};
+use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

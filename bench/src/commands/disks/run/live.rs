@@ -10,7 +10,6 @@
 
 use crate::cli::numbers::{cell, counted, grouped};
 use crate::cli::output::print_stderr;
-use crate::cli::table;
 use crate::commands::disks::analysis::ranking::{CellReport, Table};
 use crate::commands::load::progress::Progress;
 use indicatif::{HumanDuration, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
@@ -124,7 +123,7 @@ fn interim_result(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> S
 
 /// The table as lines, the fastest cell first.
 fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Vec<String> {
-    let mut text = table::Table::new().align_left(&[0, 4]);
+    let mut text = corral_table::Table::new().align_left(&[0, 4]);
     text.row(&table.title(), ["p50 us", "p99 us", "writes/s", "vs best (95% CI)"]);
     for row in table.rows.iter().take(ROWS_MAX) {
         let it = &row.figures;

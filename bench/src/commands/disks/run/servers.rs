@@ -14,6 +14,7 @@ use crate::commands::load;
 use crate::commands::load::report::Outcome;
 use crate::host::idle::Disks;
 use corral_net::client::four_letter_word;
+use corral_net::srvr::Srvr;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -199,8 +200,7 @@ fn refused_setting(host: SocketAddr, cell: &Cell) -> Option<String> {
 
 /// `leader`, `follower` or `standalone`; `None` while the server does not serve.
 fn mode_of(host: SocketAddr) -> Option<String> {
-    let answer = four_letter_word(host, "srvr", Duration::from_secs(2)).ok()?;
-    answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+    Srvr::query(host, Duration::from_secs(2)).ok()?.mode().map(str::to_owned)
 }
 
 /// Finds a loopback network that no other server uses, so that all can use the same ports. Returns the address of each

@@ -2,11 +2,11 @@
 //!
 //! **Not here**: telling stalls apart ([`crate::commands::load::stalls`]), and finding their origin ([`crate::host::origin`]).
 
-use crate::cli::table::Table;
 use crate::commands::load::slow_writes::SlowWrite;
 use crate::commands::load::stalls::Stall;
 use crate::host::origin::{Counts, Origin, Record};
 use crate::statistics::tenths;
+use corral_table::Table;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -4,9 +4,9 @@ use super::latency::Latency;
 use super::long_stalls;
 use super::{Errors, LoadReport};
 use crate::cli::numbers::{cell, counted, grouped, rate};
-use crate::cli::table::Table;
 use crate::commands::load::measure::Kinds;
 use crate::commands::load::slow_writes;
+use corral_table::Table;
 use std::fmt::Write;
 
 /// Parts of the names of metrics that say nothing about the load beside a server's histograms. Only the JSON has them then.

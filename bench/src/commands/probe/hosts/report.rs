@@ -6,11 +6,11 @@ use super::link::Link;
 use super::round_trips::{ITEMS, Item, SIZES};
 use crate::cli::numbers::{cell, grouped};
 use crate::cli::output::SCHEMA;
-use crate::cli::table::Table;
 use crate::commands::probe::plan::size_name;
 use crate::host::finding::Finding;
 use crate::host::{Machine, MessageFacts};
 use crate::statistics::latencies::Latencies;
+use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 

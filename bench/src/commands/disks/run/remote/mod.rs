@@ -19,7 +19,6 @@ pub(crate) use agent::run as run_agent;
 
 use super::member::Seat;
 use crate::cli::output::print_stderr;
-use crate::cli::table::printable;
 use crate::commands::disks::analysis::directory::DirReport;
 use crate::commands::disks::analysis::hosts::{HostReport, MemberSample, of_quorum};
 use crate::commands::disks::analysis::ranking::CellReport;
@@ -29,6 +28,7 @@ use crate::commands::disks::plan::{Cell, Plan, Scene, Server, once};
 use crate::commands::load::report::Outcome;
 use crate::host::origin::Record;
 use agent::{Action, Facts, Request, reach};
+use corral_table::printable;
 use jiff::Timestamp;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use ssh::Link;

@@ -8,6 +8,7 @@
 
 use crate::chunk::{CacheLines, Chunk};
 use std::collections::BTreeSet;
+use std::ops::{Index, IndexMut};
 
 /// Ends a free list.
 const END: u32 = u32::MAX;
@@ -26,8 +27,9 @@ struct Part<T> {
     used: u32,
 }
 
+/// The slab.
 #[derive(Debug)]
-pub(super) struct Slots<T> {
+pub struct Slots<T> {
     parts: Vec<Part<T>>,
     with_room: BTreeSet<usize>,
     /// An empty chunk that is kept, so that a value that comes and goes does not map and unmap one each time.
@@ -41,29 +43,36 @@ impl<T> Default for Slots<T> {
     }
 }
 
-impl<T: Copy> Slots<T> {
+impl<T> Slots<T> {
     /// The size of one slot in bytes.
-    pub(super) const SLOT_BYTES: usize = size_of::<Slot<T>>();
+    pub const SLOT_BYTES: usize = size_of::<Slot<T>>();
     const PER_CHUNK: usize = Chunk::<Slot<T>>::CAPACITY;
 
     /// The number of values.
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.len
     }
 
+    /// Returns true if there are no values.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
     /// All indices in use are below this one.
-    pub(super) fn end(&self) -> usize {
+    pub fn end(&self) -> usize {
         self.parts.last().map_or(0, |last| (self.parts.len() - 1) * Self::PER_CHUNK + last.slots.len())
     }
 
-    pub(super) fn get(&self, index: u32) -> Option<&T> {
+    /// The value at `index`, if that is in use.
+    pub fn get(&self, index: u32) -> Option<&T> {
         match self.parts.get(index as usize / Self::PER_CHUNK)?.slots.get(index as usize % Self::PER_CHUNK)? {
             Slot::Used(value) => Some(value),
             Slot::Free { .. } => None,
         }
     }
 
-    pub(super) fn get_mut(&mut self, index: u32) -> Option<&mut T> {
+    /// The value at `index`, if that is in use.
+    pub fn get_mut(&mut self, index: u32) -> Option<&mut T> {
         match self.parts.get_mut(index as usize / Self::PER_CHUNK)?.slots.get_mut(index as usize % Self::PER_CHUNK)? {
             Slot::Used(value) => Some(value),
             Slot::Free { .. } => None,
@@ -71,7 +80,10 @@ impl<T: Copy> Slots<T> {
     }
 
     /// Prefetches a slot, if there is one with this index.
-    pub(super) fn prefetch(&self, index: u32, lines: &mut CacheLines) {
+    pub(crate) fn prefetch(&self, index: u32, lines: &mut CacheLines)
+    where
+        T: Copy,
+    {
         let part = self.parts.get(index as usize / Self::PER_CHUNK);
         part.and_then(|part| part.slots.get(index as usize % Self::PER_CHUNK))
             .into_iter()
@@ -79,7 +91,7 @@ impl<T: Copy> Slots<T> {
     }
 
     /// Inserts the value that `make` returns for its index, and returns that index. It is below `u32::MAX`.
-    pub(super) fn insert(&mut self, make: impl FnOnce(u32) -> T) -> u32 {
+    pub fn insert(&mut self, make: impl FnOnce(u32) -> T) -> u32 {
         let number = self.with_room.first().copied().unwrap_or(self.parts.len());
         if number == self.parts.len() {
             self.parts.push(Part { slots: Chunk::small(), free: END, used: 0 });
@@ -91,7 +103,7 @@ impl<T: Copy> Slots<T> {
         }
         if part.free == END {
             part.free = part.slots.len() as u32;
-            part.slots.grow(1, Slot::Free { next: END });
+            part.slots.push(Slot::Free { next: END });
         }
         let at = part.free as usize;
         let index = number * Self::PER_CHUNK + at;
@@ -107,7 +119,7 @@ impl<T: Copy> Slots<T> {
     }
 
     /// Removes the value at `index`, which must be in use.
-    pub(super) fn remove(&mut self, index: u32) -> T {
+    pub fn remove(&mut self, index: u32) -> T {
         let (number, at) = (index as usize / Self::PER_CHUNK, index as usize % Self::PER_CHUNK);
         let part = &mut self.parts[number];
         let Slot::Used(value) = std::mem::replace(&mut part.slots[at], Slot::Free { next: part.free }) else {
@@ -126,6 +138,20 @@ impl<T: Copy> Slots<T> {
             }
         }
         value
+    }
+}
+
+impl<T> Index<u32> for Slots<T> {
+    type Output = T;
+
+    fn index(&self, index: u32) -> &T {
+        self.get(index).expect("the index is in use")
+    }
+}
+
+impl<T> IndexMut<u32> for Slots<T> {
+    fn index_mut(&mut self, index: u32) -> &mut T {
+        self.get_mut(index).expect("the index is in use")
     }
 }
 
@@ -162,6 +188,14 @@ mod tests {
             used.sort_unstable();
             assert_eq!((&found, slots.len()), (&used, target));
         }
+    }
+
+    #[test]
+    fn values_in_every_chunk_are_dropped_with_the_slab() {
+        let (counted, mut slots) = (std::rc::Rc::new(()), Slots::default());
+        (0..3 * PER_CHUNK).for_each(|_| _ = slots.insert(|_| (counted.clone(), [0u64; 2000])));
+        drop(slots);
+        assert_eq!(std::rc::Rc::strong_count(&counted), 1);
     }
 
     #[test]

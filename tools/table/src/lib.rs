@@ -3,48 +3,60 @@
 //! **Invariants**: cells never touch, and no line ends with a space. A row is one line: control characters, which a path or a
 //! server's reply may contain, are escaped.
 //!
-//! **Not here**: formatting numbers ([`super::numbers`]); the tables of HTML reports.
+//! **Not here**: formatting numbers; the tables of HTML reports.
 
 use std::fmt;
 
 /// A table. By default, the first column is aligned left and the others right.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Table {
+#[derive(Clone, Debug)]
+pub struct Table {
     rows: Vec<Vec<String>>,
     left: Vec<usize>,
     min_widths: Vec<usize>,
     gap: usize,
 }
 
+impl Default for Table {
+    fn default() -> Table {
+        Table { rows: Vec::new(), left: vec![0], min_widths: Vec::new(), gap: 2 }
+    }
+}
+
 impl Table {
     /// A table without rows. A header is an ordinary row, so a table can have several sections with aligned columns.
-    pub(crate) fn new() -> Table {
-        Table { left: vec![0], gap: 2, ..Table::default() }
+    pub fn new() -> Table {
+        Table::default()
+    }
+
+    /// A table of text, in which all columns are aligned left.
+    pub fn of_text(rows: &[impl AsRef<[String]>]) -> Table {
+        let rows = Vec::from_iter(rows.iter().map(|row| Vec::from_iter(row.as_ref().iter().map(|it| printable(it)))));
+        Table { left: (0..rows.iter().map(Vec::len).max().unwrap_or(0)).collect(), rows, ..Table::new() }
     }
 
     /// Aligns exactly these columns left. The first one is 0.
-    pub(crate) fn align_left(self, columns: &[usize]) -> Table {
+    pub fn align_left(self, columns: &[usize]) -> Table {
         Table { left: columns.to_vec(), ..self }
     }
 
     /// Sets the minimum widths of the first columns, and separates the columns by only one space.
-    pub(crate) fn min_widths(self, widths: &[usize]) -> Table {
+    pub fn min_widths(self, widths: &[usize]) -> Table {
         Table { min_widths: widths.to_vec(), gap: 1, ..self }
     }
 
     /// Adds a row: its first cell, and the others. Rows may differ in length.
-    pub(crate) fn row(&mut self, first: &str, others: impl IntoIterator<Item = impl AsRef<str>>) {
+    pub fn row(&mut self, first: &str, others: impl IntoIterator<Item = impl AsRef<str>>) {
         let others = others.into_iter().map(|cell| printable(cell.as_ref()));
         self.rows.push([printable(first)].into_iter().chain(others).collect());
     }
 
     /// Adds an empty line.
-    pub(crate) fn blank_row(&mut self) {
+    pub fn blank_row(&mut self) {
         self.rows.push(Vec::new());
     }
 
     /// Shortens the first column so that the lines have at most `width` characters, if the other columns allow that.
-    pub(crate) fn fit(&mut self, width: usize) {
+    pub fn fit(&mut self, width: usize) {
         let others: usize = self.widths().iter().skip(1).map(|width| width + self.gap).sum();
         let available = width.saturating_sub(others);
         self.rows.iter_mut().filter_map(|row| row.first_mut()).for_each(|cell| *cell = elided(cell, available));
@@ -76,13 +88,13 @@ impl fmt::Display for Table {
 }
 
 /// The text with its control characters escaped.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     text.chars().map(|it| if it.is_control() { it.escape_default().to_string() } else { it.to_string() }).collect()
 }
 
 /// Replaces the middle of a text that is longer than `width`. Paths and settings differ mostly at their ends, so more of the end
 /// is kept.
-pub(crate) fn elided(text: &str, width: usize) -> String {
+pub fn elided(text: &str, width: usize) -> String {
     const DOTS: &str = "...";
     let (length, kept) = (text.chars().count(), width.saturating_sub(DOTS.len()));
     if length <= width.max(DOTS.len()) {

@@ -1,0 +1,115 @@
+//! The HTTP client for the admin servers of Corral and ZooKeeper.
+//!
+//! Corral's admin server listens only on localhost by default, so the connection can go through a command, like ssh's
+//! `ProxyCommand`.
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use serde_json::Value;
+use std::io::{ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{ChildStdout, Command, Stdio};
+use std::time::Duration;
+
+/// Timeout for a connection.
+const CONNECT: Duration = Duration::from_secs(10);
+/// Upper bound for a response, in bytes.
+const RESPONSE_MAX: u64 = 16 << 20;
+
+/// How an admin server is reached.
+#[derive(Clone, Debug)]
+pub(crate) enum Route {
+    /// At one of these addresses.
+    Direct(Vec<SocketAddr>),
+    /// Over the standard input and output of this command for `sh -c`.
+    Command(String),
+}
+
+/// The response to a command.
+pub(crate) struct Response {
+    pub(crate) status_line: String,
+    /// Null if the body is not JSON.
+    pub(crate) fields: Value,
+}
+
+impl Route {
+    /// Sends one request. `target` is its method and its path.
+    pub(crate) fn send(
+        &self,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: &str,
+        timeout: Duration,
+    ) -> Result<Response, String> {
+        let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        // Responses to HTTP/1.0 are not chunked, and end with the connection.
+        let request = format!("{target} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len());
+        let response = match self {
+            Route::Direct(addresses) => over_tcp(addresses, &request, timeout)?,
+            Route::Command(command) => over_command(command, &request, timeout)?,
+        };
+        let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
+        let status_line = head.lines().next().unwrap_or("no answer").to_owned();
+        Ok(Response { status_line, fields: serde_json::from_str(body).unwrap_or_default() })
+    }
+}
+
+fn over_tcp(addresses: &[SocketAddr], request: &str, timeout: Duration) -> Result<String, String> {
+    let mut last = "it has no address".to_owned();
+    for address in addresses {
+        let exchanged = TcpStream::connect_timeout(address, CONNECT).and_then(|mut stream| {
+            stream.set_read_timeout(Some(timeout))?;
+            stream.write_all(request.as_bytes())?;
+            read(stream)
+        });
+        match exchanged {
+            Ok(response) => return Ok(response),
+            Err(error) => last = format!("{address}: {error}"),
+        }
+    }
+    Err(last)
+}
+
+fn over_command(command: &str, request: &str, timeout: Duration) -> Result<String, String> {
+    let exchange = || {
+        let mut child =
+            Command::new("sh").arg("-c").arg(command).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut input = child.stdin.take().expect("it is a pipe");
+        let output = child.stdout.take().expect("it is a pipe");
+        // The input stays open until the response is complete: its end would say that nobody waits any more.
+        let response = input.write_all(request.as_bytes()).and_then(|()| read(TimeoutReader { output, timeout }));
+        drop(input);
+        if response.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
+            child.kill()?;
+        }
+        let status = child.wait()?;
+        match response {
+            Ok(response) if response.is_empty() => {
+                Err(std::io::Error::other(format!("the proxy command ended with {status}")))
+            }
+            other => other,
+        }
+    };
+    exchange().map_err(|error| error.to_string())
+}
+
+/// The output of a command that may wait for ever, for example for a password.
+struct TimeoutReader {
+    output: ChildStdout,
+    timeout: Duration,
+}
+
+impl Read for TimeoutReader {
+    fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
+        let timeout = Timespec::try_from(self.timeout).unwrap_or_default();
+        match poll(&mut [PollFd::new(&self.output, PollFlags::IN)], Some(&timeout))? {
+            0 => Err(std::io::Error::new(ErrorKind::TimedOut, format!("timed out after {:?}", self.timeout))),
+            _ => self.output.read(out),
+        }
+    }
+}
+
+fn read(from: impl Read) -> std::io::Result<String> {
+    let mut response = Vec::new();
+    from.take(RESPONSE_MAX).read_to_end(&mut response)?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
+}
