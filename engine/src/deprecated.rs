@@ -4,14 +4,28 @@ use crate::disk::Disk;
 use crate::disk::files::Files;
 use crate::error::StorageError;
 use crate::history::epochs::{Epochs, Promised};
+use crate::history::high_water_mark::HighWaterMark;
 use crate::history::{DataLayout, History, SnapshotDir};
 use crate::txnlog::format::Position;
 use crate::txnlog::live_reader::LiveLogReader;
 use crate::txnlog::{GroupCommit, Log};
+use corral_proto::Zxid;
 use std::path::Path;
 use std::time::Duration;
 
 impl History {
+    /// The former name of [`History::high_water_mark`].
+    #[deprecated(note = "renamed to `high_water_mark`")]
+    pub fn known_end(&self, logged: Zxid) -> HighWaterMark {
+        self.high_water_mark(logged)
+    }
+
+    /// The former name of [`History::record_high_water_mark`].
+    #[deprecated(note = "renamed to `record_high_water_mark`")]
+    pub fn note_end(&self, logged: Zxid) -> Result<(), StorageError> {
+        self.record_high_water_mark(logged)
+    }
+
     /// The former name of [`History::layout`].
     #[deprecated(note = "renamed to `layout`")]
     pub fn places(&self) -> &DataLayout {
@@ -28,6 +42,12 @@ impl Epochs {
 }
 
 impl SnapshotDir {
+    /// The former name of [`SnapshotDir::store_high_water_mark`].
+    #[deprecated(note = "renamed to `store_high_water_mark`")]
+    pub fn write_note(&self, files: &dyn Files, mark: HighWaterMark) -> Result<(), StorageError> {
+        self.store_high_water_mark(files, mark)
+    }
+
     /// The former name of [`SnapshotDir::monitor`].
     #[deprecated(note = "renamed to `monitor`")]
     pub fn look(&mut self, files: &dyn Files) -> bool {
@@ -44,6 +64,12 @@ impl LiveLogReader {
 }
 
 impl<D: Disk> Log<D> {
+    /// The former name of [`Log::free_bytes`].
+    #[deprecated(note = "renamed to `free_bytes`")]
+    pub fn room(&self) -> u64 {
+        self.free_bytes()
+    }
+
     /// Does nothing, and returns false.
     #[deprecated(note = "the log does not react to CPU steal; set a group commit delay instead")]
     pub fn hear_stolen(&mut self, _stolen: f64) -> bool {

@@ -8,9 +8,12 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The former name of [`Corruption`].
+pub use Corruption as Damage;
+
 /// A place in a file that does not hold what was written there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
+pub struct Corruption {
     /// The damaged file.
     pub file: PathBuf,
     /// Byte offset of the damage in the file.
@@ -19,20 +22,20 @@ pub struct Damage {
     pub why: String,
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} is corrupt at offset {}: {}", self.file.display(), self.offset, self.why)
     }
 }
 
-impl From<Damage> for StorageError {
-    fn from(Damage { file, offset, why }: Damage) -> StorageError {
+impl From<Corruption> for StorageError {
+    fn from(Corruption { file, offset, why }: Corruption) -> StorageError {
         StorageError::Corrupt { file, offset, why }
     }
 }
 
 /// What else can be done about a damaged file.
-fn way_out(file: &Path) -> &'static str {
+fn corruption_remedy(file: &Path) -> &'static str {
     let is_log = file.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-"));
     if is_log { ", salvage the readable transactions with `corral-tool log repair`" } else { "" }
 }
@@ -78,7 +81,7 @@ pub enum StorageError {
         "{} is corrupt at offset {offset}: {why}; nothing was changed. Restore the directory from a backup{}, or move \
          it away to start empty",
         file.display(),
-        way_out(file)
+        corruption_remedy(file)
     )]
     Corrupt {
         /// The damaged file.

@@ -28,5 +28,8 @@ pub mod snapshot;
 
 pub mod history;
 
-pub use error::{Damage, StorageError};
+pub use error::{Corruption, StorageError};
 pub use tree::Tree;
+
+/// The former name of [`Corruption`].
+pub use error::Corruption as Damage;

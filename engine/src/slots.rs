@@ -3,7 +3,7 @@
 //! Values have stable 32-bit indices. A new value goes into the lowest chunk with a free slot, so the higher chunks empty out
 //! when the slab shrinks, and an empty chunk is unmapped.
 //!
-//! **Invariants**: `with_room` has exactly the chunks that are not full; the last chunk is not empty; the same operations give the
+//! **Invariants**: `vacant` has exactly the chunks that are not full; the last chunk is not empty; the same operations give the
 //! same indices.
 
 use crate::chunk::{CacheLines, Chunk};
@@ -31,7 +31,7 @@ struct Part<T> {
 #[derive(Debug)]
 pub struct Slots<T> {
     parts: Vec<Part<T>>,
-    with_room: BTreeSet<usize>,
+    vacant: BTreeSet<usize>,
     /// An empty chunk that is kept, so that a value that comes and goes does not map and unmap one each time.
     spare: Option<Chunk<Slot<T>>>,
     len: usize,
@@ -39,7 +39,7 @@ pub struct Slots<T> {
 
 impl<T> Default for Slots<T> {
     fn default() -> Slots<T> {
-        Slots { parts: Vec::new(), with_room: BTreeSet::new(), spare: None, len: 0 }
+        Slots { parts: Vec::new(), vacant: BTreeSet::new(), spare: None, len: 0 }
     }
 }
 
@@ -92,10 +92,10 @@ impl<T> Slots<T> {
 
     /// Inserts the value that `make` returns for its index, and returns that index. It is below `u32::MAX`.
     pub fn insert(&mut self, make: impl FnOnce(u32) -> T) -> u32 {
-        let number = self.with_room.first().copied().unwrap_or(self.parts.len());
+        let number = self.vacant.first().copied().unwrap_or(self.parts.len());
         if number == self.parts.len() {
             self.parts.push(Part { slots: Chunk::small(), free: END, used: 0 });
-            self.with_room.insert(number);
+            self.vacant.insert(number);
         }
         let part = &mut self.parts[number];
         if part.used == 0 && number > 0 {
@@ -113,7 +113,7 @@ impl<T> Slots<T> {
         };
         (part.free, part.used, self.len) = (next, part.used + 1, self.len + 1);
         if part.used as usize == Self::PER_CHUNK {
-            self.with_room.remove(&number);
+            self.vacant.remove(&number);
         }
         index as u32
     }
@@ -126,7 +126,7 @@ impl<T> Slots<T> {
             panic!("a value is removed once")
         };
         if part.used as usize == Self::PER_CHUNK {
-            self.with_room.insert(number);
+            self.vacant.insert(number);
         }
         (part.free, part.used, self.len) = (at as u32, part.used - 1, self.len - 1);
         if part.used == 0 {
@@ -134,7 +134,7 @@ impl<T> Slots<T> {
             empty.truncate(0);
             (part.free, self.spare) = (END, (number > 0).then_some(empty));
             while self.parts.pop_if(|last| last.used == 0).is_some() {
-                self.with_room.remove(&self.parts.len());
+                self.vacant.remove(&self.parts.len());
             }
         }
         value

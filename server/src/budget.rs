@@ -210,7 +210,7 @@ impl LargeRequests {
     }
 
     /// Returns true if a request of this size may be accepted.
-    pub fn has_room(&self, bytes: usize) -> bool {
+    pub fn has_capacity(&self, bytes: usize) -> bool {
         bytes <= self.threshold || self.held.load(Ordering::Relaxed) + bytes <= self.max
     }
 
@@ -263,12 +263,12 @@ mod tests {
     fn only_large_requests_are_counted_and_all_cores_share_the_count() {
         let (one, other) = (LargeRequests::new(10, 30), LargeRequests::none());
         one.hold(10);
-        assert!(one.has_room(30) && !one.has_room(31));
+        assert!(one.has_capacity(30) && !one.has_capacity(31));
         one.clone().hold(20);
-        assert!(one.has_room(10) && !one.has_room(11));
+        assert!(one.has_capacity(10) && !one.has_capacity(11));
         one.release(10);
         one.release(20);
-        assert!(one.has_room(30) && other.has_room(usize::MAX));
+        assert!(one.has_capacity(30) && other.has_capacity(usize::MAX));
     }
 
     #[test]

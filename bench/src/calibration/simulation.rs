@@ -6,9 +6,9 @@
 use super::disk::{Disk, Model, Spec, log_normal};
 use crate::commands::disks::analysis::figures::Round;
 use crate::commands::disks::run::comparison::Comparison;
-use crate::commands::disks::run::sites::Sites;
+use crate::commands::disks::run::measurement::Measurement;
+use crate::commands::disks::run::target_dirs::TargetDirs;
 use crate::commands::disks::run::testbed::Testbed;
-use crate::commands::disks::run::visit::Measurement;
 use crate::commands::disks::{DisksOptions, DisksReport, Load, Plan};
 use crate::host::Machine;
 
@@ -49,7 +49,8 @@ impl Simulation {
         let mut disks: Vec<Disk> = self.specs.iter().map(|spec| Disk::new(*spec, random.random())).collect();
         let mut visits_left: Vec<i32> = disks.iter().map(|_| random.random_range(4..10)).collect();
         let (noise_seed, stop, mut latencies) = (random.random::<u64>(), AtomicBool::new(false), Recorder::default());
-        let mut comparison = Comparison::new(&self.options, &self.plan, Testbed::Local(Sites::default()), seed, &stop);
+        let mut comparison =
+            Comparison::new(&self.options, &self.plan, Testbed::Local(TargetDirs::default()), seed, &stop);
         comparison.run(None, |_| (), &mut |subject, round, _, _, results| {
             let (disk, left) = (&mut disks[subject.index], &mut visits_left[subject.index]);
             *left -= 1;
@@ -139,7 +140,7 @@ fn a_failed_measurement_is_repeated_and_erases_no_round() {
 fn an_interrupted_pass_counts_for_no_cell() {
     let Simulation { options, plan, .. } = Simulation::new("/a /b --load 1x1", &[], false);
     let (stop, mut visits) = (AtomicBool::new(false), 0);
-    let mut comparison = Comparison::new(&options, &plan, Testbed::Local(Sites::default()), 1, &stop);
+    let mut comparison = Comparison::new(&options, &plan, Testbed::Local(TargetDirs::default()), 1, &stop);
     comparison.run(None, |_| (), &mut |_, _, _, _, results| {
         visits += 1;
         stop.store(visits == 6, std::sync::atomic::Ordering::Relaxed);

@@ -16,19 +16,19 @@ use serde::{Deserialize, Serialize};
 /// The facts. Other versions may have more or fewer of them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct MessageFacts {
+pub(crate) struct NetworkInfo {
     name: String,
     cpu: Cpu,
     cgroup: Cgroup,
     network: Vec<NetworkCard>,
 }
 
-impl MessageFacts {
+impl NetworkInfo {
     /// Those of this host.
-    pub(crate) fn inspect() -> MessageFacts {
+    pub(crate) fn inspect() -> NetworkInfo {
         let Host { cpu, cgroup, network, .. } = Host::inspect();
         let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        MessageFacts { name, cpu, cgroup, network }
+        NetworkInfo { name, cpu, cgroup, network }
     }
 
     /// The name of the host.
@@ -64,22 +64,22 @@ mod tests {
             idle_states: vec![state("C1", 2), state("C6", 133)],
             ..Cpu::default()
         };
-        let mut facts = MessageFacts { cpu, network: vec![card("eth0", 50)], ..MessageFacts::default() };
-        let ids = |facts: &MessageFacts| facts.findings().into_iter().map(|finding| finding.id).collect::<Vec<_>>();
+        let mut facts = NetworkInfo { cpu, network: vec![card("eth0", 50)], ..NetworkInfo::default() };
+        let ids = |facts: &NetworkInfo| facts.findings().into_iter().map(|finding| finding.id).collect::<Vec<_>>();
         assert_eq!(ids(&facts), ["deep-sleep", "network-delay", "slow-frequency"]);
         facts.network.push(card("eth1\u{1b}[2J", 500));
         facts.cgroup.cpu_cores = Some(0.5);
         assert_eq!(ids(&facts)[..2], ["cpu-quota", "network-delay"]);
         assert!(facts.findings()[1].what.starts_with("eth1?[2J "), "{:?}", facts.findings());
-        assert!(MessageFacts::default().findings().is_empty());
+        assert!(NetworkInfo::default().findings().is_empty());
     }
 
     #[test]
     fn other_versions_may_know_more_or_less() {
-        let facts: MessageFacts = serde_json::from_str(r#"{"name": "a", "new": 1, "cpu": {"smt": true}}"#).unwrap();
+        let facts: NetworkInfo = serde_json::from_str(r#"{"name": "a", "new": 1, "cpu": {"smt": true}}"#).unwrap();
         assert_eq!((facts.name().as_str(), facts.cpu.smt), ("a", Some(true)));
-        let own = MessageFacts::inspect();
+        let own = NetworkInfo::inspect();
         let text = serde_json::to_string(&own).unwrap();
-        assert_eq!(serde_json::from_str::<MessageFacts>(&text).unwrap(), own);
+        assert_eq!(serde_json::from_str::<NetworkInfo>(&text).unwrap(), own);
     }
 }

@@ -43,7 +43,7 @@ mod system;
 pub(crate) mod volume;
 pub(crate) mod zfs;
 
-pub(crate) use messages::MessageFacts;
+pub(crate) use messages::NetworkInfo;
 
 use cgroup::Cgroup;
 use cpu::Cpu;

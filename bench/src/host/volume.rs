@@ -1,7 +1,7 @@
 //! Keeps a command from filling a volume, and warns if a live server uses the same one.
 //!
 //! A third of the space that is free at the start is the *reserve*. If no server is found, the reserve is [`RESERVE_MAX`] at
-//! most; it still protects servers that this process cannot see. A command that knows its size calls [`check_room`] before it
+//! most; it still protects servers that this process cannot see. A command that knows its size calls [`check_free_space`] before it
 //! writes. All others run under a [`VolumeGuard`], which stops them as an interrupt does.
 //!
 //! **Invariant**: the guard stops a run one allocation before the reserve, if no allocation exceeds [`Volume::step_bytes`].
@@ -116,7 +116,7 @@ fn inspect(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Vec<Volume> {
 }
 
 /// For a command that writes `bytes` to each of `dirs` and no more. Warns of live servers, and fails if a volume is too full.
-pub(crate) fn check_room(dirs: &[PathBuf], bytes: u64) -> Result<(), String> {
+pub(crate) fn check_free_space(dirs: &[PathBuf], bytes: u64) -> Result<(), String> {
     inspect(dirs).iter().try_for_each(|volume| {
         let sharing = dirs.iter().filter(|dir| dir.metadata().is_ok_and(|it| it.dev() == volume.device));
         volume.admit(bytes.saturating_mul(sharing.count() as u64))

@@ -42,9 +42,9 @@ pub mod durability;
 pub mod files;
 pub mod filesystem;
 pub mod in_place;
+pub(crate) mod metadata_file;
 #[cfg(feature = "simulated-disk")]
 pub mod metered;
-pub(crate) mod note;
 pub mod opened_dir;
 pub mod pace;
 pub mod pwrite;

@@ -181,7 +181,7 @@ impl Ring {
         self.arm_poll(epoll);
         // [`Disk::completions`] may have found some after the caller took the last ones.
         let timespec = Timespec::from(if self.events.is_empty() { timeout } else { Duration::ZERO });
-        self.note_begun();
+        self.record_start();
         match self.ring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&timespec)) {
             Ok(_) => {}
             Err(error)
@@ -216,7 +216,7 @@ impl Ring {
     /// Submits what is queued without sleeping, for a thread that has other work first.
     pub fn submit_queued(&mut self) {
         if !self.ring.submission().is_empty() {
-            self.note_begun();
+            self.record_start();
             // Writes that the kernel does not accept now are submitted when the thread sleeps.
             let _ = self.ring.submit();
         }
@@ -225,7 +225,7 @@ impl Ring {
     /// Submits what is queued and sleeps until a write completes. For a thread without sockets.
     pub fn wait_for_write(&mut self) -> io::Result<()> {
         while self.done.is_empty() {
-            self.note_begun();
+            self.record_start();
             match self.ring.submit_and_wait(1) {
                 Ok(_) => {}
                 Err(error) if error.raw_os_error() == Some(libc::EINTR) => {}
@@ -237,7 +237,7 @@ impl Ring {
     }
 
     /// Records the start time of all queued writes. Call it right before the system call that submits them.
-    fn note_begun(&mut self) {
+    fn record_start(&mut self) {
         let queued = self.in_flight.iter_mut().rev().take_while(|it| it.begun.is_none());
         let mut now = None;
         for it in queued {

@@ -9,8 +9,8 @@
 //! **Not here**: what follows ([`super::History::open`]); whether the end of the log is missing
 //! ([`super::History::restore`]).
 
+use super::high_water_mark::HighWaterMark;
 use super::identity::Identity;
-use super::known_end::KnownEnd;
 use super::layout::{DataLayout, LOG_DIR};
 use crate::error::StorageError;
 use crate::snapshot;
@@ -31,7 +31,7 @@ pub(super) struct Missing {
 pub(super) type Found = (Option<Identity>, Option<Identity>);
 
 /// Reads which history the data directory and the log belong to. Each file has a copy: the segments' directory has the
-/// number too, and so has the note of the log's end. A copy counts where the file is damaged, and where a log was moved
+/// number too, and so has the high-water mark. A copy counts where the file is damaged, and where a log was moved
 /// without it.
 ///
 /// # Errors
@@ -52,7 +52,7 @@ pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Re
     };
     let data = match data {
         Err(damage) => {
-            let noted = KnownEnd::read(data_dir)?.map(|known| known.history);
+            let noted = HighWaterMark::read(data_dir)?.map(|known| known.history);
             let other = home.as_ref().ok().copied().flatten();
             noted.or(other).map(Some).ok_or(damage)
         }
@@ -97,13 +97,13 @@ pub(super) fn find_missing(layout: &DataLayout, found: Found) -> Result<Option<M
     let is_alone = layout.member.is_none();
     match found {
         // It has no log that could be missing, and no vote.
-        (Some(_), None) if !is_alone && layout.are_set_aside()? => Ok(None),
+        (Some(_), None) if !is_alone && layout.is_quarantined()? => Ok(None),
         (Some(own), None) => missing(&layout.log_home, missing_log_message(layout, own)?, Some(own)),
         (Some(one), Some(other)) if one != other => {
             let why = format!("the log in this directory does not belong to {data}; were disks swapped?");
             missing(&layout.log_home, why, None)
         }
-        (Some(own), Some(_)) if !is_there(&layout.log_dir())? && !layout.are_set_aside()? => {
+        (Some(own), Some(_)) if !is_there(&layout.log_dir())? && !layout.is_quarantined()? => {
             missing(&layout.log_home, missing_log_message(layout, own)?, Some(own))
         }
         (Some(own), Some(_)) if is_alone && is_without_log(layout)? => {
@@ -124,7 +124,7 @@ pub(super) fn find_missing(layout: &DataLayout, found: Found) -> Result<Option<M
 /// The message for the missing log of history `own`: where it belongs and what a start without it would lose.
 pub(super) fn missing_log_message(layout: &DataLayout, own: Identity) -> Result<String, StorageError> {
     let since = newest_snapshot(layout)?.map_or(String::new(), |start| format!(" after {start}"));
-    let known = KnownEnd::read(&layout.data_dir)?.filter(|known| known.history == own);
+    let known = HighWaterMark::read(&layout.data_dir)?.filter(|known| known.history == own);
     let until = known.map_or(String::new(), |known| format!(", up to {} or later", known.logged));
     Ok(format!(
         "the log is missing from this directory. It belongs to {} and holds all writes acknowledged{since}{until}; is \

@@ -23,10 +23,10 @@
 //! **Not here**: when an epoch is promised or taken over.
 
 use crate::disk::files::Files;
-use crate::disk::note::Note;
+use crate::disk::metadata_file::MetadataFile;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::sync_dir;
-use crate::error::{Damage, StorageError};
+use crate::error::{Corruption, StorageError};
 use corral_proto::{ServerId, Zxid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ struct Both {
     own: Option<Record>,
     copy: Option<Record>,
     /// The file is damaged. Then `own` has what the copy has.
-    damage: Option<Damage>,
+    damage: Option<Corruption>,
 }
 
 /// What a member has promised.
@@ -145,7 +145,7 @@ impl Epochs {
             }
         }
         for dir in epochs.dirs() {
-            Note::keep_spare(&*epochs.files, dir, FILE, &epochs.record.lines());
+            MetadataFile::keep_spare(&*epochs.files, dir, FILE, &epochs.record.lines());
         }
         Ok(epochs)
     }
@@ -314,7 +314,7 @@ impl Epochs {
 
     fn store(&self) -> Result<(), StorageError> {
         self.dir.check()?;
-        Note::write_in_turn(&*self.files, self.dir.path(), FILE, &self.record.lines())?;
+        MetadataFile::write_in_turn(&*self.files, self.dir.path(), FILE, &self.record.lines())?;
         self.store_copy();
         Ok(())
     }
@@ -323,7 +323,7 @@ impl Epochs {
     /// must not count when the first file is damaged, so it is deleted.
     fn store_copy(&self) {
         if let Some(copy_dir) = &self.copy_dir
-            && let Err(error) = Note::write_in_turn(&*self.files, copy_dir, FILE, &self.record.lines())
+            && let Err(error) = MetadataFile::write_in_turn(&*self.files, copy_dir, FILE, &self.record.lines())
         {
             tracing::warn!("cannot update the copy of {}: {error}", self.path().display());
             let _ = self.files.remove(&copy_dir.join(FILE)).and_then(|()| self.files.sync_dir(copy_dir));
@@ -340,7 +340,7 @@ impl Both {
         };
         match read(dir) {
             Err(StorageError::Corrupt { file, offset, why }) if copy.is_some() => {
-                Ok(Both { own: copy.clone(), copy, damage: Some(Damage { file, offset, why }) })
+                Ok(Both { own: copy.clone(), copy, damage: Some(Corruption { file, offset, why }) })
             }
             own => Ok(Both { own: own?, copy, damage: None }),
         }
@@ -354,7 +354,7 @@ impl Both {
 
 /// Reads the file in `dir`. Returns `None` if it does not exist.
 fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
-    let Some(note) = Note::read(dir, FILE)? else { return Ok(None) };
+    let Some(note) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
     let accepted = note.required("accepted", |epoch| epoch.parse::<u32>().ok())?;
     Ok(Some(Record {
         accepted,

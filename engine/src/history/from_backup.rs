@@ -6,29 +6,29 @@
 //! **Not here**: restoring (`corral-tool restore`).
 
 use crate::disk::files::Files;
-use crate::disk::note::Note;
+use crate::disk::metadata_file::MetadataFile;
 use crate::error::StorageError;
 use corral_proto::Zxid;
 use std::path::Path;
 
-/// Name of the file that holds the note.
+/// Name of the file that holds the marker.
 pub const FILE: &str = "corral-restored";
 
-/// Notes in `data_dir` that its history was restored up to `last`.
+/// Records in `data_dir` that its history was restored up to `last`.
 ///
 /// # Errors
 /// [`StorageError::Io`].
 pub fn note(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
-    Note::write(files, data_dir, FILE, &format!("last={:016x}\n", last.0))
+    MetadataFile::write(files, data_dir, FILE, &format!("last={:016x}\n", last.0))
 }
 
-/// Reads the note in `data_dir`. `None` if there is none.
+/// Reads the marker in `data_dir`. `None` if there is none.
 pub fn read(data_dir: &Path) -> Option<Zxid> {
-    let note = Note::read(data_dir, FILE).ok()??;
+    let note = MetadataFile::read(data_dir, FILE).ok()??;
     note.required("last", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid)).ok()
 }
 
-/// Deletes the note in `data_dir`, if there is one.
+/// Deletes the marker in `data_dir`, if there is one.
 pub(super) fn forget(files: &dyn Files, data_dir: &Path) {
     let _ = files.remove(&data_dir.join(FILE));
 }

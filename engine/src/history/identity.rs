@@ -11,7 +11,7 @@
 //! **Not here**: what a server does when the numbers differ.
 
 use crate::disk::files::Files;
-use crate::disk::note::Note;
+use crate::disk::metadata_file::MetadataFile;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
 use std::fmt;
@@ -36,7 +36,7 @@ impl Identity {
     /// # Errors
     /// [`StorageError::Corrupt`] when the file or its checksum is wrong; [`StorageError::Io`].
     pub fn read(dir: &Path) -> Result<Option<Identity>, StorageError> {
-        let Some(note) = Note::read(dir, FILE)? else { return Ok(None) };
+        let Some(note) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
         note.required("history", Identity::parse).map(Some)
     }
 
@@ -49,7 +49,7 @@ impl Identity {
     /// # Errors
     /// [`StorageError::Io`].
     pub fn write(self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
-        Note::write(files, dir, FILE, &format!("history={self}\n"))
+        MetadataFile::write(files, dir, FILE, &format!("history={self}\n"))
     }
 
     /// Gives this number to all directories of a history. They may have another one.

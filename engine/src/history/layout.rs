@@ -22,7 +22,7 @@ pub const MEMBERSHIP_DIR: &str = "membership";
 /// The directories of one server, and what the operator says about them.
 #[derive(Clone, Debug)]
 pub struct DataLayout {
-    /// `dataDir`: holds the snapshots, the epochs and the notes.
+    /// `dataDir`: holds the snapshots, the epochs and the other metadata files.
     pub data_dir: PathBuf,
     /// `dataLogDir`: holds the log. It can be the same directory.
     pub log_home: PathBuf,
@@ -75,7 +75,7 @@ impl DataLayout {
 
     /// Returns true if this member has set its history aside. It may have stopped between renaming a directory and creating
     /// the new one, or without room for the number of the history in the new one.
-    pub(super) fn are_set_aside(&self) -> Result<bool, StorageError> {
+    pub(super) fn is_quarantined(&self) -> Result<bool, StorageError> {
         Epochs::say_lost(&self.data_dir, &self.log_home)
     }
 

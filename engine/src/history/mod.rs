@@ -8,12 +8,12 @@
 //! | `dataDir/corral-snapshots` | the snapshots ([`crate::snapshot`]) |
 //! | `dataDir/epochs`, with a copy in `dataLogDir` | `acceptedEpoch` and `currentEpoch` ([`epochs`]) |
 //! | `corral-identity` in all of them | the *identity*, a random ID that ties the directories together ([`identity`]) |
-//! | `dataDir/corral-log-end` | the log's high-water mark: the last zxid that it is known to have reached ([`known_end`]) |
+//! | `dataDir/corral-log-end` | the log's high-water mark: the last zxid that it is known to have reached ([`high_water_mark`]) |
 //! | `dataDir/corral-restored` | a marker that the data was restored from a backup ([`from_backup`]) |
 //! | `dataDir/corral.lock` | the lock file, which also stores the path of the log so that tools can find it ([`log_location`]) |
 //!
 //! `directory_check` compares the identities at startup. [`adoption`] installs a snapshot from the leader in a crash-safe way.
-//! To *set aside* a history is to quarantine its directories under other names ([`set_aside`]). A [`Hold`] is the lock that a
+//! To *set aside* a history is to quarantine its directories under other names ([`quarantine`]). A [`Hold`] is the lock that a
 //! tool holds on the directory of a stopped server.
 //!
 //! **Invariants**: startup changes nothing as long as a part is missing; the high-water mark file `corral-log-end` is deleted
@@ -29,15 +29,15 @@ pub mod adoption;
 pub mod compaction;
 pub mod epochs;
 pub mod from_backup;
+pub mod high_water_mark;
 pub mod identity;
-pub mod known_end;
 pub mod layout;
 pub mod log_location;
 pub mod purge;
+pub mod quarantine;
 pub mod restore;
 pub mod retention;
 pub mod scrub;
-pub mod set_aside;
 pub mod superseded;
 pub mod truncation;
 
@@ -48,6 +48,18 @@ pub use stored::{Hold, StoredHistory, find_log};
 /// The former name of [`DataLayout`].
 #[deprecated(note = "renamed to `DataLayout`")]
 pub type Places = DataLayout;
+
+/// The former name of [`high_water_mark`].
+#[deprecated(note = "renamed to `high_water_mark`")]
+pub mod known_end {
+    pub use super::high_water_mark::{HighWaterMark as KnownEnd, *};
+}
+
+/// The former name of [`quarantine`].
+#[deprecated(note = "renamed to `quarantine`")]
+pub mod set_aside {
+    pub use super::quarantine::{diverged as given_up, *};
+}
 
 /// The former name of [`layout`].
 #[deprecated(note = "renamed to `layout`")]
@@ -72,8 +84,8 @@ use crate::error::StorageError;
 use corral_proto::Zxid;
 use directory_check::Missing;
 use epochs::Epochs;
+use high_water_mark::HighWaterMark;
 use identity::Identity;
-use known_end::KnownEnd;
 use restore::{Progress, Restored};
 use std::fs;
 use std::io;
@@ -126,11 +138,14 @@ impl History {
                 None
             }
             Some(Missing { dir, why, lost }) => {
-                let way_out = match lost {
+                let corruption_remedy = match lost {
                     Some(lost) => format!("To start anyway and lose that data permanently, set log.acceptLoss={lost}"),
                     None => "To start empty, move both directories away".to_owned(),
                 };
-                return Err(StorageError::Refused { path: dir, why: format!("{why} Nothing was changed. {way_out}") });
+                return Err(StorageError::Refused {
+                    path: dir,
+                    why: format!("{why} Nothing was changed. {corruption_remedy}"),
+                });
             }
             None => found.0,
         };
@@ -138,8 +153,8 @@ impl History {
             Some(identity) => {
                 layout.check_owner()?;
                 // The segments were deleted, or the log disk is missing. That is expected only if the member has quarantined
-                // its history and has not resynchronized yet (`are_set_aside`).
-                if layout.member.is_some() && directory_check::is_without_log(&layout)? && !layout.are_set_aside()? {
+                // its history and has not resynchronized yet (`is_quarantined`).
+                if layout.member.is_some() && directory_check::is_without_log(&layout)? && !layout.is_quarantined()? {
                     tracing::error!(
                         "{}: {} This server does not vote until it has synchronized with a leader",
                         log_dir.display(),
@@ -186,7 +201,7 @@ impl History {
             Err(damage @ StorageError::Corrupt { .. }) if self.layout.has_others => {
                 Probe::CorruptHistorySetAside.hit();
                 let what = damage.to_string();
-                let aside = set_aside::damaged(&self.files, &self.layout, damage)?;
+                let aside = quarantine::damaged(&self.files, &self.layout, damage)?;
                 tracing::error!(
                     "{what}. The log is set aside as {}; read it with `corral-tool log`. This server does not vote \
                      until it has synchronized with a leader, which requires a quorum of the other members",
@@ -234,14 +249,14 @@ impl History {
     /// Checks that the restored history reaches the last known end of the log.
     fn check_end(&mut self, restored: &Restored) -> Result<(), StorageError> {
         let (layout, recovered) = (&self.layout, &restored.recovered);
-        let Some(known) = KnownEnd::read(&layout.data_dir)? else { return Ok(()) };
+        let Some(known) = HighWaterMark::read(&layout.data_dir)? else { return Ok(()) };
         if known.history != self.identity || !known.is_missing_from(recovered.last) {
             return Ok(());
         }
         Probe::LogEndMissing.hit();
-        if layout.are_set_aside()? {
+        if layout.is_quarantined()? {
             // The member has quarantined its history, so the loss is already recorded.
-            return KnownEnd::forget(&*self.files, &layout.data_dir);
+            return HighWaterMark::forget(&*self.files, &layout.data_dir);
         }
         let why = format!(
             "the log ends with transaction {}, but it previously reached {}. Either this is an older copy, or its end \
@@ -316,16 +331,16 @@ impl History {
     }
 
     /// Returns the high-water mark for a log that has reached `logged`, without persisting it.
-    pub fn known_end(&self, logged: Zxid) -> KnownEnd {
-        KnownEnd { history: self.identity, logged }
+    pub fn high_water_mark(&self, logged: Zxid) -> HighWaterMark {
+        HighWaterMark { history: self.identity, logged }
     }
 
-    /// Persists `logged` as the log's high-water mark, in `corral-log-end`. A *note* is a small metadata file such as this one.
+    /// Persists `logged` as the log's high-water mark, in `corral-log-end`.
     ///
     /// # Errors
-    /// As for [`SnapshotDir::write_note`].
-    pub fn note_end(&self, logged: Zxid) -> Result<(), StorageError> {
-        self.snapshots.write_note(&*self.files, self.known_end(logged))
+    /// As for [`SnapshotDir::store_high_water_mark`].
+    pub fn record_high_water_mark(&self, logged: Zxid) -> Result<(), StorageError> {
+        self.snapshots.store_high_water_mark(&*self.files, self.high_water_mark(logged))
     }
 
     /// Recreates the identity files that another program has deleted. The directories must be in place.
@@ -347,26 +362,26 @@ impl History {
     pub fn release(&self) -> Result<(), StorageError> {
         self.log.check()?;
         self.snapshots.check()?;
-        KnownEnd::forget(&*self.files, &self.layout.data_dir)
+        HighWaterMark::forget(&*self.files, &self.layout.data_dir)
     }
 
     /// Quarantines a log and snapshots that have diverged from the leader's, and continues with empty directories. Returns the
     /// path of the quarantined data.
     ///
     /// # Errors
-    /// See [`set_aside::given_up`].
+    /// See [`quarantine::diverged`].
     pub fn give_up(&mut self, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
-        let aside = set_aside::given_up(&*self.files, &self.layout, epochs)?;
+        let aside = quarantine::diverged(&*self.files, &self.layout, epochs)?;
         self.open_again()?;
         Ok(aside)
     }
 
-    /// Preserves a copy of the history, and returns its path ([`set_aside::copy`]).
+    /// Preserves a copy of the history, and returns its path ([`quarantine::copy`]).
     ///
     /// # Errors
-    /// See [`set_aside::copy`].
+    /// See [`quarantine::copy`].
     pub fn keep_copy(&self) -> Result<PathBuf, StorageError> {
-        set_aside::copy(&*self.files, &self.layout)
+        quarantine::copy(&*self.files, &self.layout)
     }
 
     /// Opens the directories that have replaced the quarantined ones. The new log directory gets the identity too, because it

@@ -15,7 +15,7 @@
 //! **Not here**: what may be deleted by these rules ([`super::retention`]).
 
 use crate::coverage::Probe;
-use crate::error::{Damage, StorageError};
+use crate::error::{Corruption, StorageError};
 use crate::snapshot;
 use crate::snapshot::reader::{self, ReadProgress};
 use crate::tree::Tree;
@@ -35,7 +35,7 @@ pub struct Restored {
     /// The snapshot that was loaded, and its number of nodes. `None` if there was none.
     pub snapshot: Option<(PathBuf, u64)>,
     /// Damaged snapshots that were skipped.
-    pub unusable: Vec<Damage>,
+    pub unusable: Vec<Corruption>,
     /// The newest log transactions that were applied. At least [`NEWEST`] of them, unless there are fewer or
     /// they take more than [`NEWEST_BYTES`].
     pub newest: Vec<(Zxid, Vec<u8>)>,
@@ -43,7 +43,7 @@ pub struct Restored {
 
 impl Restored {
     /// The damaged files that this restore could do without: snapshots, and segments from before the snapshot.
-    pub fn damage(&self) -> Vec<Damage> {
+    pub fn damage(&self) -> Vec<Corruption> {
         let mut damage: Vec<_> = self.unusable.iter().chain(&self.recovered.covered).cloned().collect();
         damage.dedup_by(|later, earlier| later.file == earlier.file);
         damage
@@ -77,7 +77,7 @@ pub fn restore(
     seed: u64,
     mut progress: impl FnMut(Progress<'_>),
 ) -> Result<Restored, StorageError> {
-    let mut unusable: Vec<Damage> = Vec::new();
+    let mut unusable: Vec<Corruption> = Vec::new();
     let mut found = None;
     for (_, path) in snapshot::list(snapshots)? {
         progress(Progress::Snapshot(&path, ReadProgress::default()));
@@ -86,7 +86,7 @@ pub fn restore(
                 found = Some((tree, path, summary.footer.nodes));
                 break;
             }
-            Err(StorageError::Corrupt { file, offset, why }) => unusable.push(Damage { file, offset, why }),
+            Err(StorageError::Corrupt { file, offset, why }) => unusable.push(Corruption { file, offset, why }),
             Err(error) => return Err(error),
         }
     }
@@ -120,7 +120,7 @@ pub fn restore(
         if snapshot::start(&damage.file).is_some_and(|start| is_before(recovered.last, start)) {
             let last = recovered.last;
             let why = format!("{}, and without this snapshot the data ends with transaction {last}", damage.why);
-            return Err(Damage { why, ..damage.clone() }.into());
+            return Err(Corruption { why, ..damage.clone() }.into());
         }
     }
     Ok(Restored { tree, recovered, snapshot, unusable, newest })
@@ -128,12 +128,12 @@ pub fn restore(
 
 /// The log does not reach back to its beginning, because there were snapshots. If all of them are damaged, that is the cause,
 /// and not the log.
-fn without_snapshots(newest: &Damage, count: usize, error: StorageError) -> StorageError {
+fn without_snapshots(newest: &Corruption, count: usize, error: StorageError) -> StorageError {
     let StorageError::Corrupt { file, why, .. } = error else { return error };
     let all =
         if count == 1 { "the only snapshot".to_owned() } else { format!("the newest of {count} corrupt snapshots") };
     let why = format!("{}. This is {all}, and the log alone is not enough ({}: {why})", newest.why, file.display());
-    Damage { why, ..newest.clone() }.into()
+    Corruption { why, ..newest.clone() }.into()
 }
 
 /// Returns true if a history that ends with `last` is too short for a server that took a snapshot at `start`. A

@@ -15,7 +15,7 @@
 use crate::disk::cold_read::{ColdFile, Series};
 use crate::disk::damaged_files;
 use crate::disk::files::Files;
-use crate::error::{Damage, StorageError};
+use crate::error::{Corruption, StorageError};
 use crate::snapshot::{self, reader};
 use crate::txnlog::DurablePart;
 use crate::txnlog::compacted::SegmentStream;
@@ -69,7 +69,7 @@ impl Checked {
 ///
 /// # Errors
 /// The file could not be checked: a system call failed, a newer version wrote the file, or `series` was cancelled.
-pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Result<Option<Damage>, StorageError> {
+pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Result<Option<Corruption>, StorageError> {
     let path = checked.path();
     let mut file = match ColdFile::open(path, series) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -81,9 +81,9 @@ pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Resul
     };
     let damage = match outcome {
         Ok(()) => return Ok(None),
-        Err(StorageError::Corrupt { file, offset, why }) => Damage { file, offset, why },
+        Err(StorageError::Corrupt { file, offset, why }) => Corruption { file, offset, why },
         Err(StorageError::Io { source, .. }) if is_bad_medium(&source) => {
-            Damage { file: path.to_owned(), offset: file.offset(), why: format!("read error: {source}") }
+            Corruption { file: path.to_owned(), offset: file.offset(), why: format!("read error: {source}") }
         }
         Err(error) => return Err(error),
     };
@@ -94,7 +94,7 @@ pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Resul
 }
 
 /// Keeps a damaged file under a second name. If that fails, the file is lost when it is replaced.
-pub fn keep(files: &dyn Files, damage: &Damage) {
+pub fn keep(files: &dyn Files, damage: &Corruption) {
     if let Err(error) = damaged_files::keep(files, &damage.file) {
         tracing::warn!("{error}");
     }
@@ -107,8 +107,9 @@ fn is_bad_medium(error: &io::Error) -> bool {
 }
 
 fn check_segment(part: &DurablePart, file: &mut impl Read) -> Result<(), StorageError> {
-    let corrupt =
-        |offset: u64, why: &str| StorageError::from(Damage { file: part.path.clone(), offset, why: why.to_owned() });
+    let corrupt = |offset: u64, why: &str| {
+        StorageError::from(Corruption { file: part.path.clone(), offset, why: why.to_owned() })
+    };
     let mut file = SegmentStream::new(file).map_err(StorageError::io("read", &part.path))?;
     let mut fill = |bytes: &mut [u8], at: u32| {
         file.read_exact(bytes).map_err(|source| match source.kind() {

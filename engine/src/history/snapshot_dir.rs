@@ -4,7 +4,7 @@
 //!
 //! **Not here**: when a snapshot is taken, and retries after a failure.
 
-use super::known_end::KnownEnd;
+use super::high_water_mark::HighWaterMark;
 use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::make_dir;
@@ -38,11 +38,11 @@ impl SnapshotDir {
         self.snapshots.check()
     }
 
-    /// Writes the note of the log's end.
+    /// Writes the high-water mark.
     ///
     /// # Errors
     /// As for [`SnapshotDir::check`].
-    pub fn write_note(&self, files: &dyn Files, note: KnownEnd) -> Result<(), StorageError> {
+    pub fn store_high_water_mark(&self, files: &dyn Files, note: HighWaterMark) -> Result<(), StorageError> {
         self.data.check()?;
         note.write(files, self.data.path())
     }

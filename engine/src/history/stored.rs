@@ -5,15 +5,15 @@
 //!
 //! - the identity of the history, which is read as at startup (`directory_check`);
 //! - the log location that the server has recorded ([`super::log_location`]);
-//! - a transaction that the log had reached before ([`super::known_end`]), and the names of the snapshots.
+//! - a transaction that the log had reached before ([`super::high_water_mark`]), and the names of the snapshots.
 //!
 //! **Invariant**: the server's files are only read.
 //!
 //! **Not here**: reading the log and the snapshots themselves.
 
 use super::epochs::{Epochs, Promised};
+use super::high_water_mark::HighWaterMark;
 use super::identity::Identity;
-use super::known_end::KnownEnd;
 use super::layout::{LOG_DIR, SNAPSHOT_DIR};
 use super::{History, adoption, directory_check, log_location, restore};
 use crate::error::StorageError;
@@ -39,7 +39,7 @@ pub struct StoredHistory {
     /// The history that they belong to. `None` if the server is from a version without identities.
     pub identity: Option<Identity>,
     /// What the log had reached when this was created.
-    known: Option<KnownEnd>,
+    known: Option<HighWaterMark>,
     newest_snapshot: Option<Zxid>,
 }
 
@@ -68,7 +68,7 @@ impl History {
                 let data = data.display();
                 return refuse(&log, &format!("this log {why} {data}; specify the server's dataLogDir with --log-dir"));
             }
-            // The noted place may be that of another server if the directory was copied or is mounted elsewhere.
+            // The recorded location may be that of another server if the directory was copied or is mounted elsewhere.
             let right = noted.and_then(|noted| log_in(&noted).ok());
             if let Some(right) = right.filter(|right| right.canonicalize().ok() != log.canonicalize().ok())
                 && identities(data, &right)?.1 == identity
@@ -82,7 +82,7 @@ impl History {
             }
         }
         Ok(StoredHistory {
-            known: KnownEnd::read(data)?.filter(|known| Some(known.history) == identity),
+            known: HighWaterMark::read(data)?.filter(|known| Some(known.history) == identity),
             newest_snapshot: snapshot::list(&snapshots)?.first().map(|(start, _)| *start),
             data: data.to_owned(),
             snapshots,
@@ -146,8 +146,8 @@ impl StoredHistory {
         let is_comparable = last > Zxid::ZERO || start == Zxid::ZERO;
         let named = self.newest_snapshot.filter(|newest| is_comparable && restore::is_before(last, *newest));
         let Some(reached) = known.max(named) else { return Ok(None) };
-        // The note is deleted before a member drops a part of its history.
-        if named.is_none() && KnownEnd::read(&self.data)?.is_none() {
+        // The mark is deleted before a member drops a part of its history.
+        if named.is_none() && HighWaterMark::read(&self.data)?.is_none() {
             return Ok(None);
         }
         Ok(Some(format!(

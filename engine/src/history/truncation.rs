@@ -93,7 +93,7 @@ pub fn truncate_preserving(
     upto: Zxid,
     preserve: impl FnOnce() -> Result<(), StorageError>,
 ) -> Result<Truncated, StorageError> {
-    // An earlier attempt may have met a full disk after it had made a snapshot the whole history ([`start_over`]). The next
+    // An earlier attempt may have met a full disk after it had made a snapshot the whole history ([`reset_to_snapshot`]). The next
     // start would complete that, and delete everything that was logged since.
     adoption::finish(&*options.files, snapshots, &options.dir)?;
     let (base, dropped) = judge_snapshots(snapshots, upto)?;
@@ -144,8 +144,8 @@ pub fn truncate_preserving(
     }
     if beyond > 0 {
         match cut {
-            Some(cut) => go_on(options, &recovered, cut)?,
-            None => start_over(snapshots, options, base)?,
+            Some(cut) => rewrite_kept_records(options, &recovered, cut)?,
+            None => reset_to_snapshot(snapshots, options, base)?,
         }
     } else {
         // The same holds for the batch that has cut off the rest.
@@ -196,7 +196,7 @@ fn judge_snapshots(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>),
 
 /// Writes the kept records of the truncated batch into a new segment. The truncation takes effect when this
 /// write is durable.
-fn go_on(options: &LogOptions, recovered: &Recovered, cut: TruncatedBatch) -> Result<(), StorageError> {
+fn rewrite_kept_records(options: &LogOptions, recovered: &Recovered, cut: TruncatedBatch) -> Result<(), StorageError> {
     Probe::TruncatedWithinLog.hit();
     let mut factory = SegmentFactory::new(options, SmallRng::from_os_rng());
     // The new segment continues the recovered log, so that must be durable first.
@@ -217,7 +217,7 @@ fn go_on(options: &LogOptions, recovered: &Recovered, cut: TruncatedBatch) -> Re
 /// Replaces the whole history when no record of the log is needed: by the remaining snapshot, or by an empty
 /// tree. Deleting the segments one by one is not safe. They may still hold batches that an earlier truncation
 /// replaced, and these would come back. So the snapshot is adopted in one step, like one from a leader.
-fn start_over(snapshots: &Path, log: &LogOptions, base: Zxid) -> Result<(), StorageError> {
+fn reset_to_snapshot(snapshots: &Path, log: &LogOptions, base: Zxid) -> Result<(), StorageError> {
     Probe::TruncatedWholeLog.hit();
     if base > Zxid::ZERO {
         return adoption::keep_only(&*log.files, snapshots, &log.dir, base);

@@ -10,7 +10,7 @@
 
 use super::format::{Footer, Header};
 use crate::disk::files::Files;
-use crate::disk::note::Note;
+use crate::disk::metadata_file::MetadataFile;
 use crate::error::StorageError;
 use corral_proto::Zxid;
 use std::fs::File;
@@ -30,7 +30,9 @@ fn key(header: &Header) -> String {
 /// When a file cannot be read or written.
 pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageError> {
     match super::list(dir)?.first().filter(|(start, _)| *start < end) {
-        Some((_, path)) => Note::write(files, dir, FILE, &format!("{}={:016x}\n", key(&read_header(path)?), end.0)),
+        Some((_, path)) => {
+            MetadataFile::write(files, dir, FILE, &format!("{}={:016x}\n", key(&read_header(path)?), end.0))
+        }
         None => Ok(()),
     }
 }
@@ -38,7 +40,7 @@ pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageErr
 /// Widens the range in the footer of the snapshot at `path` to the recorded one.
 pub(super) fn widen(path: &Path, header: &Header, footer: Footer) -> Result<Footer, StorageError> {
     let parse = |digits: &str| i64::from_str_radix(digits, 16).ok().map(Zxid);
-    let end = match Note::read(path.parent().unwrap_or(path), FILE) {
+    let end = match MetadataFile::read(path.parent().unwrap_or(path), FILE) {
         Ok(Some(note)) => note.optional(&key(header), parse)?,
         Ok(None) | Err(StorageError::Corrupt { .. }) => None,
         Err(error) => return Err(error),

@@ -59,7 +59,7 @@ impl ChildList {
         ChildList { parent, path: tree.path(parent), next, missing, settled }
     }
 
-    /// Takes note of a change of the tree. May append an encoded name to `names`.
+    /// Accounts for a change of the tree. May append an encoded name to `names`.
     pub fn note(&mut self, change: &Change, names: &mut Vec<u8>) {
         if !matches!(change.kind, EventType::NodeCreated | EventType::NodeDeleted) {
             return;

@@ -236,7 +236,7 @@ impl SegmentAllocator {
         }
     }
 
-    /// Notes that the log has used `part` of the `whole` bytes of its segment, and the last `written` bytes of that in one
+    /// Records that the log has used `part` of the `whole` bytes of its segment, and the last `written` bytes of that in one
     /// write. Has the next segment prepared accordingly: at the log's next [`SegmentAllocator::pause`], or soon if there is none.
     pub fn note_used(&mut self, part: u64, whole: u64, written: u64) {
         // The server calls this for every write.

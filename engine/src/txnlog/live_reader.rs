@@ -23,7 +23,7 @@ use super::format::{BatchHeader, FIRST_BATCH, Position};
 use super::reader::{LoadedBatch, OpenSegment, TailKind};
 use super::recovery::{first_unreadable, links};
 use super::segment;
-use crate::error::{Damage, StorageError};
+use crate::error::{Corruption, StorageError};
 use corral_proto::Zxid;
 use std::fmt;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -46,9 +46,9 @@ pub enum Stop {
     End(PathBuf, u64),
     /// The batch here is not whole. It is being written, or its server died meanwhile, or it is damaged: nothing behind it
     /// says that it was durable.
-    Unfinished(Damage),
+    Unfinished(Corruption),
     /// The transactions here were durable, and cannot be read.
-    Damaged(Damage),
+    Damaged(Corruption),
 }
 
 impl fmt::Display for Stop {
@@ -65,7 +65,7 @@ pub struct LiveLogReader {
     dir: PathBuf,
     segments: Vec<OpenSegment>,
     /// Damaged segment headers, with the index of the segment. Its batches can still be read if the salt is intact.
-    flaws: Vec<(usize, Damage)>,
+    flaws: Vec<(usize, Corruption)>,
     chain: Chain,
     /// The last transaction that was returned, or the one before the first.
     last: Zxid,
@@ -88,7 +88,7 @@ impl LiveLogReader {
         // opened.
         for (number, path) in segment::list(dir)?.into_iter().rev() {
             let (segment, wrong) = OpenSegment::open_in_use(number, path)?;
-            let flaw = |why| Damage { file: segment.path().to_owned(), offset: 0, why };
+            let flaw = |why| Corruption { file: segment.path().to_owned(), offset: 0, why };
             flaws.extend(wrong.map(|why| (segments.len(), flaw(why))));
             // The newest segment may be empty, or hold a batch that is still being written. The reader does not
             // need it.
@@ -124,7 +124,7 @@ impl LiveLogReader {
         dir: &Path,
         mut segments: Vec<OpenSegment>,
         mut firsts: Vec<Option<BatchHeader>>,
-        mut flaws: Vec<(usize, Damage)>,
+        mut flaws: Vec<(usize, Corruption)>,
         (end, last): (BatchRef, Zxid),
     ) -> LiveLogReader {
         segments.reverse();
@@ -248,13 +248,13 @@ impl LiveLogReader {
         let is_there = |number| self.segments.iter().any(|segment| segment.header().number == number);
         if let Some(missing) = before.filter(|number| *number > self.chain.end().at.segment && !is_there(*number)) {
             let file = self.dir.join(segment::file_name(missing));
-            return Ok(Break(Stop::Damaged(Damage { file, offset: 0, why: "this segment is missing".to_owned() })));
+            return Ok(Break(Stop::Damaged(Corruption { file, offset: 0, why: "this segment is missing".to_owned() })));
         }
         if let Some(flaw) = self.next_flaw() {
             return Ok(Break(flaw));
         }
         let (segment, offset, why) = first_unreadable(rest, at, self.last)?;
-        Ok(Break(Stop::Damaged(Damage { file: segment.path().to_owned(), offset, why: why.to_owned() })))
+        Ok(Break(Stop::Damaged(Corruption { file: segment.path().to_owned(), offset, why: why.to_owned() })))
     }
 
     /// Returns true if something from this place on says that the log was durable beyond its end here.
@@ -286,7 +286,7 @@ impl LiveLogReader {
                 && let Err(unreadable) = segment.batch(from)?
             {
                 let (file, why) = (segment.path().to_owned(), unreadable.why.to_owned());
-                return Ok(Stop::Unfinished(Damage { file, offset: unreadable.offset, why }));
+                return Ok(Stop::Unfinished(Corruption { file, offset: unreadable.offset, why }));
             }
         }
         Ok(Stop::End(self.segments[index].path().to_owned(), at.into()))
@@ -503,7 +503,7 @@ mod tests {
             std::fs::write(end(number), intact).unwrap();
         }
         std::fs::rename(end(2), dir.path().join("elsewhere")).unwrap();
-        let missing = Damage { file: end(2), offset: 0, why: "this segment is missing".to_owned() };
+        let missing = Corruption { file: end(2), offset: 0, why: "this segment is missing".to_owned() };
         assert_eq!(stop(dir.path()), (Zxid(4), Stop::Damaged(missing)));
     }
 

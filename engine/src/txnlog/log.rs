@@ -24,10 +24,10 @@ use super::format::{FIRST_BATCH, Position, batch_crc};
 use super::full_segments::{DurablePart, FullSegments, Needless};
 use super::group::{GroupCommit, PlacedBatch, SealedBatch};
 use super::options::LogOptions;
-use super::reach::Reach;
 use super::recovery::{Extent, Recovered};
 use super::segment::{Segment, file_name};
 use super::segment_factory::{Reserve, SegmentFactory};
+use super::sync_horizon::SyncHorizon;
 use crate::disk::device::Device;
 use crate::disk::durability::Durability;
 use crate::disk::{Completion, Disk, LogIo, LogSync, Write};
@@ -118,7 +118,7 @@ pub struct Log<D: Disk> {
     waiting: Option<Duration>,
     renewal: Renewal,
     full: FullSegments,
-    reach: Reach,
+    reach: SyncHorizon,
     /// Counts the full segments that [`Log::find_missing`] has checked.
     checked_segments: usize,
     poisoned: Option<PathBuf>,
@@ -293,7 +293,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Bytes that can be written before another segment must be created.
-    pub fn room(&self) -> u64 {
+    pub fn free_bytes(&self) -> u64 {
         let current = self.current.as_ref().map_or(0, |current| current.segment.header.size - u64::from(current.at));
         current + self.supply.room()
     }
@@ -311,7 +311,7 @@ impl<D: Disk> Log<D> {
     /// Returns true if nothing can be written now: there is no room left, and the next segment could not be
     /// created.
     pub fn is_full(&self) -> bool {
-        self.shortage().is_some() && (self.is_waiting() || self.room() == 0)
+        self.shortage().is_some() && (self.is_waiting() || self.free_bytes() == 0)
     }
 
     /// Submits due batches to the disk, up to the allowed number in flight. `each` sees every batch before it
@@ -399,8 +399,8 @@ impl<D: Disk> Log<D> {
     /// Makes sure that the current segment has `room` bytes left, and switches to the next segment if needed.
     /// Returns false if no segment is ready.
     fn make_room(&mut self, room: usize, now: Duration) -> bool {
-        let has_room = |current: &Current| u64::from(current.at) + room as u64 <= current.segment.header.size;
-        self.current.as_ref().is_some_and(has_room) || self.next_segment(room, now)
+        let has_capacity = |current: &Current| u64::from(current.at) + room as u64 <= current.segment.header.size;
+        self.current.as_ref().is_some_and(has_capacity) || self.next_segment(room, now)
     }
 
     /// Switches to the next segment, which must have room for `room` bytes. Returns false if none is ready.

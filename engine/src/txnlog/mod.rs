@@ -31,11 +31,11 @@ pub mod live_reader;
 pub mod log;
 pub mod options;
 mod preparation;
-pub mod reach;
 pub mod reader;
 pub mod recovery;
 pub mod segment;
 pub mod segment_factory;
+pub mod sync_horizon;
 
 pub use chain::LogRecord;
 pub use format::Position;
@@ -45,3 +45,9 @@ pub use live_reader::{LiveLogReader, Stop};
 pub use log::{Durable, Log, Released};
 pub use options::LogOptions;
 pub use recovery::{Recovered, recover, recover_after};
+
+/// The former name of [`sync_horizon`].
+#[deprecated(note = "renamed to `sync_horizon`")]
+pub mod reach {
+    pub use super::sync_horizon::{SyncHorizon as Reach, *};
+}

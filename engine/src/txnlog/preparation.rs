@@ -25,7 +25,7 @@ use std::io;
 use std::path::PathBuf;
 
 /// Upper bound in bytes for one write of zeros. A commit may have to wait for all of it.
-const PIECE_MAX: usize = 1 << 20;
+const CHUNK_MAX: usize = 1 << 20;
 
 /// Bytes that are due from the beginning, whatever the log has used. Smaller segments are made in one go.
 const DUE_MIN: u64 = 64 << 10;
@@ -102,7 +102,7 @@ impl Preparation {
 
     /// Writes a large piece, whatever is due. Returns true when the segment is filled.
     pub(super) fn catch_up(&mut self, files: &dyn Files) -> io::Result<bool> {
-        self.fill(files, (self.written + PIECE_MAX as u64).min(self.header.size))
+        self.fill(files, (self.written + CHUNK_MAX as u64).min(self.header.size))
     }
 
     /// Makes the segment as short as the part that is filled.
@@ -125,7 +125,7 @@ impl Preparation {
         if self.written >= due {
             return Ok(self.written == self.header.size);
         }
-        let zeros = AlignedBuf::zeroed(PIECE_MAX.min((due - self.written) as usize));
+        let zeros = AlignedBuf::zeroed(CHUNK_MAX.min((due - self.written) as usize));
         while self.written < due {
             let len = zeros.len().min((due - self.written) as usize);
             self.file.write(files, &zeros.as_slice()[..len], self.written)?;

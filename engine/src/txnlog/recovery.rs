@@ -23,10 +23,10 @@
 
 use super::chain::{BatchRef, Chain, Links, LogRecord};
 use super::format::{BatchHeader, FIRST_BATCH, Position};
-use super::reach::Reach;
 use super::reader::{OpenSegment, TailKind};
 use super::segment;
-use crate::error::{Damage, StorageError};
+use super::sync_horizon::SyncHorizon;
+use crate::error::{Corruption, StorageError};
 use corral_proto::Zxid;
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::{Path, PathBuf};
@@ -53,14 +53,14 @@ pub struct Recovered {
     /// The extent of each segment in `used`, in the same order.
     pub extents: Vec<Extent>,
     /// How many bytes a learner would be sent from each part of the log.
-    pub reach: Reach,
+    pub reach: SyncHorizon,
     /// Segments that hold no part of the chain and may be deleted.
     pub unused: Vec<PathBuf>,
     /// File and offset of unreadable data behind the end, from an unacknowledged write. `None` if there is
     /// none.
     pub torn: Option<(PathBuf, u64)>,
     /// Damage that does not matter, because the snapshot holds every transaction that was there.
-    pub covered: Vec<Damage>,
+    pub covered: Vec<Corruption>,
 }
 
 /// The part of the chain that a segment holds.
@@ -129,10 +129,10 @@ pub(crate) fn follow(
     if let Some((_, flaw)) = flaws.iter().find(|(index, _)| *index >= begin) {
         return Err(flaw.clone().into());
     }
-    let mut covered: Vec<Damage> = flaws.into_iter().map(|(_, flaw)| flaw).collect();
+    let mut covered: Vec<Corruption> = flaws.into_iter().map(|(_, flaw)| flaw).collect();
     let mut used: Vec<_> = segments[..begin].iter().map(|segment| (segment.path().to_owned(), from)).collect();
     let mut extents = skipped_extents(&segments[..begin], &firsts);
-    let mut reach = Reach::default();
+    let mut reach = SyncHorizon::default();
     for (segment, extent) in segments.iter().zip(&extents) {
         match extent.after {
             Some(after) => reach.add(after, segment.header().number, extent.bytes),
@@ -174,7 +174,7 @@ pub(crate) fn follow(
         let Some(claim) = find_claim(&segments, stop, end)? else { break stop };
         let (broken, offset, mut why) = first_unreadable(&segments[stop.0..], stop.1, last)?;
         if let Some((index, at, header)) = first_behind(&segments, stop, (end, last), from)? {
-            covered.push(Damage { file: broken.path().to_owned(), offset, why: why.to_owned() });
+            covered.push(Corruption { file: broken.path().to_owned(), offset, why: why.to_owned() });
             chain.skip_to((index, at), &header);
             last = header.prev_last;
             reach.clear();
@@ -238,7 +238,7 @@ struct Opened {
     /// The header of each segment's first batch. `None` where it cannot be read.
     firsts: Vec<Option<BatchHeader>>,
     /// Damaged segment headers, with the index of the segment. Nothing in these segments is trusted.
-    flaws: Vec<(usize, Damage)>,
+    flaws: Vec<(usize, Corruption)>,
 }
 
 /// How many threads open segments at the same time. Each file is a few reads, and the disk can serve many.
@@ -285,7 +285,7 @@ fn open_part(begin: usize, found: &[(u32, PathBuf)], newest: usize) -> Result<Op
         }
         let first = if wrong.is_none() { segment.batch(FIRST_BATCH)?.ok().map(|batch| batch.header) } else { None };
         opened.firsts.push(first);
-        let damage = |why| Damage { file: segment.path().to_owned(), offset: 0, why };
+        let damage = |why| Corruption { file: segment.path().to_owned(), offset: 0, why };
         opened.flaws.extend(wrong.map(|why| (index, damage(why))));
         segment.close_file();
         opened.segments.push(segment);

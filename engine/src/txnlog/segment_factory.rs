@@ -1,6 +1,6 @@
 //! Creates, reuses and deletes segments. The order of writes, syncs and renames is safe against a power loss.
 //!
-//! Deletions are *chores*: they are noted first, and carried out one small step at a time when no segment is needed.
+//! Deletions are *chores*: they are queued first, and carried out one small step at a time when no segment is needed.
 //!
 //! **Invariants**: contents are synced before they get a name that recovery reads; the directory is synced
 //! before a segment is handed out; nothing is built on recovered data before that data is synced
@@ -252,7 +252,7 @@ impl SegmentFactory {
         Ok(())
     }
 
-    /// Notes segments that are not needed any more: to be reused (`recycle`) or deleted.
+    /// Records segments that are not needed any more: to be reused (`recycle`) or deleted.
     pub fn release(&mut self, recycle: Vec<PathBuf>, delete: Vec<PathBuf>) {
         let needed = std::mem::take(&mut self.made_since_release).max(recycle.len() + delete.len());
         self.spares_max = needed.max(SPARES_MIN);
@@ -278,7 +278,7 @@ impl SegmentFactory {
         self.shrinking.is_some() || !self.chores.is_empty() || self.spares.len() > self.spares_max
     }
 
-    /// Does a small part of the noted work. Returns false if there was none.
+    /// Does a small part of the queued work. Returns false if there was none.
     ///
     /// Segments go from the oldest to the newest, and the directory is synced after each: after a power loss, an older
     /// segment must not be left without the newer ones that continue it.

@@ -49,7 +49,7 @@ fn sample(rng: &mut SmallRng, block: BlockSize, last: &[usize]) -> (TempDir, Vec
 
 /// Appends batches of several sizes, one of them with `len` bytes of data, and restarts twice. The log must
 /// then contain the old and the new records, and nothing else.
-fn go_on(dir: &Path, block: BlockSize, wanted: &[Vec<u8>], len: usize) {
+fn append_and_restart(dir: &Path, block: BlockSize, wanted: &[Vec<u8>], len: usize) {
     let mut wanted = wanted.to_vec();
     for _ in 0..2 {
         let mut log = LogRun::on_device(dir, &plain(block), SEGMENT, 1);
@@ -127,7 +127,7 @@ fn tear(size: BlockSize, last: &[usize], rng: &mut SmallRng) {
             // A restart is slow, because it syncs. So there is one at every block, but not for every kind of
             // damage.
             if (index < blocks || index % 16 == 0) && (index + way) % 3 == 0 {
-                go_on(copy(dir.path()).path(), size, &records, last.heads[0].1 - record_overhead());
+                append_and_restart(copy(dir.path()).path(), size, &records, last.heads[0].1 - record_overhead());
             }
         }
     }
@@ -168,7 +168,7 @@ fn damage_in_the_padding_is_harmless() {
     let (records, recovered) = read_back(dir.path()).unwrap();
     assert_same(&records, &history, "with damaged padding");
     assert_eq!(recovered.torn, None);
-    go_on(dir.path(), BlockSize::MAX, &history, 100);
+    append_and_restart(dir.path(), BlockSize::MAX, &history, 100);
 }
 
 /// Asserts that recovery reports damage of `file` at one of the `offsets` and changes no file. Returns the

@@ -14,7 +14,7 @@ mod log_files;
 mod log_pipeline;
 mod power_cut;
 mod power_loss;
+mod quarantine;
 mod restore;
-mod set_aside;
 mod starts;
 mod truncation;

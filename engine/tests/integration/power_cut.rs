@@ -12,8 +12,8 @@ use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::adoption::{self, adopt};
 use corral_engine::history::compaction::compact;
 use corral_engine::history::epochs::Epochs;
+use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::identity::Identity;
-use corral_engine::history::known_end::KnownEnd;
 use corral_engine::history::restore::restore;
 use corral_engine::history::retention::retain;
 use corral_engine::history::truncation::truncate;
@@ -268,13 +268,13 @@ fn an_empty_log_is_never_without_a_segment() {
     take(&snapshots, &RwLock::new(tree), 0, &AtomicBool::new(false)).unwrap();
     SegmentFactory::new(&log, SmallRng::seed_from_u64(1)).make(1, SEGMENT_BYTES).unwrap();
     // On a full disk there is no next segment.
-    for has_room in [true, false] {
+    for has_capacity in [true, false] {
         let resume = |home: &Home, files: Arc<dyn Files>| {
             let mut recovered = recover_after(&home.log(), Zxid::new(7, 0), |_| ())?;
             let (_, log) = home.options(files.clone());
             let mut factory = SegmentFactory::new(&log, SmallRng::seed_from_u64(1));
             factory.resume(&mut recovered)?;
-            if has_room {
+            if has_capacity {
                 factory.make(recovered.next_segment, SEGMENT_BYTES)?;
             }
             while factory.chore() {}
@@ -428,15 +428,15 @@ fn the_copy_of_the_epochs_never_takes_a_promise_back() {
 #[test]
 fn the_note_of_the_logs_end_is_deleted_before_the_history_is_cut_back() {
     let home = Home::new();
-    KnownEnd { history: Identity(7), logged: OLD }.write(&RealFiles, home.0.path()).unwrap();
+    HighWaterMark { history: Identity(7), logged: OLD }.write(&RealFiles, home.0.path()).unwrap();
     let cut = |home: &Home, files: Arc<dyn Files>| {
-        KnownEnd::forget(&*files, home.0.path())?;
+        HighWaterMark::forget(&*files, home.0.path())?;
         let (snapshots, log) = home.options(files.clone());
         truncate(&snapshots.dir, &log, Zxid(9))?;
-        KnownEnd { history: Identity(7), logged: Zxid(9) }.write(&*files, home.0.path())
+        HighWaterMark { history: Identity(7), logged: Zxid(9) }.write(&*files, home.0.path())
     };
     at_every_step(&home, cut, |home, _| {
-        let (known, end) = (KnownEnd::read(home.0.path()).unwrap(), home.end());
+        let (known, end) = (HighWaterMark::read(home.0.path()).unwrap(), home.end());
         assert!(known.is_none_or(|known| !known.is_missing_from(end)), "{known:?}, but the history ends with {end}");
     });
 }

@@ -67,12 +67,12 @@ impl fmt::Debug for AwaitedHello {
 }
 
 /// Notes whether a read has emptied the socket.
-struct Noted<'a, T> {
+struct DrainTracker<'a, T> {
     socket: &'a mut T,
     is_emptied: &'a mut bool,
 }
 
-impl<T: Read> Read for Noted<'_, T> {
+impl<T: Read> Read for DrainTracker<'_, T> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let size = self.socket.read(buffer)?;
         *self.is_emptied = size < buffer.len();
@@ -225,7 +225,7 @@ impl<T: Read + Write> Secure<T> {
     fn receive(&mut self) -> io::Result<()> {
         let is_new = self.connection.is_handshaking();
         let size = loop {
-            let mut socket = Noted { socket: &mut self.socket, is_emptied: &mut self.is_emptied };
+            let mut socket = DrainTracker { socket: &mut self.socket, is_emptied: &mut self.is_emptied };
             let read = match &mut self.hello {
                 Some(hello) => hello.0.read_tls(&mut socket),
                 None => self.connection.read_tls(&mut socket),

@@ -5,7 +5,7 @@
 use super::environment::memory;
 use super::json;
 use super::metrics::{average_ms, lines};
-use super::report::{ConnReport, Extra, READ_ONLY, ReplicaReport, ServerFacts, ServerReport, VERSION};
+use super::report::{ConnReport, Extra, READ_ONLY, ReplicaReport, ServerInfo, ServerReport, VERSION};
 use super::words::{NOT_SERVING, TRACE_MASK, watched};
 use crate::stages::{Stage, TimedWrite, slowest};
 use corral_proto::{OpCode, ServerId, TreeDigest, Zxid};
@@ -83,15 +83,15 @@ pub(super) fn extras(asked: &str) -> &'static [Extra] {
 }
 
 /// The response to the command `asked`, which may be a short name or unknown.
-pub(super) fn answer(asked: &str, facts: &ServerFacts, report: &ServerReport) -> String {
+pub(super) fn answer(asked: &str, info: &ServerInfo, report: &ServerReport) -> String {
     let replica = report.replica();
     let (command, fields) = match (find(asked), replica.mode()) {
         (None, _) => (asked, Err(format!("Unknown command: {asked}"))),
-        (Some((name, _)), mode) => match answer_always(name, facts, replica) {
+        (Some((name, _)), mode) => match answer_always(name, info, replica) {
             Some(fields) => (name, Ok(fields)),
             None => match mode {
                 None => (asked, Err(NOT_SERVING.trim_end().to_owned())),
-                Some(mode) => (name, answer_in(mode, name, facts, report, replica)),
+                Some(mode) => (name, answer_in(mode, name, info, report, replica)),
             },
         },
     };
@@ -104,19 +104,19 @@ pub(super) fn answer(asked: &str, facts: &ServerFacts, report: &ServerReport) ->
 }
 
 /// The responses that do not depend on whether the server serves clients. `None` for the other commands.
-fn answer_always(name: &str, facts: &ServerFacts, replica: &ReplicaReport) -> Option<Fields> {
+fn answer_always(name: &str, info: &ServerInfo, replica: &ReplicaReport) -> Option<Fields> {
     Some(match name {
         "environment" => {
-            let all = facts.environment.iter().cloned().chain(memory());
+            let all = info.environment.iter().cloned().chain(memory());
             fields(all.map(|(key, value)| (key, value.into())))
         }
         "get_trace_mask" | "set_trace_mask" => fields([("tracemask", number(TRACE_MASK))]),
         "system_properties" => {
             let all =
-                facts.settings.iter().map(|setting| (format!("zookeeper.{}", setting.key), setting.shown().into()));
+                info.settings.iter().map(|setting| (format!("zookeeper.{}", setting.key), setting.shown().into()));
             fields(all.collect::<BTreeMap<_, _>>())
         }
-        "zabstate" => zabstate(facts, replica),
+        "zabstate" => zabstate(info, replica),
         _ => return None,
     })
 }
@@ -125,13 +125,13 @@ fn answer_always(name: &str, facts: &ServerFacts, replica: &ReplicaReport) -> Op
 fn answer_in(
     mode: &str,
     name: &str,
-    facts: &ServerFacts,
+    info: &ServerInfo,
     report: &ServerReport,
     replica: &ReplicaReport,
 ) -> Result<Fields, String> {
     Ok(match name {
         "configuration" => {
-            let conf = |key: &str| facts.conf.iter().find(|(known, _)| *known == key).map_or("", |(_, value)| value);
+            let conf = |key: &str| info.conf.iter().find(|(known, _)| *known == key).map_or("", |(_, value)| value);
             fields(CONFIGURATION.map(|(name, key)| (name, number(conf(key)))))
         }
         "connections" => connections(report, full),
@@ -156,7 +156,7 @@ fn answer_in(
             fields([("digests", digests.map(digest).collect())])
         }
         "initial_configuration" => {
-            let lines = facts.settings.iter().filter(|setting| setting.is_from_file());
+            let lines = info.settings.iter().filter(|setting| setting.is_from_file());
             let lines = lines.map(|setting| format!("{}={}\n", setting.key, setting.shown()));
             fields([("initial_configuration", lines.collect::<String>().into())])
         }
@@ -166,7 +166,7 @@ fn answer_in(
             fields([("zxid", format!("{zxid:x}").into()), ("timestamp", taken_s.into())])
         }
         "leader" => {
-            let found = facts.members.as_ref().zip(replica.leader);
+            let found = info.members.as_ref().zip(replica.leader);
             let (members, leader) = found.ok_or("server is not initialized")?;
             let ip = members.all.get(&leader).map(|member| &*member.host);
             fields([
@@ -175,7 +175,7 @@ fn answer_in(
                 ("leader_ip", ip.into()),
             ])
         }
-        "monitor" => fields(lines(facts, report).into_iter().map(|(key, text)| (key, number(&text)))),
+        "monitor" => fields(lines(info, report).into_iter().map(|(key, text)| (key, number(&text)))),
         "observers" => {
             let observers = replica.learners.iter().filter(|learner| learner.is_observer && learner.is_synchronized);
             let observers: Vec<Value> = observers
@@ -214,7 +214,7 @@ fn answer_in(
             all.extend(connections(report, brief));
             all
         }
-        "voting_view" => fields([("current_config", voting_view(facts))]),
+        "voting_view" => fields([("current_config", voting_view(info))]),
         "watch_summary" => {
             let [conns, paths, watches] = report.watch_summary();
             fields([
@@ -326,11 +326,11 @@ fn server_stats(mode: &str, report: &ServerReport, replica: &ReplicaReport) -> F
     all
 }
 
-fn voting_view(facts: &ServerFacts) -> Value {
-    let Some(members) = &facts.members else { return json!({}) };
+fn voting_view(info: &ServerInfo) -> Value {
+    let Some(members) = &info.members else { return json!({}) };
     let voters = members.membership.committed().servers().iter().filter(|(_, member)| !member.is_observer);
     let voter = |(id, member): (&ServerId, &ServerSpec)| {
-        let own = facts.client_address.filter(|_| *id == members.me).map(|address| address.to_string());
+        let own = info.client_address.filter(|_| *id == members.me).map(|address| address.to_string());
         let client = member.client.as_ref().map(Endpoint::to_string).or(own);
         let view = json!({
             "server_addresses": addresses(member.quorum_endpoints()),
@@ -347,8 +347,8 @@ fn addresses(endpoints: Vec<Endpoint>) -> Vec<String> {
     endpoints.iter().map(Endpoint::to_string).collect()
 }
 
-fn zabstate(facts: &ServerFacts, replica: &ReplicaReport) -> Fields {
-    let (Some(members), Some(_)) = (&facts.members, replica.mode()) else {
+fn zabstate(info: &ServerInfo, replica: &ReplicaReport) -> Fields {
+    let (Some(members), Some(_)) = (&info.members, replica.mode()) else {
         return fields([("voting", false.into()), ("zabstate", replica.phase.into())]);
     };
     fields([
@@ -356,7 +356,7 @@ fn zabstate(facts: &ServerFacts, replica: &ReplicaReport) -> Fields {
         ("is_leader", (replica.leader == Some(members.me)).into()),
         ("quorum_address", json!({"all_addresses": addresses(members.own.quorum_endpoints())})),
         ("election_address", json!({"all_addresses": addresses(members.own.election_endpoints())})),
-        ("client_address", facts.client_address.map(|address| address.to_string()).into()),
+        ("client_address", info.client_address.map(|address| address.to_string()).into()),
         ("voting", members.ensemble.is_voter(members.me).into()),
         ("last_zxid", replica.zxid.to_string().into()),
         ("zab_epoch", replica.zxid.epoch().into()),

@@ -52,7 +52,7 @@ pub fn write_exact(
     let txns: Vec<TxnEntry<'_>> =
         txns.iter().map(|txn| TxnEntry::decode(txn).expect("the log's reader has decoded it")).collect();
     let mut changed = BTreeSet::new();
-    txns.iter().try_for_each(|entry| note_changed(&entry.txn, &mut changed))?;
+    txns.iter().try_for_each(|entry| collect_changed(&entry.txn, &mut changed))?;
 
     let mut acls = BTreeMap::new();
     let mut small = Builder::new(0);
@@ -128,7 +128,7 @@ fn full(path: &str) -> &str {
 }
 
 /// Adds the paths of all nodes that the transaction can change.
-fn note_changed<'a>(txn: &Txn<'a>, changed: &mut BTreeSet<&'a str>) -> Result<(), String> {
+fn collect_changed<'a>(txn: &Txn<'a>, changed: &mut BTreeSet<&'a str>) -> Result<(), String> {
     // Creating or deleting a node also changes the stat of its parent.
     let with_parent = |path: &'a str, changed: &mut BTreeSet<&'a str>| {
         changed.extend(path::split(path).map(|(parent, _)| parent));
@@ -148,7 +148,7 @@ fn note_changed<'a>(txn: &Txn<'a>, changed: &mut BTreeSet<&'a str>) -> Result<()
             return Err(format!("{why}; try again"));
         }
         Txn::Multi(parts) if !parts.failed() => {
-            parts.iter().try_for_each(|part| note_changed(&part, changed))?;
+            parts.iter().try_for_each(|part| collect_changed(&part, changed))?;
         }
         Txn::Multi(_) | Txn::CreateSession { .. } | Txn::Check(_) | Txn::Error(_) => {}
     }

@@ -3,7 +3,7 @@
 //! **Not here**: the output of the commands (`super::commands`), HTTP ([`super::http`]).
 
 use super::http::Response;
-use super::report::{Extra, ServerFacts, ServerReport};
+use super::report::{Extra, ServerInfo, ServerReport};
 use super::status::{self, Readings};
 use super::{commands, prometheus};
 use maud::html;
@@ -47,11 +47,11 @@ impl Page {
     }
 
     /// The page as a response. `readings` are kept from one status page to the next.
-    pub fn response(&self, facts: &ServerFacts, report: &ServerReport, readings: &mut Readings) -> Response {
+    pub fn response(&self, info: &ServerInfo, report: &ServerReport, readings: &mut Readings) -> Response {
         match self {
-            Page::Command(name) => Response::ok("application/json", commands::answer(name, facts, report)),
-            Page::Metrics => Response::ok(prometheus::CONTENT_TYPE, prometheus::exposition(facts, report)),
-            Page::Status => Response::ok(HTML, status::page(facts, report, readings)),
+            Page::Command(name) => Response::ok("application/json", commands::answer(name, info, report)),
+            Page::Metrics => Response::ok(prometheus::CONTENT_TYPE, prometheus::exposition(info, report)),
+            Page::Status => Response::ok(HTML, status::page(info, report, readings)),
             Page::Commands(path) => {
                 let links = html! { @for name in commands::names() { a href={ (path) "/" (name) } { (name) } br; } };
                 Response::ok(HTML, links.into_string())

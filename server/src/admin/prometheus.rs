@@ -7,8 +7,8 @@
 //!
 //! **Not here**: the list of metrics ([`super::metrics`]).
 
-use super::metrics::{Metric, Moments, QUANTILES, Unit, Value, metrics};
-use super::report::{ServerFacts, ServerReport};
+use super::metrics::{Aggregate, Metric, QUANTILES, Unit, Value, metrics};
+use super::report::{ServerInfo, ServerReport};
 use corral_engine::histogram::Histogram;
 use std::fmt::Write;
 
@@ -21,10 +21,10 @@ const DECADE: [u64; 5] = [10, 16, 25, 40, 63];
 const DECADES: u32 = 7;
 
 /// All metrics.
-pub(super) fn exposition(facts: &ServerFacts, report: &ServerReport) -> String {
+pub(super) fn exposition(info: &ServerInfo, report: &ServerReport) -> String {
     let mut out = String::new();
     let mut last = String::new();
-    for Metric { name, help, value } in metrics(facts, report) {
+    for Metric { name, help, value } in metrics(info, report) {
         let (name, kind) = match &value {
             Value::Text(_) | Value::Gauge(_) | Value::Each(..) => (name.to_owned(), "gauge"),
             Value::Counter(_) => (name.to_owned(), "counter"),
@@ -56,7 +56,7 @@ pub(super) fn exposition(facts: &ServerFacts, report: &ServerReport) -> String {
 }
 
 /// The lines of a summary. `label` is empty, or one label with its value.
-fn summary(out: &mut String, name: &str, label: &str, all: &Moments) -> std::fmt::Result {
+fn summary(out: &mut String, name: &str, label: &str, all: &Aggregate) -> std::fmt::Result {
     let (comma, braces) = around(label);
     for ((.., quantile), value) in QUANTILES.into_iter().zip(all.quantiles.into_iter().flatten()) {
         if let Some(quantile) = quantile {

@@ -1,8 +1,8 @@
 //! The state of a running server as plain numbers. Each core fills in its own part on request.
 
-use super::storage::StorageFigures;
+use super::storage::StorageStats;
 use crate::budget::BudgetState;
-use crate::clients::worker::{ConnCounters, WorkerCounters, WorkerFigures};
+use crate::clients::worker::{ConnCounters, WorkerCounters, WorkerStats};
 use crate::config::{HostConfig, Members, Setting};
 use crate::replica::{ElectionCounters, ReplicaCounters};
 use crate::requests::throttle::ThrottleState;
@@ -77,8 +77,8 @@ pub struct CoreReport {
     pub slowest_writes: Vec<TimedWrite>,
     /// Counters, summed over the connections of this core.
     pub workers: WorkerCounters,
-    /// Other figures over these connections.
-    pub figures: WorkerFigures,
+    /// Other statistics over these connections.
+    pub stats: WorkerStats,
     /// Requests in progress.
     pub outstanding: usize,
     /// Number of watches set by the connections of this core.
@@ -194,12 +194,12 @@ pub struct ReplicaReport {
     /// Number of snapshots that failed.
     pub snapshot_failures: u64,
     /// The checks of log and snapshots.
-    pub scrub: ScrubFigures,
+    pub scrub: ScrubStats,
 }
 
 /// Counters of the checks of log and snapshots.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ScrubFigures {
+pub struct ScrubStats {
     /// Bytes that were read.
     pub read_bytes: u64,
     /// Number of complete checks.
@@ -286,7 +286,7 @@ pub struct ConnReport {
 
 /// Facts that change only with a reconfiguration.
 #[derive(Clone, Debug, Default)]
-pub struct ServerFacts {
+pub struct ServerInfo {
     /// The effective configuration, as `conf` prints it in `key=value` lines. `conf` adds the sizes of the
     /// directories.
     pub conf: Vec<(&'static str, String)>,
@@ -324,7 +324,7 @@ pub struct ServerFacts {
     pub host: HostConfig,
 }
 
-impl ServerFacts {
+impl ServerInfo {
     /// Changes a line of `conf`.
     pub fn set_conf(&mut self, key: &str, value: impl ToString) {
         self.conf.iter_mut().filter(|(known, _)| *known == key).for_each(|(_, old)| *old = value.to_string());
@@ -350,7 +350,7 @@ pub struct ServerReport {
     /// The current wall-clock time, in ms since the epoch.
     pub wall_ms: i64,
     /// What the directories hold, as it was found last.
-    pub storage: StorageFigures,
+    pub storage: StorageStats,
     /// File descriptors in use, and their upper bound.
     pub descriptors: (u64, u64),
     /// Requests for a snapshot over HTTP that failed, and those that came too early.
@@ -389,7 +389,7 @@ pub struct TlsReport {
     /// Handshakes that failed.
     pub failed: u64,
     /// Handshakes that were broken off because there were too many.
-    pub broken_off: u64,
+    pub aborted: u64,
     /// Connections refused because there were too many.
     pub refused: u64,
 }
@@ -469,10 +469,10 @@ impl ServerReport {
         self.cores.iter().fold(WorkerCounters::default(), |sum, core| sum.plus(&core.workers))
     }
 
-    /// Other figures, summed over all cores.
-    pub fn figures(&self) -> WorkerFigures {
-        let mut all = WorkerFigures::default();
-        self.cores.iter().for_each(|core| all.add(&core.figures));
+    /// Other statistics, summed over all cores.
+    pub fn stats(&self) -> WorkerStats {
+        let mut all = WorkerStats::default();
+        self.cores.iter().for_each(|core| all.add(&core.stats));
         all
     }
 

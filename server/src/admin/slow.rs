@@ -1,7 +1,7 @@
 //! The output of `slow`: the slowest writes of the last hour, with their time in each stage.
 //!
 //! The first line names the columns, and each other line is a write, the slowest first. Tabs separate the cells.
-//! `beside` lists the server's own background I/O during the write ([`crate::stages::side_work`]).
+//! `beside` lists the server's own background I/O during the write ([`crate::stages::background_work`]).
 //!
 //! The first 20 writes are the slowest of the hour. The others follow because a program may be interested in a part
 //! of it: what is new in the second of two readings contains the 20 slowest writes between them.

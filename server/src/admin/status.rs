@@ -11,7 +11,7 @@
 mod chart;
 mod time_series;
 
-use super::report::{READ_ONLY, ReplicaReport, ServerFacts, ServerReport};
+use super::report::{READ_ONLY, ReplicaReport, ServerInfo, ServerReport};
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::histogram::{Histogram, Summary};
 use corral_net::tls::date;
@@ -36,7 +36,7 @@ const WARN_DAYS: i64 = 14;
 /// Readings that are older than this say nothing about now.
 const OLD_MS: u64 = 60_000;
 
-/// The figures of which the page shows the growth.
+/// The statistics of which the page shows the growth.
 #[derive(Clone, Debug)]
 struct Reading {
     at_ms: u64,
@@ -94,7 +94,7 @@ impl Reading {
 }
 
 impl Readings {
-    /// Notes how the server does, for the lines of the last hour.
+    /// Records how the server does, for the lines of the last hour.
     pub fn sample(&mut self, report: &ServerReport) {
         self.time_series.add(report);
     }
@@ -111,8 +111,8 @@ impl Readings {
 }
 
 /// The whole page.
-pub(super) fn page(facts: &ServerFacts, report: &ServerReport, readings: &mut Readings) -> String {
-    let title = headline(facts, report);
+pub(super) fn page(info: &ServerInfo, report: &ServerReport, readings: &mut Readings) -> String {
+    let title = headline(info, report);
     let policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
     let html = html! {
         (DOCTYPE)
@@ -126,10 +126,10 @@ pub(super) fn page(facts: &ServerFacts, report: &ServerReport, readings: &mut Re
                 style { (PreEscaped(STYLE)) }
             }
             body {
-                main { (content(&title, facts, report, readings)) }
+                main { (content(&title, info, report, readings)) }
                 footer {
                     a href="/metrics" { "Metrics" }
-                    @if !facts.command_path.is_empty() { ", " a href=(facts.command_path) { "commands" } }
+                    @if !info.command_path.is_empty() { ", " a href=(info.command_path) { "commands" } }
                     p role="status" hidden { "The server is not responding. This is its last known state." }
                 }
                 script { (PreEscaped(SCRIPT)) }
@@ -139,8 +139,8 @@ pub(super) fn page(facts: &ServerFacts, report: &ServerReport, readings: &mut Re
     html.into_string()
 }
 
-fn headline(facts: &ServerFacts, report: &ServerReport) -> String {
-    let (replica, members) = (report.replica(), facts.members.as_ref().map_or(1, |members| members.all.len()));
+fn headline(info: &ServerInfo, report: &ServerReport) -> String {
+    let (replica, members) = (report.replica(), info.members.as_ref().map_or(1, |members| members.all.len()));
     match (replica.mode(), replica.leader) {
         (None, _) => "No leader: clients are not served".to_owned(),
         (Some(READ_ONLY), _) => "No quorum: only read-only clients are served".to_owned(),
@@ -153,7 +153,7 @@ fn headline(facts: &ServerFacts, report: &ServerReport) -> String {
 }
 
 /// What needs the operator's attention.
-fn warnings(facts: &ServerFacts, report: &ServerReport) -> Vec<String> {
+fn warnings(info: &ServerInfo, report: &ServerReport) -> Vec<String> {
     let replica = report.replica();
     let mut all = Vec::new();
     if replica.oldest_batch_wait_ms > 1000 {
@@ -163,7 +163,7 @@ fn warnings(facts: &ServerFacts, report: &ServerReport) -> Vec<String> {
     if let Some((dir, _)) = report.storage.reading.as_ref().filter(|_| waits > 0) {
         all.push(format!("{} has been unresponsive for {}.", dir.display(), duration(waits)));
     }
-    if let Some(missing) = missing_voters(facts, replica).filter(|_| replica.mode() == Some("leader")) {
+    if let Some(missing) = missing_voters(info, replica).filter(|_| replica.mode() == Some("leader")) {
         all.push(missing);
     }
     let of_clients = report.tls.as_ref().map(|tls| ("clients", &tls.certificate));
@@ -189,8 +189,8 @@ fn warnings(facts: &ServerFacts, report: &ServerReport) -> Vec<String> {
 }
 
 /// Says which voters do not follow this leader. `None` if all do.
-fn missing_voters(facts: &ServerFacts, replica: &ReplicaReport) -> Option<String> {
-    let members = facts.members.as_ref()?;
+fn missing_voters(info: &ServerInfo, replica: &ReplicaReport) -> Option<String> {
+    let members = info.members.as_ref()?;
     let follows = |id: &ServerId| replica.learners.iter().any(|learner| learner.is_synchronized && learner.sid == *id);
     let voters = members.all.iter().filter(|(id, member)| !member.is_observer && **id != members.me);
     let missing = voters.filter(|(id, _)| !follows(id)).map(|(id, _)| id.to_string()).collect::<Vec<_>>();
@@ -201,8 +201,8 @@ fn missing_voters(facts: &ServerFacts, replica: &ReplicaReport) -> Option<String
     }
 }
 
-fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &mut Readings) -> Markup {
-    let (now, replica, warnings) = (Reading::new(report), report.replica(), warnings(facts, report));
+fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut Readings) -> Markup {
+    let (now, replica, warnings) = (Reading::new(report), report.replica(), warnings(info, report));
     let earlier = readings.next(&now);
     let grown = |of: fn(&Reading) -> u64| of(&now).saturating_sub(earlier.as_ref().map_or(0, of));
     let window_ms = now.at_ms - earlier.as_ref().map_or(0, |earlier| earlier.at_ms);
@@ -219,14 +219,14 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
     };
     let quiet_ms = now.at_ms - readings.time_series.quiet_since(now.at_ms - window_ms);
     let snapshot = report.storage.newest_snapshot;
-    let client_address = facts.client_address.map(|address| address.to_string()).unwrap_or_default();
+    let client_address = info.client_address.map(|address| address.to_string()).unwrap_or_default();
     html! {
         header {
             p.origin { "Corral " (env!("CARGO_PKG_VERSION")) " at " (client_address) ", up for " (duration(report.uptime_ms / 1000)) }
             h1 { (title) }
             @if !warnings.is_empty() { ul.warnings aria-label="Warnings" { @for text in &warnings { li { (text) } } } }
         }
-        dl.figures {
+        dl.stats {
             (figure("writes per second", &a_second(grown(|reading| reading.writes))))
             (figure("reads per second", &a_second(grown(|reading| reading.reads))))
             (figure("mean write latency", &if writes.count() == 0 { "–".to_owned() } else { time(writes.whole()) }))
@@ -270,7 +270,7 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
         }
         section aria-labelledby="disks" {
             h2 id="disks" { "Disks" }
-            dl.facts {
+            dl.info {
                 dt { "log writes" }
                 dd {
                     @if device.count == 0 { "none " (when) }
@@ -281,9 +281,9 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
                     }
                 }
                 dt { "log" }
-                dd { (bytes(report.storage.log.free)) " free in " (facts.log_dir.display()) }
+                dd { (bytes(report.storage.log.free)) " free in " (info.log_dir.display()) }
                 dt { "snapshots" }
-                dd { (bytes(report.storage.data.free)) " free in " (facts.data_dir.display()) }
+                dd { (bytes(report.storage.data.free)) " free in " (info.data_dir.display()) }
                 dt { "newest snapshot" }
                 dd {
                     @match snapshot {
@@ -296,7 +296,7 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
         @if let Some(tls) = &report.tls {
             section aria-labelledby="tls" {
                 h2 id="tls" { "TLS" }
-                dl.facts {
+                dl.info {
                     dt { "certificate" }
                     dd { (tls.certificate.subject) ", valid until " (date(tls.certificate.not_after)) }
                     dt { "handshakes" }
@@ -307,13 +307,13 @@ fn content(title: &str, facts: &ServerFacts, report: &ServerReport, readings: &m
         @if let Some(certificate) = &report.peer_certificate {
             section aria-labelledby="peers" {
                 h2 id="peers" { "TLS between servers" }
-                dl.facts {
+                dl.info {
                     dt { "certificate" }
                     dd { (certificate.subject) ", valid until " (date(certificate.not_after)) }
                 }
             }
         }
-        @if facts.members.is_some() {
+        @if info.members.is_some() {
             section aria-labelledby="members" {
                 h2 id="members" { "Ensemble" }
                 p.about {
@@ -445,7 +445,7 @@ mod tests {
             let certificate = CertificateReport { not_after: days * 86_400 + 1, ..CertificateReport::default() };
             let tls = TlsReport { certificate, ..TlsReport::default() };
             let report = ServerReport { tls: Some(tls), ..ServerReport::default() };
-            warnings(&ServerFacts::default(), &report)
+            warnings(&ServerInfo::default(), &report)
         };
         assert_eq!(warned(14), [""; 0]);
         assert_eq!(warned(13), ["The certificate for clients expires in 13 days."]);
@@ -453,7 +453,7 @@ mod tests {
         assert_eq!(warned(-1), ["The certificate for clients has expired."]);
         let certificate = CertificateReport { not_after: 86_401, ..CertificateReport::default() };
         let report = ServerReport { peer_certificate: Some(certificate), ..ServerReport::default() };
-        let reported = warnings(&ServerFacts::default(), &report);
+        let reported = warnings(&ServerInfo::default(), &report);
         assert_eq!(reported, ["The certificate for other servers expires in 1 days."]);
     }
 
@@ -461,7 +461,7 @@ mod tests {
     #[test]
     fn the_table_of_stages_stays_when_the_writes_end() {
         let mut core = crate::admin::CoreReport::default();
-        let facts = ServerFacts::default();
+        let info = ServerInfo::default();
         let mut readings = Readings::default();
         let mut at = |uptime_ms, core: &crate::admin::CoreReport| {
             let (cores, storage) = (vec![core.clone()], Default::default());
@@ -476,11 +476,11 @@ mod tests {
                 peer_certificate: None,
             };
             readings.sample(&report);
-            page(&facts, &report, &mut readings)
+            page(&info, &report, &mut readings)
         };
         assert!(at(1000, &core).contains("No writes from this server's clients since startup."));
         core.stages.record(Stage::Log, Duration::from_millis(3), 500);
-        core.figures.writes.record_n(3000, 500);
+        core.stats.writes.record_n(3000, 500);
         assert!(at(3000, &core).contains("Means of 500 writes in the last 2 s, and"));
         assert!(at(12_000, &core).contains("Means of 500 writes in the last 11 s, and"));
         for (uptime_ms, quiet) in [(22_000, "19 s"), (24_000, "21 s")] {
@@ -500,7 +500,7 @@ mod tests {
         let membership = corral_zab::Membership::new(corral_zab::Configuration::parse(&text).unwrap().into(), None);
         let own = membership.server(ServerId(1)).unwrap().clone();
         let members = crate::config::Members::new(ServerId(1), membership, own);
-        let facts = ServerFacts { members: Some(members), ..ServerFacts::default() };
+        let info = ServerInfo { members: Some(members), ..ServerInfo::default() };
         let warning_for = |following: &[i64]| {
             let learner = |id: &i64| LearnerReport {
                 sid: ServerId(*id),
@@ -511,7 +511,7 @@ mod tests {
                 lag: None,
             };
             let learners = following.iter().map(learner).collect();
-            missing_voters(&facts, &ReplicaReport { learners, ..ReplicaReport::default() })
+            missing_voters(&info, &ReplicaReport { learners, ..ReplicaReport::default() })
         };
         assert_eq!(warning_for(&[2, 3, 4]), None);
         assert_eq!(warning_for(&[2, 4]).as_deref(), Some("Server 3 is not following."));

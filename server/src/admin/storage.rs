@@ -22,7 +22,7 @@ pub struct SnapshotFile {
 
 /// A directory with everything below it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct DirectoryFigures {
+pub struct DirectoryStats {
     /// The size in bytes of all its files.
     pub size: u64,
     /// Bytes that this process can still write to its volume. More than any disk has if the file system does not say.
@@ -30,34 +30,34 @@ pub struct DirectoryFigures {
 }
 
 /// More than any disk has, and what programs in Java can still read. 0 would look like a full disk.
-const UNKNOWN_ROOM: u64 = i64::MAX as u64;
+const UNKNOWN_FREE_BYTES: u64 = i64::MAX as u64;
 
 /// The directories of the server.
 #[derive(Clone, Debug, Default)]
-pub struct StorageFigures {
+pub struct StorageStats {
     /// The data directory.
-    pub data: DirectoryFigures,
+    pub data: DirectoryStats,
     /// The directory of the log.
-    pub log: DirectoryFigures,
+    pub log: DirectoryStats,
     /// The newest snapshot. `None` if there is none.
     pub newest_snapshot: Option<SnapshotFile>,
     /// The directory that is being read, and when that has begun, as time since the server's start.
     pub reading: Option<(PathBuf, Duration)>,
 }
 
-impl StorageFigures {
+impl StorageStats {
     /// How long a directory has not answered at `now`. 0 if none is being read.
     pub fn waits(&self, now: Duration) -> Duration {
         self.reading.as_ref().map_or(Duration::ZERO, |(_, since)| now.saturating_sub(*since))
     }
 }
 
-impl DirectoryFigures {
+impl DirectoryStats {
     /// Reads them. This takes as long as the file system takes. The time for the size grows with the number of files, so the one
     /// that is known can be used again.
-    pub fn read(dir: &Path, known_size: Option<u64>) -> DirectoryFigures {
-        let free = free_bytes(dir).map_or(0, |free| free.unwrap_or(UNKNOWN_ROOM));
-        DirectoryFigures { size: known_size.unwrap_or_else(|| size_of(dir)), free }
+    pub fn read(dir: &Path, known_size: Option<u64>) -> DirectoryStats {
+        let free = free_bytes(dir).map_or(0, |free| free.unwrap_or(UNKNOWN_FREE_BYTES));
+        DirectoryStats { size: known_size.unwrap_or_else(|| size_of(dir)), free }
     }
 }
 

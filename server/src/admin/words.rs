@@ -5,7 +5,7 @@
 
 use super::environment::memory;
 use super::metrics::{average_ms, hist, mntr};
-use super::report::{ConnReport, READ_ONLY, ServerFacts, ServerReport, VERSION};
+use super::report::{ConnReport, READ_ONLY, ServerInfo, ServerReport, VERSION};
 use super::slow::slow;
 use crate::config::FourLetterWords;
 use crate::requests::session::round_up;
@@ -33,7 +33,7 @@ pub(super) const TRACE_MASK: &str = "306";
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// The reply to a four-letter word.
-pub fn answer(word: &str, facts: &ServerFacts, report: &ServerReport) -> String {
+pub fn answer(word: &str, info: &ServerInfo, report: &ServerReport) -> String {
     match (word, report.replica().mode()) {
         ("ruok", _) => "imok".to_owned(),
         ("isro", None) => "null".to_owned(),
@@ -41,26 +41,26 @@ pub fn answer(word: &str, facts: &ServerFacts, report: &ServerReport) -> String 
         ("isro", Some(_)) if !report.replica().takes_clients => "null".to_owned(),
         ("isro", Some(READ_ONLY)) => "ro".to_owned(),
         ("isro", Some(_)) => "rw".to_owned(),
-        ("envi", _) => envi(facts),
+        ("envi", _) => envi(info),
         ("gtmk" | "stmk", _) => TRACE_MASK.to_owned(),
         (_, None) => NOT_SERVING.to_owned(),
-        (word, Some(mode)) => answer_in(mode, word, facts, report),
+        (word, Some(mode)) => answer_in(mode, word, info, report),
     }
 }
 
 /// The reply to a word while the server serves clients. `mode` is its role.
-fn answer_in(mode: &str, word: &str, facts: &ServerFacts, report: &ServerReport) -> String {
+fn answer_in(mode: &str, word: &str, info: &ServerInfo, report: &ServerReport) -> String {
     match word {
         "srvr" => srvr(report, mode, false),
         "stat" => srvr(report, mode, true),
         "cons" => report.conns().map(full_line).collect::<String>() + "\n",
-        "conf" => conf(facts, report),
-        "mntr" => mntr(facts, report),
-        "hist" => hist(facts, report),
+        "conf" => conf(info, report),
+        "mntr" => mntr(info, report),
+        "hist" => hist(info, report),
         "slow" => slow(report),
         "crst" => "Connection stats reset.\n".to_owned(),
         "srst" => "Server stats reset.\n".to_owned(),
-        "dump" => dump(facts, report, mode),
+        "dump" => dump(info, report, mode),
         "hash" => hash(report),
         "wchs" => watch_summary(report),
         "wchc" => listed(watched(report).map(|(session, path)| (session.to_string(), path.to_owned()))),
@@ -111,7 +111,7 @@ fn hash(report: &ServerReport) -> String {
     report.replica().digests.iter().map(|(zxid, digest)| format!("{:x}: {digest}\n", zxid.0)).collect()
 }
 
-fn dump(facts: &ServerFacts, report: &ServerReport, mode: &str) -> String {
+fn dump(info: &ServerInfo, report: &ServerReport, mode: &str) -> String {
     let lists = report.session_lists();
     let mut out = "SessionTracker dump:\n".to_owned();
     if matches!(mode, "leader" | "standalone") {
@@ -129,7 +129,7 @@ fn dump(facts: &ServerFacts, report: &ServerReport, mode: &str) -> String {
     let mut sets: BTreeMap<Duration, Vec<String>> = BTreeMap::new();
     for conn in report.conns() {
         let Some((session, timeout_ms)) = conn.session else { continue };
-        let at = round_up(conn.counters.active_at + Duration::from_millis(timeout_ms.max(0) as u64), facts.tick);
+        let at = round_up(conn.counters.active_at + Duration::from_millis(timeout_ms.max(0) as u64), info.tick);
         sets.entry(at).or_default().push(format!("ip: /{} sessionId: {session}", conn.remote));
     }
     out + "Connections dump:\n" + &expiries("Connections", report, sets)
@@ -171,9 +171,9 @@ fn listed(pairs: impl Iterator<Item = (String, String)>) -> String {
     out + "\n"
 }
 
-fn envi(facts: &ServerFacts) -> String {
+fn envi(info: &ServerInfo) -> String {
     let mut out = "Environment:\n".to_owned();
-    for (key, value) in facts.environment.iter().chain(&memory()) {
+    for (key, value) in info.environment.iter().chain(&memory()) {
         let _ = writeln!(out, "{key}={value}");
     }
     out
@@ -207,9 +207,9 @@ fn full_line(conn: &ConnReport) -> String {
     out
 }
 
-fn conf(facts: &ServerFacts, report: &ServerReport) -> String {
+fn conf(info: &ServerInfo, report: &ServerReport) -> String {
     let mut out = String::new();
-    for (key, value) in &facts.conf {
+    for (key, value) in &info.conf {
         let _ = writeln!(out, "{key}={value}");
         match *key {
             "dataDir" => {
@@ -221,7 +221,7 @@ fn conf(facts: &ServerFacts, report: &ServerReport) -> String {
             _ => {}
         }
     }
-    facts.members.iter().for_each(|members| _ = write!(out, "membership: \n{}", members.config_text));
+    info.members.iter().for_each(|members| _ = write!(out, "membership: \n{}", members.config_text));
     out
 }
 
@@ -247,7 +247,7 @@ mod tests {
                 tls: None,
                 peer_certificate: None,
             };
-            answer("isro", &ServerFacts::default(), &report)
+            answer("isro", &ServerInfo::default(), &report)
         };
         assert_eq!([isro(true), isro(false)], ["rw", "null"]);
     }

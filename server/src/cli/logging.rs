@@ -53,7 +53,7 @@ enum Zone {
 }
 
 /// How long a process that ends waits for whoever reads its messages.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Writes log messages.
 #[derive(Clone)]
@@ -78,7 +78,7 @@ impl Logger {
         let logger = Logger { format, zone, writer: StderrWriter::new() };
         let (writer, print) = (logger.writer.clone(), std::panic::take_hook());
         std::panic::set_hook(Box::new(move |panic| {
-            writer.flush(LAST_WORDS);
+            writer.flush(FLUSH_TIMEOUT);
             print(panic);
         }));
         let limited = LimitedLogger { logger: logger.clone(), callsites: Mutex::default() };
@@ -102,7 +102,7 @@ impl Logger {
 
     /// Waits a moment until everything is written. Call this before the process ends.
     pub fn end(&self) {
-        self.writer.flush(LAST_WORDS);
+        self.writer.flush(FLUSH_TIMEOUT);
     }
 
     /// Writes the banner, in JSON as a log message and otherwise to stdout.

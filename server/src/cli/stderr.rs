@@ -79,8 +79,8 @@ impl StderrWriter {
     pub(crate) fn take_left_out(&self, is_audit: bool) -> Option<u64> {
         let mut state = self.queue.as_ref()?.state.lock();
         let kind = usize::from(is_audit);
-        let has_room = state.bytes[kind] < BYTES_MAX[kind] / 2;
-        (has_room && state.left_out[kind] > 0).then(|| std::mem::take(&mut state.left_out[kind]))
+        let has_capacity = state.bytes[kind] < BYTES_MAX[kind] / 2;
+        (has_capacity && state.left_out[kind] > 0).then(|| std::mem::take(&mut state.left_out[kind]))
     }
 
     /// Waits until all lines are written, but no longer than this.

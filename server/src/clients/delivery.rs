@@ -87,13 +87,13 @@ pub enum Item {
 }
 
 /// Upper bounds for the room that a delivery gets in advance: items, and bytes.
-const ROOM_MAX: (usize, usize) = (1024, 128 << 10);
+const CAPACITY_MAX: (usize, usize) = (1024, 128 << 10);
 
 impl Delivery {
     /// Takes everything out, and leaves room for as much. The next step is probably like this one, and growing means copying.
     pub(crate) fn take(&mut self) -> Delivery {
-        let items = Vec::with_capacity(self.items.len().next_power_of_two().min(ROOM_MAX.0));
-        let bytes = Vec::with_capacity(self.bytes.len().next_power_of_two().min(ROOM_MAX.1));
+        let items = Vec::with_capacity(self.items.len().next_power_of_two().min(CAPACITY_MAX.0));
+        let bytes = Vec::with_capacity(self.bytes.len().next_power_of_two().min(CAPACITY_MAX.1));
         std::mem::replace(self, Delivery { items, bytes, ..Delivery::default() })
     }
 

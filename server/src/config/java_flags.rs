@@ -9,7 +9,7 @@
 //! **Not here**: the syntax of the scripts ([`super::shell`]), what the properties mean ([`super::java_settings`],
 //! [`super::client`]).
 
-use super::shell::{Doubt, OUTPUT, Shell, UNKNOWN, Word};
+use super::shell::{OUTPUT, Shell, UNKNOWN, Unsupported, Word};
 use super::{ConfigError, Environment, Origin, Setting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -121,13 +121,13 @@ impl JavaFlags {
         built_in.chain(self.properties.iter().map(|it| (it.key.clone(), it.value.clone()))).collect()
     }
 
-    fn judge(&mut self, side: Side, doubt: &Doubt) -> Result<(), ConfigError> {
+    fn judge(&mut self, side: Side, doubt: &Unsupported) -> Result<(), ConfigError> {
         let advice = "the script is not executed, so write plain NAME=\"…\" lines, and full paths";
         match doubt {
-            Doubt::Command(location, text) => side.mentioned(text).map_or(Ok(()), |name| {
+            Unsupported::Command(location, text) => side.mentioned(text).map_or(Ok(()), |name| {
                 Err(error(location, format!("{name} is set in a line that is not understood; {advice}")))
             }),
-            Doubt::Opaque(location) => {
+            Unsupported::Opaque(location) => {
                 self.warnings.push(format!("{location}: any flags that this line sets are ignored; {advice}"));
                 Ok(())
             }

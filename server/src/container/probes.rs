@@ -65,7 +65,7 @@ pub(super) fn is_reverted() -> bool {
 }
 
 /// The local server's answer to `srvr`.
-fn ask(environment: &Environment) -> Result<Srvr, String> {
+fn query(environment: &Environment) -> Result<Srvr, String> {
     let seconds = environment.get("ZOO_HC_TIMEOUT").and_then(|seconds| seconds.parse().ok()).filter(|it| *it > 0);
     let answer = Srvr::query(local_server("")?, seconds.map_or(TIMEOUT, Duration::from_secs));
     Some(answer.map_err(|error| error.to_string())?)
@@ -78,16 +78,16 @@ fn mode(answer: &Srvr) -> Result<&str, String> {
 }
 
 pub(super) fn live(environment: &Environment) -> Result<(), String> {
-    if is_reverted() { Ok(()) } else { ask(environment).map(drop) }
+    if is_reverted() { Ok(()) } else { query(environment).map(drop) }
 }
 
 pub(super) fn ready(environment: &Environment) -> Result<(), String> {
-    if is_reverted() { Ok(()) } else { mode(&ask(environment)?).map(drop) }
+    if is_reverted() { Ok(()) } else { mode(&query(environment)?).map(drop) }
 }
 
 /// `zkServer.sh status`.
 pub(super) fn status(environment: &Environment) -> Result<(), String> {
-    let mode = if is_reverted() { "reverted".to_owned() } else { mode(&ask(environment)?)?.to_owned() };
+    let mode = if is_reverted() { "reverted".to_owned() } else { mode(&query(environment)?)?.to_owned() };
     println!("Mode: {mode}");
     Ok(())
 }
@@ -97,8 +97,8 @@ pub(super) fn await_ready(hosts: &str, timeout: Duration) -> Result<(), String> 
     let security = client_security(None)?;
     let serves = |host: &str| {
         let found = resolve(host, &security)?;
-        let ask = |endpoint| mode(&Srvr::query(endpoint, TIMEOUT).map_err(|it| it.to_string())?).map(drop);
-        any(found, ask)
+        let query = |endpoint| mode(&Srvr::query(endpoint, TIMEOUT).map_err(|it| it.to_string())?).map(drop);
+        any(found, query)
     };
     retry(timeout, || any(hosts.split('/').next().unwrap_or_default().split(','), serves))
 }

@@ -9,8 +9,8 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::txnlog::chain::BatchRef;
-use corral_engine::txnlog::reach::Reach;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
+use corral_engine::txnlog::sync_horizon::SyncHorizon;
 use corral_engine::txnlog::{Log, LogOptions, LogRecord, Recovered, recover_after};
 use corral_proto::{Jute, TxnEntry, Zxid};
 use rand::SeedableRng;
@@ -101,7 +101,7 @@ impl Writer {
             records: 0,
             used: Vec::new(),
             extents: Vec::new(),
-            reach: Reach::default(),
+            reach: SyncHorizon::default(),
             unused: Vec::new(),
             torn: None,
             covered: Vec::new(),

@@ -11,8 +11,8 @@ use super::deferred::session_of;
 use super::links::{LINKS_MAX, LinkEvent};
 use super::member::Member;
 use super::peers::{Arrival, Peers};
-use super::replacement::with_room;
-use super::{CoreEnvironment, PeerEvent, StreamPiece, TransferRequest, TurnEvent};
+use super::replacement::retry_while_full;
+use super::{CoreEnvironment, PeerEvent, StreamChunk, TransferRequest, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
@@ -26,8 +26,8 @@ use crossbeam::channel::{Sender, bounded};
 use std::io::{Read, Write};
 use std::sync::{Arc, Weak};
 
-/// Pieces of a snapshot or log range that may be queued for a link.
-const PIECES: usize = 4;
+/// Chunks of a snapshot or log range that may be queued for a link.
+const QUEUED_CHUNKS_MAX: usize = 4;
 
 impl<D: Disk, S: Read + Write> Member<D, S> {
     pub(super) fn link_event(&mut self, link: LinkId, readable: bool, half_closed: bool) {
@@ -110,11 +110,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Returns true if other members need work that no event announces.
     pub(super) fn has_peer_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
         self.peers.as_ref().is_some_and(|peers| {
-            let has_pieces = || peers.links.has_pieces() && !mutation::is_on(Mutation::TransfersWaitForATimer);
+            let has_chunks = || peers.links.has_chunks() && !mutation::is_on(Mutation::TransfersWaitForATimer);
             peers.is_accept_ready
                 || environment.has_peer_events()
                 || peers.links.has_dirty() && !self.is_behind()
-                || has_pieces()
+                || has_chunks()
         })
     }
 
@@ -170,8 +170,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                     // A snapshot or a truncation before it may have taken long.
                     let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
                     if message.kind == PacketKind::AckEpoch {
-                        let reach = self.reach();
-                        self.replica.tell(now.uptime, |peer, _| peer.set_log_reach(reach));
+                        let sync_horizon = self.sync_horizon();
+                        self.replica.tell(now.uptime, |peer, _| peer.set_log_reach(sync_horizon));
                     }
                     let exchange = self.exchange.clone();
                     let direct = self.direct_port(now);
@@ -233,7 +233,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         loop {
             if let Some(credentials) = self.replica.take_credentials() {
-                with_room(environment, |_| Ok(self.peers().epochs.set_credentials(&credentials.stored())))?;
+                retry_while_full(environment, |_| Ok(self.peers().epochs.set_credentials(&credentials.stored())))?;
                 environment.show_credentials(&credentials);
             }
             let actions = self.replica.take_actions();
@@ -250,7 +250,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         match action {
             Action::Send(link, message) => {
                 let is_sync = matches!(message.kind, PacketKind::Diff | PacketKind::Trunc);
-                self.figures.synchronized.0 += u64::from(is_sync);
+                self.stats.synchronized.0 += u64::from(is_sync);
                 self.send_on(link, message);
             }
             Action::Notify(to, notification) => {
@@ -269,7 +269,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 environment.listen(port)?;
             }
             Action::StoreMembership(membership) => {
-                with_room(environment, |environment| Ok(environment.store_membership(&membership)))?
+                retry_while_full(environment, |environment| Ok(environment.store_membership(&membership)))?
             }
             Action::Drop(link, why) => {
                 let peers = self.peers();
@@ -279,10 +279,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 }
                 self.abandon_snapshot(link, environment)?;
             }
-            Action::Promise(epoch) => with_room(environment, |_| Ok(self.peers().epochs.promise(epoch)))?,
+            Action::Promise(epoch) => retry_while_full(environment, |_| Ok(self.peers().epochs.promise(epoch)))?,
             Action::AdoptEpoch(epoch) => {
                 self.check_position();
-                with_room(environment, |_| Ok(self.peers().epochs.take_over(epoch)))?;
+                retry_while_full(environment, |_| Ok(self.peers().epochs.take_over(epoch)))?;
                 environment.observe(TurnEvent::AdoptedEpoch(epoch));
             }
             Action::Snapshot(link, zxid) => {
@@ -295,15 +295,15 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 if self.replica.peer().learner_master().is_none() {
                     return Ok(());
                 }
-                self.figures.synchronized.1 += 1;
+                self.stats.synchronized.1 += 1;
                 self.send_on(link, Message::about(PacketKind::Snap, zxid));
-                self.stream(link, |pieces, wanted| {
-                    environment.send(TransferRequest::Tree(link, zxid), pieces, wanted)
+                self.stream(link, |chunks, wanted| {
+                    environment.send(TransferRequest::Tree(link, zxid), chunks, wanted)
                 })?;
             }
             Action::SendLogRange(link, log_range) => {
-                self.figures.synchronized.0 += u64::from(!log_range.continues);
-                self.stream(link, |pieces, wanted| environment.send(TransferRequest::Log(log_range), pieces, wanted))?;
+                self.stats.synchronized.0 += u64::from(!log_range.continues);
+                self.stream(link, |chunks, wanted| environment.send(TransferRequest::Log(log_range), chunks, wanted))?;
             }
             Action::Load(link, zxid) => self.expect_snapshot(link, zxid, environment)?,
             Action::Verify(link, upto, digest) => {
@@ -354,16 +354,16 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         Ok(())
     }
 
-    /// Queues a stream on a link. Another thread makes its pieces.
+    /// Queues a stream on a link. Another thread makes its chunks.
     fn stream(
         &mut self,
         link: LinkId,
-        make: impl FnOnce(Sender<StreamPiece>, Weak<()>) -> Result<(), String>,
+        make: impl FnOnce(Sender<StreamChunk>, Weak<()>) -> Result<(), String>,
     ) -> Result<(), String> {
-        let (pieces, stream) = bounded(PIECES);
+        let (chunks, stream) = bounded(QUEUED_CHUNKS_MAX);
         let wanted = Arc::new(());
         let is_wanted = Arc::downgrade(&wanted);
         self.peers().links.stream(link, stream, wanted);
-        make(pieces, is_wanted)
+        make(chunks, is_wanted)
     }
 }

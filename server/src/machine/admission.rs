@@ -53,8 +53,8 @@ impl Admission {
 
     /// Returns true if the replica may take another write. One that does not serve refuses writes, which takes no memory.
     pub(super) fn is_open(&self, replica: &Replica, log: &GroupCommit) -> bool {
-        let has_room = replica.in_flight_bytes() < self.bounds.window() && log.bytes() < self.bounds.backlog;
-        has_room
+        let has_capacity = replica.in_flight_bytes() < self.bounds.window() && log.bytes() < self.bounds.backlog;
+        has_capacity
             || replica.state().is_none()
             || mutation::is_on(Mutation::RetriedWritesPileUp)
             || mutation::is_on(Mutation::BurstsCloseLinks)

@@ -61,7 +61,7 @@ impl Alarm {
             ),
             _ => tracing::error!(
                 "the log has only {} KiB of space left: {}; {todo} before writes block",
-                log.room() >> 10,
+                log.free_bytes() >> 10,
                 shortage.error
             ),
         }

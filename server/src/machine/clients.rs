@@ -94,7 +94,7 @@ impl Clients {
                 worker.deliver(now.uptime, &delivery);
             }
             worker.retry(&tree, port, now.uptime);
-            self.exchange.made_room();
+            self.exchange.notify_capacity();
         };
         let is_notified_first = !mutation::is_on(Mutation::CoresReadBeforeTheyAreTold);
         if is_notified_first {

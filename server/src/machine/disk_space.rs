@@ -19,7 +19,7 @@ use corral_engine::disk::Disk;
 use corral_engine::history::purge::{PurgeOrder, Purged};
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
 use corral_engine::txnlog::segment_factory::Reserve;
-use corral_engine::{Damage, StorageError, snapshot};
+use corral_engine::{Corruption, StorageError, snapshot};
 use std::io::{Read, Write};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -124,7 +124,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.reserve((0, 0), false);
                 return match error {
                     StorageError::Corrupt { file, offset, why } => {
-                        self.found_damage(vec![Damage { file, offset, why }])
+                        self.found_damage(vec![Corruption { file, offset, why }])
                     }
                     error => tracing::warn!("old snapshots are not purged: {error}"),
                 };
@@ -184,7 +184,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let mut outcome = SnapshotOutcome::BrokenOff;
         let (keep, is_uncommitted) = (environment.retained_snapshots(), applied > self.served);
         tree.write().set_tentative(false);
-        let _ = environment.work_aside(&mut || {
+        let _ = environment.run_blocking(&mut || {
             outcome = match epochs.set_incomplete(was_incomplete || is_uncommitted) {
                 Ok(()) => take_snapshot(options, tree, |_| true, &damaged, keep, now.wall_ms, &AtomicBool::new(false)),
                 Err(error) => SnapshotOutcome::Failed(error),

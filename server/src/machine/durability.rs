@@ -24,7 +24,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.propose_waiting(environment);
             self.send(now, environment)?;
             // The turn has replies to make, and comes here again after them.
-            if self.disk().has_completions() || self.replica.has_committed() && self.exchange.has_delivery_room() {
+            if self.disk().has_completions() || self.replica.has_committed() && self.exchange.has_delivery_capacity() {
                 return Ok(());
             }
         }
@@ -67,12 +67,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Takes completed log writes. An error is final.
     pub(super) fn complete(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
-        let (figures, slow) = (&mut self.figures, self.options.slow_sync);
+        let (stats, slow) = (&mut self.stats, self.options.slow_sync);
         let log = self.log.as_mut().expect(OPEN);
         let durable = log.complete(|took| {
-            figures.syncs.time(took);
+            stats.syncs.time(took);
             if took >= slow {
-                figures.slow_syncs += 1;
+                stats.slow_syncs += 1;
                 tracing::warn!(
                     "fsync-ing the write ahead log in core-0 took {}ms which will adversely effect operation latency",
                     took.as_millis()
@@ -88,7 +88,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
         }
         self.timeline.committed(self.replica.committed(), now.uptime);
-        self.replica.note_steps(now);
+        self.replica.record_steps(now);
         self.exchange.durable.store(self.replica.durable_upto().0, Ordering::SeqCst);
         Ok(())
     }

@@ -162,7 +162,7 @@ impl CoreExchange {
 
     /// Returns true if `request_batch` has requests and `inbox` has room for it. If it has none, all cores are woken when it has.
     pub(super) fn can_push(&self, inbox: &ArrayQueue<RequestBatch>, request_batch: &RequestBatch) -> bool {
-        !request_batch.is_empty() && has_room(&self.inbox_waits, || !inbox.is_full())
+        !request_batch.is_empty() && has_capacity(&self.inbox_waits, || !inbox.is_full())
     }
 
     /// Called after `core-0` has taken batches from an inbox. Wakes the cores that wait for that.
@@ -174,12 +174,12 @@ impl CoreExchange {
 
     /// Returns true if every core but `core-0` has room for a delivery. If not, `core-0` is woken when a core
     /// has taken its deliveries.
-    pub(super) fn has_delivery_room(&self) -> bool {
-        has_room(&self.apply_waits, || self.queues[1..].iter().all(|core| !core.deliveries.is_full()))
+    pub(super) fn has_delivery_capacity(&self) -> bool {
+        has_capacity(&self.apply_waits, || self.queues[1..].iter().all(|core| !core.deliveries.is_full()))
     }
 
     /// Called after a core has taken its deliveries. Wakes `core-0` if it waits for that.
-    pub(super) fn made_room(&self) {
+    pub(super) fn notify_capacity(&self) {
         if self.apply_waits.load(Ordering::SeqCst) && self.apply_waits.swap(false, Ordering::SeqCst) {
             self.host.wake(0);
         }
@@ -187,7 +187,7 @@ impl CoreExchange {
 }
 
 /// Asks `is_free` for room. Returns false only after it has set the flag `waits`.
-fn has_room(waits: &AtomicBool, is_free: impl Fn() -> bool) -> bool {
+fn has_capacity(waits: &AtomicBool, is_free: impl Fn() -> bool) -> bool {
     if is_free() {
         return true;
     }

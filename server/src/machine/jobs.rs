@@ -3,13 +3,13 @@
 //!
 //! **Not here**: when a job is due ([`super::maintenance`]); the threads that do them ([`crate::process`]).
 
-use corral_engine::history::known_end::KnownEnd;
+use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::purge::{PurgeOrder, Purged};
 use corral_engine::history::restore::Progress;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::history::{History, SnapshotDir};
-use corral_engine::{Damage, StorageError};
+use corral_engine::{Corruption, StorageError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub enum Job {
         damaged: Vec<PathBuf>,
     },
     /// Write down how far the log has reached. It has no result, and may fail without consequences.
-    NoteEnd(SnapshotDir, KnownEnd),
+    RecordHighWaterMark(SnapshotDir, HighWaterMark),
     /// Delete the snapshots that are not retained. It never runs beside a snapshot.
     Purge(SnapshotDir, PurgeOrder),
     /// Check the files of the history.
@@ -52,7 +52,7 @@ pub enum ScrubEvent {
     /// A file was read: its number of bytes.
     Read(u64),
     /// A file is damaged.
-    Damaged(Damage),
+    Damaged(Corruption),
     /// All files were checked.
     Ended,
 }
@@ -83,7 +83,7 @@ pub trait Jobs {
     ///
     /// # Errors
     /// One line for the operator. The work was not begun.
-    fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
+    fn run_blocking(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
         work();
         Ok(())
     }
@@ -93,7 +93,7 @@ pub trait Jobs {
     }
     /// Waits for room on a disk that is full, before the work that failed with `error` is tried again. Until then the
     /// member takes part in nothing, but the server counts as alive. False: the work must not be tried again.
-    fn wait_for_room(&mut self, _error: &StorageError, _pause: Duration) -> bool {
+    fn wait_for_space(&mut self, _error: &StorageError, _pause: Duration) -> bool {
         false
     }
 }

@@ -11,7 +11,7 @@
 //! **Not here**: what packets mean ([`crate::replica`]), dialling and listening ([`super::CoreEnvironment`]).
 
 use super::deferred::{DeferredRequests, bytes_of};
-use super::send_queue::{SendQueue, StreamPiece};
+use super::send_queue::{SendQueue, StreamChunk};
 use crate::budget::BudgetState;
 use crate::coverage::Probe;
 use bytes::{Buf, BytesMut};
@@ -181,15 +181,15 @@ impl<S: Read + Write> Links<S> {
         }
     }
 
-    /// Another thread may have new pieces for a stream: looks at all links with a stream at the front.
+    /// Another thread may have new chunks for a stream: looks at all links with a stream at the front.
     pub(super) fn poll_streams(&mut self) {
         let streams = |link: &Link<S>| link.outbound.is_streaming();
         self.dirty.extend(self.links.iter().filter(|(_, link)| streams(link)).map(|(id, _)| *id));
     }
 
-    /// Returns true if a stream has a piece that could be sent now. Its thread cannot wake a core that is still awake.
-    pub(super) fn has_pieces(&self) -> bool {
-        self.links.values().any(|link| link.outbound.has_piece() && link.ended.is_none())
+    /// Returns true if a stream has a chunk that could be sent now. Its thread cannot wake a core that is still awake.
+    pub(super) fn has_chunks(&self) -> bool {
+        self.links.values().any(|link| link.outbound.has_chunk() && link.ended.is_none())
     }
 
     /// Queues a packet on a link. `in_flight` are the bytes of this member's writes in flight.
@@ -251,9 +251,9 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// Queues a stream on a link. `wanted` lives as long as the stream is queued.
-    pub(super) fn stream(&mut self, id: LinkId, pieces: Receiver<StreamPiece>, wanted: Arc<()>) {
+    pub(super) fn stream(&mut self, id: LinkId, chunks: Receiver<StreamChunk>, wanted: Arc<()>) {
         if let Some(link) = self.links.get_mut(&id) {
-            link.outbound.stream(pieces, wanted);
+            link.outbound.stream(chunks, wanted);
             self.dirty.push(id);
         }
     }
@@ -348,7 +348,7 @@ impl<S: Read + Write> Links<S> {
         true
     }
 
-    /// Returns true once if a stream failed before its first piece. Everything queued after it was dropped.
+    /// Returns true once if a stream failed before its first chunk. Everything queued after it was dropped.
     pub(super) fn is_unbegun(&mut self, id: LinkId) -> bool {
         self.links.get_mut(&id).is_some_and(|link| link.outbound.begins_anew())
     }
@@ -468,20 +468,20 @@ mod tests {
         assert!(matches!(links.next(link), Some(LinkEvent::End(_))));
     }
 
-    /// Regression: the piece came while the core was awake, so no wake-up was sent, and it waited for a timer.
+    /// Regression: the chunk came while the core was awake, so no wake-up was sent, and it waited for a timer.
     #[test]
     fn a_piece_that_arrives_after_the_last_write_is_work() {
         let mut links = Links::new(1 << 20, QUEUE_MAX);
         let remote = SocketAddr::from(([127, 0, 0, 1], 2888));
         let link = links.dialed(io::Cursor::new(Vec::new()), remote, &mut |_, _| Ok(())).unwrap();
-        let (pieces, stream) = crossbeam::channel::bounded(1);
+        let (chunks, stream) = crossbeam::channel::bounded(1);
         links.stream(link, stream, Arc::new(()));
         links.flush(link);
-        assert!(!links.has_pieces());
-        pieces.send(StreamPiece::End).unwrap();
-        assert!(links.has_pieces());
+        assert!(!links.has_chunks());
+        chunks.send(StreamChunk::End).unwrap();
+        assert!(links.has_chunks());
         links.flush(link);
-        assert!(!links.has_pieces() && links.has_streamed(link));
+        assert!(!links.has_chunks() && links.has_streamed(link));
     }
 
     #[test]

@@ -13,19 +13,19 @@ use corral_engine::histogram::Histogram;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::snapshot::schedule::Schedule;
 use corral_engine::txnlog::log::LogCounters;
-use corral_engine::txnlog::reach::REACH_MAX;
+use corral_engine::txnlog::sync_horizon::REACH_MAX;
 use corral_engine::{StorageError, snapshot};
 use corral_proto::Zxid;
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Ticks between two notes of the log's end: 90 s by default.
-const NOTE_EVERY: u32 = 30;
+/// Ticks between two high-water marks: 90 s by default.
+const HIGH_WATER_MARK_TICKS: u32 = 30;
 /// The pause before a compaction is retried on a full disk.
 const COMPACTION_RETRY: Duration = Duration::from_secs(10);
 /// Upper bound in bytes for the log that replaces a snapshot, if there is no snapshot to compare it with.
-const REACH_DEFAULT: u64 = 256 << 20;
+const LOG_RANGE_DEFAULT: u64 = 256 << 20;
 
 /// What the member knows about its snapshots, and what it did last.
 pub(super) struct Maintenance {
@@ -35,7 +35,7 @@ pub(super) struct Maintenance {
     pub(super) newest_bytes: Option<u64>,
     /// About its size without compression, which is what a learner would be sent. 0 if there is no snapshot.
     uncompressed_bytes: u64,
-    /// The newest transaction for which a note of the log's end was requested, and the time of the next note.
+    /// The newest transaction for which a high-water mark was requested, and the time of the next one.
     noted: (Zxid, Duration),
     /// The first segment that was not given to a compaction yet, and the earliest time of the next one.
     uncompacted: (u32, Duration),
@@ -64,8 +64,8 @@ impl Maintenance {
         }
     }
 
-    /// The history on the disk is about to be replaced, and with it the note of its end.
-    pub(super) fn forget_note(&mut self) {
+    /// The history on the disk is about to be replaced, and with it its high-water mark.
+    pub(super) fn forget_high_water_mark(&mut self) {
         self.noted.0 = Zxid::ZERO;
     }
 
@@ -96,12 +96,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         maintenance.schedule.logged(records, bytes);
         maintenance.counted = LogCounters::default();
         maintenance.uncompacted = (0, Duration::ZERO);
-        self.note_snapshot_size();
+        self.record_snapshot_size();
         Ok(())
     }
 
     /// Takes the size of the tree as that of the newest snapshot, which was just written or loaded.
-    fn note_snapshot_size(&mut self) {
+    fn record_snapshot_size(&mut self) {
         let bytes = self.maintenance.newest.map_or(0, |_| self.exchange.tree.read().snapshot_bytes());
         self.maintenance.uncompressed_bytes = bytes;
         if self.options.snapshots_follow_size {
@@ -159,7 +159,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.disk_space.takes_snapshot = true;
             }
         }
-        self.note_end(now.uptime, environment);
+        self.record_high_water_mark(now.uptime, environment);
         self.compact(now.uptime, environment);
     }
 
@@ -185,7 +185,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 maintenance.snapshots.time(took);
                 self.scrubbing.snapshot_taken();
                 self.retention.snapshot_taken(release_log_upto);
-                self.note_snapshot_size();
+                self.record_snapshot_size();
             }
             SnapshotOutcome::Failed(error) => {
                 Probe::SnapshotFailed.hit();
@@ -206,48 +206,48 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    /// Notes now and then how far the log has reached. Without syncs it may end earlier after a power loss, which was accepted
+    /// Records now and then how far the log has reached. Without syncs it may end earlier after a power loss, which was accepted
     /// with that setting.
-    fn note_end(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
+    fn record_high_water_mark(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
         let (noted, next) = self.maintenance.noted;
         let durable = self.replica.durable_upto();
         if now < next || durable <= noted || self.options.log.mode.sync == LogSync::None {
             return;
         }
-        let note = Job::NoteEnd(self.history.snapshots().clone(), self.history.known_end(durable));
+        let note = Job::RecordHighWaterMark(self.history.snapshots().clone(), self.history.high_water_mark(durable));
         if environment.begin(note) {
-            self.maintenance.noted = (durable, now + NOTE_EVERY * self.options.tick);
+            self.maintenance.noted = (durable, now + HIGH_WATER_MARK_TICKS * self.options.tick);
         }
     }
 
-    /// Notes the end of the log when the server stops. No job may run any more.
+    /// Records the end of the log when the server stops. No job may run any more.
     ///
     /// # Errors
     /// The directory was replaced, or the disk refuses it. That does no harm.
     pub fn persist_log_end(&self) -> Result<(), StorageError> {
         let durable = self.replica.durable_upto();
         match durable > Zxid::ZERO && self.options.log.mode.sync != LogSync::None {
-            true => self.history.note_end(durable),
+            true => self.history.record_high_water_mark(durable),
             false => Ok(()),
         }
     }
 
     /// The oldest zxid after which a learner can be sent the on-disk log instead of a snapshot. `None` if
     /// there is none, or if a part of that log is damaged or missing.
-    pub(super) fn reach(&self) -> Option<Zxid> {
+    pub(super) fn sync_horizon(&self) -> Option<Zxid> {
         if self.scrubbing.is_repairing() {
             return None;
         }
-        let limit = reach_max(self.options.snapshot_size_factor?, self.maintenance.uncompressed_bytes);
+        let limit = log_range_max(self.options.snapshot_size_factor?, self.maintenance.uncompressed_bytes);
         self.log().oldest_start_within(limit)
     }
 }
 
 /// Upper bound in bytes for the range of the log that replaces a snapshot: `factor` times the size of the
 /// newest snapshot, at most [`REACH_MAX`]. As with Apache, a result of 0 does not mean that no log is sent.
-fn reach_max(factor: f64, snapshot_bytes: u64) -> u64 {
+fn log_range_max(factor: f64, snapshot_bytes: u64) -> u64 {
     match (factor * snapshot_bytes as f64) as u64 {
-        0 => REACH_DEFAULT,
+        0 => LOG_RANGE_DEFAULT,
         limit => limit.min(REACH_MAX),
     }
 }
@@ -258,7 +258,10 @@ mod tests {
 
     #[test]
     fn the_log_limit_for_a_learner_follows_the_snapshot_size() {
-        assert_eq!([reach_max(0.5, 1000), reach_max(0.5, 2 << 30), reach_max(1.0, 1 << 40)], [500, 1 << 30, REACH_MAX]);
-        assert_eq!([reach_max(0.33, 0), reach_max(0.0, 1000)], [REACH_DEFAULT; 2]);
+        assert_eq!(
+            [log_range_max(0.5, 1000), log_range_max(0.5, 2 << 30), log_range_max(1.0, 1 << 40)],
+            [500, 1 << 30, REACH_MAX]
+        );
+        assert_eq!([log_range_max(0.33, 0), log_range_max(0.0, 1000)], [LOG_RANGE_DEFAULT; 2]);
     }
 }

@@ -100,12 +100,12 @@ pub struct Member<D: Disk, S> {
     pub(super) served: Zxid,
     last_turn: Duration,
     pub(super) no_expiry_before: Duration,
-    pub(super) figures: Figures,
+    pub(super) stats: Stats,
 }
 
 /// Counters for [`Member::report`].
 #[derive(Default)]
-pub(super) struct Figures {
+pub(super) struct Stats {
     /// Learners that were sent transactions, and those that were sent a snapshot.
     pub(super) synchronized: (u64, u64),
     /// Expired sessions.
@@ -152,7 +152,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             served: Zxid::ZERO,
             last_turn: Duration::ZERO,
             no_expiry_before: Duration::ZERO,
-            figures: Figures::default(),
+            stats: Stats::default(),
         };
         member.begin_maintenance()?;
         Ok(member)
@@ -296,7 +296,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if self.replica.next_expiry().is_some_and(|at| at.max(self.no_expiry_before) <= now.uptime) {
             let tree = self.exchange.tree.read();
             for session in self.replica.expire(&tree, &mut self.log.as_mut().expect(OPEN).group, now) {
-                self.figures.expired += 1;
+                self.stats.expired += 1;
                 // Alerts look for these words in the logs of Apache's servers.
                 let timeout = tree.sessions().get(&session).map(|ms| format!("timeout of {ms}ms"));
                 tracing::info!("Expiring session {session}, {} exceeded", timeout.as_deref().unwrap_or("timeout"));
@@ -333,7 +333,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             let work = self.replica.has_committed() || self.replica.has_deliveries();
             // One core with a full queue holds up all cores: queues are bounded, and a delivery must not be
             // lost.
-            if !work || !exchange.has_delivery_room() {
+            if !work || !exchange.has_delivery_capacity() {
                 return own;
             }
             let mut tree = exchange.tree.write();
@@ -349,7 +349,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             if tree.last_applied() > before {
                 self.served = tree.last_applied();
                 self.timeline.applied(self.served, applied);
-                self.replica.note_applied(self.served, Now { uptime: applied, ..now });
+                self.replica.record_applied(self.served, Now { uptime: applied, ..now });
                 environment.observe(TurnEvent::Applied(&tree, self.leads()));
             }
             let changes: Option<Arc<[Change]>> = (!changes.is_empty()).then(|| changes.into());
@@ -391,7 +391,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             return false;
         }
         self.has_admissions()
-            || applies && self.exchange.has_delivery_room()
+            || applies && self.exchange.has_delivery_capacity()
             || self.has_actions()
             || self.has_peer_work(environment)
     }

@@ -52,7 +52,7 @@ pub use jobs::{Job, JobEvent, Jobs, RestoreObserver, ScrubEvent};
 pub use member::{Member, MemberOptions};
 pub use port::ReplicaPort;
 pub use scrubbing::ScrubOptions;
-pub use send_queue::StreamPiece;
+pub use send_queue::StreamChunk;
 pub(crate) use votes::hello;
 pub use votes::{Attempt, PeerStream, VoteConns, VoteEnvironment, VoteOptions};
 
@@ -160,11 +160,11 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     /// # Errors
     /// The error of the operating system.
     fn watch(&mut self, stream: &mut S, link: LinkId) -> io::Result<()>;
-    /// Starts to send `what` over a link, as a series of `pieces`. Sending may stop once `wanted` has been dropped.
+    /// Starts to send `what` over a link, as a series of `chunks`. Sending may stop once `wanted` has been dropped.
     ///
     /// # Errors
     /// Returns a one-line message. The error is fatal.
-    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String>;
+    fn send(&mut self, what: TransferRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String>;
 
     /// Opens the log at the end that recovery has found.
     ///

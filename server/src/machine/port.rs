@@ -9,7 +9,7 @@ use crate::coverage::Probe;
 use crate::replica::{Now, Replica};
 use crate::requests::session::ConnId;
 use crate::requests::{WriteRequest, prefetch};
-use crate::stages::side_work::SideWorks;
+use crate::stages::background_work::SideWorks;
 use crate::stages::{LoggedBatch, Stage, Stages, TimedWrite, Timeline};
 use corral_engine::Tree;
 use corral_engine::tree::prefetch::BATCH;
@@ -171,14 +171,14 @@ impl<'a> ReplicaPort<'a> {
 }
 
 impl Port for ReplicaPort<'_> {
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         match &self.route {
             Route::Direct(direct) => !direct.admission.local_writes.is_full(),
             Route::Queue { writes, .. } => !writes.is_full(),
         }
     }
 
-    fn has_room_to_renew(&self) -> bool {
+    fn has_capacity_to_renew(&self) -> bool {
         match &self.route {
             Route::Direct(_) => true,
             Route::Queue { sessions, .. } => !sessions.is_full(),
@@ -223,7 +223,7 @@ impl Port for ReplicaPort<'_> {
     }
 
     fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) -> bool {
-        if seen.counter() == 0 || !self.exchange.is_durable(seen) || !self.has_room_to_renew() {
+        if seen.counter() == 0 || !self.exchange.is_durable(seen) || !self.has_capacity_to_renew() {
             return false;
         }
         match &mut self.route {

@@ -30,30 +30,30 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The pauses before work is tried again for which the disk had no room. Each is twice as long as the one before.
-const ROOM_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32));
+const DISK_FULL_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32));
 
 /// Does slow work on the history outside of this core's thread.
 fn aside<D: Disk, S, R: Send>(
     environment: &mut dyn CoreEnvironment<D, S>,
     mut work: impl FnMut() -> Result<R, StorageError> + Send,
 ) -> Result<R, String> {
-    with_room(environment, |environment| {
+    retry_while_full(environment, |environment| {
         let mut done = None;
-        environment.work_aside(&mut || done = Some(work()))?;
+        environment.run_blocking(&mut || done = Some(work()))?;
         Ok(done.expect("the work was done"))
     })
 }
 
 /// Does work that changes the history or the epochs, and tries again as long as the disk is full. A member that ended
 /// instead would fetch the whole history again after each restart.
-pub(super) fn with_room<D: Disk, S, R>(
+pub(super) fn retry_while_full<D: Disk, S, R>(
     environment: &mut dyn CoreEnvironment<D, S>,
     mut work: impl FnMut(&mut dyn CoreEnvironment<D, S>) -> Result<Result<R, StorageError>, String>,
 ) -> Result<R, String> {
-    let (mut pause, longest) = ROOM_PAUSE;
+    let (mut pause, longest) = DISK_FULL_BACKOFF;
     loop {
         match work(environment)? {
-            Err(error @ StorageError::Full { .. }) if environment.wait_for_room(&error, pause) => {
+            Err(error @ StorageError::Full { .. }) if environment.wait_for_space(&error, pause) => {
                 Probe::HistoryWaitsForSpace.hit();
                 pause = longest.min(2 * pause);
             }
@@ -95,7 +95,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let committed = if self.peers().epochs.is_incomplete() { self.served } else { self.served.max(newest) };
         if snapshot::holds_more(committed, upto) {
             environment.observe(TurnEvent::LosesCommitted(upto));
-            let aside = with_room(environment, |_| Ok(self.history.keep_copy()))?;
+            let aside = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
             tracing::error!(
                 "the leader wants the log truncated to {upto}, but {committed} was committed: the other members have \
                  lost it. A copy of the log and snapshots is kept as {}; read it with `corral-tool log`",
@@ -149,7 +149,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             return Ok(());
         }
         let mut old = Some(std::mem::replace(&mut *self.exchange.tree.write(), Tree::new(self.options.seed)));
-        environment.work_aside(&mut || {
+        environment.run_blocking(&mut || {
             drop(old.take());
             release_free_memory();
         })
@@ -239,7 +239,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             Probe::HistoryGivenUp.hit();
             environment.observe(TurnEvent::GivesUpHistory);
             let history = &mut self.history;
-            let aside = with_room(environment, |_| Ok(history.give_up(epochs)))?;
+            let aside = retry_while_full(environment, |_| Ok(history.give_up(epochs)))?;
             let why = match knows {
                 true => "this server's tree had diverged from the leader's",
                 false => {
@@ -258,7 +258,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         } else if last.counter() > 0 {
             tracing::info!("the leader's snapshot replaces the local data, which ended at {last}");
         }
-        with_room(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
+        retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
         *self.exchange.tree.write() = tree;
         self.served = Zxid::ZERO;
         let log = self.options.log.dir.clone();
@@ -313,7 +313,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Closes the log before the history on the disk is truncated or replaced.
     fn close_log(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         self.log = None;
-        self.maintenance.forget_note();
+        self.maintenance.forget_high_water_mark();
         self.scrubbing.reset();
         environment.cancel_jobs(&mut self.history);
         self.history.release().map_err(error_message)

@@ -35,10 +35,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    /// Figures for operators. Nothing in them grows with the clients.
+    /// Statistics for operators. Nothing in them grows with the clients.
     pub fn report(&self) -> ReplicaReport {
         let tree = self.exchange.tree.read();
-        let (log, figures) = (self.log(), &self.figures);
+        let (log, stats) = (self.log(), &self.stats);
         let now = self.exchange.host.uptime();
         ReplicaReport {
             state: self.replica.state().filter(|_| !self.replica.peer().is_stale()),
@@ -58,12 +58,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             sessions: self.replica.sessions(),
             all_sessions: tree.sessions().len(),
             local_sessions: self.replica.local_sessions(),
-            expired: figures.expired,
+            expired: stats.expired,
             throttle: self.replica.throttle(),
             proposals: self.replica.outstanding(),
             proposal_bytes: self.replica.proposal_bytes(),
             proposed: self.replica.proposed(),
-            synchronized: figures.synchronized,
+            synchronized: stats.synchronized,
             pending_syncs: self.replica.pending_syncs(),
             duplicate_ids: self.replica.peer().duplicates(),
             name_cache_bytes: tree.name_cache_bytes(),
@@ -72,7 +72,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             digests: tree.past_digests().collect(),
             log: log.counters(),
             log_uses_io_uring: self.options.log.mode.io != LogIo::Pwrite,
-            log_bytes_free: log.room(),
+            log_bytes_free: log.free_bytes(),
             group_commit_delay: log.group.delay(),
             log_backlog: self.backlog().bytes as u64,
             write_window: self.replica.in_flight_bytes() as u64,
@@ -81,11 +81,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             oldest_batch_wait_ms: log.waits_since().map_or(0, |since| now.saturating_sub(since).as_millis() as u64),
             histograms: log.histograms().clone(),
             waited: self.timeline.waited().clone(),
-            slow_syncs: figures.slow_syncs,
-            syncs: figures.syncs.clone(),
+            slow_syncs: stats.slow_syncs,
+            syncs: stats.syncs.clone(),
             snapshots: self.maintenance.snapshots.clone(),
             snapshot_failures: self.maintenance.failures,
-            scrub: self.scrubbing.figures,
+            scrub: self.scrubbing.stats,
         }
     }
 }

@@ -19,14 +19,14 @@
 
 use super::Member;
 use super::jobs::ScrubEvent;
-use crate::admin::report::ScrubFigures;
+use crate::admin::report::ScrubStats;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use corral_engine::disk::Disk;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::txnlog::Released;
-use corral_engine::{Damage, snapshot};
+use corral_engine::{Corruption, snapshot};
 use corral_proto::Zxid;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -74,7 +74,7 @@ pub(super) struct Scrubbing {
     is_replaced: bool,
     /// Damaged files that are not needed, and stay because nothing is deleted.
     left: BTreeSet<PathBuf>,
-    pub(super) figures: ScrubFigures,
+    pub(super) stats: ScrubStats,
 }
 
 impl Scrubbing {
@@ -88,7 +88,7 @@ impl Scrubbing {
             damaged: Vec::new(),
             is_replaced: false,
             left: BTreeSet::new(),
-            figures: ScrubFigures::default(),
+            stats: ScrubStats::default(),
         }
     }
 
@@ -106,7 +106,7 @@ impl Scrubbing {
     /// Takes what a check has found. Returns true if the log must continue in a new segment.
     fn found(&mut self, event: ScrubEvent, now: Duration) -> bool {
         match event {
-            ScrubEvent::Read(bytes) => self.figures.read_bytes += bytes,
+            ScrubEvent::Read(bytes) => self.stats.read_bytes += bytes,
             ScrubEvent::Damaged(_) if mutation::is_on(Mutation::DamagedFilesStay) => {}
             ScrubEvent::Damaged(damage) => {
                 tracing::error!("{damage}. No data is lost: a new snapshot replaces this file");
@@ -114,8 +114,8 @@ impl Scrubbing {
             }
             ScrubEvent::Ended => {
                 self.is_running = false;
-                self.figures.passes += 1;
-                self.figures.last_pass = Some(now);
+                self.stats.passes += 1;
+                self.stats.last_pass = Some(now);
             }
         }
         false
@@ -124,7 +124,7 @@ impl Scrubbing {
     /// Begins to replace a file. Returns true if the log must continue in a new segment.
     fn replace(&mut self, file: PathBuf) -> bool {
         let is_snapshot = snapshot::start(&file).is_some();
-        self.figures.damaged += 1;
+        self.stats.damaged += 1;
         self.damaged.push(file);
         self.is_replaced = false;
         self.repair = match self.repair {
@@ -186,7 +186,7 @@ impl Scrubbing {
         let damaged = std::mem::take(&mut self.damaged);
         let what = if self.options.deletes { "deleted" } else { "left in place" };
         tracing::info!("repaired: a new snapshot replaces {} corrupt files, which are {what}", damaged.len());
-        self.figures.repaired += damaged.len() as u64;
+        self.stats.repaired += damaged.len() as u64;
         self.repair = Repair::None;
         if !self.options.deletes {
             self.left.extend(damaged.into_iter().filter(|path| snapshot::start(path).is_some()));
@@ -207,15 +207,15 @@ impl Scrubbing {
 
 impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Takes damage that was found at the start.
-    pub fn found_damage(&mut self, damage: Vec<Damage>) {
+    pub fn found_damage(&mut self, damage: Vec<Corruption>) {
         for damage in damage {
             self.scrub_event(ScrubEvent::Damaged(damage), Duration::ZERO);
         }
     }
 
     /// The counters of checks and repairs.
-    pub fn scrub_figures(&self) -> ScrubFigures {
-        self.scrubbing.figures
+    pub fn scrub_stats(&self) -> ScrubStats {
+        self.scrubbing.stats
     }
 
     /// Returns true if a restart does not need this damaged file, and it would stay after a repair.
@@ -304,7 +304,7 @@ mod tests {
     const OPTIONS: ScrubOptions = ScrubOptions { every: Some(Duration::from_secs(60)), deletes: true };
 
     fn damage(file: &str) -> ScrubEvent {
-        ScrubEvent::Damaged(Damage { file: file.into(), offset: 5, why: "wrong".to_owned() })
+        ScrubEvent::Damaged(Corruption { file: file.into(), offset: 5, why: "wrong".to_owned() })
     }
 
     const SNAPSHOT: &str = "snapshot-0000000000000007";
@@ -323,7 +323,7 @@ mod tests {
         scrubbing.snapshot_begins(Zxid(1));
         scrubbing.snapshot_taken();
         assert_eq!(scrubbing.deadline(), Some(NOW + Duration::from_secs(60)));
-        let ScrubFigures { read_bytes, passes, last_pass, damaged, repaired } = scrubbing.figures;
+        let ScrubStats { read_bytes, passes, last_pass, damaged, repaired } = scrubbing.stats;
         assert_eq!((read_bytes, passes, last_pass, damaged, repaired), (100, 1, Some(2 * NOW), 1, 1));
         let never = Scrubbing::new(ScrubOptions { every: None, ..OPTIONS }, 1);
         assert_eq!(never.deadline(), None);
@@ -347,9 +347,9 @@ mod tests {
         scrubbing.snapshot_begins(Zxid(10));
         scrubbing.snapshot_taken();
         assert_eq!(scrubbing.repair, Repair::Deleting(Zxid(9)));
-        assert_eq!(scrubbing.figures.repaired, 0);
+        assert_eq!(scrubbing.stats.repaired, 0);
         scrubbing.is_repaired();
-        assert_eq!((scrubbing.figures.repaired, scrubbing.repair), (2, Repair::None));
+        assert_eq!((scrubbing.stats.repaired, scrubbing.repair), (2, Repair::None));
     }
 
     #[test]
@@ -360,7 +360,7 @@ mod tests {
         scrubbing.snapshot_begins(Zxid(9));
         assert!(scrubbing.found(damage(SEGMENT), NOW));
         scrubbing.snapshot_taken();
-        assert_eq!((scrubbing.repair, scrubbing.figures.repaired), (Repair::Renewing, 0));
+        assert_eq!((scrubbing.repair, scrubbing.stats.repaired), (Repair::Renewing, 0));
     }
 
     #[test]

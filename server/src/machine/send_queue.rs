@@ -32,13 +32,13 @@ enum Part {
     /// A stream that another thread makes. That thread holds a weak reference, and stops when this part is
     /// dropped.
     Stream(
-        Receiver<StreamPiece>,
+        Receiver<StreamChunk>,
         #[expect(dead_code, reason = "dropped to stop the thread that makes the stream")] Arc<()>,
     ),
 }
 
-/// A piece of a stream that another thread makes.
-pub enum StreamPiece {
+/// A chunk of a stream that another thread makes.
+pub enum StreamChunk {
     /// The next bytes.
     Bytes(Bytes),
     /// The stream is complete.
@@ -55,13 +55,13 @@ pub(super) struct SendQueue {
     pub(super) held: Budget,
     /// Bytes sent over the link so far.
     pub(super) sent: u64,
-    /// Whether a piece of the stream at the front has been taken.
+    /// Whether a chunk of the stream at the front has been taken.
     begun: bool,
     /// A stream was sent completely.
     pub(super) has_streamed: bool,
     /// Why a stream ended early.
     pub(super) broken: Option<String>,
-    /// A stream ended before its first piece. The queue was emptied, and the replica must send something
+    /// A stream ended before its first chunk. The queue was emptied, and the replica must send something
     /// else. Until then nothing is sent: what was queued since follows the stream.
     pub(super) failed_before_start: bool,
 }
@@ -93,8 +93,8 @@ impl SendQueue {
     }
 
     /// Queues a stream. `wanted` lives as long as the stream is in the queue.
-    pub(super) fn stream(&mut self, pieces: Receiver<StreamPiece>, wanted: Arc<()>) {
-        self.parts.push_back(Part::Stream(pieces, wanted));
+    pub(super) fn stream(&mut self, chunks: Receiver<StreamChunk>, wanted: Arc<()>) {
+        self.parts.push_back(Part::Stream(chunks, wanted));
     }
 
     /// Returns true if nothing is queued.
@@ -102,7 +102,7 @@ impl SendQueue {
         self.parts.is_empty()
     }
 
-    /// Returns true once if a stream failed before its first piece. Everything queued after it is dropped.
+    /// Returns true once if a stream failed before its first chunk. Everything queued after it is dropped.
     pub(super) fn begins_anew(&mut self) -> bool {
         let has_failed = self.failed_before_start;
         if has_failed {
@@ -116,9 +116,9 @@ impl SendQueue {
         matches!(self.parts.front(), Some(Part::Stream(..)))
     }
 
-    /// Returns true if the stream at the front of the queue has a piece that no write has taken yet.
-    pub(super) fn has_piece(&self) -> bool {
-        matches!(self.parts.front(), Some(Part::Stream(pieces, _)) if !pieces.is_empty())
+    /// Returns true if the stream at the front of the queue has a chunk that no write has taken yet.
+    pub(super) fn has_chunk(&self) -> bool {
+        matches!(self.parts.front(), Some(Part::Stream(chunks, _)) if !chunks.is_empty())
     }
 
     /// Queues a packet.
@@ -145,27 +145,27 @@ impl SendQueue {
     /// Writes as much as the socket takes.
     pub(super) fn write(&mut self, stream: &mut impl Write) -> io::Result<()> {
         while !self.parts.is_empty() && !self.failed_before_start {
-            if let Some(Part::Stream(pieces, _)) = self.parts.front() {
-                match pieces.try_recv() {
-                    Ok(StreamPiece::Bytes(piece)) => {
+            if let Some(Part::Stream(chunks, _)) = self.parts.front() {
+                match chunks.try_recv() {
+                    Ok(StreamChunk::Bytes(chunk)) => {
                         self.begun = true;
-                        let held = piece.len();
+                        let held = chunk.len();
                         self.held.hold(held);
-                        self.parts.push_front(Part::Shared(piece, held));
+                        self.parts.push_front(Part::Shared(chunk, held));
                     }
-                    Ok(StreamPiece::End) => {
+                    Ok(StreamChunk::End) => {
                         (self.begun, self.has_streamed) = (false, true);
                         self.parts.pop_front();
                         continue;
                     }
-                    // The other thread wakes this core when the next piece is ready.
+                    // The other thread wakes this core when the next chunk is ready.
                     Err(TryRecvError::Empty) => return Ok(()),
-                    Ok(StreamPiece::Broken(_)) if !self.begun => {
+                    Ok(StreamChunk::Broken(_)) if !self.begun => {
                         *self =
                             SendQueue { failed_before_start: true, sent: self.sent, ..SendQueue::new(self.held.max()) };
                         return Ok(());
                     }
-                    Ok(StreamPiece::Broken(why)) => return Err(self.breaks_off(why)),
+                    Ok(StreamChunk::Broken(why)) => return Err(self.breaks_off(why)),
                     Err(TryRecvError::Disconnected) => return Err(self.breaks_off("its thread is gone".to_owned())),
                 }
             }
@@ -307,15 +307,15 @@ mod tests {
     fn nothing_is_sent_after_an_incomplete_stream() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         for (last, is_whole) in
-            [(Some(StreamPiece::End), true), (Some(StreamPiece::Broken("gone".to_owned())), false), (None, false)]
+            [(Some(StreamChunk::End), true), (Some(StreamChunk::Broken("gone".to_owned())), false), (None, false)]
         {
             let ours = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             ours.set_nonblocking(true).unwrap();
             let (mut ours, mut theirs) = (ours, listener.accept().unwrap().0);
-            let (pieces, stream) = crossbeam::channel::bounded(2);
-            pieces.send(StreamPiece::Bytes(Bytes::from_static(b"part"))).unwrap();
-            last.into_iter().for_each(|last| pieces.send(last).unwrap());
-            drop(pieces);
+            let (chunks, stream) = crossbeam::channel::bounded(2);
+            chunks.send(StreamChunk::Bytes(Bytes::from_static(b"part"))).unwrap();
+            last.into_iter().for_each(|last| chunks.send(last).unwrap());
+            drop(chunks);
             let mut outbound = SendQueue::new(QUEUE_MAX);
             outbound.parts.push_back(Part::Stream(stream, Arc::new(())));
             outbound.packet(Message::about(PacketKind::NewLeader, Zxid(1)));
@@ -335,8 +335,8 @@ mod tests {
     /// before them, and logged them.
     #[test]
     fn nothing_is_sent_that_follows_a_stream_without_a_beginning() {
-        let (pieces, stream) = crossbeam::channel::bounded(1);
-        pieces.send(StreamPiece::Broken("gone".to_owned())).unwrap();
+        let (chunks, stream) = crossbeam::channel::bounded(1);
+        chunks.send(StreamChunk::Broken("gone".to_owned())).unwrap();
         let (mut outbound, mut sent) = (SendQueue::new(QUEUE_MAX), Vec::<u8>::new());
         outbound.stream(stream, Arc::new(()));
         outbound.write(&mut sent).unwrap();

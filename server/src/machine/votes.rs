@@ -55,7 +55,7 @@ pub trait PeerStream: Read + Write {
     /// Why it cannot be opened.
     fn is_open(&self) -> io::Result<bool>;
 
-    /// Says who this member is, in one piece. A stream on which members prove that first has said it already.
+    /// Says who this member is, in one chunk. A stream on which members prove that first has said it already.
     ///
     /// # Errors
     /// The other side has hung up.
@@ -618,7 +618,7 @@ impl<S: PeerStream> VoteConns<S> {
     }
 }
 
-/// The first message of server `me` on an election connection. It must be sent in one piece, because Apache reads it with a single read.
+/// The first message of server `me` on an election connection. It must be sent in one chunk, because Apache reads it with a single read.
 pub(crate) fn hello(me: ServerId, own: &ServerSpec) -> Vec<u8> {
     let addresses: Vec<String> = own.election_endpoints().iter().map(Endpoint::to_string).collect();
     Hello { sid: me, addresses: addresses.iter().map(String::as_str).collect() }.to_vec()

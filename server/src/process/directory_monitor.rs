@@ -8,7 +8,7 @@
 
 use super::state::ServerState;
 use super::state::background::Background;
-use crate::admin::storage::{DirectoryFigures, newest_snapshot};
+use crate::admin::storage::{DirectoryStats, newest_snapshot};
 use crate::storage::forecast::{Forecast, roughly};
 use crate::storage::store::{DirectoryLock, lock};
 use corral_engine::StorageError;
@@ -161,41 +161,41 @@ impl DirectoryChecker {
     fn check(&mut self, request: CheckRequest) -> DirectoryStatus {
         let CheckRequest { log, mut snapshots, segments } = request;
         let shared = self.shared.clone();
-        let facts = &shared.facts();
-        self.reads(&facts.log_dir);
+        let info = &shared.info();
+        self.reads(&info.log_dir);
         let log = log.check();
-        let mut has_changed = self.is_changed(0, &facts.segment_dir);
+        let mut has_changed = self.is_changed(0, &info.segment_dir);
         // Without a change, there is what was there before.
         if has_changed || self.has_changed || self.lacks_segments {
-            self.lacks_segments = lacks_any(&facts.segment_dir, &segments);
+            self.lacks_segments = lacks_any(&info.segment_dir, &segments);
         }
         let mut lacks = self.lacks_segments;
         let known = shared.storage.lock().clone();
         let begin = shared.uptime();
         let is_due = begin >= self.next_sizes;
-        let known_size = |figures: DirectoryFigures| (!is_due).then_some(figures.size);
-        let figures = DirectoryFigures::read(&facts.log_dir, known_size(known.log));
-        shared.storage.lock().log = figures;
+        let known_size = |stats: DirectoryStats| (!is_due).then_some(stats.size);
+        let stats = DirectoryStats::read(&info.log_dir, known_size(known.log));
+        shared.storage.lock().log = stats;
         let mut took = shared.uptime() - begin;
 
-        self.reads(&facts.data_dir);
+        self.reads(&info.data_dir);
         let has_snapshots = snapshots.monitor(&RealFiles);
         // Nothing is written to a disk that covers the log.
         if has_snapshots && log.is_ok() {
             self.keep_marks();
-            lacks |= shared.config.members.is_some() && matches!(Epochs::are_in(&facts.data_dir), Ok(false));
+            lacks |= shared.config.members.is_some() && matches!(Epochs::are_in(&info.data_dir), Ok(false));
         }
-        has_changed |= self.is_changed(1, &facts.snapshot_dir);
+        has_changed |= self.is_changed(1, &info.snapshot_dir);
         let begin = shared.uptime();
-        let figures = DirectoryFigures::read(&facts.data_dir, known_size(known.data));
+        let stats = DirectoryStats::read(&info.data_dir, known_size(known.data));
         took += shared.uptime() - begin;
         if is_due {
             self.next_sizes = begin + took * SIZES_PAUSE;
         }
-        let newest = newest_snapshot(&facts.snapshot_dir);
+        let newest = newest_snapshot(&info.snapshot_dir);
         let mut storage = shared.storage.lock();
-        (storage.data, storage.newest_snapshot, storage.reading) = (figures, newest, None);
-        let free = [(&facts.log_dir, storage.log.free), (&facts.data_dir, storage.data.free)];
+        (storage.data, storage.newest_snapshot, storage.reading) = (stats, newest, None);
+        let free = [(&info.log_dir, storage.log.free), (&info.data_dir, storage.data.free)];
         drop(storage);
         for (forecast, (dir, free)) in self.forecasts.iter_mut().zip(free) {
             if let Some(left) = forecast.observe(shared.uptime(), free) {
@@ -219,7 +219,7 @@ impl DirectoryChecker {
         }
     }
 
-    /// Notes which directory is read from now on.
+    /// Records which directory is read from now on.
     fn reads(&self, dir: &Path) {
         self.shared.storage.lock().reading = Some((dir.to_owned(), self.shared.uptime()));
     }

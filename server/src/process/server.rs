@@ -12,14 +12,14 @@ use super::core::event_loop::Core;
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
 use super::pinning::Pinning;
+use super::state::background_activity::BackgroundActivity;
 use super::state::login_threads::Logins;
 use super::state::reports::{Reports, Wanted};
-use super::state::side_activity::SideActivity;
 use super::state::tls_state::TlsState;
 use super::state::word_replies::Lane;
 use super::state::{CoreHandle, ServerState, WAKE_UP};
-use crate::admin::report::ServerFacts;
-use crate::admin::storage::{DirectoryFigures, StorageFigures, newest_snapshot};
+use crate::admin::report::ServerInfo;
+use crate::admin::storage::{DirectoryStats, StorageStats, newest_snapshot};
 use crate::auth::certificates::Certificates;
 use crate::budget::LargeRequests;
 use crate::clients::worker::LoginOptions;
@@ -98,7 +98,7 @@ impl Server {
         config: Config,
         pinning: Pinning,
         opened: Opened,
-        mut facts: ServerFacts,
+        mut info: ServerInfo,
         seed: u64,
     ) -> Result<Server, String> {
         let Opened { store, restored, own, certificates, peer_certificates, logins } = opened;
@@ -116,7 +116,7 @@ impl Server {
         let listening = usize::from(config.host.replica_own_core);
         let Listeners { plain_address, secure_address, cores: sockets, for_tls } =
             Listeners::open(&config, cores - listening)?;
-        facts.client_address = plain_address.or(secure_address);
+        info.client_address = plain_address.or(secure_address);
         let max_pending = config.tls.as_ref().map_or(0, |tls| tls.handshakes_max.div_ceil(for_tls.len()));
         let acceptors: Vec<TlsAcceptor> =
             for_tls.into_iter().map(|own| TlsAcceptor::new(own, max_pending)).collect::<Result<_, _>>()?;
@@ -147,10 +147,10 @@ impl Server {
         let large_requests = config.large_request_threshold.map_or_else(LargeRequests::none, |threshold| {
             LargeRequests::new(threshold as usize, config.large_request_bytes_max as usize)
         });
-        let storage = StorageFigures {
-            data: DirectoryFigures::read(&facts.data_dir, None),
-            log: DirectoryFigures::read(&facts.log_dir, None),
-            newest_snapshot: newest_snapshot(&facts.snapshot_dir),
+        let storage = StorageStats {
+            data: DirectoryStats::read(&info.data_dir, None),
+            log: DirectoryStats::read(&info.log_dir, None),
+            newest_snapshot: newest_snapshot(&info.snapshot_dir),
             reading: None,
         };
         let shared = Arc::new(ServerState {
@@ -158,7 +158,7 @@ impl Server {
             config,
             pinning,
             started: wake_ups.started,
-            side_activity: SideActivity::new(wake_ups.started),
+            background_activity: BackgroundActivity::new(wake_ups.started),
             exchange: Arc::new(CoreExchange::new(Box::new(wake_ups), tree, cores)),
             cores: handles,
             clients: Mutex::default(),
@@ -174,14 +174,14 @@ impl Server {
             http: http.as_ref().map(Http::wake_up),
             tls: certificates.map(|certificates| TlsState {
                 certificates,
-                figures: Default::default(),
+                stats: Default::default(),
                 wake_ups: acceptors.iter().map(TlsAcceptor::wake_up).collect(),
                 new_listeners: acceptors.iter().map(|_| SegQueue::new()).collect(),
             }),
             peer_certificates,
             logins: Logins::new(logins),
             word_queues: Default::default(),
-            facts: Mutex::new(Arc::new(facts)),
+            info: Mutex::new(Arc::new(info)),
         });
         Logins::start_threads(&shared)?;
         let (result, ended) = bounded(cores);
@@ -249,7 +249,7 @@ impl Server {
 
     /// The address on which clients are served: those without TLS, unless all need it.
     pub fn address(&self) -> SocketAddr {
-        self.shared.facts().client_address.expect("the configuration has a port for clients")
+        self.shared.info().client_address.expect("the configuration has a port for clients")
     }
 
     /// The address on which clients with TLS are served. `None` if there is none.

@@ -14,16 +14,16 @@ use super::pinning::Pinning;
 use super::security;
 use super::server::{Opened, Server};
 use crate::admin::environment::{environment, log_storage, user_name};
-use crate::admin::report::ServerFacts;
+use crate::admin::report::ServerInfo;
 use crate::auth::certificates;
 use crate::auth::logins;
 use crate::cli::logging;
 use crate::config::processors::listed;
 use crate::config::{Config, check_not_replaced, check_voters, has_stored_members};
 use crate::requests::audit::log_server;
-use crate::storage::last_end;
 use crate::storage::restore_progress;
 use crate::storage::store::Store;
+use crate::storage::unclean_shutdowns;
 use crate::storage::volume_size;
 use corral_engine::StorageError;
 use corral_engine::history::epochs::Epochs;
@@ -156,14 +156,14 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
         ports.map(|ports| (epochs, ports, handshake)).map_err(StartError::Ports)
     });
     let own = own.transpose()?;
-    let unclean_ends = last_end::begin(&config.data_dir);
+    let unclean_ends = unclean_shutdowns::begin(&config.data_dir);
     let (restored_ms, replayed) = (ms, recovered.records);
-    let facts = ServerFacts { restored_ms, snapshot_read_ms, replayed, unclean_ends, ..facts(&config, &store) };
+    let info = ServerInfo { restored_ms, snapshot_read_ms, replayed, unclean_ends, ..info(&config, &store) };
     let pinning = Pinning::new(&config.host.processors, sched_getaffinity(None).unwrap_or_default());
     let opened = Opened { store, restored, own, certificates, peer_certificates, logins };
     let server = pinning
-        .starting_threads(|| Server::start(config.clone(), pinning.clone(), opened, facts, seed))
-        .inspect_err(|_| last_end::end(&config.data_dir))
+        .starting_threads(|| Server::start(config.clone(), pinning.clone(), opened, info, seed))
+        .inspect_err(|_| unclean_shutdowns::end(&config.data_dir))
         .map_err(StartError::System)?;
     logging::warn_of_settings(
         security::open_snapshots(&config).filter(|_| banner::is_root_open(&config, &server)).as_slice(),
@@ -172,7 +172,7 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
     Ok((server, banner))
 }
 
-fn facts(config: &Config, store: &Store) -> ServerFacts {
+fn info(config: &Config, store: &Store) -> ServerInfo {
     let unlimited = |limit: Option<u32>| limit.unwrap_or(0).to_string();
     let port = |port: Option<u16>| port.map_or("-1".to_owned(), |port| port.to_string());
     let secure_port = config.tls.as_ref().and_then(|tls| tls.port.as_ref()).map(|(_, port)| *port);
@@ -216,7 +216,7 @@ fn facts(config: &Config, store: &Store) -> ServerFacts {
         ("log.groupCommitDelayUs", config.log.group_commit_delay_us.to_string()),
     ]);
     let write_mode = format!("{}/{}", store.mode.io, store.mode.sync);
-    ServerFacts {
+    ServerInfo {
         conf,
         settings: config.settings.clone(),
         members: config.members.clone(),
@@ -228,6 +228,6 @@ fn facts(config: &Config, store: &Store) -> ServerFacts {
         log_dir: config.log_dir.clone(),
         environment: [environment(), log_storage(&store.history.layout().log_dir(), write_mode)].concat(),
         host: host.clone(),
-        ..ServerFacts::default()
+        ..ServerInfo::default()
     }
 }

@@ -6,7 +6,7 @@
 use super::state::ServerState;
 use super::state::background::{Background, Run};
 use crate::machine::{Job, JobEvent, ScrubEvent};
-use crate::stages::side_work::SideWork;
+use crate::stages::background_work::BackgroundWork;
 use corral_engine::StorageError;
 use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::RealFiles;
@@ -33,7 +33,7 @@ impl HistoryThreads {
     /// Starts the threads.
     pub(crate) fn start(shared: &Arc<ServerState>, options: SnapshotOptions) -> Result<HistoryThreads, String> {
         let (rate_limit, dir) = (shared.config.scrub.rate_limit, options.dir.clone());
-        let (taker, activity) = (shared.clone(), shared.side_activity.clone());
+        let (taker, activity) = (shared.clone(), shared.background_activity.clone());
         let keeps_everything = shared.config.snapshots.retain.is_none();
         Ok(HistoryThreads {
             compactor: keeps_everything.then(|| Background::start(shared, "compact", compact_all)).transpose()?,
@@ -42,7 +42,7 @@ impl HistoryThreads {
                 // On Linux this concerns only the calling thread.
                 let _ = setpriority_process(None, NICE);
                 let series = Series::new(rate_limit, run.cancel.clone());
-                activity.note(SideWork::Scrub, || check_all(order, &dir, series, run));
+                activity.track(BackgroundWork::Scrub, || check_all(order, &dir, series, run));
                 ScrubEvent::Ended
             })?,
         })
@@ -103,8 +103,8 @@ fn snapshot(
             Some(JobEvent::Snapshot(taken))
         }
         Job::Purge(dir, order) => Some(JobEvent::Purged(dir.check().and_then(|()| purge(options, &order)))),
-        Job::NoteEnd(dir, note) => {
-            if let Err(error) = dir.write_note(&RealFiles, note) {
+        Job::RecordHighWaterMark(dir, note) => {
+            if let Err(error) = dir.store_high_water_mark(&RealFiles, note) {
                 tracing::warn!(
                     "cannot record the end of the log, so the next start may not detect an outdated copy of it: {error}"
                 );

@@ -56,7 +56,7 @@ impl LeaderState {
     }
 
     /// Records the size of a proposal.
-    pub(super) fn note_proposal(&mut self, bytes: usize) {
+    pub(super) fn record_proposal(&mut self, bytes: usize) {
         let [_, min, max] = self.proposal_bytes.unwrap_or([bytes; 3]);
         self.proposal_bytes = Some([bytes, min.min(bytes), max.max(bytes)]);
     }

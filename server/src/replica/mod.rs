@@ -4,7 +4,7 @@
 //!
 //! The protocol is a [`Peer`], which `protocol` drives. The replica adds the tree and the sessions, as a leader (`leading`) or as a
 //! learner (`following`). A standalone server always leads, and its writes take the same path. Without a quorum, a member can serve
-//! reads (`read_only`). `verification` checks that the tree is what the member claims. `figures` has what operators ask for.
+//! reads (`read_only`). `verification` checks that the tree is what the member claims. `stats` has what operators ask for.
 //! `keeper` negotiates the extensions of ClickHouse Keeper.
 //!
 //! A write takes these steps on the leader:
@@ -27,7 +27,6 @@
 //! ([`crate::clients::worker`]) and of members ([`crate::process`]).
 
 mod clients;
-mod figures;
 mod following;
 mod handshakes;
 mod keeper;
@@ -37,12 +36,13 @@ mod observer_master;
 mod protocol;
 mod read_only;
 mod reconfig;
+mod stats;
 mod txn_ages;
 mod verification;
 
 pub use crate::options::LocalSessions;
-pub use figures::ReplicaCounters;
 pub use reconfig::with_logged_change;
+pub use stats::ReplicaCounters;
 pub use txn_ages::TxnTimes;
 
 use crate::clients::delivery::{Delivery, Item};
@@ -281,7 +281,7 @@ impl Replica {
             let proposal = &mut self.proposals[self.sliced_proposals];
             assert!(proposal.zxid == zxid, "batches keep the order of the proposals");
             if let Role::Leading(leading) = &mut self.role {
-                leading.note_proposal(bytes.len());
+                leading.record_proposal(bytes.len());
                 self.proposed += 1;
             }
             // These actions only send the proposal.
@@ -365,7 +365,7 @@ impl Replica {
         }
         self.serving = true;
         self.publish_features();
-        self.note_service(now);
+        self.record_service(now);
         self.compare(tree, now);
     }
 

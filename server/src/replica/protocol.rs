@@ -126,7 +126,7 @@ impl Replica {
     /// Handles a packet that arrived on a link.
     pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
         match (message.kind, &mut self.role) {
-            (PacketKind::Ack, _) => self.note_acknowledged(link, message.zxid, now),
+            (PacketKind::Ack, _) => self.record_acknowledged(link, message.zxid, now),
             (PacketKind::LeaderInfo, Role::Following(following)) if following.link == link => {
                 following.synchronizes_since = Some(now.uptime);
             }

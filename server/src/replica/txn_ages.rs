@@ -3,9 +3,9 @@
 //! A transaction has the time of its creation, by its leader's clock. So the steps on all members can be compared, as
 //! exactly as their clocks agree. (Apache's servers do the same. They also leave out negative ages.)
 //!
-//! Transactions that were created in the same millisecond are noted together, so this costs a busy member next to nothing.
+//! Transactions that were created in the same millisecond are recorded together, so this costs a busy member next to nothing.
 //!
-//! **Invariants**: memory is bounded ([`NOTED_MAX`]). Only transactions of a member that serves count: what it takes over
+//! **Invariants**: memory is bounded ([`TRACKED_MAX`]). Only transactions of a member that serves count: what it takes over
 //! before is old.
 //!
 //! **Not here**: the stages of its own clients' writes, which are exact ([`crate::stages`]).
@@ -17,10 +17,10 @@ use corral_zab::LinkId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Notes that stay after all steps here, because learners may still acknowledge these transactions.
-const NOTED_AFTER: usize = 1000;
-/// Upper bound for the notes. If the disk hangs for more than a minute, the oldest transactions are not counted.
-const NOTED_MAX: usize = 1 << 16;
+/// Entries that stay after all steps here, because learners may still acknowledge these transactions.
+const RETAINED_AFTER: usize = 1000;
+/// Upper bound for the entries. If the disk hangs for more than a minute, the oldest transactions are not counted.
+const TRACKED_MAX: usize = 1 << 16;
 
 /// Times of transactions, in µs. They count from the creation if nothing else is said.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +64,7 @@ pub(super) struct TxnAges {
     applied: Zxid,
     /// When the oldest transaction that waits to be applied was committed.
     committed_at: Option<Duration>,
-    /// The number of transactions of others that were applied since [`Replica::note_applied`].
+    /// The number of transactions of others that were applied since [`Replica::record_applied`].
     pub(super) others: u64,
 }
 
@@ -74,7 +74,7 @@ impl TxnAges {
         match self.created.back_mut() {
             Some(newest) if newest.at_ms == created_ms && newest.last.next() == Some(zxid) => newest.last = zxid,
             _ => {
-                if self.created.len() == NOTED_MAX {
+                if self.created.len() == TRACKED_MAX {
                     self.created.pop_front();
                 }
                 self.created.push_back(Created { first: zxid, last: zxid, at_ms: created_ms });
@@ -82,7 +82,7 @@ impl TxnAges {
         }
     }
 
-    /// Begins anew. What was noted before does not count.
+    /// Begins anew. What was recorded before does not count.
     pub(super) fn forget(&mut self) {
         self.created.clear();
         *self = TxnAges { created: std::mem::take(&mut self.created), ..TxnAges::default() };
@@ -102,7 +102,7 @@ fn step(created: &VecDeque<Created>, reached: &mut Zxid, upto: Zxid, wall_ms: i6
         return 0;
     }
     let before = std::mem::replace(reached, upto);
-    // Usually only the newest note has any.
+    // Usually only the newest entry has any.
     let newest = created.back().filter(|newest| newest.first.0 <= before.0 + 1 && before < newest.last);
     let old = newest.map_or_else(|| created.partition_point(|noted| noted.last <= before), |_| created.len() - 1);
     let new = created.range(old..);
@@ -126,7 +126,7 @@ fn age(created_ms: i64, wall_ms: i64) -> Option<u64> {
 
 impl Replica {
     /// Records how far the transactions are. Called in every turn, after the disk has reported.
-    pub fn note_steps(&mut self, now: Now) {
+    pub fn record_steps(&mut self, now: Now) {
         if !self.serving {
             return self.ages.forget();
         }
@@ -151,7 +151,7 @@ impl Replica {
     }
 
     /// Records that everything up to `upto` is in the tree.
-    pub fn note_applied(&mut self, upto: Zxid, now: Now) {
+    pub fn record_applied(&mut self, upto: Zxid, now: Now) {
         let is_more = self.has_committed();
         let (ages, times) = (&mut self.ages, &mut self.counters.times);
         step(&ages.created, &mut ages.applied, upto, now.wall_ms, &mut times.applied);
@@ -160,13 +160,13 @@ impl Replica {
             times.others.record_n(took, std::mem::take(&mut ages.others));
         }
         let done = ages.durable.min(ages.committed).min(ages.applied);
-        while ages.created.len() > NOTED_AFTER && ages.created[0].last <= done {
+        while ages.created.len() > RETAINED_AFTER && ages.created[0].last <= done {
             ages.created.pop_front();
         }
     }
 
     /// Records that a learner has acknowledged everything up to `zxid`.
-    pub(super) fn note_acknowledged(&mut self, link: LinkId, zxid: Zxid, now: Now) {
+    pub(super) fn record_acknowledged(&mut self, link: LinkId, zxid: Zxid, now: Now) {
         let Some(leadership) = self.peer.leadership() else { return };
         // Only voters are counted, so their number is limited.
         let voter = leadership.acknowledged(link).and(leadership.learner(link));
@@ -204,9 +204,9 @@ mod tests {
     #[test]
     fn the_creation_is_known_for_a_while() {
         let mut ages = TxnAges::default();
-        (1..=NOTED_MAX as i64 + 5).for_each(|n| ages.logged(Zxid(n), n * 10));
+        (1..=TRACKED_MAX as i64 + 5).for_each(|n| ages.logged(Zxid(n), n * 10));
         assert_eq!(
-            [5, 6, 77, NOTED_MAX as i64 + 6].map(|n| ages.created_ms(Zxid(n))),
+            [5, 6, 77, TRACKED_MAX as i64 + 6].map(|n| ages.created_ms(Zxid(n))),
             [None, Some(60), Some(770), None]
         );
         ages.forget();

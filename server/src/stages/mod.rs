@@ -22,14 +22,14 @@
 //! **Not here**: which writes are remembered ([`slowest`]), latencies of the disk
 //! ([`corral_engine::txnlog::log::LogHistograms`]), output ([`crate::admin`]).
 
+pub mod background_work;
 pub mod distribution;
-pub mod side_work;
 pub mod slowest;
 
+use background_work::SideWorks;
 use corral_engine::histogram::{Histogram, nanos};
 use corral_proto::{OpCode, Zxid};
 use distribution::Distribution;
-use side_work::SideWorks;
 use std::collections::VecDeque;
 use std::time::Duration;
 

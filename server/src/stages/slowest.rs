@@ -84,7 +84,7 @@ pub fn condense(writes: &mut Vec<TimedWrite>, now: Duration) {
 #[cfg(test)]
 mod tests {
     use super::super::LoggedBatch;
-    use super::super::side_work::SideWorks;
+    use super::super::background_work::SideWorks;
     use super::*;
     use corral_proto::{OpCode, Zxid};
 

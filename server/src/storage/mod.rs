@@ -2,12 +2,12 @@
 //!
 //! **Not here**: the log and the snapshots themselves ([`corral_engine::history`]), and the threads that work on them ([`crate::process`]).
 
+pub(crate) mod bootstrap_policy;
 pub(crate) mod forecast;
-pub(crate) mod last_end;
-pub(crate) mod newcomer;
 pub(crate) mod restore_progress;
 mod revert;
 pub mod store;
+pub(crate) mod unclean_shutdowns;
 pub(crate) mod volume_size;
 
 pub use revert::revert;

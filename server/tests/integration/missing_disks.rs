@@ -1,8 +1,8 @@
 //! Directories that are missing or wrong: a disk that is not mounted, swapped disks, a disk that is mounted too
 //! late. The server must never lose acknowledged writes silently.
 
+use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::Identity;
-use corral_engine::history::known_end::{self, KnownEnd};
 use corral_engine::history::restore::restore;
 use corral_engine::snapshot;
 use corral_testkit::ensemble::three_members;
@@ -194,7 +194,7 @@ fn a_damaged_identity_is_written_again() {
     identity_dirs.iter().for_each(damage);
     for dir in &identity_dirs[..2] {
         let file = dir.join("corral-identity");
-        fs::remove_file(dirs.data.join(known_end::FILE)).unwrap_or_default();
+        fs::remove_file(dirs.data.join(high_water_mark::FILE)).unwrap_or_default();
         dirs.refuses(&[file.to_str().unwrap(), "there is no copy", "delete the file"]);
         fs::remove_file(file).unwrap();
     }
@@ -300,7 +300,7 @@ fn an_older_copy_of_the_log_is_refused_without_a_snapshot_too() {
         // With this tick, the server takes a note every 0.6 s.
         let mut server = dirs.start_with(&["tickTime=20"]);
         create(&mut server.client(), "/second", b"").unwrap();
-        let logged = || KnownEnd::read(&dirs.data).unwrap().map(|known| known.logged);
+        let logged = || HighWaterMark::read(&dirs.data).unwrap().map(|known| known.logged);
         if is_killed {
             let end = restore(&dirs.data.join("corral-snapshots"), &old.join("corral-log"), 1, |_| ()).unwrap();
             let end = Some(end.recovered.last);

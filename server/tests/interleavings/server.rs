@@ -6,7 +6,7 @@
 use crate::client::{Ask, Client, NODES};
 use crate::machine::{
     CoreEnvironment, CoreExchange, Host, Job, JobEvent, Jobs, Machine, Member, MemberOptions, PeerEvent, ScrubOptions,
-    StreamPiece, TransferRequest,
+    StreamChunk, TransferRequest,
 };
 use crate::sync::{Poll, Token};
 use crate::wake_up::WakeUp;
@@ -309,7 +309,7 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
         unreachable!("{ALONE}")
     }
 
-    fn send(&mut self, _: TransferRequest, _: Sender<StreamPiece>, _: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, _: TransferRequest, _: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
         unreachable!("{ALONE}")
     }
 

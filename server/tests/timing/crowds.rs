@@ -79,7 +79,7 @@ fn when_descriptors_are_scarce_only_new_clients_are_refused() {
     assert!(spent < Duration::from_millis(200), "an idle server used {spent:?} of CPU time in a second");
     // The server can still make segments and snapshots.
     let paths: Vec<String> = (0..count).map(|n| format!("/n{n}")).collect();
-    crowd.ask_each(|n| create_request(&paths[n], &[7; 10_000], 0));
+    crowd.request_each(|n| create_request(&paths[n], &[7; 10_000], 0));
     eventually("snapshots are taken", || {
         crowd.ask(&set_request("/n0", b""));
         let names = std::fs::read_dir(dir.path().join("corral-snapshots")).expect("the server made it");
@@ -148,7 +148,7 @@ fn sessions_that_expire_at_once_do_not_block_other_clients() {
         // A quarter of the sessions own a node. All connections end without a `closeSession`.
         crowd.clients.truncate(BATCH / 4);
         let paths: Vec<String> = paths.iter().map(|n| format!("/owned/{batch}-{n}")).collect();
-        crowd.ask_each(|n| create_request(&paths[n], b"", 1));
+        crowd.request_each(|n| create_request(&paths[n], b"", 1));
     }
     let owned = count / BATCH * (BATCH / 4);
     let opened = began.elapsed();

@@ -18,7 +18,7 @@ const KEEP: usize = 500;
 /// The default limit for their size, in bytes.
 pub const BYTES_MAX: usize = 64 << 20;
 /// Records are copied into buffers of this many bytes. The buffers are smaller while the history is small.
-const PIECE: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// The transactions, oldest first. Two histories are equal if they hold the same transactions.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl CommittedLog {
     pub fn push(&mut self, zxid: Zxid, record: &[u8]) {
         assert!(self.newest().is_none_or(|newest| zxid > newest), "transactions are added in the order of their zxids");
         if self.piece.capacity() < record.len() {
-            self.piece = BytesMut::with_capacity(PIECE.min(self.bytes).max(record.len()));
+            self.piece = BytesMut::with_capacity(BUFFER_BYTES.min(self.bytes).max(record.len()));
         }
         self.piece.extend_from_slice(record);
         self.entries.push_back((zxid, self.piece.split().freeze()));

@@ -12,7 +12,7 @@
 //! A *newcomer* is a member that has never synchronized with a leader, so its `currentEpoch` is 0. Newcomers elect one of
 //! themselves only if all voters take part, because a missing voter may have the data: when one server grows into three, the two
 //! new ones are a quorum, and would begin with an empty tree. (Apache's servers do that.) The operator can declare the whole
-//! ensemble new, with `db.autocreate=true` or an `initialize` file ([`Newcomer`]).
+//! ensemble new, with `db.autocreate=true` or an `initialize` file ([`BootstrapPolicy`]).
 //!
 //! For the same reason a newcomer does not help to elect an older history while a voter is missing. Its disk may have been
 //! replaced, and before that it may have acknowledged transactions that now survive only on the missing voter
@@ -75,10 +75,13 @@ pub const LOST_HISTORY: Zxid = Zxid(-1);
 /// The epoch in the placeholder vote of a member that is no candidate. It loses against every real vote.
 const NO_CANDIDATE: i64 = -1;
 
+/// The former name of [`BootstrapPolicy`].
+pub use BootstrapPolicy as Newcomer;
+
 /// How the operator has configured a member that has never synchronized with a leader. Such a member is new, or its disks were
 /// replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Newcomer {
+pub enum BootstrapPolicy {
     /// There is neither `db.autocreate` nor an `initialize` file. The member votes, but newcomers elect one of themselves only
     /// if all voters take part.
     #[default]
@@ -161,7 +164,7 @@ pub struct Election {
     repeat: Duration,
     repeat_at: Duration,
     finish_at: Option<Duration>,
-    /// The whole ensemble is configured as new ([`Newcomer::IsNew`]).
+    /// The whole ensemble is configured as new ([`BootstrapPolicy::IsNew`]).
     is_declared_new: bool,
     /// A quorum of newcomers waits for the other voters.
     is_held_back: bool,
@@ -208,7 +211,7 @@ impl Election {
         }
     }
 
-    /// Declares the whole ensemble new ([`Newcomer::IsNew`]), so that a quorum of newcomers may elect one of themselves.
+    /// Declares the whole ensemble new ([`BootstrapPolicy::IsNew`]), so that a quorum of newcomers may elect one of themselves.
     pub(crate) fn declare_new(&mut self) {
         self.is_declared_new = true;
     }
@@ -384,7 +387,7 @@ impl Election {
         self.gone.remove(&from);
         if is_looking && !self.membership.ensemble().is_voter(self.me) {
             // The voters tell an observer their result only when it asks.
-            self.ask_again_soon(now);
+            self.reset_retransmission(now);
         }
         // The voter that ends the election first must not keep all newcomers from counting.
         let follows = notification.state == PeerState::Following && notification.round == self.round;
@@ -447,7 +450,7 @@ impl Election {
                 return Some(self.end(self.vote, self.round, out));
             }
             self.is_held_back = true;
-            self.ask_again_soon(now);
+            self.reset_retransmission(now);
         }
         if self.repeat_at <= now {
             self.repeat = (self.repeat * 2).min(self.timeouts.repeat_max);
@@ -470,7 +473,7 @@ impl Election {
         if self.is_lost() {
             // This member takes no part in the election.
             self.round = self.round.max(ballot.round);
-            self.ask_again_soon(now);
+            self.reset_retransmission(now);
             return;
         }
         let before = (self.round, self.vote);
@@ -528,7 +531,7 @@ impl Election {
     }
 
     /// Resets the retransmission interval. The others may elect a leader soon, and report it only in reply to a notification.
-    fn ask_again_soon(&mut self, now: Duration) {
+    fn reset_retransmission(&mut self, now: Duration) {
         self.repeat = self.timeouts.repeat_min;
         self.repeat_at = self.repeat_at.min(now + self.repeat);
     }

@@ -654,7 +654,7 @@ impl Leadership {
         // as such, or its new members do not count after an interruption.
         out.push(LeaderAction::AdoptEpoch(self.epochs.accepted));
         self.epochs.current = self.epochs.accepted;
-        let may_go_on = self.membership.keeps_leader(self.me);
+        let may_continue = self.membership.keeps_leader(self.me);
         if let Some(next) = self.membership.pending() {
             Probe::PendingChangeCompleted.hit_if(next.version().counter() > 0);
             self.change_membership(self.membership.activated(next), out);
@@ -663,7 +663,7 @@ impl Leadership {
         (self.ordered, self.proposed) = (beginning, beginning);
         (self.committed, self.durable) = (beginning, beginning);
         self.quorum = AckTracker::new(&self.membership, beginning);
-        if Probe::CompletedChangeEndsLeadership.hit_if(!may_go_on) {
+        if Probe::CompletedChangeEndsLeadership.hit_if(!may_continue) {
             // No packet can designate a successor here. The votes carry the new configuration.
             self.is_resigning = true;
             return out

@@ -8,7 +8,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
-use crate::election::{ElectionTimeouts, Newcomer};
+use crate::election::{BootstrapPolicy, ElectionTimeouts};
 use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration, text};
 use crate::{Action, PeerOptions, PeerPort, Transition};
 use corral_proto::peer::PacketKind;
@@ -38,7 +38,7 @@ impl Simulation {
         let mut random = SmallRng::seed_from_u64(seed);
         let options = PeerOptions {
             election_timeouts: ElectionTimeouts { finish: TICK / 10, repeat_min: TICK / 2, repeat_max: TICK * 4 },
-            newcomer: if random.random() { Newcomer::IsNew } else { Newcomer::Unknown },
+            newcomer: if random.random() { BootstrapPolicy::IsNew } else { BootstrapPolicy::Unknown },
             epoch_max: if random.random_ratio(1, 10) { 5 } else { u32::MAX },
             reconfig: random.random_ratio(3, 4).then_some(RECONFIG),
             has_observer_masters: random.random_ratio(1, 3),

@@ -94,7 +94,7 @@ fn verdict<P: Subject>(run: &Simulation<P>) -> Vec<Vec<String>> {
         rows.push(vec![property.to_string(), promised.to_owned(), kept]);
     }
     let answers: Vec<String> = run.requests.iter().map(|(write, times)| answer(run, *write, *times)).collect();
-    rows.push(vec!["progress".to_owned(), P::GOES_ON.to_owned(), answers.join("; ")]);
+    rows.push(vec!["progress".to_owned(), P::LIVENESS.to_owned(), answers.join("; ")]);
     let locks = run.locks.iter().map(|locked| match locked.upto {
         Some(upto) => format!("{} for {} ms", locked.member, upto - locked.from),
         None => format!("{} (still held)", locked.member),

@@ -76,7 +76,7 @@ pub trait Subject: Protocol {
     /// When it promises that no two members decide differently.
     const AGREES: &'static str;
     /// When it promises that a request is decided.
-    const GOES_ON: &'static str;
+    const LIVENESS: &'static str;
 
     /// Its scenarios. The first one has no faults.
     fn scenarios() -> Vec<Scenario<Self>>;
@@ -92,7 +92,7 @@ const BY_MAJORITY: &str = "while a majority is up and connected";
 
 impl Subject for TwoPhase {
     const AGREES: &'static str = ALWAYS;
-    const GOES_ON: &'static str = "while the coordinator is up";
+    const LIVENESS: &'static str = "while the coordinator is up";
 
     fn scenarios() -> Vec<Scenario<TwoPhase>> {
         vec![
@@ -110,7 +110,7 @@ impl Subject for TwoPhase {
 
 impl Subject for ThreePhase {
     const AGREES: &'static str = "while no live member is suspected dead";
-    const GOES_ON: &'static str = "while one member stays up";
+    const LIVENESS: &'static str = "while one member stays up";
 
     fn scenarios() -> Vec<Scenario<ThreePhase>> {
         vec![
@@ -133,7 +133,7 @@ impl Subject for ThreePhase {
 
 impl Subject for Paxos {
     const AGREES: &'static str = ALWAYS;
-    const GOES_ON: &'static str = "while a majority is up and connected, and has one leader";
+    const LIVENESS: &'static str = "while a majority is up and connected, and has one leader";
 
     fn scenarios() -> Vec<Scenario<Paxos>> {
         vec![
@@ -153,7 +153,7 @@ impl Subject for Paxos {
 
 impl Subject for Raft {
     const AGREES: &'static str = ALWAYS;
-    const GOES_ON: &'static str = BY_MAJORITY;
+    const LIVENESS: &'static str = BY_MAJORITY;
 
     fn scenarios() -> Vec<Scenario<Raft>> {
         vec![
@@ -174,7 +174,7 @@ impl Subject for Raft {
 
 impl Subject for Zab {
     const AGREES: &'static str = ALWAYS;
-    const GOES_ON: &'static str = BY_MAJORITY;
+    const LIVENESS: &'static str = BY_MAJORITY;
 
     fn scenarios() -> Vec<Scenario<Zab>> {
         vec![no_fault(), leader_isolated(), longer_log(), partition(), slow_disk()]

@@ -19,7 +19,7 @@ use corral_engine::txnlog::Durable;
 use corral_proto::peer::{Notification, PacketKind};
 use corral_proto::{Jute, ServerId, SessionId, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
-use corral_zab::election::{ElectionTimeouts, Newcomer};
+use corral_zab::election::{BootstrapPolicy, ElectionTimeouts};
 use corral_zab::message::{MemberEpochs, Message as Packet};
 use corral_zab::{Action, Ensemble, LinkId, Membership, Peer, PeerOptions, Phase};
 use std::collections::{BTreeMap, VecDeque};
@@ -206,7 +206,7 @@ impl Protocol for Zab {
             sync_limit: 3,
             connect_limit: 9,
             election_timeouts: ElectionTimeouts { finish: timeout / 3, repeat_min: timeout, repeat_max: timeout * 4 },
-            newcomer: Newcomer::IsNew,
+            newcomer: BootstrapPolicy::IsNew,
             ..PeerOptions::new(server(config.me), timeout / 3)
         };
         let membership = Membership::of(&Ensemble::of_equals(config.all().map(server)));

@@ -34,12 +34,12 @@ impl Configurations {
         Configurations { chain: vec![Arc::new(first)], proposed: BTreeMap::new(), edit: None, before_edit: Zxid::ZERO }
     }
 
-    pub(super) fn note_edit(&mut self, edit: Configuration) {
+    pub(super) fn record_edit(&mut self, edit: Configuration) {
         self.edit = Some(edit);
     }
 
     /// The current configuration has become active on a member whose log ends with `last`.
-    pub(super) fn note_position(&mut self, last: Zxid) {
+    pub(super) fn record_position(&mut self, last: Zxid) {
         if self.is_edit(self.current()) && self.current().version().counter() == 0 && self.current().version() < last {
             self.before_edit = last;
         }
@@ -100,7 +100,7 @@ impl Configurations {
     }
 
     /// A member is about to store a membership. Returns true if it proposes a new change.
-    pub(super) fn note_pending(&mut self, membership: &Membership) -> bool {
+    pub(super) fn record_pending(&mut self, membership: &Membership) -> bool {
         let Some(next) = membership.pending() else { return false };
         let version = next.version();
         if let Some(known) = self.proposed.get(&version) {
@@ -116,7 +116,7 @@ impl Configurations {
 
     /// A member is about to store `committed` as its active configuration. `knows` tells whether a server has stored it as its
     /// pending one. Returns true if no member has activated it before.
-    pub(super) fn note_active(&mut self, committed: &Arc<Configuration>, knows: impl Fn(ServerId) -> bool) -> bool {
+    pub(super) fn record_active(&mut self, committed: &Arc<Configuration>, knows: impl Fn(ServerId) -> bool) -> bool {
         let version = committed.version();
         if version == Zxid::ZERO || self.after(version) == committed {
             return false;
@@ -181,14 +181,16 @@ mod tests {
             edit: None,
             before_edit: Zxid::ZERO,
         };
-        changes.iter().for_each(|next| assert!(all.note_pending(&Membership::new(first.clone(), Some(next.clone())))));
+        changes
+            .iter()
+            .for_each(|next| assert!(all.record_pending(&Membership::new(first.clone(), Some(next.clone())))));
         (all, changes)
     }
 
     #[test]
     fn a_change_needs_both_quorums_and_its_neighbours_need_one() {
         let (mut all, [change, _]) = with_two_changes();
-        assert!(all.note_active(&change, |_| true));
+        assert!(all.record_active(&change, |_| true));
         let commits = |ids: &[i64]| [4, 5, 6].map(|at| all.is_quorum_for(Zxid::new(1, at), |id| ids.contains(&id.0)));
         assert_eq!(commits(&[1, 2]), [true, false, false]);
         assert_eq!(commits(&[4, 5]), [false, false, true]);
@@ -198,9 +200,9 @@ mod tests {
     #[test]
     fn an_edit_is_shown_only_after_the_transactions_of_the_old_members() {
         let ((mut all, _), edit) = (with_two_changes(), voters(&[1, 2, 4], Zxid::new(2, 0)));
-        all.note_edit(Configuration::clone(&edit));
+        all.record_edit(Configuration::clone(&edit));
         all.chain.push(edit);
-        all.note_position(Zxid::new(3, 7));
+        all.record_position(Zxid::new(3, 7));
         assert_eq!([7, 8].map(|counter| all.shown_after(Zxid::new(3, counter)).version().epoch()), [1, 2]);
     }
 
@@ -208,6 +210,6 @@ mod tests {
     #[should_panic(expected = "as a change of")]
     fn the_chain_does_not_fork() {
         let (mut all, changes) = with_two_changes();
-        changes.iter().for_each(|change| _ = all.note_active(change, |_| true));
+        changes.iter().for_each(|change| _ = all.record_active(change, |_| true));
     }
 }

@@ -25,7 +25,7 @@ corral_engine::probes! {
     InterruptedInstallationCompleted,
     /// A write to a closed peer has reset a connection.
     ConnectionReset,
-    /// A transfer has queued a piece just before the core that waits for it went to sleep.
+    /// A transfer has queued a chunk just before the core that waits for it went to sleep.
     PieceQueuedBeforeSleep,
     /// A child watch has fired.
     ChildWatchFired,

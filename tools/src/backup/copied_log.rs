@@ -156,8 +156,8 @@ impl CopiedLog {
     fn write_out(&mut self) -> Result<(), Failure> {
         self.gathered = 0;
         while let Some(batch) = self.group.take(NOW) {
-            let has_room = |tail: &Tail| u64::from(self.end.offset) + batch.padded_len() as u64 <= tail.header.size;
-            if !self.tail.as_ref().is_some_and(has_room) {
+            let has_capacity = |tail: &Tail| u64::from(self.end.offset) + batch.padded_len() as u64 <= tail.header.size;
+            if !self.tail.as_ref().is_some_and(has_capacity) {
                 self.name_end()?;
                 self.begin_segment(batch.padded_len())?;
             }

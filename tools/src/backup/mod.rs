@@ -15,8 +15,8 @@
 
 pub mod base;
 pub mod copied_log;
-mod moment;
 pub mod restore;
+mod restore_point;
 mod source;
 
 use crate::failure::Failure;
@@ -29,7 +29,7 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::History;
 use corral_engine::history::identity::{self, Identity};
-use corral_engine::{Damage, StorageError};
+use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
 use source::{End, Extended, Source};
 use std::fs::{File, TryLockError};
@@ -95,7 +95,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
                 }
             }
             Err(StorageError::Corrupt { file, offset, why }) => {
-                notes(&format!("{}; starting a new base backup", Damage { file, offset, why }));
+                notes(&format!("{}; starting a new base backup", Corruption { file, offset, why }));
             }
             Err(error) => return Err(error.into()),
         }

@@ -4,7 +4,7 @@
 //!
 //! **Not here**: which transaction that is (`moment`).
 
-use super::moment::{Found, Wanted, find};
+use super::restore_point::{Found, Wanted, find};
 use crate::failure::Failure;
 use crate::log::repair::refuse_inside;
 use crate::log::writer::SEGMENT_BYTES;

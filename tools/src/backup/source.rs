@@ -18,7 +18,7 @@ use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::StoredHistory;
 use corral_engine::snapshot::fuzzy_range;
 use corral_engine::txnlog::{LiveLogReader, LogRecord, Stop};
-use corral_engine::{Damage, StorageError, snapshot};
+use corral_engine::{Corruption, StorageError, snapshot};
 use corral_proto::Zxid;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Seek, SeekFrom};
@@ -229,7 +229,7 @@ impl Source {
                 }
                 Ok(Break(stop @ (Stop::Unfinished(_) | Stop::Damaged(_)))) => return Ok(unreadable(&stop)),
                 Err(StorageError::Corrupt { file, offset, why }) => {
-                    return Ok(unreadable(&Stop::Damaged(Damage { file, offset, why })));
+                    return Ok(unreadable(&Stop::Damaged(Corruption { file, offset, why })));
                 }
                 Err(error) if is_gone(&error) => return Ok(End::Gone),
                 Err(error) => return Err(error.into()),

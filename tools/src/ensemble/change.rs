@@ -7,11 +7,11 @@
 //! **Invariants**: a server gets a vote only after it has caught up. A request is sent only while the synchronized members are a
 //! quorum before and after it. It names the version that it expects, so it can be repeated after a connection loss.
 //!
-//! **Not here**: starting and stopping servers ([`super::site`]), asking one ([`super::probe`]).
+//! **Not here**: starting and stopping servers ([`super::deployment`]), asking one ([`super::probe`]).
 
+use super::deployment::Deployment;
 use super::probe::{Access, Synchronized};
 use super::roll::{FIRST_REMINDER, REMINDER, pause, report, seconds};
-use super::site::Site;
 use crate::failure::Failure;
 use corral_net::client::ClientError;
 use corral_proto::request::ReconfigRequest;
@@ -47,14 +47,14 @@ impl FromStr for Named {
 type Joining = (ServerId, ServerSpec);
 
 /// What each server has answered: its state, or a phrase that follows its name.
-type Survey = BTreeMap<ServerId, Result<Synchronized, String>>;
+type MemberStates = BTreeMap<ServerId, Result<Synchronized, String>>;
 
 /// The result of one attempt: done, or what is missing for that.
 type Attempt<T> = Result<T, String>;
 
 /// An ensemble that is being changed.
 pub(super) struct Change<'a> {
-    site: Site,
+    deployment: Deployment,
     access: Access,
     /// Only this tool is expected to change it.
     committed: Configuration,
@@ -66,7 +66,7 @@ pub(super) struct Change<'a> {
 impl<'a> Change<'a> {
     /// Refuses an ensemble that these commands cannot change.
     pub(super) fn new(
-        (site, committed): (Site, Configuration),
+        (deployment, committed): (Deployment, Configuration),
         access: Access,
         timeout: Duration,
         out: &'a mut dyn Write,
@@ -78,7 +78,7 @@ impl<'a> Change<'a> {
         if committed.is_hierarchical() {
             return Err(unchanged("the ensemble has groups; change it with `corral-cli reconfig -file FILE`"));
         }
-        Ok(Change { site, access, committed, timeout, out })
+        Ok(Change { deployment, access, committed, timeout, out })
     }
 
     /// Adds a member, or changes its role.
@@ -91,8 +91,8 @@ impl<'a> Change<'a> {
     /// Removes a member.
     pub(super) fn remove(mut self, id: ServerId) -> Result<(), Failure> {
         // It was never added, or another program has removed it.
-        if !self.committed.servers().contains_key(&id) && self.site.find(id).is_some() {
-            return report(self.out, &self.site.retire(id)?);
+        if !self.committed.servers().contains_key(&id) && self.deployment.find(id).is_some() {
+            return report(self.out, &self.deployment.retire(id)?);
         }
         self.member(id)?;
         self.carry_out(Some(id), None)
@@ -119,12 +119,12 @@ impl<'a> Change<'a> {
         let id = new.map_or(next, |new| new.id);
         let present =
             self.committed.servers().get(&id).filter(|spec| spec.client.is_some() || spec.secure_client.is_some());
-        let spec = match (new.and_then(|new| new.spec.clone()), &self.site) {
-            (Some(_), Site::Local { .. }) => {
+        let spec = match (new.and_then(|new| new.spec.clone()), &self.deployment) {
+            (Some(_), Deployment::Local { .. }) => {
                 return Err(Failure::Usage(format!("a line requires --hosts; on this machine, give only the id {id}")));
             }
             (Some(spec), _) => ServerSpec { is_observer: is_observer || spec.is_observer, ..spec },
-            (None, _) => ServerSpec { is_observer, ..present.cloned().map_or_else(|| self.site.line(id), Ok)? },
+            (None, _) => ServerSpec { is_observer, ..present.cloned().map_or_else(|| self.deployment.line(id), Ok)? },
         };
         Ok((id, spec))
     }
@@ -157,7 +157,7 @@ impl<'a> Change<'a> {
             return Err(unchanged(&format!("{lack}; bring the missing members back, or remove them first")));
         }
         // Members that verify each other's hosts accept a new one only when it is listed, and an observer needs no data for that.
-        let is_listed_first = leaving.is_none() && matches!(self.site, Site::Remote { .. });
+        let is_listed_first = leaving.is_none() && matches!(self.deployment, Deployment::Remote { .. });
         if let Some(observer) = newcomer.filter(|(_, spec)| is_listed_first && spec.is_observer) {
             self.add_observer(observer)?;
             return self.report_members();
@@ -172,7 +172,7 @@ impl<'a> Change<'a> {
                     self.end_predecessor(*id, old.as_deref())?;
                 }
                 if newcomer.is_some() {
-                    let started = self.site.start(*id, spec, &self.committed)?;
+                    let started = self.deployment.start(*id, spec, &self.committed)?;
                     self.say(&started);
                 }
                 self.await_learner(*id, spec, "follower")?;
@@ -181,7 +181,7 @@ impl<'a> Change<'a> {
         };
         finish().map_err(|failure| self.with_next_step(failure, joining, first.is_some()))?;
         if let Some(id) = leaving.filter(|_| !takes_over) {
-            let retired = self.site.retire(id)?;
+            let retired = self.deployment.retire(id)?;
             self.say(&retired);
         }
         self.report_members()
@@ -191,7 +191,7 @@ impl<'a> Change<'a> {
     fn add_observer(&mut self, observer: &Joining) -> Result<(), Failure> {
         let (id, spec) = observer;
         self.commit(None, Some(observer))?;
-        let started = self.site.start(*id, spec, &self.committed)?;
+        let started = self.deployment.start(*id, spec, &self.committed)?;
         self.say(&started);
         self.await_learner(*id, spec, "observer").map_err(|failure| {
             Failure::Failed(format!("{failure}; it stays an observer until `corral-tool ensemble remove {id}`"))
@@ -204,7 +204,7 @@ impl<'a> Change<'a> {
             Some((id, _)) if was_removed => Failure::Failed(format!(
                 "{failure}; member {id} has been removed, so finish with `corral-tool ensemble add`"
             )),
-            Some((id, _)) if self.site.find(*id).is_some() => {
+            Some((id, _)) if self.deployment.find(*id).is_some() => {
                 Failure::Failed(format!("{failure}; to discard the new server, run `corral-tool ensemble remove {id}`"))
             }
             _ => failure,
@@ -218,7 +218,7 @@ impl<'a> Change<'a> {
     /// The member that must be removed before it is added.
     fn leaves_first(
         &self,
-        survey: &Survey,
+        survey: &MemberStates,
         target: &Configuration,
         takes_over: bool,
         joining: Option<&Joining>,
@@ -237,10 +237,10 @@ impl<'a> Change<'a> {
     }
 
     /// The address of a server on another host that still has the id of a new one, unless the new one gets that address, too.
-    fn predecessor(&self, (id, spec): &Joining, survey: &Survey) -> Result<Option<String>, Failure> {
-        let Site::Remote { .. } = self.site else { return Ok(None) };
-        let old = self.site.address(*id, &self.committed.servers()[id]).ok();
-        if old != self.site.new_address(spec) {
+    fn predecessor(&self, (id, spec): &Joining, survey: &MemberStates) -> Result<Option<String>, Failure> {
+        let Deployment::Remote { .. } = self.deployment else { return Ok(None) };
+        let old = self.deployment.address(*id, &self.committed.servers()[id]).ok();
+        if old != self.deployment.new_address(spec) {
             return Ok(old);
         }
         // The tool could not tell the old server from the new one.
@@ -254,7 +254,7 @@ impl<'a> Change<'a> {
 
     /// Makes sure that the server at `old` does not compete with its successor for their id.
     fn end_predecessor(&mut self, id: ServerId, old: Option<&str>) -> Result<(), Failure> {
-        let retired = self.site.retire(id)?;
+        let retired = self.deployment.retire(id)?;
         self.say(&retired);
         let Some(old) = old else { return Ok(()) };
         self.wait(&format!("the old server {id} has stopped"), |this| {
@@ -267,8 +267,8 @@ impl<'a> Change<'a> {
         let goal = format!("server {id} has caught up");
         self.say(&format!("waiting until {goal}"));
         self.wait(&goal, |this| {
-            let address = this.site.address(id, spec).map_err(|what| {
-                let what = this.site.find(id).map_or(what, |member| member.why_stopped());
+            let address = this.deployment.address(id, spec).map_err(|what| {
+                let what = this.deployment.find(id).map_or(what, |member| member.why_stopped());
                 Failure::Failed(format!("server {id} was not added: it {what}"))
             })?;
             let found = this.probe(id, &address, &this.committed).and_then(|found| match found.mode == mode {
@@ -319,13 +319,13 @@ impl<'a> Change<'a> {
         &self,
         request: ReconfigRequest<'_>,
         target: &Configuration,
-        before: &mut Option<Survey>,
+        before: &mut Option<MemberStates>,
     ) -> Result<Attempt<Configuration>, Failure> {
         let mut servers = target.servers().clone();
         servers.extend(self.committed.servers().clone());
-        let address = |id: &ServerId| self.site.address(*id, &servers[id]);
-        let ask = |id: &ServerId| (*id, address(id).and_then(|address| self.access.probe(&address)));
-        let survey: Survey = servers.keys().map(ask).collect();
+        let address = |id: &ServerId| self.deployment.address(*id, &servers[id]);
+        let query = |id: &ServerId| (*id, address(id).and_then(|address| self.access.probe(&address)));
+        let survey: MemberStates = servers.keys().map(query).collect();
         let mut configurations = survey.values().flatten().map(|found| &found.configuration);
         if let Some(newer) = configurations.find(|found| found.version() > self.committed.version()) {
             return match has_same_peers(newer, target) {
@@ -338,7 +338,7 @@ impl<'a> Change<'a> {
         }
         let check =
             |(id, found): (ServerId, Attempt<_>)| (id, found.and_then(|found| belongs(found, id, &self.committed)));
-        let survey: Survey = survey.into_iter().map(check).collect();
+        let survey: MemberStates = survey.into_iter().map(check).collect();
         if let Some(lack) = [&self.committed, target].into_iter().find_map(|it| lack_of_quorum(it, &survey, None)) {
             return Ok(Err(lack));
         }
@@ -373,9 +373,10 @@ impl<'a> Change<'a> {
     }
 
     /// Asks all members of `configuration`.
-    fn survey(&self, configuration: &Configuration) -> Survey {
-        let ask = |id, spec| self.site.address(id, spec).and_then(|address| self.probe(id, &address, configuration));
-        configuration.servers().iter().map(|(id, spec)| (*id, ask(*id, spec))).collect()
+    fn survey(&self, configuration: &Configuration) -> MemberStates {
+        let query =
+            |id, spec| self.deployment.address(id, spec).and_then(|address| self.probe(id, &address, configuration));
+        configuration.servers().iter().map(|(id, spec)| (*id, query(*id, spec))).collect()
     }
 
     fn probe(&self, id: ServerId, address: &str, configuration: &Configuration) -> Attempt<Synchronized> {
@@ -455,12 +456,12 @@ fn has_same_peers(one: &Configuration, other: &Configuration) -> bool {
     one.ensemble() == other.ensemble() && lines.all(|(one, other)| one.addresses == other.addresses)
 }
 
-fn is_up(survey: &Survey, id: ServerId) -> bool {
+fn is_up(survey: &MemberStates, id: ServerId) -> bool {
     survey.get(&id).is_some_and(Result::is_ok)
 }
 
 /// Says why the synchronized voters of a configuration are no quorum. `expected` counts, although it has not joined yet.
-fn lack_of_quorum(configuration: &Configuration, survey: &Survey, expected: Option<ServerId>) -> Option<String> {
+fn lack_of_quorum(configuration: &Configuration, survey: &MemberStates, expected: Option<ServerId>) -> Option<String> {
     let (ensemble, counts) = (configuration.ensemble(), |id| Some(id) == expected || is_up(survey, id));
     if ensemble.is_quorum(counts) {
         return None;

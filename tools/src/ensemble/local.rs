@@ -34,7 +34,7 @@ pub(super) struct Location {
 }
 
 /// Bytes at the end of a server's log in which its last line is.
-const LAST_WORDS: u64 = 4096;
+const TAIL_BYTES: u64 = 4096;
 
 /// Pause between two checks of a member.
 pub(super) const STEP: Duration = Duration::from_millis(20);
@@ -78,8 +78,8 @@ impl LocalMember {
         // An error here is no reason to say less.
         let _ = File::open(&log).and_then(|mut file| {
             let size = file.metadata()?.len();
-            file.seek(SeekFrom::Start(size.saturating_sub(LAST_WORDS)))?;
-            file.take(LAST_WORDS).read_to_end(&mut end)
+            file.seek(SeekFrom::Start(size.saturating_sub(TAIL_BYTES)))?;
+            file.take(TAIL_BYTES).read_to_end(&mut end)
         });
         let text = String::from_utf8_lossy(&end);
         let last = text.lines().rfind(|line| !line.trim().is_empty()).map_or(String::new(), |line| format!(": {line}"));
@@ -322,13 +322,13 @@ impl Target for Local {
         &self.name
     }
 
-    fn ask(&self) -> Result<View, String> {
+    fn query(&self) -> Result<View, String> {
         self.member.address()?;
-        View::ask(self.member.client)
+        View::query(self.member.client)
     }
 
     fn counts(&self) -> Counts {
-        Counts::ask(self.member.client)
+        Counts::query(self.member.client)
     }
 
     fn admin(&self) -> Result<Admin, String> {

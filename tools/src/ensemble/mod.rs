@@ -11,11 +11,11 @@
 
 mod admin;
 mod change;
+mod deployment;
 mod local;
 mod probe;
 mod remote;
 mod roll;
-mod site;
 mod spread;
 mod view;
 
@@ -26,12 +26,12 @@ use clap::{Args, Subcommand};
 use corral_net::ClientSecurity;
 use corral_proto::ServerId;
 use corral_server::cli::client_options::ClientOptions;
+use deployment::Deployment;
 use local::{Local, LocalMember, Location, STEP, TIMEOUT, chosen, members, server_program};
 use probe::Access;
 use remote::{AdminEndpoint, Host, Remote};
 use roll::Target;
 use rustix::process::Signal;
-use site::Site;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -267,8 +267,8 @@ fn change<'a>(options: &ChangeOptions, joiner: &JoinerOptions, out: &'a mut dyn 
     let auth = auth.clone().or_else(|| hosts.is_empty().then(|| local::super_user(dir)).flatten());
     let access = Access { security: security(hosts, client)?, auth };
     let found = match &hosts[..] {
-        [] => Site::local(dir.clone(), joiner.server.clone(), &access)?,
-        hosts => Site::remote(hosts, joiner.new_host.clone(), &access)?,
+        [] => Deployment::local(dir.clone(), joiner.server.clone(), &access)?,
+        hosts => Deployment::remote(hosts, joiner.new_host.clone(), &access)?,
     };
     Change::new(found, access, *timeout, out)
 }
@@ -413,7 +413,7 @@ fn status(members: &[LocalMember], out: &mut dyn Write) -> Result<(), Failure> {
         writeln!(out, "{:<7} {:<17} {pid:<9} {mode:<10} {zxid}", member.id, member.client.to_string())?;
     }
     for member in members.iter().filter(|member| member.pid().is_some()) {
-        view::Counts::ask(member.client)
+        view::Counts::query(member.client)
             .mismatch(&member.id.to_string())
             .iter()
             .try_for_each(|line| writeln!(out, "{line}"))?;

@@ -88,7 +88,7 @@ impl Access {
         let endpoints = endpoints(address, &self.security).map_err(|error| format!("cannot be queried: {error}"))?;
         let mut last = String::new();
         for endpoint in &endpoints {
-            let opened = View::ask(endpoint).and_then(|view| {
+            let opened = View::query(endpoint).and_then(|view| {
                 let open = || {
                     let mut client = BlockingClient::connect(endpoint, Session::new(REQUEST * 2), REQUEST)?;
                     if let Some(auth) = &self.auth {

@@ -109,13 +109,13 @@ impl Target for Remote {
         &self.host.name
     }
 
-    fn ask(&self) -> Result<View, String> {
-        self.first(|server| View::ask(server))
+    fn query(&self) -> Result<View, String> {
+        self.first(|server| View::query(server))
     }
 
     fn counts(&self) -> Counts {
         // The address that answers to `srvr` is the one to ask.
-        self.first(|server| View::ask(server).map(|_| Counts::ask(server))).unwrap_or_default()
+        self.first(|server| View::query(server).map(|_| Counts::query(server))).unwrap_or_default()
     }
 
     fn admin(&self) -> Result<Admin, String> {
@@ -150,7 +150,7 @@ impl Target for Remote {
             // Its process id may belong to another process from now on.
             self.running = None;
             if !status.success() {
-                let state = self.ask().map_or_else(|what| what, |view| format!("serves as {}", view.mode));
+                let state = self.query().map_or_else(|what| what, |view| format!("serves as {}", view.mode));
                 return Err(format!("{state}, and its restart command has failed ({status})"));
             }
         }

@@ -22,7 +22,7 @@ pub(super) trait Target {
     ///
     /// # Errors
     /// Why it does not serve.
-    fn ask(&self) -> Result<View, String>;
+    fn query(&self) -> Result<View, String>;
 
     /// Asks it how many members it counts.
     fn counts(&self) -> Counts;
@@ -131,7 +131,7 @@ pub(super) fn roll(
 pub(super) fn poll_members(members: &[Box<dyn Target>]) -> Result<Complete, Lack> {
     let (mut views, mut lacks) = (Vec::new(), Vec::new());
     for (index, member) in members.iter().enumerate() {
-        match member.ask() {
+        match member.query() {
             Ok(view) => views.push(view),
             Err(what) => lacks.push((index, what)),
         }
@@ -205,7 +205,7 @@ pub(super) fn pause(waited: Duration, timeout: Duration) {
 fn is_back(members: &[Box<dyn Target>], member: usize, before: &View) -> Result<Complete, Lack> {
     let lack = |what| Lack { member, what };
     // The others are not asked before there is news.
-    let now = members[member].ask().map_err(lack)?;
+    let now = members[member].query().map_err(lack)?;
     if now.zxid < before.last_txn() {
         return Err(lack(format!("serves, but its zxid is {:#x}, and was {:#x} before", now.zxid, before.zxid)));
     }

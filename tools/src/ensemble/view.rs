@@ -29,7 +29,7 @@ impl View {
     ///
     /// # Errors
     /// Why it is no serving member, as a phrase that follows its name.
-    pub(super) fn ask(server: impl Into<Endpoint>) -> Result<View, String> {
+    pub(super) fn query(server: impl Into<Endpoint>) -> Result<View, String> {
         let answer = Srvr::query(server, ANSWER).map_err(|error| format!("does not answer: {error}"))?;
         View::parse(&answer)
     }
@@ -73,7 +73,7 @@ pub(super) struct Counts {
 
 impl Counts {
     /// Asks the member there. All is `None` if it does not say.
-    pub(super) fn ask(member: impl Into<Endpoint>) -> Counts {
+    pub(super) fn query(member: impl Into<Endpoint>) -> Counts {
         four_letter_word(member, "mntr", ANSWER).map_or_else(|_| Counts::default(), |answer| Counts::parse(&answer))
     }
 

@@ -1,8 +1,8 @@
 //! Describes corruption in a log: what is wrong, where, and which transactions are lost.
 //!
-//! **Not here**: how corruption is distinguished from a torn tail ([`super::survey`]).
+//! **Not here**: how corruption is distinguished from a torn tail ([`super::analysis`]).
 
-use super::piece::Piece;
+use super::extent::Extent;
 use super::source::Segment;
 use super::walk::Scan;
 use super::{counted, range};
@@ -90,7 +90,7 @@ pub fn headers(segments: &[Segment]) -> Result<Vec<Fault>, Failure> {
 ///
 /// # Errors
 /// When a file cannot be read.
-pub fn locate_gap(segments: &[Segment], end: Position, next: &Piece) -> Result<(PathBuf, u64, String), Failure> {
+pub fn locate_gap(segments: &[Segment], end: Position, next: &Extent) -> Result<(PathBuf, u64, String), Failure> {
     let find = |number| segments.iter().find(|segment| segment.number() == number);
     let (segment, at) = match (find(next.prev.at.segment), find(end.segment)) {
         (Some(segment), _) if next.prev.at.segment != end.segment => (segment, FIRST_BATCH),

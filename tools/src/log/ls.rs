@@ -8,10 +8,10 @@
 //! - **empty**: prepared, but not used yet;
 //! - **unused**: written to, but nothing in it was acknowledged.
 
+use super::analysis::{Analysis, SegmentStats};
 use super::counted;
-use super::piece::Piece;
+use super::extent::Extent;
 use super::source::{Segment, log_dir};
-use super::survey::{SegmentStats, Survey};
 use crate::failure::Failure;
 use crate::time;
 use corral_table::Table;
@@ -31,12 +31,12 @@ type Row = [String; HEADS.len()];
 /// See [`Failure`]. Damage is shown in the table, and is not an error.
 pub fn run(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(path)?;
-    let (segments, survey) = Survey::of(&dir, None)?;
+    let (segments, analysis) = Analysis::of(&dir, None)?;
     let mut rows = vec![HEADS.map(str::to_owned)];
-    for (segment, tally) in segments.iter().zip(&survey.tallies) {
-        rows.push(row(segment, tally, state(segment, tally, &survey)));
+    for (segment, tally) in segments.iter().zip(&analysis.tallies) {
+        rows.push(row(segment, tally, state(segment, tally, &analysis)));
     }
-    rows.push(total(&segments, &survey.tallies));
+    rows.push(total(&segments, &analysis.tallies));
     Ok(write!(out, "{}", Table::of_text(&rows).align_left(&LEFT))?)
 }
 
@@ -84,11 +84,11 @@ fn times(tally: &SegmentStats) -> [String; 2] {
     tally.times_ms.map_or(["-".to_owned(), "-".to_owned()], |(low, high)| [time::format_ms(low), time::format_ms(high)])
 }
 
-fn state(segment: &Segment, tally: &SegmentStats, survey: &Survey) -> &'static str {
-    let here = |piece: &Piece| piece.segments.contains(&segment.number());
-    let left_over = tally.trailing || survey.leftovers.iter().any(here);
-    let in_history = survey.history.iter().any(here);
-    if survey.faults.iter().any(|fault| fault.file == segment.open.path()) {
+fn state(segment: &Segment, tally: &SegmentStats, analysis: &Analysis) -> &'static str {
+    let here = |extent: &Extent| extent.segments.contains(&segment.number());
+    let left_over = tally.trailing || analysis.leftovers.iter().any(here);
+    let in_history = analysis.history.iter().any(here);
+    if analysis.faults.iter().any(|fault| fault.file == segment.open.path()) {
         "corrupt"
     } else if left_over {
         if in_history { "torn tail" } else { "unused" }

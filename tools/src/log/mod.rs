@@ -2,29 +2,41 @@
 //!
 //! - [`source`] finds the directory and the files of a log.
 //! - [`walk`] reads batches: along the chain, as recovery does, or every readable batch of one segment.
-//! - [`survey`] classifies a whole log into valid batches, crash leftovers and corruption. It divides the log into [`piece`]s.
+//! - [`analysis`] classifies a whole log into valid batches, crash leftovers and corruption. It divides the log into [`extent`]s.
 //! - [`fault`] describes corruption and the transactions lost to it.
 //! - [`transaction`] formats one transaction as text and as JSON.
 //! - [`ls`], [`dump`], [`verify`] and [`repair`] are the commands; [`writer`] writes the new log of a repair.
 //!
 //! **Invariants**: an existing log is only opened for reading, so its server may be running (`repair` writes elsewhere). A
-//! write in progress may look torn, but is not reported as corruption: corruption must look the same in two surveys.
+//! write in progress may look torn, but is not reported as corruption: corruption must look the same in two analyses.
 //!
 //! **Not here**: snapshots; the files of Apache ZooKeeper.
 
+pub mod analysis;
 pub mod dump;
+pub mod extent;
 pub mod fault;
 pub mod ls;
-pub mod piece;
 pub mod repair;
 mod server;
 pub mod source;
-pub mod survey;
 pub mod transaction;
 pub mod verify;
 pub mod walk;
 
 pub use corral_server::conversion::log_writer as writer;
+
+/// The former name of [`analysis`].
+#[deprecated(note = "renamed to `analysis`")]
+pub mod survey {
+    pub use super::analysis::{Analysis as Survey, *};
+}
+
+/// The former name of [`extent`].
+#[deprecated(note = "renamed to `extent`")]
+pub mod piece {
+    pub use super::extent::{Extent as Piece, *};
+}
 
 use crate::failure::Failure;
 use clap::Subcommand;

@@ -8,9 +8,9 @@
 //! **Invariants**: the original is only opened for reading; every dropped transaction is reported; the new
 //! log has been read back.
 
-use super::piece::Piece;
+use super::analysis::Analysis;
+use super::extent::Extent;
 use super::source::{Segment, log_dir};
-use super::survey::Survey;
 use super::verify;
 use super::walk::{FoundBatch, Scan, Walk};
 use super::writer::{self, SEGMENT_BYTES, Writer};
@@ -78,7 +78,8 @@ impl Ranges {
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(&options.dir)?;
     refuse_inside(&options.to, &dir)?;
-    let (segments, survey, _) = server::survey(&dir, options.after, server::find(&options.dir, &dir).as_ref(), out)?;
+    let (segments, analysis, _) =
+        server::analysis(&dir, options.after, server::find(&options.dir, &dir).as_ref(), out)?;
     writer::prepare(&options.to)?;
     let sizes = segments.iter().filter(|segment| segment.wrong.is_none()).map(|segment| segment.open.header().size);
     let mut repair = Repair {
@@ -86,23 +87,23 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         writer: Writer::new(
             &options.to,
             sizes.min().unwrap_or(SEGMENT_BYTES).max(SEGMENT_BYTES_MIN),
-            survey.begin.prev,
-            survey.begin.after,
+            analysis.begin.prev,
+            analysis.begin.after,
         )?,
         first: None,
-        last: survey.begin.after,
+        last: analysis.begin.after,
         rewritten: 0,
         dropped: Dropped::default(),
     };
-    let cut = repair.copy(&survey, options.salvage)?;
+    let cut = repair.copy(&analysis, options.salvage)?;
     let Repair { writer, first, dropped, rewritten, .. } = repair;
     let written = writer.finish()?;
 
-    for fault in &survey.faults {
+    for fault in &analysis.faults {
         writeln!(out, "{fault}")?;
     }
-    for piece in &survey.leftovers {
-        writeln!(out, "skipped: {}", verify::left_over(piece))?;
+    for extent in &analysis.leftovers {
+        writeln!(out, "skipped: {}", verify::left_over(extent))?;
     }
     for line in &dropped.lines {
         writeln!(out, "dropped: {line}")?;
@@ -119,11 +120,11 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         let rewritten = counted(rewritten, "transaction");
         writeln!(out, "changed: {rewritten} had extra bytes at the end, which are not copied")?;
     }
-    if survey.faults.is_empty() {
+    if analysis.faults.is_empty() {
         writeln!(out, "no corruption was found; the new log is a copy")?;
     }
     if cut {
-        let last = written.last.max(survey.begin.after);
+        let last = written.last.max(analysis.begin.after);
         writeln!(out, "snapshots that hold transactions after {last} do not match the new log: move them away, too")?;
     }
     let range = first.map_or(String::new(), |first| format!(" {}", range(first, written.last)));
@@ -170,19 +171,19 @@ struct Repair<'a> {
 impl Repair<'_> {
     /// Copies the history: with `salvage` all of it, else up to the damage. Returns true if it stopped at
     /// damage.
-    fn copy(&mut self, survey: &Survey, salvage: bool) -> Result<bool, Failure> {
-        let (mut end, mut cut) = (survey.begin.prev, false);
-        for piece in &survey.history {
-            cut |= !salvage && piece.prev != end;
-            end = piece.end;
+    fn copy(&mut self, analysis: &Analysis, salvage: bool) -> Result<bool, Failure> {
+        let (mut end, mut cut) = (analysis.begin.prev, false);
+        for extent in &analysis.history {
+            cut |= !salvage && extent.prev != end;
+            end = extent.end;
             if cut {
-                self.dropped.readable.add(piece.first, piece.last, piece.records);
+                self.dropped.readable.add(extent.first, extent.last, extent.records);
                 continue;
             }
-            match &piece.broken {
-                None => self.whole(piece)?,
+            match &extent.broken {
+                None => self.whole(extent)?,
                 Some(_) => {
-                    self.broken(piece, salvage)?;
+                    self.broken(extent, salvage)?;
                     cut = !salvage;
                 }
             }
@@ -190,10 +191,10 @@ impl Repair<'_> {
         Ok(cut)
     }
 
-    fn whole(&mut self, piece: &Piece) -> Result<(), Failure> {
-        let mut walk = Walk::from(self.segments, piece.at, piece.prev)?;
+    fn whole(&mut self, extent: &Extent) -> Result<(), Failure> {
+        let mut walk = Walk::from(self.segments, extent.at, extent.prev)?;
         let mut records = 0;
-        while walk.end() != piece.end
+        while walk.end() != extent.end
             && let Some(found) = walk.next_batch()?
         {
             for record in found.contents().records {
@@ -201,7 +202,7 @@ impl Repair<'_> {
                 records += 1;
             }
         }
-        if records != piece.records {
+        if records != extent.records {
             return Err(Failure::Failed(format!(
                 "the log changed at {} while it was read; stop the server that uses it",
                 walk.end().at
@@ -212,13 +213,13 @@ impl Repair<'_> {
 
     /// Copies the readable records of one broken batch: those before the fault and, with `salvage`, those
     /// after it.
-    fn broken(&mut self, piece: &Piece, salvage: bool) -> Result<(), Failure> {
-        let Some(found) = find(self.segments, piece.at)? else { return Ok(()) };
+    fn broken(&mut self, extent: &Extent, salvage: bool) -> Result<(), Failure> {
+        let Some(found) = find(self.segments, extent.at)? else { return Ok(()) };
         let contents = found.contents();
         let kept = if salvage { contents.records.len() } else { contents.before_flaw() };
         let mut lost = Ranges::default();
         // The next zxid according to the batch header. The zxids that it skips are lost.
-        let mut expected = piece.first;
+        let mut expected = extent.first;
         for record in &contents.records[..kept] {
             if record.zxid() > expected {
                 lost.add(expected, Zxid(record.zxid().0 - 1), 0);
@@ -226,13 +227,13 @@ impl Repair<'_> {
             expected = Zxid(record.zxid().0 + 1);
             self.take(record)?;
         }
-        if expected <= piece.last {
-            lost.add(expected, piece.last, 0);
+        if expected <= extent.last {
+            lost.add(expected, extent.last, 0);
         }
         for record in &contents.records[kept..] {
             self.dropped.readable.add(record.zxid(), record.zxid(), 1);
         }
-        self.dropped.lines.push(format!("{} of the batch at {}", lost.words(), piece.at));
+        self.dropped.lines.push(format!("{} of the batch at {}", lost.words(), extent.at));
         Ok(())
     }
 

@@ -2,11 +2,11 @@
 //!
 //! **Invariant**: a snapshot covers a gap only after it was read completely.
 //!
-//! **Not here**: checking the log in isolation ([`super::survey`]).
+//! **Not here**: checking the log in isolation ([`super::analysis`]).
 
+use super::analysis::Analysis;
 use super::fault::{Fault, Lost};
 use super::source::Segment;
-use super::survey::Survey;
 use crate::backup::base;
 use crate::failure::Failure;
 use corral_engine::history::{History, StoredHistory};
@@ -22,19 +22,19 @@ pub(super) fn find(named: &Path, dir: &Path) -> Option<StoredHistory> {
     histories.find(|history| history.log.canonicalize().is_ok_and(|log| log == dir))
 }
 
-/// Like [`Survey::of`], but without `after` it skips the log before missing segments that a snapshot of `server` covers, and
+/// Like [`Analysis::of`], but without `after` it skips the log before missing segments that a snapshot of `server` covers, and
 /// says so. A shutdown of an earlier release could leave such a gap. Also returns the zxid after which the log was surveyed.
 ///
 /// # Errors
-/// As [`Survey::of`].
-pub(super) fn survey(
+/// As [`Analysis::of`].
+pub(super) fn analysis(
     dir: &Path,
     after: Option<Zxid>,
     server: Option<&StoredHistory>,
     out: &mut dyn Write,
-) -> Result<(Vec<Segment>, Survey, Option<Zxid>), Failure> {
-    let (segments, survey) = Survey::of(dir, after)?;
-    let Some(server) = server.filter(|_| after.is_none()) else { return Ok((segments, survey, after)) };
+) -> Result<(Vec<Segment>, Analysis, Option<Zxid>), Failure> {
+    let (segments, analysis) = Analysis::of(dir, after)?;
+    let Some(server) = server.filter(|_| after.is_none()) else { return Ok((segments, analysis, after)) };
     let snapshots = snapshot::list(&server.snapshots)?;
     let gap_end = |fault: &Fault| match fault.lost {
         Lost::Between { upto, .. } if !fault.file.exists() => Some(upto),
@@ -42,16 +42,16 @@ pub(super) fn survey(
     };
     // The oldest snapshot leaves the longest part of the log to be checked.
     let cover = |upto| snapshots.iter().rev().find(|(start, path)| *start >= upto && base::check(path).is_ok());
-    let Some((start, path)) = survey.faults.iter().rev().filter_map(gap_end).find_map(cover) else {
-        return Ok((segments, survey, None));
+    let Some((start, path)) = analysis.faults.iter().rev().filter_map(gap_end).find_map(cover) else {
+        return Ok((segments, analysis, None));
     };
     writeln!(
         out,
         "gap: old segments are missing, but {} has their transactions; only the log after it is needed",
         path.display()
     )?;
-    let (segments, survey) = Survey::of(dir, Some(*start))?;
-    Ok((segments, survey, Some(*start)))
+    let (segments, analysis) = Analysis::of(dir, Some(*start))?;
+    Ok((segments, analysis, Some(*start)))
 }
 
 /// Says in one sentence what `server` has logged beyond `last`, the last transaction of its log.

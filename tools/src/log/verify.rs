@@ -1,11 +1,11 @@
 //! `corral-tool log verify`: checks whether a log is intact. The verdict comes from recovery itself, the
-//! details from the [`Survey`].
+//! details from the [`Analysis`].
 //!
 //! **Invariants**: the exit code is 0 if and only if a server would start with this log.
 
-use super::piece::Piece;
+use super::analysis::Analysis;
+use super::extent::Extent;
 use super::source::{Segment, file_name, log_dir};
-use super::survey::Survey;
 use super::{counted, range, server};
 use crate::failure::Failure;
 use corral_engine::StorageError;
@@ -17,7 +17,7 @@ use corral_proto::Zxid;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// The most attempts when recovery and survey disagree, or when a segment is gone. Both happen while a server runs.
+/// The most attempts when recovery and analysis disagree, or when a segment is gone. Both happen while a server runs.
 const ATTEMPTS_MAX: usize = 100;
 
 /// The log to check.
@@ -40,17 +40,17 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let server = server::find(&options.dir, &dir);
     let mut after = options.after;
     for _ in 0..ATTEMPTS_MAX {
-        let (segments, survey, surveyed_after) = server::survey(&dir, after, server.as_ref(), out)?;
-        after = surveyed_after;
-        let from = after.unwrap_or(survey.begin.after);
+        let (segments, analysis, analyzed_after) = server::analysis(&dir, after, server.as_ref(), out)?;
+        after = analyzed_after;
+        let from = after.unwrap_or(analysis.begin.after);
         let verdict = recover_after(&dir, from, |_| ());
-        match (verdict, survey.faults.is_empty()) {
+        match (verdict, analysis.faults.is_empty()) {
             (Ok(recovered), true) => {
                 check_end(&dir, recovered.log_last, from, server.as_ref())?;
-                return fine(&dir, &segments, &survey, &recovered, out);
+                return fine(&dir, &segments, &analysis, &recovered, out);
             }
             (Err(StorageError::Corrupt { file, offset, why }), false) => {
-                damaged(&dir, &segments, &survey, out)?;
+                damaged(&dir, &segments, &analysis, out)?;
                 return Err(Failure::Failed(format!(
                     "{} is corrupt, and a server that needs this part of it will refuse to start: {} offset \
                      {offset}: {why}; `corral-tool log repair` writes the readable transactions into a new log",
@@ -86,13 +86,13 @@ fn check_end(dir: &Path, last: Zxid, from: Zxid, server: Option<&StoredHistory>)
 fn fine(
     dir: &Path,
     segments: &[Segment],
-    survey: &Survey,
+    analysis: &Analysis,
     recovered: &Recovered,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    head(dir, segments, survey, out)?;
-    survey.covered.iter().try_for_each(|fault| writeln!(out, "{fault}, but the snapshot has them"))?;
-    leftovers(survey, out)?;
+    head(dir, segments, analysis, out)?;
+    analysis.covered.iter().try_for_each(|fault| writeln!(out, "{fault}, but the snapshot has them"))?;
+    leftovers(analysis, out)?;
     if let Some((file, offset)) = &recovered.torn
         && let Some(segment) = segments.iter().find(|segment| segment.open.path() == file)
         && segment.open.trace(u32::try_from(*offset).unwrap_or(u32::MAX), recovered.last)? == TailKind::Something
@@ -110,41 +110,41 @@ fn fine(
     Ok(())
 }
 
-fn damaged(dir: &Path, segments: &[Segment], survey: &Survey, out: &mut dyn Write) -> Result<(), Failure> {
-    head(dir, segments, survey, out)?;
-    for fault in &survey.faults {
+fn damaged(dir: &Path, segments: &[Segment], analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failure> {
+    head(dir, segments, analysis, out)?;
+    for fault in &analysis.faults {
         writeln!(out, "{fault}")?;
     }
-    leftovers(survey, out)?;
+    leftovers(analysis, out)?;
     Ok(())
 }
 
-fn head(dir: &Path, segments: &[Segment], survey: &Survey, out: &mut dyn Write) -> Result<(), Failure> {
-    let records = counted(survey.records(), "transaction");
-    let range = match (survey.history.first(), survey.history.last()) {
+fn head(dir: &Path, segments: &[Segment], analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failure> {
+    let records = counted(analysis.records(), "transaction");
+    let range = match (analysis.history.first(), analysis.history.last()) {
         (Some(first), Some(last)) => format!(", {}, up to {}", range(first.first, last.last), last.end.at),
         _ => String::new(),
     };
     let count = counted(segments.len() as u64, "segment");
     writeln!(out, "{}: {count}, {records} can be read{range}", dir.display())?;
-    if !survey.begin.is_start() {
-        let after = survey.begin.after;
+    if !analysis.begin.is_start() {
+        let after = analysis.begin.after;
         writeln!(out, "begins after transaction {after}: a server needs a snapshot that holds everything up to it")?;
     }
     Ok(())
 }
 
-fn leftovers(survey: &Survey, out: &mut dyn Write) -> Result<(), Failure> {
-    for piece in &survey.leftovers {
-        writeln!(out, "left over: {}", left_over(piece))?;
+fn leftovers(analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failure> {
+    for extent in &analysis.leftovers {
+        writeln!(out, "left over: {}", left_over(extent))?;
     }
     Ok(())
 }
 
-/// Describes a piece that is not history.
-pub fn left_over(piece: &Piece) -> String {
-    let broken = piece.broken.as_ref().map_or(String::new(), |broken| format!(" ({})", broken.why));
-    let count = piece.broken.as_ref().map_or(piece.records, |broken| broken.count);
-    let (count, range) = (counted(count, "transaction"), range(piece.first, piece.last));
-    format!("{}: {count} {range}{broken}, left by a crash and never acknowledged; a server ignores this", piece.at)
+/// Describes an extent that is not history.
+pub fn left_over(extent: &Extent) -> String {
+    let broken = extent.broken.as_ref().map_or(String::new(), |broken| format!(" ({})", broken.why));
+    let count = extent.broken.as_ref().map_or(extent.records, |broken| broken.count);
+    let (count, range) = (counted(count, "transaction"), range(extent.first, extent.last));
+    format!("{}: {count} {range}{broken}, left by a crash and never acknowledged; a server ignores this", extent.at)
 }

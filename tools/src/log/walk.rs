@@ -4,7 +4,7 @@
 //!
 //! **Invariants**: one batch is in memory at a time.
 //!
-//! **Not here**: what a missing batch means ([`super::survey`]).
+//! **Not here**: what a missing batch means ([`super::analysis`]).
 
 use super::source::Segment;
 use corral_engine::StorageError;

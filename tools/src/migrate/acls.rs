@@ -17,7 +17,7 @@ pub(super) type Nodes = (usize, String);
 
 /// What the ACLs of a tree need.
 #[derive(Debug, Default)]
-pub(super) struct AclSurvey {
+pub(super) struct AclScan {
     /// The nodes that give rights to identities of a scheme which Corral does not know, by scheme.
     pub(super) unknown: BTreeMap<String, Nodes>,
     /// The nodes whose ACL may not be read.
@@ -32,8 +32,8 @@ pub(super) struct AclSurvey {
 ///
 /// # Errors
 /// Connection errors.
-pub(super) fn survey(client: &mut BlockingClient, limit: usize) -> Result<AclSurvey, ClientError> {
-    let (mut found, mut todo) = (AclSurvey::default(), VecDeque::from(["/".to_owned()]));
+pub(super) fn scan(client: &mut BlockingClient, limit: usize) -> Result<AclScan, ClientError> {
+    let (mut found, mut todo) = (AclScan::default(), VecDeque::from(["/".to_owned()]));
     while !todo.is_empty() && found.seen < limit {
         let paths: Vec<String> = todo.drain(..todo.len().min(AT_ONCE).min(limit - found.seen)).collect();
         found.seen += paths.len();

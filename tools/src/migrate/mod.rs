@@ -62,7 +62,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let security = options.client.security().map_err(Failure::Usage)?;
     let (mut servers, mut found, mut members) = (Vec::new(), Vec::new(), None);
     for name in &options.check {
-        match ServerView::ask(name, &security, options.admin_port) {
+        match ServerView::query(name, &security, options.admin_port) {
             Ok((server, endpoint)) => {
                 if members.is_none() && server.mode().is_some() {
                     let tree = inspect_tree(&endpoint, options);
@@ -120,7 +120,7 @@ fn inspect_tree(server: &Endpoint, options: &Options) -> Result<(String, Vec<Fin
         Ok(_) | Err(ClientError::Refused { .. }) => String::new(),
         Err(error) => return Err(error),
     };
-    let found = rules::of_acls(&acls::survey(&mut client, options.nodes)?);
+    let found = rules::of_acls(&acls::scan(&mut client, options.nodes)?);
     client.close()?;
     Ok((members, found))
 }

@@ -2,7 +2,7 @@
 //!
 //! The rules for settings are the server's own ([`corral_server::config`]).
 
-use super::acls::AclSurvey;
+use super::acls::AclScan;
 use super::server::ServerView;
 use crate::log::counted;
 use corral_server::config::keys::{self, KeySupport};
@@ -250,22 +250,22 @@ fn problem(error: &ConfigError) -> Finding {
 }
 
 /// Checks the access control lists.
-pub(super) fn of_acls(survey: &AclSurvey) -> Vec<Finding> {
+pub(super) fn of_acls(scan: &AclScan) -> Vec<Finding> {
     let mut found = Vec::new();
-    for (scheme, (count, path)) in &survey.unknown {
+    for (scheme, (count, path)) in &scan.unknown {
         let nodes = counted(*count as u64, "node");
         let what =
             format!("{scheme} identities, which Corral does not support, have permissions on {nodes}: {path:?}, …");
         found.push(Finding::new(Weight::Blocks, what, "grant these permissions to digest or ip identities (setAcl)"));
     }
-    let (count, path) = &survey.unreadable;
+    let (count, path) = &scan.unreadable;
     if *count > 0 {
         let nodes = counted(*count as u64, "node");
         let what = format!("the ACL of {nodes} cannot be read: {path:?}, …");
         found.push(Finding::new(Weight::Note, what, "specify a user with read permission using --auth USER:PASSWORD"));
     }
-    if survey.has_more {
-        let what = format!("the ACL check covered only the first {}", counted(survey.seen as u64, "node"));
+    if scan.has_more {
+        let what = format!("the ACL check covered only the first {}", counted(scan.seen as u64, "node"));
         found.push(Finding::new(Weight::Note, what, "check more with --nodes"));
     }
     found

@@ -37,7 +37,7 @@ impl ServerView {
     ///
     /// # Errors
     /// It does not answer.
-    pub(super) fn ask(
+    pub(super) fn query(
         name: &str,
         security: &ClientSecurity,
         admin_port: Option<u16>,

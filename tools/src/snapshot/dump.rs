@@ -41,8 +41,8 @@ pub(super) fn is_below(path: &str, root: &str) -> bool {
 pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let file = source::file(&options.file)?;
     let mut failed: Option<io::Error> = None;
-    let result = read(&file, |piece| {
-        let written = match piece {
+    let result = read(&file, |extent| {
+        let written = match extent {
             SnapshotItem::Session(id, timeout_ms) if options.path.is_empty() => match options.json {
                 true => writeln!(out, "{{\"session\":\"{id}\",\"timeoutMs\":{timeout_ms}}}"),
                 false => writeln!(out, "session {id} timeout={timeout_ms}ms"),

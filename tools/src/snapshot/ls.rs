@@ -30,8 +30,8 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     )?;
     for path in files {
         let mut sessions = 0;
-        let found = read(&path, |piece| {
-            sessions += u64::from(matches!(piece, SnapshotItem::Session(..)));
+        let found = read(&path, |extent| {
+            sessions += u64::from(matches!(extent, SnapshotItem::Session(..)));
             Ok(())
         });
         let name = crate::log::source::file_name(&path);

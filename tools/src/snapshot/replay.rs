@@ -35,7 +35,7 @@ pub(super) fn replay_and_find_end(tree: &mut Tree, dir: &Path, upto: Option<Zxid
             // A segment that is recycled during the replay looks corrupt, but the next attempt does not find it.
             Err(StorageError::Corrupt { file, .. }) if !file.exists() && attempts < ATTEMPTS_MAX => continue,
             // Recovery stopped here because the next batch was not written yet, and then found a later one.
-            Err(StorageError::Corrupt { .. }) if goes_on(dir, tree.last_applied()) => Ok(tree.last_applied()),
+            Err(StorageError::Corrupt { .. }) if continues_after(dir, tree.last_applied()) => Ok(tree.last_applied()),
             other => other.map(|recovered| recovered.log_last),
         };
     }
@@ -47,7 +47,7 @@ fn is_deleted(error: &io::Error) -> bool {
 }
 
 /// Returns true if the log has a readable transaction after `last`.
-fn goes_on(dir: &Path, last: Zxid) -> bool {
+fn continues_after(dir: &Path, last: Zxid) -> bool {
     let mut found = false;
     let mut read = || -> Result<(), StorageError> {
         let mut log = LiveLogReader::open(dir, last)?;

@@ -43,8 +43,8 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     let mut subtrees: BTreeMap<String, Count> = BTreeMap::new();
     // The largest nodes, smallest first. A path that the file has twice may be listed twice.
     let mut largest: BTreeMap<(u64, String), ()> = BTreeMap::new();
-    let summary = read(&file, |piece| {
-        if let SnapshotItem::Node(path, image) = piece {
+    let summary = read(&file, |extent| {
+        if let SnapshotItem::Node(path, image) = extent {
             let bytes = image.data.map_or(0, |data| data.len() as u64);
             let ends = path.char_indices().skip(1).filter_map(|(at, c)| (c == '/').then_some(at));
             let below = ends.chain((path.len() > 1).then_some(path.len())).take(options.depth);

@@ -54,11 +54,11 @@ impl Crowd {
 
     /// Sends the same request from each client, and checks that all of them succeed.
     pub fn ask(&mut self, request: &Request<'_>) {
-        self.ask_each(|_| *request);
+        self.request_each(|_| *request);
     }
 
     /// Sends a request from each client, chosen by the client's index, and checks that all of them succeed.
-    pub fn ask_each<'a>(&mut self, mut request: impl FnMut(usize) -> Request<'a>) {
+    pub fn request_each<'a>(&mut self, mut request: impl FnMut(usize) -> Request<'a>) {
         for (batch, clients) in self.clients.chunks_mut(BATCH).enumerate() {
             for (index, client) in clients.iter_mut().enumerate() {
                 let request = request(batch * BATCH + index);

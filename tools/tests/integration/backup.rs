@@ -5,7 +5,7 @@ use corral_engine::disk::files::real;
 use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
-use corral_engine::history::{DataLayout, from_backup, restore, set_aside};
+use corral_engine::history::{DataLayout, from_backup, quarantine, restore};
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::chain::BatchRef;
@@ -495,7 +495,7 @@ fn a_lost_history_is_not_copied() {
     let [data_dir, log_home] = [&data; 2].map(PathBuf::clone);
     let layout = DataLayout { data_dir, log_home, member: None, has_others: true, accept_loss: None };
     let damage = Damage { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
-    set_aside::damaged(&real(), &layout, damage.into()).unwrap();
+    quarantine::damaged(&real(), &layout, damage.into()).unwrap();
     for copies in [&copies, &dir.path().join("other")] {
         let run = backup(&data, copies);
         assert!(run.expect_exit(1).contains("has discarded its data"), "{run:?}");

@@ -2,7 +2,7 @@
 //!
 //! A *cell* is one configuration under test, run as a real server process in its own directories. All cells get the same loads.
 //! One request at a time shows the latency of the disk. Many requests at once show group commit. Every round measures every cell
-//! once, and also the floor: the latency of a durable append without a server. A *scene* is a combination of tree size and
+//! once, and also the floor: the latency of a durable append without a server. A *scenario* is a combination of tree size and
 //! background I/O. A *pass* is one sweep over all cells, with some or all of a round's loads.
 //!
 //! [`plan`] defines what to measure, [`mod@run`] measures it, and [`analysis`] draws the conclusions.
@@ -42,10 +42,10 @@ use plan::Server;
 use plan::sampling::{Sampling, WRITES_PER_ROUND};
 use run::comparison::Comparison;
 use run::live::Live;
+use run::measurement;
 use run::remote::Hosts;
-use run::sites::Sites;
+use run::target_dirs::TargetDirs;
 use run::testbed::Testbed;
-use run::visit;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -142,11 +142,11 @@ fn compare(
 ) -> DisksReport {
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let cpu_busy_percent = cpu_usage::busy_percent();
-    let testbed = hosts.map_or_else(|| Testbed::Local(Sites::new(&plan.cells, plan.is_steady)), Testbed::Remote);
+    let testbed = hosts.map_or_else(|| Testbed::Local(TargetDirs::new(&plan.cells, plan.is_steady)), Testbed::Remote);
     let mut comparison = Comparison::new(options, plan, testbed, seed(options.seed), stop);
     let passes = comparison.passes();
 
-    // An entry is one cell (configuration) paired with one scene. These are the indices of the entries that can run.
+    // An entry is one cell (configuration) paired with one scenario. These are the indices of the entries that can run.
     let all = comparison.entries();
     if !all.is_empty() {
         // The report repeats this warning, but that can be an hour later.
@@ -177,7 +177,7 @@ fn compare(
     };
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());
     comparison.run(Some(&mut live), checkpoint, &mut |subject, round, kept, filling, results| {
-        visit::measure(subject, options, round, kept, filling, stop, results)
+        measurement::measure(subject, options, round, kept, filling, stop, results)
     });
     live.end();
     report(&comparison)

@@ -23,7 +23,7 @@ pub(crate) use options::DoctorOptions;
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::{Output, SCHEMA, print_stderr};
 use crate::commands::probe::FloorRounds;
-use crate::commands::probe::checkup::Checkup;
+use crate::commands::probe::diagnostics::Diagnostics;
 use crate::host::cpu::CpuTimes;
 use crate::host::hardware::Hardware;
 use crate::host::raid::{self, MemberCounters};
@@ -74,12 +74,12 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
     };
     let other_writers = log.disks().next().and_then(|(disk, _)| OtherWriters::watch(&disk.name));
     let members_before = MemberCounters::now(&log);
-    let checkup = Checkup::measure(log_dir, stop)?;
+    let diagnostics = Diagnostics::measure(log_dir, stop)?;
     let raid_members = members_before.writes_since();
     let snapshots_or_log = snapshots.as_ref().unwrap_or(&log);
     let is_shared = log.shared_disk(snapshots_or_log).is_some();
     let measured = Measured {
-        checkup,
+        diagnostics,
         beside_snapshots_us: if is_shared { Some(beside_snapshots(server, stop)?) } else { None },
         log_mode: format!("{}/{}", mode.io, mode.sync),
         other_writers,

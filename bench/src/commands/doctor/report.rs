@@ -121,19 +121,19 @@ impl DoctorReport {
     }
 
     fn put_measured(&self, out: &mut String) {
-        let Measured { checkup, beside_snapshots_us, log_mode, .. } = &self.measured;
+        let Measured { diagnostics, beside_snapshots_us, log_mode, .. } = &self.measured;
         let mut table = Table::new().align_left(&[0, 2]);
         table.blank_row();
         table.row("4 KiB in the log's directory", ["p50 us"]);
-        let (floor, (low, high)) = (&checkup.floor, checkup.floor_range_us);
-        let own_mode = checkup.mode(log_mode).filter(|own| own.mode != floor.mode);
+        let (floor, (low, high)) = (&diagnostics.floor, diagnostics.floor_range_us);
+        let own_mode = diagnostics.mode(log_mode).filter(|own| own.mode != floor.mode);
         let p99 = |us: Option<f64>| us.map_or(String::new(), |us| format!(", p99 {us:.1}"));
         let rows = [
-            ("write, not durable", checkup.write_us, String::new()),
-            ("flush of the disk's cache", checkup.flush_us, String::new()),
+            ("write, not durable", diagnostics.write_us, String::new()),
+            ("flush of the disk's cache", diagnostics.flush_us, String::new()),
             ("commit", Some(floor.p50_us), format!("{}{}, range {low:.1}-{high:.1}", floor.mode, p99(floor.p99_us))),
             ("  in the server's I/O mode", own_mode.map(|own| own.p50_us), log_mode.clone()),
-            ("  after a pause of 0.12 s", checkup.after_pause_us, String::new()),
+            ("  after a pause of 0.12 s", diagnostics.after_pause_us, String::new()),
             (
                 "  while snapshots are written",
                 beside_snapshots_us.map(|(p50, _)| p50),
@@ -146,7 +146,7 @@ impl DoctorReport {
             }
         }
         *out += &table.to_string();
-        if checkup.is_disturbed() {
+        if diagnostics.is_disturbed() {
             out.push_str(
                 "  The results vary widely because of other load on the machine, so the costs are approximate.\n",
             );

@@ -4,7 +4,7 @@
 //! what they are.
 
 use super::other_writers::OtherWriters;
-use crate::commands::probe::checkup::Checkup;
+use crate::commands::probe::diagnostics::Diagnostics;
 use crate::host::finding::{Finding, Part, Severity, loss, note, slow, sort};
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::{LogIo, LogSync, WriteMode};
@@ -21,7 +21,7 @@ const QUIET_WRITES: u64 = 20;
 pub(crate) struct Measured {
     /// The parts of a commit.
     #[serde(flatten)]
-    pub checkup: Checkup,
+    pub diagnostics: Diagnostics,
     /// The p50 and the p99 of a commit while snapshots are written, in µs.
     pub beside_snapshots_us: Option<(f64, Option<f64>)>,
     /// The mode in which the server writes its log.
@@ -33,21 +33,21 @@ pub(crate) struct Measured {
 impl Measured {
     /// How much longer a commit takes because of this part, in µs.
     fn cost_us(&self, part: Part) -> Option<f64> {
-        let floor = self.checkup.floor.p50_us;
+        let floor = self.diagnostics.floor.p50_us;
         match part {
-            Part::Flush => Some(floor - self.checkup.write_us?),
-            Part::WakeUp => Some(self.checkup.after_pause_us? - floor),
+            Part::Flush => Some(floor - self.diagnostics.write_us?),
+            Part::WakeUp => Some(self.diagnostics.after_pause_us? - floor),
             Part::Snapshot => Some(self.beside_snapshots_us?.0 - floor),
         }
     }
 
     /// How much longer a commit takes than in the fastest repeat, in µs.
     fn disturbance_us(&self) -> f64 {
-        self.checkup.floor.p50_us - self.checkup.floor_range_us.0
+        self.diagnostics.floor.p50_us - self.diagnostics.floor_range_us.0
     }
 
     fn is_noise(&self, cost_us: f64) -> bool {
-        cost_us < NOISE_US.max(self.checkup.floor.p50_us * NOISE).max(self.disturbance_us())
+        cost_us < NOISE_US.max(self.diagnostics.floor.p50_us * NOISE).max(self.disturbance_us())
     }
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn weigh(
     // Where the kernel does not flush, it is no wonder that a flush takes no time.
     let is_flushed = !known.iter().any(|one| matches!(one.id.as_str(), "no-barriers" | "in-memory"));
     let weigh = |finding: Finding| match finding.id.as_str() {
-        "volatile-cache" if measured.checkup.flush_is_free && is_flushed => free_flush(&finding),
+        "volatile-cache" if measured.diagnostics.flush_is_free && is_flushed => free_flush(&finding),
         _ => with_cost(finding, measured),
     };
     let mut found: Vec<Finding> = known.into_iter().map(weigh).collect();
@@ -107,10 +107,10 @@ fn unsynced(measured: &Measured, mode: &WriteMode, durability: &Durability) -> O
 
 /// The mode of the log: through the page cache, or slower than another one.
 fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<Finding> {
-    let (best, mode_figures) = (&measured.checkup.floor.mode, measured.checkup.mode(&measured.log_mode)?);
+    let (best, mode_figures) = (&measured.diagnostics.floor.mode, measured.diagnostics.mode(&measured.log_mode)?);
     // Modes differ only if every repeat of one was slower than every repeat of the other.
-    let cost_us = mode_figures.p50_us - measured.checkup.floor.p50_us;
-    if mode_figures.p50_us_low > measured.checkup.floor_range_us.1 && cost_us >= NOISE_US {
+    let cost_us = mode_figures.p50_us - measured.diagnostics.floor.p50_us;
+    if mode_figures.p50_us_low > measured.diagnostics.floor_range_us.1 && cost_us >= NOISE_US {
         let remedy = best.split_once('/').map(|(io, sync)| format!("set log.io={io} and log.sync={sync}"));
         return Some(
             slow(
@@ -135,7 +135,7 @@ fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<
 
 /// Something falls asleep, but no fact says what.
 fn slow_after_pause(measured: &Measured, known: &[Finding]) -> Option<Finding> {
-    let cost = measured.cost_us(Part::WakeUp).filter(|cost| *cost > measured.checkup.floor.p50_us)?;
+    let cost = measured.cost_us(Part::WakeUp).filter(|cost| *cost > measured.diagnostics.floor.p50_us)?;
     let is_explained = known.iter().any(|one| one.part == Some(Part::WakeUp));
     (!is_explained).then(|| {
         slow(
@@ -164,7 +164,7 @@ fn disturbed(measured: &Measured, others: &OtherWriters) -> Option<Finding> {
 
 /// All other costs are differences of medians, in which a stall of any length is one commit.
 fn stalls(measured: &Measured) -> Option<Finding> {
-    let time = measured.checkup.stalled_time;
+    let time = measured.diagnostics.stalled_time;
     let finding = slow(
         "stalls",
         time.warning()?,
@@ -173,11 +173,11 @@ fn stalls(measured: &Measured) -> Option<Finding> {
     );
     // The mean grows by the ratio of the stalled time to the rest.
     let ratio = time.stalled_s / (time.measured_s - time.stalled_s).max(1e-3);
-    Some(finding.costing(measured.checkup.floor.p50_us * ratio))
+    Some(finding.costing(measured.diagnostics.floor.p50_us * ratio))
 }
 
 fn growing_file(measured: &Measured) -> Option<Finding> {
-    let cost = measured.checkup.growing_us? - measured.checkup.prepared_us?;
+    let cost = measured.diagnostics.growing_us? - measured.diagnostics.prepared_us?;
     (!measured.is_noise(cost)).then(|| {
         note(
             "growing-file",
@@ -193,14 +193,14 @@ fn growing_file(measured: &Measured) -> Option<Finding> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::commands::probe::checkup::ModeFigures;
+    use crate::commands::probe::diagnostics::ModeStats;
     use crate::commands::probe::figures::Floor;
     use crate::statistics::omission::StalledTime;
     use corral_engine::disk::BlockSize;
 
     /// A quiet machine: half of a commit is the flush.
     pub(crate) fn measured() -> Measured {
-        let mode = |mode: &str, p50_us| ModeFigures { mode: mode.into(), p50_us, p50_us_low: p50_us - 2.0 };
+        let mode = |mode: &str, p50_us| ModeStats { mode: mode.into(), p50_us, p50_us_low: p50_us - 2.0 };
         let floor = Floor {
             mode: "uring-direct/dsync".into(),
             state: "zeroed".into(),
@@ -212,7 +212,7 @@ pub(crate) mod tests {
             rounds_p50_us: vec![],
         };
         Measured {
-            checkup: Checkup {
+            diagnostics: Diagnostics {
                 floor,
                 floor_range_us: (98.0, 104.0),
                 write_us: Some(50.0),
@@ -260,7 +260,7 @@ pub(crate) mod tests {
             [("shared-disk", Slow, Some(80.0)), ("volatile-cache", Slow, Some(50.0)), ("deep-sleep", Slow, Some(30.0))];
         assert_eq!(costs(&by_default(known(), &measured())), expected);
         let mut noisy = measured();
-        noisy.checkup.floor_range_us.0 = 60.0;
+        noisy.diagnostics.floor_range_us.0 = 60.0;
         assert_eq!(
             costs(&by_default(known(), &noisy))[2],
             ("deep-sleep", Note, Some(30.0)),
@@ -273,7 +273,7 @@ pub(crate) mod tests {
     #[test]
     fn a_volatile_cache_that_needs_no_time_is_suspicious() {
         let mut free = measured();
-        free.checkup.flush_is_free = true;
+        free.diagnostics.flush_is_free = true;
         assert_eq!(costs(&by_default(known(), &free))[0], ("free-flush", Severity::Loss, None));
         let unflushed = [known(), vec![loss("no-barriers", "", "", "")]].concat();
         assert!(by_default(unflushed, &free).iter().all(|one| one.id != "free-flush"), "the cause is known");
@@ -282,15 +282,15 @@ pub(crate) mod tests {
     #[test]
     fn a_disk_that_is_frozen_half_the_time_needs_action() {
         let mut frozen = measured();
-        frozen.checkup.stalled_time = StalledTime { measured_s: 6.0, stalled_s: 3.0, longest_s: 1.0 };
+        frozen.diagnostics.stalled_time = StalledTime { measured_s: 6.0, stalled_s: 3.0, longest_s: 1.0 };
         assert_eq!(costs(&by_default(vec![], &frozen)), [("stalls", Severity::Slow, Some(100.0))]);
     }
 
     #[test]
     fn no_mode_is_changed_for_a_microsecond() {
         let mut in_memory = measured();
-        (in_memory.checkup.floor.p50_us, in_memory.checkup.floor_range_us) = (2.4, (2.2, 2.6));
-        (in_memory.checkup.modes[2].p50_us, in_memory.checkup.modes[2].p50_us_low) = (3.2, 3.0);
+        (in_memory.diagnostics.floor.p50_us, in_memory.diagnostics.floor_range_us) = (2.4, (2.2, 2.6));
+        (in_memory.diagnostics.modes[2].p50_us, in_memory.diagnostics.modes[2].p50_us_low) = (3.2, 3.0);
         let found = weighed(vec![], &in_memory, LogIo::Pwrite, LogSync::Fsync);
         assert!(found.iter().all(|one| one.id != "slow-log-mode"), "{found:?}");
     }
@@ -317,8 +317,8 @@ pub(crate) mod tests {
     #[test]
     fn what_only_a_measurement_shows_is_added() {
         let mut bad = measured();
-        bad.checkup.after_pause_us = Some(450.0);
-        bad.checkup.growing_us = Some(205.0);
+        bad.diagnostics.after_pause_us = Some(450.0);
+        bad.diagnostics.growing_us = Some(205.0);
         bad.other_writers = Some(OtherWriters { writes: 500, bytes: 1 << 20, biggest: Some("cat (7)".into()) });
         let found = by_default(vec![], &bad);
         let expected = [

@@ -124,10 +124,10 @@ impl Claim {
         progress: &Progress,
     ) -> Result<(), SetupError> {
         // The interrupt that ended the load must not end the clean-up. A second one ends the process.
-        let go_on = AtomicBool::new(false);
+        let should_continue = AtomicBool::new(false);
         let remove = || -> Result<(), SetupError> {
             let mut client = connect_as(hosts, identity)?;
-            remove_tree(&mut client, &self.path, progress, &go_on)?;
+            remove_tree(&mut client, &self.path, progress, &should_continue)?;
             Ok(client.close()?)
         };
         let removed = if keep { Ok(()) } else { remove() };

@@ -80,14 +80,14 @@ impl Pipeline {
     }
 
     /// True if another request may be in flight.
-    fn has_room(&self, context: &Context) -> bool {
+    fn has_capacity(&self, context: &Context) -> bool {
         let is_closing = self.in_flight.back().is_some_and(|request| request.operation == Operation::Close);
         self.in_flight.len() < context.outstanding && !is_closing
     }
 
-    /// Notes that the connection is ready at `now`. If there is room, further delay is the generator's lateness.
+    /// Records that the connection is ready at `now`. If there is room, further delay is the generator's lateness.
     pub(super) fn resume(&mut self, now: u64, context: &Context) {
-        if self.has_room(context) {
+        if self.has_capacity(context) {
             self.free_since = self.free_since.min(now);
         }
     }
@@ -97,7 +97,7 @@ impl Pipeline {
         if now < context.window.begin {
             return;
         }
-        while self.has_room(context) {
+        while self.has_capacity(context) {
             let next = self.source.take(&context.workload, now, context.window.end);
             let Some((intended, operation, request)) = next else { return };
             let xid = send(&request).0;
@@ -304,7 +304,7 @@ impl Client {
 
     /// When the next request is due, if the client waits only for that moment.
     pub(crate) fn due(&self, context: &Context) -> Option<u64> {
-        self.pipeline.source.due(context.window.end).filter(|_| self.is_ready() && self.pipeline.has_room(context))
+        self.pipeline.source.due(context.window.end).filter(|_| self.is_ready() && self.pipeline.has_capacity(context))
     }
 
     /// True if nothing is in flight and nothing is left to send, or sending is over.

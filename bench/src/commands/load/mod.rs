@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! options ─ run ─┬─ setup                        the nodes
-//!                └─ crew ─ worker × threads ─────────────────────── report
+//!                └─ worker_pool ─ worker × threads ──────────────── report
 //!                           └ client × connections                  ▲
 //!                              ├ source    which request, and when  │
 //!                              └ measure   the result ──────────────┘
@@ -34,11 +34,10 @@ pub(crate) mod workload;
 mod alarm;
 mod claim;
 mod client;
-mod crew;
 mod embedded;
 mod hdr;
 mod local_servers;
-mod meeting;
+mod rendezvous;
 mod result;
 mod run;
 mod setup;
@@ -49,6 +48,7 @@ mod tests;
 mod time_series;
 mod timers;
 mod worker;
+mod worker_pool;
 
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::{self, Output, PageFile, print_stderr};
@@ -59,9 +59,9 @@ use crate::host::volume::VolumeGuard;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_net::client::endpoints;
 use corral_net::{ClientSecurity, Endpoint};
-use meeting::Meeting;
 use options::{LoadOptions, RunOptions};
 use progress::Progress;
+use rendezvous::Rendezvous;
 use report::Outcome;
 use run::Run;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -217,13 +217,13 @@ fn with_workers<T>(
     body: impl FnOnce(&Run<'_>) -> Result<T, String>,
 ) -> Result<(T, Incidents), Failure> {
     let coordinators = reached(&options.coordinate, &options.run)?;
-    let meeting = options.workers.map(|count| Meeting::join(count, options, &coordinators, stop)).transpose()?;
-    let done = with_servers(options, stop, meeting.as_ref(), body);
-    if let Some(meeting) = meeting {
+    let rendezvous = options.workers.map(|count| Rendezvous::join(count, options, &coordinators, stop)).transpose()?;
+    let done = with_servers(options, stop, rendezvous.as_ref(), body);
+    if let Some(rendezvous) = rendezvous {
         if done.is_ok() {
-            meeting.wait_for_readers();
+            rendezvous.wait_for_readers();
         }
-        meeting.leave();
+        rendezvous.leave();
     }
     done
 }
@@ -232,13 +232,13 @@ fn with_workers<T>(
 fn with_servers<T>(
     options: &LoadOptions,
     stop: &Arc<AtomicBool>,
-    meeting: Option<&Meeting<'_>>,
+    rendezvous: Option<&Rendezvous<'_>>,
     body: impl FnOnce(&Run<'_>) -> Result<T, String>,
 ) -> Result<(T, Incidents), Failure> {
     let progress = Progress::start();
     if !options.run.hosts.is_empty() {
         let (hosts, names) = (reached(&options.run.hosts, &options.run)?, options.run.hosts.clone());
-        let run = Run { options, hosts: &hosts, names, storage: None, embedded: false, stop, progress, meeting };
+        let run = Run { options, hosts: &hosts, names, storage: None, embedded: false, stop, progress, rendezvous };
         return Ok((body(&run)?, Incidents::default()));
     }
     let parent = options.run.dir.as_deref().unwrap_or(Path::new("."));
@@ -255,7 +255,7 @@ fn with_servers<T>(
         }
     }];
     let names = vec![hosts[0].address.to_string()];
-    let done = body(&Run { options, hosts: &hosts, names, storage, embedded: true, stop, progress, meeting });
+    let done = body(&Run { options, hosts: &hosts, names, storage, embedded: true, stop, progress, rendezvous });
     let server_failed = server.stop().err().map(|why| format!("the embedded server failed: {why}"));
     let warnings = guard.warnings().into_iter().chain(small_segments).collect();
     match (done, server_failed, guard.finish()) {
@@ -367,7 +367,7 @@ fn own_run<'a>(
     stop: &'a Arc<AtomicBool>,
 ) -> Run<'a> {
     let names = hosts.iter().map(|host| host.address.to_string()).collect();
-    Run { options, hosts, names, storage: None, embedded: true, stop, progress, meeting: None }
+    Run { options, hosts, names, storage: None, embedded: true, stop, progress, rendezvous: None }
 }
 
 /// Raises the limit of open files as far as the system allows. Returns the new limit.

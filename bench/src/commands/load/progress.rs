@@ -3,7 +3,7 @@
 //! **Not here**: measuring. The line shows the newest complete interval.
 
 use super::intervals::Window;
-use super::report::Moment;
+use super::report::IntervalSample;
 use crate::cli::numbers::cell;
 use crate::cli::output;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -66,7 +66,7 @@ impl Progress {
     }
 
     /// Shows the figures of an interval.
-    pub(crate) fn show(&self, moment: &Moment) {
+    pub(crate) fn show(&self, moment: &IntervalSample) {
         self.0.set_prefix(if moment.at_s < 0.0 { "warm-up" } else { "load" });
         let [ops, p50, p99, max] =
             [moment.ops_per_s, moment.p50_us, moment.p99_us, moment.max_us].map(|it| cell(it, 0));

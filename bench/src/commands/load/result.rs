@@ -3,11 +3,11 @@
 //! The first line has the counters as JSON, and each other line an interval. Histograms are in HdrHistogram's compressed
 //! V2 form. Times count from the start of the window, which is about the same moment for all workers.
 //!
-//! **Not here**: how the texts reach the others ([`super::meeting`]).
+//! **Not here**: how the texts reach the others ([`super::rendezvous`]).
 
 use super::intervals::{Interval, Merger, Window};
 use super::measure::Tally;
-use super::report::Moment;
+use super::report::IntervalSample;
 
 /// The text of an interval.
 pub(crate) fn interval(interval: &Interval, window: &Window) -> String {
@@ -26,7 +26,7 @@ fn line(value: &impl serde::Serialize) -> String {
 }
 
 /// Adds the counters of each result to `tally`, and returns the course of all together.
-pub(crate) fn merge(results: &[String], tally: &mut Tally, window: Window) -> Result<Vec<Moment>, String> {
+pub(crate) fn merge(results: &[String], tally: &mut Tally, window: Window) -> Result<Vec<IntervalSample>, String> {
     let strange = |error: serde_json::Error| format!("cannot parse the result of a worker: {error}");
     let window = Window { begin: 0, from: 0, end: window.end - window.from };
     let mut texts: Vec<_> = results.iter().map(|text| text.lines()).collect();
@@ -43,10 +43,10 @@ pub(crate) fn merge(results: &[String], tally: &mut Tally, window: Window) -> Re
         }
         for line in lines {
             let merged = merger.add(serde_json::from_str(line).map_err(strange)?);
-            moments.extend(merged.map(|interval| Moment::of(&interval, &window)));
+            moments.extend(merged.map(|interval| IntervalSample::of(&interval, &window)));
         }
     }
     // Some workers waited longer than others for their last replies.
-    moments.extend(merger.rest().iter().map(|interval| Moment::of(interval, &window)));
+    moments.extend(merger.rest().iter().map(|interval| IntervalSample::of(interval, &window)));
     Ok(moments)
 }

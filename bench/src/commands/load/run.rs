@@ -16,21 +16,21 @@
 
 use super::claim::{self, Claim};
 use super::client::Clock;
-use super::crew::{Crew, share};
 use super::events::{Event, EventFinder, outliers};
 use super::hdr::LogFile;
 use super::intervals::{Merger, Window};
 use super::local_servers;
 use super::measure::Tally;
-use super::meeting::Meeting;
 use super::observe::{self, Server};
 use super::options::LoadOptions;
 use super::progress::Progress;
+use super::rendezvous::Rendezvous;
 use super::report::{Environment, Measured, Outcome, Parameters};
 use super::result;
 use super::setup::{SetupError, create_nodes};
 use super::time_series::TimeSeriesCollector;
 use super::worker::Job;
+use super::worker_pool::{WorkerPool, share};
 use super::workload::Workload;
 use crate::host::Machine;
 use crate::host::origin::watch::Watch;
@@ -67,7 +67,7 @@ pub(crate) struct Run<'a> {
     pub stop: &'a Arc<AtomicBool>,
     pub progress: Progress,
     /// The workers that share the load with this process.
-    pub meeting: Option<&'a Meeting<'a>>,
+    pub rendezvous: Option<&'a Rendezvous<'a>>,
 }
 
 impl Run<'_> {
@@ -79,8 +79,8 @@ impl Run<'_> {
     /// Creates or adopts the nodes, calls `body`, and removes the nodes.
     pub(crate) fn with_nodes<T>(&self, body: impl FnOnce(&Prepared<'_>) -> Result<T, String>) -> Result<T, String> {
         let options = self.options;
-        if let Some(meeting) = self.meeting.filter(|meeting| meeting.index() > 0) {
-            let nodes = meeting.read(0, "nodes")?.ok_or("the worker that creates the nodes has exited")?;
+        if let Some(rendezvous) = self.rendezvous.filter(|rendezvous| rendezvous.index() > 0) {
+            let nodes = rendezvous.read(0, "nodes")?.ok_or("the worker that creates the nodes has exited")?;
             let workload = Arc::new(Workload::new(options.shape(), &nodes));
             return body(&Prepared { run: self, workload, machine: self.machine() });
         }
@@ -104,12 +104,12 @@ impl Run<'_> {
         let is_reusable = options.reuse && filled.is_ok();
         let done = filled
             .map_err(|error| cannot(&error))
-            .and_then(|()| self.meeting.map_or(Ok(()), |meeting| meeting.publish("nodes", workload.root())))
+            .and_then(|()| self.rendezvous.map_or(Ok(()), |rendezvous| rendezvous.publish("nodes", workload.root())))
             .and_then(|()| body(&Prepared { run: self, workload: workload.clone(), machine: self.machine() }));
         // The whole directory of an embedded server is deleted anyway. On other servers the nodes are removed
         // after a failed run too, but the error of the run is reported first.
         // If only this worker was interrupted, the others still use the nodes.
-        let is_used = self.meeting.is_some() && self.stop.load(Relaxed);
+        let is_used = self.rendezvous.is_some() && self.stop.load(Relaxed);
         let keep = options.run.keep || self.embedded || is_used || is_reusable;
         let released = claim.release(self.hosts, options.auth.as_deref(), keep, &self.progress);
         if let (Ok(_), Err(error)) = (&done, released) {
@@ -176,17 +176,17 @@ impl Prepared<'_> {
                 .storage
                 .as_ref()
                 .and_then(|storage| Placement::of_server(Path::new(&storage.dir), &options.run.settings)),
-            workers: self.run.meeting.iter().flat_map(|meeting| meeting.names()).map(str::to_owned).collect(),
+            workers: self.run.rendezvous.iter().flat_map(|rendezvous| rendezvous.names()).map(str::to_owned).collect(),
             parameters: Parameters::new(options, &self.workload),
         }
     }
 
     /// Also returns the cgroup quota that throttled the load, if any.
     fn measure(&self, options: &LoadOptions) -> Result<(Measured, Option<String>), String> {
-        let Run { hosts, stop, progress, meeting, .. } = self.run;
+        let Run { hosts, stop, progress, rendezvous, .. } = self.run;
         let mut servers: Vec<Server> = hosts.iter().map(observe::identify).collect();
         let mut log_file = options.run.hlog.as_deref().map(LogFile::create).transpose()?;
-        let (index, workers) = meeting.map_or((0, 1), |meeting| (meeting.index(), meeting.names().count()));
+        let (index, workers) = rendezvous.map_or((0, 1), |rendezvous| (rendezvous.index(), rendezvous.names().count()));
         let clients = share(&(0..options.connections), index, workers);
         let threads = options.run.threads.unwrap_or(self.machine.cores / 2).clamp(1, clients.len());
         progress.expect(1);
@@ -209,13 +209,13 @@ impl Prepared<'_> {
             stop: (*stop).clone(),
             interrupted_at: interrupted_at.clone(),
         };
-        let crew = Crew::connect(job, threads)?;
-        meeting.map_or(Ok(()), Meeting::begin)?;
+        let worker_pool = WorkerPool::connect(job, threads)?;
+        rendezvous.map_or(Ok(()), Rendezvous::begin)?;
 
         let begin = clock.now() + LEAD_NS + OBSERVE_NS.saturating_sub(ns(options.warmup));
         let from = begin + ns(options.warmup);
         let mut window = Window { begin, from, end: from + ns(options.duration) };
-        crew.start(window);
+        worker_pool.start(window);
         let watch = self.watch(options, &servers, move || (clock.now() as f64 - from as f64) / 1e9);
         progress.takes(window);
         let mut collector = TimeSeriesCollector {
@@ -226,7 +226,7 @@ impl Prepared<'_> {
             intervals,
             merger: Merger::new(threads),
             moments: Vec::new(),
-            texts: meeting.map(|_| Vec::new()),
+            texts: rendezvous.map(|_| Vec::new()),
             events: options.run.events.then(|| EventFinder::new(hosts)),
             log: log_file.as_mut().map(|file| file.begin(window, clock.now())).transpose()?,
             log_error: None,
@@ -253,12 +253,12 @@ impl Prepared<'_> {
         let TimeSeriesCollector { mut moments, texts, events, log_error, .. } = collector;
 
         let mut tally = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
-        crew.join(&mut tally)?;
+        worker_pool.join(&mut tally)?;
         let record = watch.map(Watch::end).unwrap_or_default();
         let mut incomplete = None;
-        if let Some((meeting, texts)) = meeting.zip(texts) {
+        if let Some((rendezvous, texts)) = rendezvous.zip(texts) {
             let mut sum = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
-            match meeting.add_up(&result::text(&tally, &texts), |results| result::merge(results, &mut sum, window)) {
+            match rendezvous.add_up(&result::text(&tally, &texts), |results| result::merge(results, &mut sum, window)) {
                 Ok((all, missing)) => (tally, moments, incomplete) = (sum, all, missing),
                 Err(why) => incomplete = Some(format!("the results cover only this worker: {why}")),
             }

@@ -11,7 +11,7 @@ use super::measure::{Requests, Tally};
 use super::options::LoadOptions;
 use super::plan::{Plan, Schedule};
 use super::report::sweep::{Point, SweepReport};
-use super::report::{self, Environment, Kind, Latency, LoadReport, Measured, Moment, Outcome, Parameters};
+use super::report::{self, Environment, IntervalSample, Kind, Latency, LoadReport, Measured, Outcome, Parameters};
 use super::search;
 use super::source::Source;
 use super::workload::Workload;
@@ -104,7 +104,11 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
         interrupted: false,
         server_cpu_us: None,
         servers: Vec::new(),
-        moments: intervals.iter().filter(|it| window.contains(it.from)).map(|it| Moment::of(it, &window)).collect(),
+        moments: intervals
+            .iter()
+            .filter(|it| window.contains(it.from))
+            .map(|it| IntervalSample::of(it, &window))
+            .collect(),
         events: Vec::new(),
         began: Timestamp::UNIX_EPOCH,
         record: Record::default(),

@@ -7,7 +7,7 @@ use super::events::EventFinder;
 use super::hdr::IntervalLog;
 use super::intervals::{Interval, Merger, Window};
 use super::progress::Progress;
-use super::report::Moment;
+use super::report::IntervalSample;
 use super::result;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -25,7 +25,7 @@ pub(crate) struct TimeSeriesCollector<'a> {
     pub interrupted_at: Arc<AtomicU64>,
     pub intervals: Receiver<Interval>,
     pub merger: Merger,
-    pub moments: Vec<Moment>,
+    pub moments: Vec<IntervalSample>,
     /// The texts of the same intervals, for other workers.
     pub texts: Option<Vec<String>>,
     pub events: Option<EventFinder>,
@@ -60,7 +60,7 @@ impl TimeSeriesCollector<'_> {
 
     fn record(&mut self, interval: &Interval) {
         let end = self.window.end.min(self.interrupted_at.load(Relaxed));
-        let moment = Moment::of(interval, &Window { end, ..self.window });
+        let moment = IntervalSample::of(interval, &Window { end, ..self.window });
         self.progress.show(&moment);
         let end_s = (interval.end as f64 - self.window.from as f64) / 1e9;
         self.events.iter_mut().for_each(|events| events.poll(end_s));

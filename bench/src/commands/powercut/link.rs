@@ -4,8 +4,8 @@
 //!
 //! **Not here**: the messages ([`super::wire`]), the witness itself ([`super::witness`]).
 
+use super::ack_log::{Record, RunRecord};
 use super::location::Location;
-use super::notes::{Noted, Record};
 use super::progress::{AHEAD, Acknowledged, RunId};
 use super::wire::{Incoming, Kind, Message};
 use std::io::{self, ErrorKind, Write};
@@ -42,7 +42,7 @@ impl Link {
     /// One line, as for all calls here.
     pub(super) fn begin(witness: &str, run: RunId, location: Location) -> Result<Link, String> {
         let mut link = Link::open(witness, Message::with_location(Kind::Begin, run, location))?;
-        if link.wait()? == (Noted { run, ..Noted::default() }) {
+        if link.wait()? == (RunRecord { run, ..RunRecord::default() }) {
             Ok(link)
         } else {
             Err(link.failed("it did not start recording the new run"))
@@ -50,7 +50,7 @@ impl Link {
     }
 
     /// Asks for the notes of this run. A witness that does not know it answers with those of its latest run.
-    pub(super) fn ask(witness: &str, run: RunId) -> Result<Noted, String> {
+    pub(super) fn ask(witness: &str, run: RunId) -> Result<RunRecord, String> {
         Link::open(witness, Message { kind: Kind::Ask, run, writes: Acknowledged::default() })?.wait()
     }
 
@@ -59,15 +59,15 @@ impl Link {
         let mut link = Link::open(witness, Message::with_location(Kind::Find, RunId::default(), location))?;
         let answer @ Message { kind, run, writes } = link.receive()?;
         let latest = match kind {
-            Kind::Noted | Kind::Found if run == RunId::default() => None,
-            Kind::Noted => Some(Record { noted: Noted { run, writes }, ..Record::default() }),
+            Kind::RunRecord | Kind::Found if run == RunId::default() => None,
+            Kind::RunRecord => Some(Record { recorded: RunRecord { run, writes }, ..Record::default() }),
             Kind::Found | Kind::Cancelled => {
-                let noted = Link::ask(witness, run)?;
-                Some(Record { noted, location: answer.location(), is_cancelled: kind == Kind::Cancelled })
+                let recorded = Link::ask(witness, run)?;
+                Some(Record { recorded, location: answer.location(), is_cancelled: kind == Kind::Cancelled })
             }
             _ => return Err(link.failed(NOT_A_WITNESS)),
         };
-        Ok(Lookup { latest, is_single_run: kind == Kind::Noted })
+        Ok(Lookup { latest, is_single_run: kind == Kind::RunRecord })
     }
 
     /// Connects, and sends the first message.
@@ -121,9 +121,9 @@ impl Link {
     }
 
     /// Waits until the witness has noted something.
-    pub(super) fn wait(&mut self) -> Result<Noted, String> {
+    pub(super) fn wait(&mut self) -> Result<RunRecord, String> {
         match self.receive()? {
-            Message { kind: Kind::Noted, run, writes } => Ok(Noted { run, writes }),
+            Message { kind: Kind::RunRecord, run, writes } => Ok(RunRecord { run, writes }),
             _ => Err(self.failed(NOT_A_WITNESS)),
         }
     }
@@ -140,7 +140,7 @@ impl Link {
     }
 
     /// What the witness has noted since the last call, if anything.
-    pub(super) fn poll(&mut self) -> Result<Option<Noted>, String> {
+    pub(super) fn poll(&mut self) -> Result<Option<RunRecord>, String> {
         let mut byte = [0];
         self.stream.set_nonblocking(true).map_err(|error| self.failed(error))?;
         let seen = self.stream.peek(&mut byte);

@@ -3,7 +3,7 @@
 //! **Invariants**: a location is the same before and after a reboot, and does not depend on whether the directory exists. Notes
 //! files store it, so its hash function never changes.
 //!
-//! **Not here**: what the witness does with it ([`super::notes`]).
+//! **Not here**: what the witness does with it ([`super::ack_log`]).
 
 use sha2::{Digest, Sha256};
 use std::fs;

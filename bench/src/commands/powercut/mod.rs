@@ -15,10 +15,10 @@
 //!
 //! **Not here**: cutting the power.
 
+mod ack_log;
 mod blocks;
 mod link;
 mod location;
-mod notes;
 mod options;
 mod progress;
 mod run;

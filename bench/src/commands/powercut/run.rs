@@ -65,7 +65,7 @@ pub(super) fn write(dirs: &[PathBuf], witness: &str, load: Load, stop: &AtomicBo
         ));
     }
     let claims = dirs.iter().map(|dir| RunDir::of(dir).claim(&RealFiles)).collect::<Result<Vec<_>, _>>()?;
-    volume::check_room(dirs, load.bytes)?;
+    volume::check_free_space(dirs, load.bytes)?;
     let runs = Runs { dirs, witness, is_single_run, load, stop, ready: AtomicUsize::new(0) };
     let runs = &runs;
     Ok(thread::scope(|scope| {
@@ -86,9 +86,9 @@ impl Runs<'_> {
         }
         print_stderr(&ended.map_or_else(
             |error| error,
-            |noted| {
+            |recorded| {
                 let name = dir.display();
-                format!("stopped after {noted} recorded writes without a power cut; the files in {name} are removed")
+                format!("stopped after {recorded} recorded writes without a power cut; the files in {name} are removed")
             },
         ));
         is_ok
@@ -124,7 +124,7 @@ impl Runs<'_> {
 
     /// Writes until the stop, and then cancels the run. Returns the number of noted writes.
     fn write_until_stopped(&self, mut writer: Writer<Device>, mut link: Link) -> Result<u64, String> {
-        let mut noted = 0;
+        let mut recorded = 0;
         while !self.stop.load(Relaxed) {
             writer.submit();
             let news = if writer.in_flight() > 0 {
@@ -137,10 +137,10 @@ impl Runs<'_> {
                 Some(link.wait()?)
             };
             let Some(news) = news else { continue };
-            writer.noted(news.writes)?;
-            let was_ready = noted >= READY;
-            noted = noted.max(news.writes.count());
-            if noted >= READY && !was_ready && self.ready.fetch_add(1, Relaxed) + 1 == self.dirs.len() {
+            writer.recorded(news.writes)?;
+            let was_ready = recorded >= READY;
+            recorded = recorded.max(news.writes.count());
+            if recorded >= READY && !was_ready && self.ready.fetch_add(1, Relaxed) + 1 == self.dirs.len() {
                 print_stderr(&format!(
                     "the witness has recorded at least {READY} writes to each directory. Pull the plug at any time, \
                      and then run: {}",
@@ -151,7 +151,7 @@ impl Runs<'_> {
         if !self.is_single_run {
             link.cancel()?;
         }
-        Ok(noted)
+        Ok(recorded)
     }
 
     fn verify_command(&self) -> String {

@@ -1,7 +1,7 @@
 //! Cuts the power of simulated disks: one that keeps acknowledged writes, and others that lose them.
 
+use super::ack_log::RunRecord;
 use super::location::Location;
-use super::notes::Noted;
 use super::progress::RunId;
 use super::run_dir::{Run, RunDir};
 use super::verdict::Verdict;
@@ -28,8 +28,8 @@ fn cut(seed: u64, lies: f64) -> Verdict {
     let _claim = run_dir.claim(&disk).unwrap();
     let files = run_dir.make(&disk, &run, &mode).unwrap();
     let mut writer = Writer::new(disk.clone(), &run, files, 4);
-    let mut noted = Noted { run: run.run, ..Noted::default() };
-    while noted.writes.low < WRITES {
+    let mut recorded = RunRecord { run: run.run, ..RunRecord::default() };
+    while recorded.writes.low < WRITES {
         writer.submit();
         if writer.in_flight() > 0 {
             let one = random.random_range(0..disk.in_flight());
@@ -38,19 +38,19 @@ fn cut(seed: u64, lies: f64) -> Verdict {
         let acknowledged = writer.collect().unwrap();
         // The witness is behind, up to the limit.
         if random.random_bool(0.01) || writer.in_flight() == 0 {
-            noted.writes = acknowledged;
-            writer.noted(acknowledged).unwrap();
+            recorded.writes = acknowledged;
+            writer.recorded(acknowledged).unwrap();
         }
     }
     disk.lose_power();
-    check_blocks(&run_dir, &run_dir.run().unwrap().unwrap(), noted).unwrap()
+    check_blocks(&run_dir, &run_dir.run().unwrap().unwrap(), recorded).unwrap()
 }
 
 #[test]
 fn a_disk_that_keeps_its_word_passes_every_power_cut() {
     for seed in 0..5 {
         let verdict = cut(seed, 0.0);
-        assert!(verdict.is_good() && verdict.checked >= 1024 && verdict.noted >= WRITES, "{verdict:?}");
+        assert!(verdict.is_good() && verdict.checked >= 1024 && verdict.recorded >= WRITES, "{verdict:?}");
     }
 }
 
@@ -71,6 +71,6 @@ fn notes_without_writes_are_no_verdict() {
     let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(1), &mode, 1 << 20, Location::default()));
     let _claim = run_dir.claim(&corral_engine::disk::files::RealFiles).unwrap();
     run_dir.make(&corral_engine::disk::files::RealFiles, &run, &mode).unwrap();
-    let noted = Noted { run: run.run, ..Noted::default() };
-    assert!(check_blocks(&run_dir, &run, noted).unwrap_err().contains("has recorded no write"));
+    let recorded = RunRecord { run: run.run, ..RunRecord::default() };
+    assert!(check_blocks(&run_dir, &run, recorded).unwrap_err().contains("has recorded no write"));
 }

@@ -17,7 +17,7 @@ use super::progress::{AHEAD, Acknowledged, SPAN};
 /// What was found so far.
 #[derive(Debug)]
 pub(super) struct Check {
-    noted: Acknowledged,
+    recorded: Acknowledged,
     /// Number of blocks in the files.
     blocks: u64,
     checked: u64,
@@ -32,7 +32,7 @@ pub(super) struct Check {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Verdict {
     /// Number of writes that the witness has noted.
-    pub(super) noted: u64,
+    pub(super) recorded: u64,
     /// Number of those that must be there.
     pub(super) checked: u64,
     /// Those of which nothing is there.
@@ -47,16 +47,16 @@ pub(super) struct Verdict {
 
 impl Check {
     /// Nothing was found yet.
-    pub(super) fn new(noted: Acknowledged, blocks: u64) -> Check {
-        Check { noted, blocks, checked: 0, torn: 0, lost: Vec::new(), newest: None }
+    pub(super) fn new(recorded: Acknowledged, blocks: u64) -> Check {
+        Check { recorded, blocks, checked: 0, torn: 0, lost: Vec::new(), newest: None }
     }
 
     /// The write that must be in this block.
     fn expected(&self, block: u64) -> Option<u64> {
         // All writes that have begun are below this one.
-        let limit = self.noted.low.saturating_add(AHEAD);
+        let limit = self.recorded.low.saturating_add(AHEAD);
         let rounds = limit.checked_sub(block + 1)? / self.blocks;
-        Some(block + rounds * self.blocks).filter(|write| self.noted.has(*write))
+        Some(block + rounds * self.blocks).filter(|write| self.recorded.has(*write))
     }
 
     /// Adds what is in a block.
@@ -77,7 +77,7 @@ impl Check {
         let lost = self.lost.len() as u64;
         let is_before_newest = |write: &&u64| self.newest.is_some_and(|newest| newest.saturating_sub(SPAN) >= **write);
         Verdict {
-            noted: self.noted.count(),
+            recorded: self.recorded.count(),
             checked: self.checked,
             gone: lost - self.torn,
             torn: self.torn,
@@ -95,8 +95,8 @@ impl Verdict {
 
     /// The lines for the user, the verdict first. `mode` is how the run has written.
     pub(super) fn text(&self, mode: &str) -> String {
-        let Verdict { noted, checked, gone, torn, disordered, first } = self;
-        let part = if checked < noted { format!("; the most recent of {noted}") } else { String::new() };
+        let Verdict { recorded, checked, gone, torn, disordered, first } = self;
+        let part = if checked < recorded { format!("; the most recent of {recorded}") } else { String::new() };
         let Some(first) = first else {
             return format!(
                 "KEPT    {checked} of {checked} acknowledged writes survived ({mode}{part})\n        \
@@ -123,11 +123,11 @@ mod tests {
 
     const BLOCKS: u64 = 4096;
 
-    /// The verdict about `noted` writes if `lost` says which of them are not as they should be.
-    fn verdict(noted: u64, lost: impl Fn(u64) -> Option<Found>) -> Verdict {
-        let mut check = Check::new(Acknowledged { low: noted, above: 0 }, BLOCKS);
+    /// The verdict about `recorded` writes if `lost` says which of them are not as they should be.
+    fn verdict(recorded: u64, lost: impl Fn(u64) -> Option<Found>) -> Verdict {
+        let mut check = Check::new(Acknowledged { low: recorded, above: 0 }, BLOCKS);
         for block in 0..BLOCKS {
-            let newest = (block..noted).step_by(BLOCKS as usize).last();
+            let newest = (block..recorded).step_by(BLOCKS as usize).last();
             let found = newest.map_or(Found::Nothing, |write| lost(write).unwrap_or(Found::Write(write)));
             check.add(block, found);
         }
@@ -136,8 +136,8 @@ mod tests {
 
     #[test]
     fn writes_that_no_other_can_have_replaced_must_be_there() {
-        let checked = |noted| {
-            let verdict = verdict(noted, |_| None);
+        let checked = |recorded| {
+            let verdict = verdict(recorded, |_| None);
             assert!(verdict.is_good() && verdict.text("pwrite/dsync").starts_with("KEPT"), "{verdict:?}");
             verdict.checked
         };
@@ -175,6 +175,6 @@ mod tests {
         let mut check = Check::new(Acknowledged { low: 5, above: 0b110 }, BLOCKS);
         (0..BLOCKS).for_each(|block| check.add(block, Found::Nothing));
         let verdict = check.verdict();
-        assert_eq!((verdict.noted, verdict.checked, verdict.gone, verdict.first), (7, 7, 7, Some(0)));
+        assert_eq!((verdict.recorded, verdict.checked, verdict.gone, verdict.first), (7, 7, 7, Some(0)));
     }
 }

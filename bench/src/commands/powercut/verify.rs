@@ -8,9 +8,9 @@
 //!
 //! **Not here**: which writes must be in the blocks ([`super::verdict`]).
 
+use super::ack_log::{Record, RunRecord, Runs};
 use super::link::Link;
 use super::location::Location;
-use super::notes::{Noted, Record, Runs};
 use super::options::Source;
 use super::run_dir::{Contents, Run, RunDir};
 use super::verdict::{Check, Verdict};
@@ -34,7 +34,7 @@ pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String>
     run_dir.check_idle()?;
     let run = run_dir.run()?;
     let id = run.as_ref().map(|run| run.run);
-    let (latest, noted) = match source {
+    let (latest, recorded) = match source {
         Source::Witness(witness) => {
             (Link::find(witness, location)?.latest, id.map(|id| Link::ask(witness, id)).transpose()?)
         }
@@ -43,8 +43,8 @@ pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String>
             (runs.find(location), id.map(|id| runs.of(id)))
         }
     };
-    let outcome = match subject(&name, location, run_dir.contents(), run.zip(noted), latest)? {
-        Subject::Missing(Noted { run, writes }) => Outcome {
+    let outcome = match subject(&name, location, run_dir.contents(), run.zip(recorded), latest)? {
+        Subject::Missing(RunRecord { run, writes }) => Outcome {
             is_kept: false,
             text: format!(
                 "LOST    all {} acknowledged writes, if this is the right disk and nobody has deleted {name}\n        \
@@ -53,8 +53,8 @@ pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String>
                 writes.count()
             ),
         },
-        Subject::Present(run, noted) => {
-            let verdict = check_blocks(&run_dir, &run, noted)?;
+        Subject::Present(run, recorded) => {
+            let verdict = check_blocks(&run_dir, &run, recorded)?;
             if verdict.is_good() && !run.has_rebooted() {
                 return Err(format!(
                     "no verdict for {name}: all {} checked writes are readable, but this machine has not been \
@@ -82,9 +82,9 @@ pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String>
 #[derive(Debug, PartialEq, Eq)]
 enum Subject {
     /// The directory has its description.
-    Present(Run, Noted),
+    Present(Run, RunRecord),
     /// Only the witness knows it.
-    Missing(Noted),
+    Missing(RunRecord),
 }
 
 /// Decides between the run that the directory `name` has, with the witness's answer about it, and the `latest` run that the
@@ -93,63 +93,63 @@ fn subject(
     name: &str,
     location: Location,
     contents: Contents,
-    on_disk: Option<(Run, Noted)>,
+    on_disk: Option<(Run, RunRecord)>,
     latest: Option<Record>,
 ) -> Result<Subject, String> {
-    if let Some((run, noted)) = on_disk {
-        if noted.run != run.run {
+    if let Some((run, recorded)) = on_disk {
+        if recorded.run != run.run {
             return Err(format!(
                 "the witness has notes of run {}, but {name} contains run {}; specify the directory and the witness \
                  of the same run",
-                noted.run, run.run
+                recorded.run, run.run
             ));
         }
         // A disk that was mounted elsewhere during its run has nothing to do with the other runs of this location.
         let has_moved = run.dir_hash.is_some_and(|hash| hash != location.dir);
         let supersedes = |latest: &Record| {
-            let is_this_run = latest.noted.run == run.run;
+            let is_this_run = latest.recorded.run == run.run;
             // A later run that was cancelled has not met a power cut, so it says nothing about this one.
             let ends_this_run = if latest.is_cancelled { is_this_run } else { !is_this_run };
             latest.location.is_known() && !has_moved && ends_this_run
         };
-        let Some(later) = latest.filter(supersedes) else { return Ok(Subject::Present(run, noted)) };
+        let Some(later) = latest.filter(supersedes) else { return Ok(Subject::Present(run, recorded)) };
         // A run begins only after the verdict for the one before it on the same disk.
         if contents == Contents::Unchecked && !later.is_cancelled {
             return Err(format!(
                 "{name} contains run {}, but the latest run at this path is {}. If that run used this disk, the disk \
                  has lost it; if it used another one, mount this disk at another path to verify it",
-                run.run, later.noted.run
+                run.run, later.recorded.run
             ));
         }
     }
     // A run without a location may belong to any directory, so only its files can show that it was here.
     let may_be_here = |latest: &Record| latest.location.is_known() || contents != Contents::Nothing;
-    let Some(Record { noted, location: then, is_cancelled }) = latest.filter(may_be_here) else {
+    let Some(Record { recorded, location: then, is_cancelled }) = latest.filter(may_be_here) else {
         return Err(format!(
             "neither {name} nor the witness has a run for this host and path: specify the directory of the run, and \
              mount its disk where it was"
         ));
     };
     if is_cancelled {
-        Err(format!("run {} in {name} was stopped without a power cut; start a new one", noted.run))
+        Err(format!("run {} in {name} was stopped without a power cut; start a new one", recorded.run))
     } else if then.is_known() && then.mount != location.mount {
-        Err(format!("{name} is not below the same mount point as during run {}; mount its disk", noted.run))
-    } else if noted.writes.count() == 0 {
-        Err(no_writes(noted))
+        Err(format!("{name} is not below the same mount point as during run {}; mount its disk", recorded.run))
+    } else if recorded.writes.count() == 0 {
+        Err(no_writes(recorded))
     } else {
-        Ok(Subject::Missing(noted))
+        Ok(Subject::Missing(recorded))
     }
 }
 
 /// Compares the blocks of a run with its notes.
-pub(super) fn check_blocks(run_dir: &RunDir, run: &Run, noted: Noted) -> Result<Verdict, String> {
-    let mut check = Check::new(noted.writes, run.blocks);
+pub(super) fn check_blocks(run_dir: &RunDir, run: &Run, recorded: RunRecord) -> Result<Verdict, String> {
+    let mut check = Check::new(recorded.writes, run.blocks);
     run_dir.read_blocks(run, |block, found| check.add(block, found))?;
-    Some(check.verdict()).filter(|verdict| verdict.checked > 0).ok_or_else(|| no_writes(noted))
+    Some(check.verdict()).filter(|verdict| verdict.checked > 0).ok_or_else(|| no_writes(recorded))
 }
 
-fn no_writes(noted: Noted) -> String {
-    format!("the witness has recorded no write of run {}; start again, and cut the power later", noted.run)
+fn no_writes(recorded: RunRecord) -> String {
+    format!("the witness has recorded no write of run {}; start again, and cut the power later", recorded.run)
 }
 
 #[cfg(test)]
@@ -160,12 +160,12 @@ mod tests {
 
     const HERE: Location = Location { dir: 1, mount: 2 };
 
-    fn noted(run: u64) -> Noted {
-        Noted { run: RunId(run), writes: Acknowledged { low: 900, above: 0 } }
+    fn recorded(run: u64) -> RunRecord {
+        RunRecord { run: RunId(run), writes: Acknowledged { low: 900, above: 0 } }
     }
 
     fn record(run: u64) -> Record {
-        Record { noted: noted(run), location: HERE, is_cancelled: false }
+        Record { recorded: recorded(run), location: HERE, is_cancelled: false }
     }
 
     fn run(run: u64, location: Location) -> Run {
@@ -176,16 +176,16 @@ mod tests {
     #[test]
     fn a_disk_that_has_no_run_or_an_earlier_one_has_lost_the_latest() {
         let of = |on_disk: Option<Run>, latest| {
-            subject("d", HERE, Contents::Checked, on_disk.map(|run| (run, noted(1))), Some(latest))
+            subject("d", HERE, Contents::Checked, on_disk.map(|run| (run, recorded(1))), Some(latest))
         };
-        assert_eq!(of(Some(run(1, HERE)), record(1)), Ok(Subject::Present(run(1, HERE), noted(1))));
-        assert_eq!(of(None, record(2)), Ok(Subject::Missing(noted(2))));
-        assert_eq!(of(None, Record { location: Location::default(), ..record(2) }), Ok(Subject::Missing(noted(2))));
-        assert_eq!(of(Some(run(1, HERE)), record(2)), Ok(Subject::Missing(noted(2))));
+        assert_eq!(of(Some(run(1, HERE)), record(1)), Ok(Subject::Present(run(1, HERE), recorded(1))));
+        assert_eq!(of(None, record(2)), Ok(Subject::Missing(recorded(2))));
+        assert_eq!(of(None, Record { location: Location::default(), ..record(2) }), Ok(Subject::Missing(recorded(2))));
+        assert_eq!(of(Some(run(1, HERE)), record(2)), Ok(Subject::Missing(recorded(2))));
         let cancelled = Record { is_cancelled: true, ..record(2) };
-        assert_eq!(of(Some(run(1, HERE)), cancelled), Ok(Subject::Present(run(1, HERE), noted(1))));
+        assert_eq!(of(Some(run(1, HERE)), cancelled), Ok(Subject::Present(run(1, HERE), recorded(1))));
         let moved = run(1, Location { dir: 5, mount: 6 });
-        assert_eq!(of(Some(moved.clone()), record(2)), Ok(Subject::Present(moved, noted(1))));
+        assert_eq!(of(Some(moved.clone()), record(2)), Ok(Subject::Present(moved, recorded(1))));
     }
 
     #[test]
@@ -193,11 +193,11 @@ mod tests {
         for (on_disk, latest, words) in [
             (None, None, "specify the directory of the run"),
             (None, Some(Record { location: Location::default(), ..record(1) }), "specify the directory of the run"),
-            (Some((run(1, HERE), noted(1))), Some(record(2)), "mount this disk at another path"),
+            (Some((run(1, HERE), recorded(1))), Some(record(2)), "mount this disk at another path"),
             (None, Some(Record { is_cancelled: true, ..record(1) }), "was stopped without a power cut"),
             (None, Some(Record { location: Location { mount: 9, ..HERE }, ..record(1) }), "mount its disk"),
-            (None, Some(Record { noted: Noted::default(), ..record(1) }), "has recorded no write"),
-            (Some((run(1, HERE), noted(2))), Some(record(2)), "has notes of run 0000000000000002"),
+            (None, Some(Record { recorded: RunRecord::default(), ..record(1) }), "has recorded no write"),
+            (Some((run(1, HERE), recorded(2))), Some(record(2)), "has notes of run 0000000000000002"),
         ] {
             let contents = if on_disk.is_some() { Contents::Unchecked } else { Contents::Nothing };
             let error = subject("d", HERE, contents, on_disk, latest).unwrap_err();

@@ -10,7 +10,7 @@
 //!
 //! A message says everything that the ones before it have said. So only the newest one counts, however many have come.
 //!
-//! A *single-run witness*, of a release that knows only the first four kinds, answers `Find` with `Noted` for its only run.
+//! A *single-run witness*, of a release that knows only the first four kinds, answers `Find` with `RunRecord` for its only run.
 //!
 //! **Invariants**: a reader keeps no more than a few KiB. Bytes from outside lead to an error at most.
 //!
@@ -35,7 +35,7 @@ pub(super) enum Kind {
     /// To the witness: what is noted of this run? If it is unknown, the answer is about the latest run.
     Ask = 3,
     /// From the witness: these writes are noted.
-    Noted = 4,
+    RunRecord = 4,
     /// To the witness: which is the latest run at this location?
     Find = 5,
     /// From the witness: this run, at this location. Run 0 stands for none.
@@ -47,8 +47,16 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Kind; 8] =
-        [Kind::Begin, Kind::Written, Kind::Ask, Kind::Noted, Kind::Find, Kind::Found, Kind::Cancel, Kind::Cancelled];
+    const ALL: [Kind; 8] = [
+        Kind::Begin,
+        Kind::Written,
+        Kind::Ask,
+        Kind::RunRecord,
+        Kind::Find,
+        Kind::Found,
+        Kind::Cancel,
+        Kind::Cancelled,
+    ];
 }
 
 /// A message.
@@ -155,7 +163,7 @@ mod tests {
 
     #[test]
     fn the_newest_message_counts_however_the_bytes_arrive() {
-        let all = [Kind::Begin, Kind::Written, Kind::Ask, Kind::Noted].map(|kind| message(kind, kind as u64));
+        let all = [Kind::Begin, Kind::Written, Kind::Ask, Kind::RunRecord].map(|kind| message(kind, kind as u64));
         let bytes: Vec<u8> = all.iter().flat_map(|message| message.encode()).collect();
         for piece in [1, 39, 40, 41, 100, 160] {
             let (mut from, mut incoming, mut last) = (Pieces(&bytes, piece), Incoming::default(), None);

@@ -6,11 +6,11 @@
 //! **Invariants**: a write is confirmed to the writer only after the file is synced. Invalid input at most closes the sender's
 //! connection.
 //!
-//! **Not here**: the file ([`super::notes`]), the other side ([`super::link`]).
+//! **Not here**: the file ([`super::ack_log`]), the other side ([`super::link`]).
 
 #![expect(clippy::disallowed_methods, reason = "each connection has a thread")]
 
-use super::notes::{Noted, Notes};
+use super::ack_log::{AckLog, RunRecord};
 use super::progress::{Acknowledged, RunId};
 use super::wire::{Incoming, Kind, Message};
 use crate::cli::output::{print, print_stderr};
@@ -36,7 +36,7 @@ const SILENCE: Duration = Duration::from_secs(20);
 /// One line: the address or the file cannot be used.
 pub(super) fn serve(address: &str, path: &Path) -> Result<(), String> {
     let failed = |error| format!("cannot listen on {address}: {error}");
-    let notes = Arc::new(Mutex::new(Notes::open(path)?));
+    let notes = Arc::new(Mutex::new(AckLog::open(path)?));
     let listener = TcpListener::bind(address).map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
     print(&format!("the witness listens on {address}\n"))?;
@@ -50,7 +50,7 @@ pub(super) fn serve(address: &str, path: &Path) -> Result<(), String> {
 }
 
 /// Accepts connections until that fails. An error of the notes goes to `fatal`.
-fn accept(listener: &TcpListener, notes: &Arc<Mutex<Notes>>, fatal: &Sender<String>) -> io::Error {
+fn accept(listener: &TcpListener, notes: &Arc<Mutex<AckLog>>, fatal: &Sender<String>) -> io::Error {
     loop {
         let (stream, peer) = match listener.accept() {
             Ok(connection) => connection,
@@ -76,7 +76,7 @@ fn accept(listener: &TcpListener, notes: &Arc<Mutex<Notes>>, fatal: &Sender<Stri
 ///
 /// # Errors
 /// One line: nothing can be noted any more.
-fn attend(mut stream: TcpStream, notes: &Mutex<Notes>) -> Result<String, String> {
+fn attend(mut stream: TcpStream, notes: &Mutex<AckLog>) -> Result<String, String> {
     let ready = stream
         .set_nodelay(true)
         .and_then(|()| stream.set_write_timeout(Some(HELLO)))
@@ -87,16 +87,16 @@ fn attend(mut stream: TcpStream, notes: &Mutex<Notes>) -> Result<String, String>
         Ok(None) => return Ok("the connection ended without a message".to_owned()),
         Err(error) => {
             // The other side may have another version. It finds this one in the answer.
-            let _ = send(&mut stream, noted_message(Noted::default()));
+            let _ = send(&mut stream, record_message(RunRecord::default()));
             return Ok(why(&error));
         }
     };
     let answer = match first.kind {
-        Kind::Ask => noted_message(notes.lock().runs().of(first.run)),
+        Kind::Ask => record_message(notes.lock().runs().of(first.run)),
         Kind::Find => {
             let record = notes.lock().runs().find(first.location()).unwrap_or_default();
             let kind = if record.is_cancelled { Kind::Cancelled } else { Kind::Found };
-            Message::with_location(kind, record.noted.run, record.location)
+            Message::with_location(kind, record.recorded.run, record.location)
         }
         Kind::Begin => {
             let begun = notes.lock().begin(first.run, first.location())?;
@@ -118,11 +118,11 @@ fn record_run(
     mut stream: TcpStream,
     mut incoming: Incoming,
     run: RunId,
-    notes: &Mutex<Notes>,
+    notes: &Mutex<AckLog>,
 ) -> Result<String, String> {
     print_stderr(&format!("run {run} started"));
-    let mut noted = Noted { run, writes: Acknowledged::default() };
-    let mut sent = send(&mut stream, noted_message(noted))
+    let mut recorded = RunRecord { run, writes: Acknowledged::default() };
+    let mut sent = send(&mut stream, record_message(recorded))
         .and_then(|()| stream.set_read_timeout(Some(SILENCE)).map_err(|error| error.to_string()));
     let end = loop {
         if let Err(end) = sent {
@@ -130,11 +130,11 @@ fn record_run(
         }
         match incoming.newest(&mut stream) {
             Ok(Some(Message { kind: Kind::Written, run: same, writes }))
-                if same == run && noted.writes.is_within(writes) =>
+                if same == run && recorded.writes.is_within(writes) =>
             {
-                noted.writes = writes;
-                notes.lock().update(run, |record| record.noted = noted)?;
-                sent = send(&mut stream, noted_message(noted));
+                recorded.writes = writes;
+                notes.lock().update(run, |record| record.recorded = recorded)?;
+                sent = send(&mut stream, record_message(recorded));
             }
             Ok(Some(cancel @ Message { kind: Kind::Cancel, .. })) if cancel.run == run => {
                 notes.lock().update(run, |record| record.is_cancelled = true)?;
@@ -146,11 +146,11 @@ fn record_run(
             Err(error) => break why(&error),
         }
     };
-    Ok(format!("run {run} ended after {} writes: {end}", noted.writes.count()))
+    Ok(format!("run {run} ended after {} writes: {end}", recorded.writes.count()))
 }
 
-fn noted_message(Noted { run, writes }: Noted) -> Message {
-    Message { kind: Kind::Noted, run, writes }
+fn record_message(RunRecord { run, writes }: RunRecord) -> Message {
+    Message { kind: Kind::RunRecord, run, writes }
 }
 
 fn send(stream: &mut TcpStream, message: Message) -> Result<(), String> {

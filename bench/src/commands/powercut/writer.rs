@@ -23,7 +23,7 @@ pub(super) struct Writer<D> {
     in_flight: usize,
     next: u64,
     acknowledged: Acknowledged,
-    noted: Acknowledged,
+    recorded: Acknowledged,
     pool: Pool,
     done: Vec<Completion>,
 }
@@ -31,15 +31,15 @@ pub(super) struct Writer<D> {
 impl<D: Disk> Writer<D> {
     /// For a run with new files.
     pub(super) fn new(disk: D, run: &Run, files: Vec<Arc<File>>, depth: usize) -> Writer<D> {
-        let (acknowledged, noted) = Default::default();
+        let (acknowledged, recorded) = Default::default();
         let (pool, done) = (Pool::new(BLOCK), Vec::new());
-        Writer { disk, run: run.clone(), files, depth, in_flight: 0, next: 0, acknowledged, noted, pool, done }
+        Writer { disk, run: run.clone(), files, depth, in_flight: 0, next: 0, acknowledged, recorded, pool, done }
     }
 
     /// Begins as many writes as are allowed now. A disk that has finished one at once gets no further ones, because its
     /// acknowledgement must not wait for them.
     pub(super) fn submit(&mut self) {
-        let limit = (self.acknowledged.low + SPAN).min(self.noted.low + AHEAD);
+        let limit = (self.acknowledged.low + SPAN).min(self.recorded.low + AHEAD);
         while self.in_flight < self.depth && self.next < limit && !self.disk.has_completions() {
             let mut block = self.pool.take(BLOCK);
             blocks::fill(block.as_mut_slice(), self.run.run, self.next);
@@ -74,11 +74,11 @@ impl<D: Disk> Writer<D> {
     ///
     /// # Errors
     /// One line: the disk has not acknowledged all of them.
-    pub(super) fn noted(&mut self, writes: Acknowledged) -> Result<(), String> {
+    pub(super) fn recorded(&mut self, writes: Acknowledged) -> Result<(), String> {
         if !writes.is_within(self.acknowledged) {
             return Err("the witness has recorded writes that were never made; restart it".to_owned());
         }
-        self.noted = writes;
+        self.recorded = writes;
         Ok(())
     }
 }

@@ -132,9 +132,9 @@ impl Clients {
     /// When the thread runs next; `u64::MAX` if it waits for nothing.
     pub(super) fn next(&self) -> u64 {
         let next = |client: &Client| {
-            let has_room = client.is_ready && client.in_flight.len() < self.outstanding;
+            let has_capacity = client.is_ready && client.in_flight.len() < self.outstanding;
             let due = client.plan.as_ref().and_then(|plan| plan.due(u64::MAX));
-            client.replies.next().min(due.filter(|_| has_room).unwrap_or(u64::MAX))
+            client.replies.next().min(due.filter(|_| has_capacity).unwrap_or(u64::MAX))
         };
         self.costs.awake(self.clock.now(), self.clients.iter().map(next).min().unwrap_or(u64::MAX))
     }

@@ -53,10 +53,10 @@ impl Device {
     pub(super) fn fill(&mut self, at: u64, bytes: u64) {
         self.advance(at);
         self.zeros += bytes;
-        self.go_on_filling();
+        self.continue_filling();
     }
 
-    fn go_on_filling(&mut self) {
+    fn continue_filling(&mut self) {
         if self.zeros > 0 && !self.flight.iter().any(|write| write.is_zeros) {
             let bytes = self.zeros.min(ZEROS_MAX);
             self.zeros -= bytes;
@@ -131,7 +131,7 @@ impl Device {
                 }
             }
             self.flight.retain(|write| !write.is_zeros || write.state.is_err());
-            self.go_on_filling();
+            self.continue_filling();
         }
         self.at = self.at.max(to);
     }

@@ -7,7 +7,7 @@
 //!
 //! **Not here**: measuring ([`crate::commands::probe`]).
 
-use super::wire::{Costs, Way};
+use super::wire::{Costs, OneWayDelay};
 use crate::commands::probe::{Link, ServiceTimes};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -74,21 +74,21 @@ impl Hosts {
 
     /// The way between a server and its clients. Votes take as long, so that an election ends in the same way however far apart
     /// the servers are.
-    pub(super) fn near(&self, server: usize) -> Way {
+    pub(super) fn near(&self, server: usize) -> OneWayDelay {
         let more = if let Between::Same(more) = self.between { more } else { 0 };
         let echo = ns(self.times(server).echo_us.p50() / 2.0);
-        Way::steady(echo.saturating_sub(2 * self.message(server)) + more)
+        OneWayDelay::steady(echo.saturating_sub(2 * self.message(server)) + more)
     }
 
     /// The way from one server to another.
-    pub(super) fn between(&self, from: usize, to: usize, random: &mut SmallRng) -> Way {
+    pub(super) fn between(&self, from: usize, to: usize, random: &mut SmallRng) -> OneWayDelay {
         let Between::Links(links, order) = &self.between else { return self.near(from) };
         // Of three hosts, the sum of two numbers says which two they are.
         let link = &links[order[from] + order[to] - 1];
         // The measured round trips include the CPU time of both hosts, and waking them up.
         let awake = |server: usize| self.times(server).wake_us.after(link.p50_us());
         let way = ns((link.p50_us() - awake(from) - awake(to)).max(0.0) / 2.0);
-        Way {
+        OneWayDelay {
             ns: way.saturating_sub(self.message(from) + self.message(to)),
             byte_ns: link.byte_us() * 1e3,
             late: Some((link.clone(), SmallRng::seed_from_u64(random.random()))),

@@ -9,7 +9,7 @@
 //! **Not here**: how long things take ([`super::wire::Costs`], [`super::device`]); when a server runs ([`super::world`]).
 
 use super::device::Device;
-use super::wire::{Clock, Costs, Lane, Pipe, Way};
+use super::wire::{Clock, Costs, Lane, OneWayDelay, Pipe};
 use corral_engine::disk::files::Files;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
@@ -30,7 +30,7 @@ use corral_server::clients::worker::{Worker, WorkerOptions};
 use corral_server::config::{self, Config, Defaults};
 use corral_server::machine::{
     CoreEnvironment, CoreExchange, Job, JobEvent, Jobs, Machine, Member, MemberOptions, PeerEvent, ScrubOptions,
-    StreamPiece, TransferRequest, TurnEvent,
+    StreamChunk, TransferRequest, TurnEvent,
 };
 use corral_server::process::replica_options;
 use corral_server::replica::{Now, Replica, ReplicaOptions};
@@ -173,7 +173,7 @@ impl Server {
     }
 
     /// Accepts a client that is this far away. Returns the lanes for its requests and replies.
-    pub(super) fn accept(&mut self, way: &Way) -> (Lane, Lane) {
+    pub(super) fn accept(&mut self, way: &OneWayDelay) -> (Lane, Lane) {
         let slot = self.machine.clients.worker.open(REMOTE.ip()).slot;
         let (requests, replies) = (Lane::new(way.clone()), Lane::new(way.clone()));
         assert_eq!(slot as usize, self.outside.replies.len(), "connections are never closed");
@@ -366,12 +366,12 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
         Ok(())
     }
 
-    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, _: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
         let TransferRequest::Tree(_, zxid) = what else { unreachable!("no learner falls behind") };
         let (tree, mut bytes) = (self.exchange.tree.read(), Vec::new());
         let mut encoder = SnapshotEncoder::new(&tree, zxid, &mut bytes);
         while encoder.step(&tree, usize::MAX, FRAME_MAX, &mut bytes) {}
-        let sent = pieces.try_send(StreamPiece::Bytes(bytes.into())).and_then(|()| pieces.try_send(StreamPiece::End));
+        let sent = pieces.try_send(StreamChunk::Bytes(bytes.into())).and_then(|()| pieces.try_send(StreamChunk::End));
         sent.map_err(|error| error.to_string())
     }
 

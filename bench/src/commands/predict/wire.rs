@@ -76,7 +76,7 @@ impl Host for Clock {
 
 /// How long bytes are under way in one direction: from the end of sending to the moment when the receiver has woken up.
 #[derive(Clone, Debug)]
-pub(super) struct Way {
+pub(super) struct OneWayDelay {
     /// The usual time in ns.
     pub ns: u64,
     /// How much longer each byte takes. The bytes of a connection follow one another.
@@ -85,10 +85,10 @@ pub(super) struct Way {
     pub late: Option<(Rc<Link>, SmallRng)>,
 }
 
-impl Way {
+impl OneWayDelay {
     /// A way that always takes so many ns.
-    pub(super) fn steady(ns: u64) -> Way {
-        Way { ns, byte_ns: 0.0, late: None }
+    pub(super) fn steady(ns: u64) -> OneWayDelay {
+        OneWayDelay { ns, byte_ns: 0.0, late: None }
     }
 
     /// What a slow round trip takes longer. It loses that time in one of its two directions.
@@ -105,7 +105,7 @@ type Pieces = VecDeque<(u64, Vec<u8>)>;
 /// The bytes under way in one direction.
 #[derive(Debug)]
 struct Traffic {
-    way: Way,
+    way: OneWayDelay,
     pieces: Pieces,
     /// When the last byte has left the sender, and when it arrives.
     left: u64,
@@ -117,7 +117,7 @@ struct Traffic {
 pub(super) struct Lane(Rc<RefCell<Traffic>>);
 
 impl Lane {
-    pub(super) fn new(way: Way) -> Lane {
+    pub(super) fn new(way: OneWayDelay) -> Lane {
         Lane(Rc::new(RefCell::new(Traffic { way, pieces: Pieces::new(), left: 0, arrives: 0 })))
     }
 
@@ -167,7 +167,7 @@ pub(super) struct Pipe {
 impl Pipe {
     /// Connects two members: the one that dials, and its leader. Each has its clock, its costs, and the way to the other one.
     pub(super) fn connect(
-        [(clock, costs, there), (their_clock, their_costs, back)]: [(&Clock, Costs, Way); 2],
+        [(clock, costs, there), (their_clock, their_costs, back)]: [(&Clock, Costs, OneWayDelay); 2],
     ) -> [Pipe; 2] {
         let (there, back) = (Lane::new(there), Lane::new(back));
         let end = |clock: &Clock, costs: Costs, inbound: &Lane, outbound: &Lane| Pipe {

@@ -84,13 +84,13 @@ mod tests {
 
     #[test]
     fn messages_come_back() {
-        let go_on = AtomicBool::new(false);
-        let sample = measure(Duration::from_millis(20), None, &go_on).unwrap();
+        let should_continue = AtomicBool::new(false);
+        let sample = measure(Duration::from_millis(20), None, &should_continue).unwrap();
         assert!(!sample.latencies.is_empty() && sample.latencies.min() > 0 && sample.seconds >= 0.02, "{sample:?}");
         // The round trips follow each other without a gap, so their latencies add up to the measured time.
         let sum_s = sample.latencies.mean() * sample.latencies.len() as f64 / 1e9;
         assert!((sum_s / sample.seconds - 1.0).abs() < 0.002, "{sample:?}");
-        let slept = measure(Duration::from_millis(20), Some(Duration::from_millis(1)), &go_on).unwrap();
+        let slept = measure(Duration::from_millis(20), Some(Duration::from_millis(1)), &should_continue).unwrap();
         assert!((1..=20).contains(&slept.latencies.len()), "one in each ms, and the pause does not count: {slept:?}");
     }
 }

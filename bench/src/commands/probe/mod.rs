@@ -16,8 +16,8 @@
 //!
 //! **Not here**: a server, and so batches and queues. One commit here is one write.
 
-pub(crate) mod checkup;
 mod commits;
+pub(crate) mod diagnostics;
 mod distribution;
 mod echo;
 mod engine;

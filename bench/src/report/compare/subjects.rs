@@ -117,7 +117,7 @@ fn figures(file: &Saved) -> Vec<Figure> {
     }
 }
 
-/// The load and the scene, such as `1x1, 1000 nodes`.
+/// The load and the scenario, such as `1x1, 1000 nodes`.
 fn title(table: &Table) -> String {
     let nodes = (table.nodes > 0).then(|| format!("{} nodes", table.nodes));
     let noise = Some(&table.noise).filter(|noise| !matches!(noise.as_str(), "" | "none"));

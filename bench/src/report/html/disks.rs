@@ -355,8 +355,8 @@ fn settings(model: &DisksModel<'_>) -> Option<Section> {
 /// different latencies, so only one of the two is there: that of the first load.
 fn throughput(comparisons: &[Comparison<'_>]) -> Option<Section> {
     let main = comparisons.first()?;
-    let scene = |it: &Comparison<'_>| (it.table.nodes, it.table.noise.clone(), it.table.closed().is_some());
-    let same_scene = || comparisons.iter().filter(|it| scene(it) == scene(main));
+    let scenario = |it: &Comparison<'_>| (it.table.nodes, it.table.noise.clone(), it.table.closed().is_some());
+    let same_scene = || comparisons.iter().filter(|it| scenario(it) == scenario(main));
     let curve = |it: &disks::Row| {
         let point = |other: &Comparison<'_>| {
             let found = other.table.rows.iter().find(|row| row.cell == it.cell)?;

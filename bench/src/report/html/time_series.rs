@@ -10,7 +10,7 @@ use super::numbers::{per_second, short, time};
 use super::page::Section;
 use super::table::{NONE, Table, number};
 use crate::commands::load::events::Event;
-use crate::commands::load::report::Moment;
+use crate::commands::load::report::IntervalSample;
 use crate::statistics::median;
 use maud::html;
 
@@ -20,16 +20,16 @@ const INTERVALS: usize = 180;
 const LONG: f64 = 600.0;
 
 /// A figure of an interval, if it has it.
-type Pick = fn(&Moment) -> Option<f64>;
+type Pick = fn(&IntervalSample) -> Option<f64>;
 
 /// Sums up neighbours until at most [`INTERVALS`] are left. The median stands for the medians, and the highest value
 /// for the percentiles above.
-fn summed_up(intervals: &[Moment]) -> Vec<Moment> {
+fn summed_up(intervals: &[IntervalSample]) -> Vec<IntervalSample> {
     let size = intervals.len().div_ceil(INTERVALS).max(1);
-    let sum_up = |part: &[Moment]| {
+    let sum_up = |part: &[IntervalSample]| {
         let highest = |pick: Pick| part.iter().filter_map(pick).reduce(f64::max);
         let medians: Vec<f64> = part.iter().filter_map(|it| it.p50_us).collect();
-        Moment {
+        IntervalSample {
             at_s: part[0].at_s,
             ops_per_s: part.iter().map(|it| it.ops_per_s).sum::<Option<f64>>().map(|sum| sum / part.len() as f64),
             mean_us: None,
@@ -43,8 +43,8 @@ fn summed_up(intervals: &[Moment]) -> Vec<Moment> {
 }
 
 /// The section of a run with at least two intervals. `about` is what happened, in sentences.
-pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events: &[Event]) -> Option<Section> {
-    let measured: Vec<Moment> =
+pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample], events: &[Event]) -> Option<Section> {
+    let measured: Vec<IntervalSample> =
         intervals.iter().filter(|it| it.at_s >= 0.0 && it.ops_per_s.is_some()).cloned().collect();
     let intervals = summed_up(&measured);
     let (first, last) = (intervals.first()?, intervals.last().filter(|_| intervals.len() > 1)?);
@@ -56,11 +56,13 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events
     let latencies: [(&str, &'static str, Pick); 3] =
         [("max", "max", |it| it.max_us), ("p99", "p99", |it| it.p99_us), ("p50", "p50", |it| it.p50_us)];
     // The lines have a gap where nothing was answered.
-    let parts: Vec<&[Moment]> = intervals.split(|it| it.max_us.is_none()).filter(|part| !part.is_empty()).collect();
+    let parts: Vec<&[IntervalSample]> =
+        intervals.split(|it| it.max_us.is_none()).filter(|part| !part.is_empty()).collect();
     // A line must not hide that some intervals had too few requests for its percentile.
     let lines = latencies.into_iter().filter_map(|(name, css_class, pick)| {
-        let points =
-            |part: &&[Moment]| part.iter().map(|it| Some((it.at_s / unit_s, pick(it)?))).collect::<Option<Vec<_>>>();
+        let points = |part: &&[IntervalSample]| {
+            part.iter().map(|it| Some((it.at_s / unit_s, pick(it)?))).collect::<Option<Vec<_>>>()
+        };
         let points = parts.iter().map(points).collect::<Option<Vec<_>>>()?;
         let last = points.len().saturating_sub(1);
         let line = move |(nth, points)| Line { name: if nth == last { name } else { "" }, css_class, points };
@@ -68,7 +70,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events
     });
     let lines: Vec<Line<'_>> = lines.flatten().collect();
     let y = Axis::log(lines.iter().flat_map(|line| &line.points).map(|(_, us)| *us));
-    let text = |it: &Moment| {
+    let text = |it: &IntervalSample| {
         let us = latencies.iter().rev().filter_map(|(name, _, pick)| Some(format!("{name} {}", time(pick(it)?))));
         let at = it.at_s / unit_s;
         (at, format!("{}: {}", moment(at), us.collect::<Vec<_>>().join(", ")))
@@ -94,7 +96,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[Moment], events
         bound: None,
         events: vec![],
     };
-    let row = |(nth, it): (usize, &Moment)| {
+    let row = |(nth, it): (usize, &IntervalSample)| {
         let next = intervals.get(nth + 1).map_or(f64::INFINITY, |next| next.at_s);
         let events = events.iter().filter(|event| it.at_s < event.at_s && event.at_s <= next);
         let name = |event: &Event| match event.server.as_str() {
@@ -133,9 +135,9 @@ mod tests {
             let us = |us: f64| Some(us).filter(|_| nth != 4);
             let ops_per_s = Some(if nth == 4 { 0.0 } else { 900.0 });
             let (p50_us, p99_us, max_us) = (us(300.0), us(900.0), us(5_000.0));
-            Moment { at_s: nth.into(), ops_per_s, mean_us: None, p50_us, p99_us, max_us, errors: 0 }
+            IntervalSample { at_s: nth.into(), ops_per_s, mean_us: None, p50_us, p99_us, max_us, errors: 0 }
         };
-        let intervals: Vec<Moment> = (0..10).map(interval).collect();
+        let intervals: Vec<IntervalSample> = (0..10).map(interval).collect();
         let chart = section("Over time", "About.".into(), &intervals, &[]).unwrap().chart.into_string();
         assert_eq!(["p50", "p99"].map(|name| chart.matches(&format!("polyline class=\"{name}\"")).count()), [2, 2]);
         assert_eq!(chart.matches(">p50</text>").count(), 1, "{chart}");
@@ -143,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_long_run_has_minutes_and_its_changes() {
-        let interval = |nth: u32| Moment {
+        let interval = |nth: u32| IntervalSample {
             at_s: f64::from(nth) * 10.0,
             ops_per_s: Some(if nth < 72 { 30_000.0 } else { 4_000.0 }),
             mean_us: None,
@@ -152,7 +154,7 @@ mod tests {
             max_us: Some(5_000.0),
             errors: 0,
         };
-        let intervals: Vec<Moment> = (0..180).map(interval).collect();
+        let intervals: Vec<IntervalSample> = (0..180).map(interval).collect();
         let event = Event { at_s: 720.0, server: String::new(), what: "7.5 times slower".into() };
         let section = section("Over time", "About.".into(), &intervals, &[event]).unwrap();
         let chart = section.chart.into_string();

@@ -8,11 +8,11 @@ use crate::commands::disks::analysis::ranking::CellReport;
 use crate::commands::disks::analysis::report::Failure;
 use crate::commands::disks::analysis::report::tests::{cell, report};
 use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Cell, Criterion, Scene, Server, once};
+use crate::commands::disks::plan::{Cell, Criterion, Scenario, Server, once};
 use crate::commands::disks::{DirReport, DisksReport, Table};
 use crate::host::storage::Storage;
 
-const SCENE: Scene = Scene { nodes: 0, noise: Noise::None };
+const SCENARIO: Scenario = Scenario { nodes: 0, noise: Noise::None };
 
 pub(crate) fn in_dir(dir: &str) -> Cell {
     Cell { log_dir: dir.into(), data_dir: dir.into(), ..cell("auto", "auto") }
@@ -38,7 +38,7 @@ fn unranked(cells: &[Cell], loads: &[(&str, &[(f64, f64)])]) -> DisksReport {
             let noises = (0..10).map(|nth| if (nth + at) % 2 == 0 { 1.0 } else { 1.04 });
             noises.for_each(|noise| all[at].add(round(&[(p50_us * noise, 1_999), (*slow_us, 1)])));
         }
-        Table::new(SCENE, load.parse().unwrap(), &Vec::from_iter(all.iter().enumerate()), &cells, &[])
+        Table::new(SCENARIO, load.parse().unwrap(), &Vec::from_iter(all.iter().enumerate()), &cells, &[])
     };
     DisksReport {
         tables: loads.iter().map(table).collect(),
@@ -99,7 +99,7 @@ fn the_steadier_disk_is_recommended_with_both_numbers() {
 #[test]
 fn a_failed_disk_loses_only_by_its_results() {
     let with = |cell| DisksReport {
-        failures: vec![Failure::new(cell, SCENE, "killed".into())],
+        failures: vec![Failure::new(cell, SCENARIO, "killed".into())],
         ..two_disks([(100.0, 200.0), (900.0, 999.0)])
     };
     assert_concludes(with(0), None, "There is no recommendation, because /a was not measured completely (killed)");

@@ -1,4 +1,4 @@
-//! The full report of a comparison as text: the directories, one table for each scene and load, and the winners.
+//! The full report of a comparison as text: the directories, one table for each scenario and load, and the winners.
 //!
 //! **Not here**: what the report says ([`crate::report::model`]); the default output ([`super::summary`]).
 

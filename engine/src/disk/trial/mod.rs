@@ -26,7 +26,7 @@ use super::LogIo;
 use super::block::BlockDevice;
 use super::files::Files;
 use super::filesystem::FileSystem;
-use super::note::Note;
+use super::metadata_file::MetadataFile;
 use crate::error::StorageError;
 use std::fmt::Write as _;
 use std::io;
@@ -58,7 +58,7 @@ impl Trial {
 
     /// The trial that is kept in `home`, if `dir` is still on the same device.
     pub fn kept(home: &Path, dir: &Path) -> Option<Trial> {
-        let note = Note::read(home, FILE).ok()??;
+        let note = MetadataFile::read(home, FILE).ok()??;
         let text = |name: &str| note.required(name, |text| Some(text.to_owned())).ok();
         let times = |mode| text(&name(mode))?.split(',').map(|us| us.parse().ok()).collect::<Option<Vec<u32>>>();
         let [one, other, last] = MODES.map(times);
@@ -81,7 +81,7 @@ impl Trial {
             let times: Vec<String> = times.iter().map(u32::to_string).collect();
             let _ = writeln!(lines, "{}={}", name(mode), times.join(","));
         }
-        Note::write(files, home, FILE, &lines)
+        MetadataFile::write(files, home, FILE, &lines)
     }
 
     /// The mode for the log: the first of [`MODES`], unless another one is clearly faster. `io` allows only the modes that write
@@ -144,7 +144,7 @@ mod tests {
         }
         for (what, other) in [("version=1", "version=2"), ("=4000,", "=x,"), ("pwrite/fdatasync", "pwrite/dsync")] {
             let lines = String::from_utf8(good.clone()).unwrap().replace(what, other);
-            Note::write(&RealFiles, dir, FILE, &lines[..lines.find("crc32c=").unwrap()]).unwrap();
+            MetadataFile::write(&RealFiles, dir, FILE, &lines[..lines.find("crc32c=").unwrap()]).unwrap();
             assert_eq!(Trial::kept(dir, dir), None, "{other}");
         }
     }

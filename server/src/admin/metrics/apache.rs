@@ -3,22 +3,22 @@
 //!
 //! **Invariant**: each one is measured. A name without a meaning here is missing, so that nobody relies on it.
 
-use super::{Metric, Moments, Value, counter, gauge, percentiles, summary};
-use crate::admin::report::{ReplicaReport, ServerFacts, ServerReport};
+use super::{Aggregate, Metric, Value, counter, gauge, percentiles, summary};
+use crate::admin::report::{ReplicaReport, ServerInfo, ServerReport};
 use crate::stages::distribution::Distribution;
 use crate::stages::{Stage, Stages};
 use corral_proto::EventType;
 use corral_proto::peer::PeerState;
 
 /// The metrics of every server.
-pub(super) fn all(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
-    let (figures, counters) = (report.figures(), &replica.counters);
-    let notified = |kind| Moments::numbers(&figures.notified_of(kind));
+pub(super) fn all(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
+    let (stats, counters) = (report.stats(), &replica.counters);
+    let notified = |kind| Aggregate::numbers(&stats.notified_of(kind));
     vec![
         counter(
             "unrecoverable_error_count",
             "Unclean shutdowns of this server (failures, crashes, kills). Persists across restarts.",
-            facts.unclean_ends,
+            info.unclean_ends,
         ),
         gauge("ensemble_sessions", "Sessions of the whole ensemble.", replica.all_sessions),
         gauge("local_sessions", "Local sessions, which this server created without a quorum.", replica.local_sessions),
@@ -28,11 +28,11 @@ pub(super) fn all(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaR
             "Connections closed because this server was not serving.",
             counters.sent_away,
         ),
-        counter("request_throttle_wait_count", "Times the request limit was reached.", figures.waits),
-        counter("stale_requests", "Requests in progress of disconnected clients.", figures.abandoned),
-        counter("stale_requests_dropped", "Queued requests dropped after a client disconnect.", figures.dropped),
-        counter("stale_replies", "Replies to disconnected clients.", figures.late_replies),
-        percentiles("read_final_proc_time_ms", "The same as readlatency.", Moments::times(&figures.reads)),
+        counter("request_throttle_wait_count", "Times the request limit was reached.", stats.waits),
+        counter("stale_requests", "Requests in progress of disconnected clients.", stats.abandoned),
+        counter("stale_requests_dropped", "Queued requests dropped after a client disconnect.", stats.dropped),
+        counter("stale_replies", "Replies to disconnected clients.", stats.late_replies),
+        percentiles("read_final_proc_time_ms", "The same as readlatency.", Aggregate::times(&stats.reads)),
         summary("node_created_watch_count", "Watches fired by a node creation.", notified(EventType::NodeCreated)),
         summary("node_deleted_watch_count", "Watches fired by a node deletion.", notified(EventType::NodeDeleted)),
         summary("node_changed_watch_count", "Watches fired by a data change.", notified(EventType::NodeDataChanged)),
@@ -44,80 +44,80 @@ pub(super) fn all(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaR
         summary(
             "startup_snap_load_time",
             "Time to read the snapshot at startup, in ms.",
-            Moments::one(facts.snapshot_read_ms as f64),
+            Aggregate::one(info.snapshot_read_ms as f64),
         ),
         summary(
             "startup_txns_load_time",
             "Time to replay the log at startup, in ms.",
-            Moments::one(facts.restored_ms.saturating_sub(facts.snapshot_read_ms) as f64),
+            Aggregate::one(info.restored_ms.saturating_sub(info.snapshot_read_ms) as f64),
         ),
         percentiles(
             "propagation_latency",
             "Time from the creation of a transaction until this server has applied it, in ms.",
-            Moments::times(&counters.times.applied),
+            Aggregate::times(&counters.times.applied),
         ),
         counter("sync_processor_request_queued", "Transactions handed to the log.", counters.logged),
         summary(
             "sync_processor_queue_size",
             "Transactions queued when a log write began. The write includes all of them.",
-            Moments::of(&replica.histograms.batch_records, 1.0),
+            Aggregate::of(&replica.histograms.batch_records, 1.0),
         ),
         percentiles(
             "sync_processor_queue_time_ms",
             "Time that the first local write of a batch waited for the log write to begin, in ms.",
-            Moments::times(&replica.waited),
+            Aggregate::times(&replica.waited),
         ),
-        percentiles("sync_processor_queue_flush_time_ms", "The same as fsynctime.", Moments::of(&replica.syncs, 1e6)),
-        summary("sync_process_time", "The same as fsynctime.", Moments::of(&replica.syncs, 1e6)),
+        percentiles("sync_processor_queue_flush_time_ms", "The same as fsynctime.", Aggregate::of(&replica.syncs, 1e6)),
+        summary("sync_process_time", "The same as fsynctime.", Aggregate::of(&replica.syncs, 1e6)),
     ]
 }
 
 /// The metrics of the members of an ensemble.
-pub(super) fn members(facts: &ServerFacts, replica: &ReplicaReport) -> Vec<Metric> {
+pub(super) fn members(info: &ServerInfo, replica: &ReplicaReport) -> Vec<Metric> {
     let (counters, times) = (&replica.counters, &replica.counters.times);
-    let me = facts.members.as_ref().and_then(|members| members.all.get(&members.me));
+    let me = info.members.as_ref().and_then(|members| members.all.get(&members.me));
     let is_observer = me.is_some_and(|me| me.is_observer);
     let synchronized = |as_observer| match as_observer == is_observer {
-        true => Moments::tally_of_times(&counters.synchronized),
-        false => Moments::default(),
+        true => Aggregate::tally_of_times(&counters.synchronized),
+        false => Aggregate::default(),
     };
     let mut all = vec![
         summary(
             "unavailable_time",
             "Duration of each period in which this server was not serving, in ms.",
-            Moments::tally_of_times(&counters.unavailable),
+            Aggregate::tally_of_times(&counters.unavailable),
         ),
         summary(
             "leader_unavailable_time",
             "Duration of each period of unavailability that ended with this server as leader, in ms.",
-            Moments::tally_of_times(&counters.unavailable_as_leader),
+            Aggregate::tally_of_times(&counters.unavailable_as_leader),
         ),
         summary("follower_sync_time", "Time to synchronize as a follower, in ms.", synchronized(false)),
         summary("observer_sync_time", "Time to synchronize as an observer, in ms.", synchronized(true)),
         percentiles(
             "proposal_latency",
             "Time from the creation of a transaction until this follower has its proposal, in ms.",
-            Moments::times(&times.proposal),
+            Aggregate::times(&times.proposal),
         ),
         percentiles(
             "proposal_ack_creation_latency",
             "Time from the creation of a transaction until it is durable on this voter, in ms.",
-            Moments::times(&times.durable),
+            Aggregate::times(&times.durable),
         ),
         percentiles(
             "quorum_ack_latency",
             "Time from the creation of a transaction until this leader knows that a quorum has it, in ms.",
-            Moments::times(&times.quorum),
+            Aggregate::times(&times.quorum),
         ),
         percentiles(
             "commit_propagation_latency",
             "Time from the creation of a transaction until this learner knows that it is committed, in ms.",
-            Moments::times(&times.commit),
+            Aggregate::times(&times.commit),
         ),
         percentiles(
             "server_write_committed_time_ms",
             "Time from the commit of other servers' writes until they are applied, in ms.",
-            Moments::times(&times.others),
+            Aggregate::times(&times.others),
         ),
         counter("learner_proposal_received_count", "Proposals received as a follower.", times.proposals_received),
         counter("learner_commit_received_count", "Commits received as a learner.", times.commits_received),
@@ -129,7 +129,7 @@ pub(super) fn members(facts: &ServerFacts, replica: &ReplicaReport) -> Vec<Metri
         ),
     ];
     match (replica.state, replica.leader) {
-        (Some((PeerState::Leading, _)), _) => all.push(acknowledgements(facts, replica)),
+        (Some((PeerState::Leading, _)), _) => all.push(acknowledgements(info, replica)),
         (Some((PeerState::Observing, _)), Some(leader)) => {
             all.push(gauge("observer_master_id", "The server that this observer follows.", leader.0));
         }
@@ -139,12 +139,12 @@ pub(super) fn members(facts: &ServerFacts, replica: &ReplicaReport) -> Vec<Metri
 }
 
 /// Has every other voter, so that the names in `mntr` do not change while a leader leads.
-fn acknowledgements(facts: &ServerFacts, replica: &ReplicaReport) -> Metric {
-    let members = facts.members.iter().flat_map(|members| members.all.iter().filter(move |(id, _)| **id != members.me));
+fn acknowledgements(info: &ServerInfo, replica: &ReplicaReport) -> Metric {
+    let members = info.members.iter().flat_map(|members| members.all.iter().filter(move |(id, _)| **id != members.me));
     let none = Distribution::default();
     let voters = members.filter(|(_, member)| !member.is_observer).map(|(id, _)| {
         let times = replica.counters.times.acknowledged.get(id);
-        (id.to_string(), Moments::times(times.unwrap_or(&none)))
+        (id.to_string(), Aggregate::times(times.unwrap_or(&none)))
     });
     Metric {
         name: "ack_latency",
@@ -155,7 +155,7 @@ fn acknowledgements(facts: &ServerFacts, replica: &ReplicaReport) -> Metric {
 
 /// The times of writes in single stages.
 pub(super) fn stages(stages: &Stages) -> Vec<Metric> {
-    let of = |stage| Moments::of(stages.of(stage), 1e6);
+    let of = |stage| Aggregate::of(stages.of(stage), 1e6);
     vec![
         percentiles("prep_processor_queue_time_ms", "Latency of the queue stage, in ms.", of(Stage::Queue)),
         summary("prep_process_time", "Latency of the sequence stage, in ms.", of(Stage::Sequence)),

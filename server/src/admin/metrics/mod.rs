@@ -12,7 +12,7 @@
 mod apache;
 
 use super::environment::process;
-use super::report::{ReplicaReport, ServerFacts, ServerReport, TlsReport, VERSION};
+use super::report::{ReplicaReport, ServerInfo, ServerReport, TlsReport, VERSION};
 use crate::stages::Stage;
 use crate::stages::distribution::{Distribution, Tally};
 use corral_engine::histogram::Histogram;
@@ -37,11 +37,11 @@ pub(super) enum Value {
     /// A number that only grows.
     Counter(String),
     /// Times in ms, or numbers.
-    Summary(Moments),
+    Summary(Aggregate),
     /// The same. `mntr` also has the percentiles.
-    Percentiles(Moments),
+    Percentiles(Aggregate),
     /// The same for each value of the label `key`.
-    PercentilesOf(Vec<(String, Moments)>),
+    PercentilesOf(Vec<(String, Aggregate)>),
     Histogram(Unit, Histogram),
     /// The time of writes in a stage. Prometheus gets the stages as one metric.
     Stage(Stage, Histogram),
@@ -72,7 +72,7 @@ impl Unit {
 
 /// Number, sum and extremes of some values.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Moments {
+pub(super) struct Aggregate {
     pub(super) count: u64,
     pub(super) sum: f64,
     pub(super) min: f64,
@@ -90,34 +90,34 @@ pub(super) const QUANTILES: [(f64, Option<&str>, Option<&str>); 5] = [
     (0.999, Some("p999"), None),
 ];
 
-impl Moments {
+impl Aggregate {
     /// From a histogram whose values are divided by `unit`.
-    fn of(histogram: &Histogram, unit: f64) -> Moments {
+    fn of(histogram: &Histogram, unit: f64) -> Aggregate {
         let (all, at) = (histogram.summary(), |quantile| histogram.quantile(quantile) as f64 / unit);
         let quantiles = Some(QUANTILES.map(|(quantile, ..)| at(quantile)));
-        Moments { count: all.count, sum: all.sum / unit, min: at(0.0), max: all.max as f64 / unit, quantiles }
+        Aggregate { count: all.count, sum: all.sum / unit, min: at(0.0), max: all.max as f64 / unit, quantiles }
     }
 
     /// From a single value.
-    fn one(value: f64) -> Moments {
-        Moments { count: 1, sum: value, min: value, max: value, quantiles: None }
+    fn one(value: f64) -> Aggregate {
+        Aggregate { count: 1, sum: value, min: value, max: value, quantiles: None }
     }
 
     /// From times in µs.
-    fn times(times: &Distribution) -> Moments {
+    fn times(times: &Distribution) -> Aggregate {
         let quantiles = Some(QUANTILES.map(|(quantile, ..)| times.quantile(quantile) as f64 / 1e3));
-        Moments { quantiles, ..Moments::tally_of_times(&times.all()) }
+        Aggregate { quantiles, ..Aggregate::tally_of_times(&times.all()) }
     }
 
     /// From times in µs.
-    fn tally_of_times(times: &Tally) -> Moments {
-        let Moments { count, sum, min, max, .. } = Moments::numbers(times);
-        Moments { count, sum: sum / 1e3, min: min / 1e3, max: max / 1e3, quantiles: None }
+    fn tally_of_times(times: &Tally) -> Aggregate {
+        let Aggregate { count, sum, min, max, .. } = Aggregate::numbers(times);
+        Aggregate { count, sum: sum / 1e3, min: min / 1e3, max: max / 1e3, quantiles: None }
     }
 
-    fn numbers(all: &Tally) -> Moments {
+    fn numbers(all: &Tally) -> Aggregate {
         let [sum, min, max] = [all.sum, all.min, all.max].map(|number| number as f64);
-        Moments { count: all.count, sum, min, max, quantiles: None }
+        Aggregate { count: all.count, sum, min, max, quantiles: None }
     }
 }
 
@@ -129,11 +129,11 @@ fn counter(name: &'static str, help: &'static str, value: impl Display) -> Metri
     Metric { name, help, value: Value::Counter(value.to_string()) }
 }
 
-fn summary(name: &'static str, help: &'static str, value: Moments) -> Metric {
+fn summary(name: &'static str, help: &'static str, value: Aggregate) -> Metric {
     Metric { name, help, value: Value::Summary(value) }
 }
 
-fn percentiles(name: &'static str, help: &'static str, value: Moments) -> Metric {
+fn percentiles(name: &'static str, help: &'static str, value: Aggregate) -> Metric {
     Metric { name, help, value: Value::Percentiles(value) }
 }
 
@@ -142,7 +142,7 @@ fn histogram(name: &'static str, help: &'static str, unit: Unit, histogram: &His
 }
 
 /// All metrics.
-pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric> {
+pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
     let replica = report.replica();
     let text = |name, help, value: &str| Metric { name, help, value: Value::Text(value.to_owned()) };
     let mode = replica.mode().unwrap_or("none");
@@ -152,11 +152,11 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
     ];
     all.extend(clients(report, replica));
     all.extend([
-        gauge("pinned_threads", "Threads pinned to a dedicated CPU (cpu.pin).", facts.host.processors.len()),
-        gauge("busy_poll_us", "How long a core polls before it sleeps, in us.", facts.host.busy_poll.as_micros()),
-        gauge("memory_locked", "1 if memory is locked (memory.lock).", u8::from(facts.host.locks_memory)),
+        gauge("pinned_threads", "Threads pinned to a dedicated CPU (cpu.pin).", info.host.processors.len()),
+        gauge("busy_poll_us", "How long a core polls before it sleeps, in us.", info.host.busy_poll.as_micros()),
+        gauge("memory_locked", "1 if memory is locked (memory.lock).", u8::from(info.host.locks_memory)),
     ]);
-    if let Some(members) = &facts.members {
+    if let Some(members) = &info.members {
         let voters = members.all.values().filter(|member| !member.is_observer).count();
         let verb = match replica.state {
             Some((PeerState::Leading, _)) => "leading",
@@ -172,13 +172,13 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
         all.push(gauge(
             "member_list_mismatch",
             "1 if the configuration lists other members than those in force.",
-            u8::from(facts.is_member_list_stale),
+            u8::from(info.is_member_list_stale),
         ));
     }
     // As with ZooKeeper, a standalone server reports these as zero.
-    let as_member = if facts.members.is_some() { replica } else { &ReplicaReport::default() };
+    let as_member = if info.members.is_some() { replica } else { &ReplicaReport::default() };
     all.extend(ensemble(as_member, report.uptime_ms));
-    all.extend(apache::members(facts, as_member));
+    all.extend(apache::members(info, as_member));
     all.extend(tls(report.tls.as_ref(), report.wall_ms));
     all.extend(report.peer_certificate.iter().map(|certificate| {
         let help = "Days until the certificate for peer TLS and admin HTTPS expires.";
@@ -190,8 +190,8 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
             "Key and trust stores whose changed files were rejected, so that the old certificates are still in use.";
         gauge("tls_reload_rejected", help, certificates.iter().filter(|it| it.is_reload_rejected).count())
     }));
-    all.extend(storage(facts, report, replica));
-    all.extend(apache::all(facts, report, replica));
+    all.extend(storage(info, report, replica));
+    all.extend(apache::all(info, report, replica));
     let stages = report.stages();
     all.extend(apache::stages(&stages));
     all.extend(Stage::ALL.map(|stage| Metric {
@@ -204,13 +204,13 @@ pub(super) fn metrics(facts: &ServerFacts, report: &ServerReport) -> Vec<Metric>
 
 fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     let all = report.totals();
-    let (latency, process, figures) = (all.latency(), process(), report.figures());
+    let (latency, process, stats) = (all.latency(), process(), report.stats());
     vec![
         gauge("avg_latency", "Mean latency of all requests, in ms.", average_ms(latency.sum_us, latency.count)),
         gauge("max_latency", "Maximum request latency, in ms.", latency.max_us.div_ceil(1000)),
         gauge("min_latency", "Minimum request latency, in ms.", latency.min_us / 1000),
-        percentiles("readlatency", "Latency of reads, in ms.", Moments::times(&figures.reads)),
-        percentiles("updatelatency", "Latency of writes, in ms.", Moments::times(&figures.writes)),
+        percentiles("readlatency", "Latency of reads, in ms.", Aggregate::times(&stats.reads)),
+        percentiles("updatelatency", "Latency of writes, in ms.", Aggregate::times(&stats.writes)),
         counter("packets_received", "Requests received.", all.received),
         counter("packets_sent", "Replies and events sent.", all.sent),
         counter("bytes_received_count", "Bytes of requests received.", all.received_bytes),
@@ -275,8 +275,7 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
 }
 
 fn tls(report: Option<&TlsReport>, wall_ms: i64) -> Vec<Metric> {
-    let (in_progress, failed, aborted) =
-        report.map(|it| (it.in_progress, it.failed, it.broken_off)).unwrap_or_default();
+    let (in_progress, failed, aborted) = report.map(|it| (it.in_progress, it.failed, it.aborted)).unwrap_or_default();
     let mut all = vec![
         gauge("outstanding_tls_handshake", "TLS handshakes in progress.", in_progress),
         counter("unsuccessful_handshake", "TLS handshakes that failed.", failed),
@@ -298,7 +297,7 @@ fn ensemble(replica: &ReplicaReport, uptime_ms: u64) -> Vec<Metric> {
         counter("diff_count", "Learners that this server has synchronized from its log.", replica.synchronized.0),
         counter("snap_count", "Learners that this server has synchronized by snapshot.", replica.synchronized.1),
         counter("looking_count", "Elections in which this server took part.", replica.elections.count),
-        summary("election_time", "Time to elect a leader, in ms.", Moments::of(&replica.elections.times, 1e6)),
+        summary("election_time", "Time to elect a leader, in ms.", Aggregate::of(&replica.elections.times, 1e6)),
     ];
     if let Some((PeerState::Leading, (followers, observers))) = replica.state {
         let [last, min, max] = replica.proposal_sizes();
@@ -336,15 +335,15 @@ fn ensemble(replica: &ReplicaReport, uptime_ms: u64) -> Vec<Metric> {
     all
 }
 
-fn storage(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
+fn storage(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     let (log, times) = (replica.log, &replica.histograms);
     let snapshot = report.storage.newest_snapshot.unwrap_or_default();
     vec![
-        summary("dbinittime", "Time to restore the tree at startup, in ms.", Moments::one(facts.restored_ms as f64)),
+        summary("dbinittime", "Time to restore the tree at startup, in ms.", Aggregate::one(info.restored_ms as f64)),
         summary(
             "startup_txns_loaded",
             "Transactions replayed from the log at startup.",
-            Moments::one(facts.replayed as f64),
+            Aggregate::one(info.replayed as f64),
         ),
         counter("stale_sessions_expired", "Sessions that expired after their timeout.", replica.expired),
         counter("commit_count", "Transactions made durable on this server.", log.records),
@@ -353,9 +352,13 @@ fn storage(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) 
             "Log writes that took longer than fsync.warningthresholdms.",
             replica.slow_syncs,
         ),
-        summary("fsynctime", "Time until a log write was durable, in ms.", Moments::of(&replica.syncs, 1e6)),
-        summary("snapshottime", "Time to write a snapshot, in ms.", Moments::of(&replica.snapshots, 1e6)),
-        summary("sync_processor_batch_size", "Transactions in one log write.", Moments::of(&times.batch_records, 1.0)),
+        summary("fsynctime", "Time until a log write was durable, in ms.", Aggregate::of(&replica.syncs, 1e6)),
+        summary("snapshottime", "Time to write a snapshot, in ms.", Aggregate::of(&replica.snapshots, 1e6)),
+        summary(
+            "sync_processor_batch_size",
+            "Transactions in one log write.",
+            Aggregate::of(&times.batch_records, 1.0),
+        ),
         counter("log_records", "Transactions made durable on this server.", log.records),
         counter("log_batches", "Log writes.", log.batches),
         counter("log_record_bytes", "Bytes of the logged transactions.", log.record_bytes),
@@ -425,32 +428,32 @@ fn storage(facts: &ServerFacts, report: &ServerReport, replica: &ReplicaReport) 
 }
 
 /// The output of `hist`.
-pub(super) fn hist(facts: &ServerFacts, report: &ServerReport) -> String {
+pub(super) fn hist(info: &ServerInfo, report: &ServerReport) -> String {
     let line = |Metric { name, value, .. }: Metric| match value {
         Value::Histogram(unit, histogram) => Some(format!("zk_{name}_{}\t{histogram}\n", unit.suffixes().1)),
         Value::Stage(stage, histogram) => Some(format!("zk_{name}_{}_ns\t{histogram}\n", stage.name())),
         _ => None,
     };
-    metrics(facts, report).into_iter().filter_map(line).collect()
+    metrics(info, report).into_iter().filter_map(line).collect()
 }
 
 /// The output of `mntr`.
-pub(super) fn mntr(facts: &ServerFacts, report: &ServerReport) -> String {
-    lines(facts, report).into_iter().map(|(name, value)| format!("zk_{name}\t{value}\n")).collect()
+pub(super) fn mntr(info: &ServerInfo, report: &ServerReport) -> String {
+    lines(info, report).into_iter().map(|(name, value)| format!("zk_{name}\t{value}\n")).collect()
 }
 
 /// The names and values for `mntr` and `monitor`.
-pub(super) fn lines(facts: &ServerFacts, report: &ServerReport) -> Vec<(String, String)> {
+pub(super) fn lines(info: &ServerInfo, report: &ServerReport) -> Vec<(String, String)> {
     let mut out = Vec::new();
-    for Metric { name, value, .. } in metrics(facts, report) {
+    for Metric { name, value, .. } in metrics(info, report) {
         let mut put = |name: String, value: &dyn Display| out.push((name, value.to_string()));
         match value {
             Value::Text(value) | Value::Gauge(value) | Value::Counter(value) => put(name.to_owned(), &value),
             Value::Each(_, all) => put(name.to_owned(), &all.iter().map(|(_, value)| *value).max().unwrap_or(0)),
-            Value::Summary(all) => moments(name, &Moments { quantiles: None, ..all }, &mut put),
-            Value::Percentiles(all) => moments(name, &all, &mut put),
+            Value::Summary(all) => aggregate(name, &Aggregate { quantiles: None, ..all }, &mut put),
+            Value::Percentiles(all) => aggregate(name, &all, &mut put),
             Value::PercentilesOf(each) => {
-                each.iter().for_each(|(key, all)| moments(&format!("{key}_{name}"), all, &mut put));
+                each.iter().for_each(|(key, all)| aggregate(&format!("{key}_{name}"), all, &mut put));
             }
             Value::Histogram(unit, histogram) => quantiles(name, unit, &histogram, &mut put),
             Value::Stage(stage, histogram) => {
@@ -461,7 +464,7 @@ pub(super) fn lines(facts: &ServerFacts, report: &ServerReport) -> Vec<(String, 
     out
 }
 
-fn moments(name: &str, all: &Moments, put: &mut dyn FnMut(String, &dyn Display)) {
+fn aggregate(name: &str, all: &Aggregate, put: &mut dyn FnMut(String, &dyn Display)) {
     put(format!("avg_{name}"), &mean(all.sum, all.count));
     put(format!("min_{name}"), &(all.min as u64));
     put(format!("max_{name}"), &(all.max as u64));

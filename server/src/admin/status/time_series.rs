@@ -79,7 +79,7 @@ impl TimeSeries {
         let now = Totals {
             at_ms: report.uptime_ms,
             requests: totals.reads.count + totals.writes.count,
-            writes: report.figures().writes,
+            writes: report.stats().writes,
             syncs: replica.syncs.clone(),
             elections: replica.elections.count,
             snapshots: (snapshots.count, snapshots.sum / 1e6),
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(time_series.samples().back(), Some(&quiet));
 
         core.workers.writes.count = 50;
-        core.figures.writes.record_n(200, 50);
+        core.stats.writes.record_n(200, 50);
         replica(&mut core, |replica| {
             replica.elections.count = 1;
             replica.snapshots.time(Duration::from_millis(2500));
@@ -157,7 +157,7 @@ mod tests {
 
         // Nothing of that is repeated. The counters of requests were reset, and a write hangs.
         core.workers = Default::default();
-        core.figures = Default::default();
+        core.stats = Default::default();
         replica(&mut core, |replica| replica.oldest_batch_wait_ms = 700);
         time_series.add(&report(20_000, core.clone()));
         let after = Sample { from_ms: 15_000, until_ms: 20_000, rate: 0.0, stall_ms: 700, ..quiet };

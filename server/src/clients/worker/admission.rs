@@ -13,20 +13,20 @@ impl Worker {
     /// A part of a frame of this length has arrived. The connection is closed if it is a large request and there is no
     /// room for another one.
     pub fn receives(&mut self, slot: u32, len: usize) {
-        if self.conns[slot as usize].receiving == 0 && self.has_room_for(slot, len) {
+        if self.conns[slot as usize].receiving == 0 && self.has_capacity_for(slot, len) {
             self.conns[slot as usize].receiving = len;
             self.unanswered.large.hold(len);
         }
     }
 
     /// Closes the connection and returns false if there is no room for a request of this length.
-    pub(super) fn has_room_for(&mut self, slot: u32, len: usize) -> bool {
-        let has_room = self.unanswered.large.has_room(len);
-        if !has_room {
+    pub(super) fn has_capacity_for(&mut self, slot: u32, len: usize) -> bool {
+        let has_capacity = self.unanswered.large.has_capacity(len);
+        if !has_capacity {
             self.counters.large_requests_rejected += 1;
             self.hang_up(slot);
         }
-        has_room
+        has_capacity
     }
 
     /// The error with which this server refuses a write without asking the leader.

@@ -25,7 +25,7 @@ impl Worker {
             }
         };
         self.unanswered.remove_all(&conn);
-        self.figures.close(&conn);
+        self.stats.close(&conn);
         self.sent -= conn.sent;
         self.watching_reads -= conn.watching_reads(0..conn.sent);
         self.sent_bytes.release(conn.sent_bytes());
@@ -39,7 +39,7 @@ impl Worker {
     }
 
     /// Removes some watches of closed connections: a step for each connection.
-    pub(super) fn go_on_closing(&mut self) {
+    pub(super) fn continue_closing(&mut self) {
         self.closed_with_watches.retain(|slot| {
             let is_done = self.watches.close(*slot, STEP);
             if is_done {

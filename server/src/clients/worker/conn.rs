@@ -76,7 +76,7 @@ pub(super) enum PendingRequest {
     },
     /// A step of the client's login runs elsewhere, or a long read is executed for it. There is no request before it, and those
     /// behind it wait.
-    Aside {
+    Deferred {
         /// The client's number for the request.
         xid: Xid,
         /// When the request was read.
@@ -91,7 +91,7 @@ impl PendingRequest {
     fn bytes(&self) -> usize {
         let (PendingRequest::Sent { bytes, .. }
         | PendingRequest::Held { bytes, .. }
-        | PendingRequest::Aside { bytes, .. }) = self;
+        | PendingRequest::Deferred { bytes, .. }) = self;
         *bytes
     }
 
@@ -167,7 +167,7 @@ impl RequestKind {
     }
 
     /// Returns true if the replica may get the request when its turn comes.
-    pub(super) fn needs_room(self) -> bool {
+    pub(super) fn needs_capacity(self) -> bool {
         self.is_for_replica() || self == RequestKind::Doubtful
     }
 }
@@ -315,7 +315,7 @@ impl Conn {
         let held = self.waiting.iter().enumerate().skip(self.sent).take(READS_MAX + 1);
         let mut kinds = held.filter_map(|(at, slot)| match slot {
             PendingRequest::Held { kind, .. } => Some((at, *kind)),
-            PendingRequest::Sent { .. } | PendingRequest::Aside { .. } => None,
+            PendingRequest::Sent { .. } | PendingRequest::Deferred { .. } => None,
         });
         kinds.find(|(_, kind)| kind.is_for_replica())
     }

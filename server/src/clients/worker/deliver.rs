@@ -101,7 +101,7 @@ impl Worker {
                         }
                         self.count_answer(now, since, slot, *op, *xid, *zxid);
                     } else {
-                        self.figures.late_replies += 1;
+                        self.stats.late_replies += 1;
                     }
                 }
                 Item::Watch { conn, kind, path } => {
@@ -152,10 +152,10 @@ impl Worker {
     }
 
     fn notify(&mut self, change: &Change) {
-        self.long_lists.note(change);
-        self.long_reads.note(change);
+        self.long_lists.on_change(change);
+        self.long_reads.on_change(change);
         let notified = self.watches.fire(change);
-        self.figures.record_notified(change.kind, notified.len());
+        self.stats.record_notified(change.kind, notified.len());
         for slot in notified {
             let acl = AclList::from_encoded(&change.acl).expect("the tree has valid lists");
             let conn = &mut self.conns[slot as usize];

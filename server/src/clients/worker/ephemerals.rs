@@ -36,8 +36,8 @@ impl EphemeralScan {
         EphemeralScan { prefix, cursor: NodeId::ROOT, paths: BTreeSet::new(), bytes: 0, created: Vec::new() }
     }
 
-    /// Takes note of a change of the tree.
-    pub(super) fn note(&mut self, change: &Change) {
+    /// Accounts for a change of the tree.
+    pub(super) fn on_change(&mut self, change: &Change) {
         if change.kind == EventType::NodeCreated && change.path.starts_with(&self.prefix) {
             self.created.push(change.path.clone());
         } else if change.kind == EventType::NodeDeleted && self.paths.remove(&change.path) {

@@ -46,11 +46,11 @@ impl Worker {
         if self.read_only && needs_quorum() {
             return self.hang_up(slot);
         }
-        let (has_room, stalled) = match request.session_id {
-            SessionId::NONE => (port.has_room(), &mut self.stalled),
-            _ => (port.has_room_to_renew(), &mut self.stalled_renewals),
+        let (has_capacity, stalled) = match request.session_id {
+            SessionId::NONE => (port.has_capacity(), &mut self.stalled),
+            _ => (port.has_capacity_to_renew(), &mut self.stalled_renewals),
         };
-        if !has_room {
+        if !has_capacity {
             conn.phase = Phase::Queued;
             stalled.push(slot);
             return self.hold(slot, RequestKind::Handshake, Incoming { xid: Xid(0), op: None, frame }, now);

@@ -131,7 +131,7 @@ impl Worker {
             multi.restart();
             self.read_work += self.slice.bytes;
             self.long_reads.push(slot, Query::Multi(Box::new(multi)));
-            self.set_aside(slot, request, since);
+            self.defer(slot, request, since);
         }
     }
 

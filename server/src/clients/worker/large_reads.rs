@@ -165,7 +165,7 @@ impl Worker {
                 // Its pings could not be read meanwhile.
                 conn.counters.active_at = now;
             }
-            let is_queued = matches!(conn.waiting.front(), Some(PendingRequest::Aside { .. }));
+            let is_queued = matches!(conn.waiting.front(), Some(PendingRequest::Deferred { .. }));
             match holder.usage {
                 Use::Executing if conn.waiting.is_empty() => false,
                 Use::Sending | Use::SendingOversized if !conn.has_unread_replies() => {

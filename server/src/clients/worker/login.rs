@@ -114,7 +114,7 @@ impl Worker {
         let id = ConnId { core: self.options.core, slot, generation: conn.generation };
         self.login_steps.push(LoginStep { conn: id, acceptor, token: token.to_vec() });
         conn.login = Login::Begun(None);
-        self.set_aside(slot, request, since);
+        self.defer(slot, request, since);
     }
 
     /// The steps that another thread has to do.
@@ -130,7 +130,7 @@ impl Worker {
     /// Another thread has done a step. Requests that waited for it continue with the next [`Worker::retry`].
     pub fn login_step_done(&mut self, now: Duration, done: LoginStepDone) {
         let Some(slot) = self.slot(done.conn) else { return };
-        if let Some((xid, since)) = self.end_aside(slot) {
+        if let Some((xid, since)) = self.end_deferral(slot) {
             self.end_step(now, since, slot, xid, done.acceptor, done.outcome);
         }
     }

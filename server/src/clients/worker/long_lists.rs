@@ -122,8 +122,8 @@ impl LongLists {
         self.listing.take_if(|listing| listing.slot == slot);
     }
 
-    /// Takes note of a change of the tree.
-    pub(super) fn note(&mut self, change: &Change) {
+    /// Accounts for a change of the tree.
+    pub(super) fn on_change(&mut self, change: &Change) {
         if let Some(listing) = &mut self.listing {
             listing.children.note(change, &mut listing.frame);
         }
@@ -137,7 +137,7 @@ impl LongLists {
 
 impl Worker {
     /// Takes one step of a long list, if there is one.
-    pub(super) fn go_on_listing(&mut self, tree: &Tree, now: Duration) {
+    pub(super) fn continue_listing(&mut self, tree: &Tree, now: Duration) {
         let Some(mut listing) = self.long_lists.listing.take().or_else(|| self.begin_listing(tree, now)) else {
             return;
         };
@@ -159,7 +159,7 @@ impl Worker {
             self.long_lists.blocked.insert(slot, ListRequest { is_oversized, ..request });
             return;
         }
-        let Some((xid, since)) = self.end_aside(slot) else { return };
+        let Some((xid, since)) = self.end_deferral(slot) else { return };
         if progress == Progress::Lost {
             return self.hang_up(slot);
         }
@@ -204,14 +204,14 @@ impl Worker {
         let ListRequest { xid, op, ref path, watch, .. } = request;
         let (conn, zxid) = (&self.conns[slot as usize], tree.last_applied());
         let Phase::Open(session) = conn.phase else {
-            self.end_aside(slot);
+            self.end_deferral(slot);
             return None;
         };
         let view = View { tree, access: &self.options.access, who: &conn.identities, session };
         let id = match view.readable(path, perms::READ) {
             Ok(id) => id,
             Err(error) => {
-                let (_, since) = self.end_aside(slot)?;
+                let (_, since) = self.end_deferral(slot)?;
                 self.answer(now, since, slot, op, ReplyHeader { xid, zxid, error: error.code() }, &Response::Empty);
                 return None;
             }

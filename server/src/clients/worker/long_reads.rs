@@ -104,12 +104,12 @@ impl LongReads {
         self.queue.retain(|read| read.slot != slot);
     }
 
-    /// Takes note of a change of the tree.
-    pub(super) fn note(&mut self, change: &Change) {
+    /// Accounts for a change of the tree.
+    pub(super) fn on_change(&mut self, change: &Change) {
         for (_, read) in self.queue.iter_mut().enumerate().take_while(|(at, read)| *at == 0 || read.has_share()) {
             match &mut read.query {
-                Query::Multi(multi) => multi.note(change),
-                Query::Ephemerals(scan) => scan.note(change),
+                Query::Multi(multi) => multi.on_change(change),
+                Query::Ephemerals(scan) => scan.on_change(change),
             }
         }
     }
@@ -169,7 +169,7 @@ impl Worker {
             self.large_reads.answered(slot);
         }
         oversized.or(share).into_iter().for_each(|share| self.large_reads.sends(slot, share, query.bytes()));
-        let Some((xid, since)) = self.end_aside(slot) else { return };
+        let Some((xid, since)) = self.end_deferral(slot) else { return };
         let header = ReplyHeader { xid, zxid, error: 0 };
         match progress {
             Ok(Progress::Complete) => self.answer_query((now, since), slot, header, &query),

@@ -24,8 +24,8 @@ impl Worker {
     /// Takes one step of it. Call [`Worker::finish_long_read`] afterwards. Requests that waited for it continue with the next
     /// [`Worker::retry`].
     pub fn run_long_work_slice(&mut self, tree: &Tree, now: Duration) {
-        self.go_on_closing();
-        self.go_on_listing(tree, now);
+        self.continue_closing();
+        self.continue_listing(tree, now);
         self.continue_long_read(tree);
     }
 
@@ -43,18 +43,18 @@ impl Worker {
         }
     }
 
-    /// Lets the other requests of a connection wait for this one, whose turn it is, until [`Worker::end_aside`].
-    pub(super) fn set_aside(&mut self, slot: u32, request: Incoming<'_>, since: Duration) {
+    /// Lets the other requests of a connection wait for this one, whose turn it is, until [`Worker::end_deferral`].
+    pub(super) fn defer(&mut self, slot: u32, request: Incoming<'_>, since: Duration) {
         let bytes = request.frame.len();
-        self.conns[slot as usize].waiting.push_front(PendingRequest::Aside { xid: request.xid, since, bytes });
+        self.conns[slot as usize].waiting.push_front(PendingRequest::Deferred { xid: request.xid, since, bytes });
         self.unanswered.add(bytes);
     }
 
     /// Returns the xid of the request that was set aside, and when it was read, so that the caller answers it. `None` if the
     /// connection is closing, and so has got its last message.
-    pub(super) fn end_aside(&mut self, slot: u32) -> Option<(Xid, Duration)> {
+    pub(super) fn end_deferral(&mut self, slot: u32) -> Option<(Xid, Duration)> {
         let conn = &mut self.conns[slot as usize];
-        let Some(PendingRequest::Aside { xid, since, bytes }) = conn.waiting.pop_front() else {
+        let Some(PendingRequest::Deferred { xid, since, bytes }) = conn.waiting.pop_front() else {
             unreachable!("nothing passes a request that is set aside");
         };
         self.unanswered.remove(bytes);

@@ -26,7 +26,6 @@ mod conn;
 mod deliver;
 mod ephemerals;
 mod extended_writes;
-mod figures;
 mod handshake;
 mod incoming;
 mod keeper;
@@ -42,10 +41,10 @@ mod queue;
 mod reads;
 mod shutdown;
 mod slices;
+mod stats;
 mod timeouts;
 
 pub use conn::{ConnCounters, Latencies, UnsentReplies};
-pub use figures::{WorkerCounters, WorkerFigures};
 pub use keeper::is_multi_read;
 pub use large_reads::ReadBudgets;
 pub use login::{LoginOptions, LoginStep, LoginStepDone};
@@ -53,6 +52,7 @@ pub use piggyback::answer_piggybacked;
 pub use queue::ByteQueue;
 pub use reads::View;
 pub use slices::SliceLimits;
+pub use stats::{WorkerCounters, WorkerStats};
 
 use crate::budget::{Bounds, Budget, BudgetState, LargeRequests};
 use crate::clients::watch::Watches;
@@ -110,10 +110,10 @@ pub struct WorkerOptions {
 /// The way to the replica: a direct call on its own core, a queue from the others.
 pub trait Port {
     /// Returns true if there is room for another request. If not, the worker offers the request again later.
-    fn has_room(&self) -> bool;
+    fn has_capacity(&self) -> bool;
     /// Returns true if there is room to resume a session. That writes nothing, so it need not wait behind writes.
-    fn has_room_to_renew(&self) -> bool {
-        self.has_room()
+    fn has_capacity_to_renew(&self) -> bool {
+        self.has_capacity()
     }
     /// Returns true if the worker should stop reading for now, because it delays writes.
     fn should_yield(&self) -> bool {
@@ -165,7 +165,7 @@ pub struct Worker {
     /// Connections whose held requests can continue now.
     ready: Vec<u32>,
     counters: WorkerCounters,
-    figures: WorkerFigures,
+    stats: WorkerStats,
     /// Steps of logins that another thread has to do.
     login_steps: Vec<LoginStep>,
     /// How many logins have begun.
@@ -208,7 +208,7 @@ impl Worker {
             stalled_renewals: Vec::new(),
             ready: Vec::new(),
             counters: WorkerCounters::default(),
-            figures: WorkerFigures::default(),
+            stats: WorkerStats::default(),
             login_steps: Vec::new(),
             logins: 0,
             read_only: false,
@@ -271,7 +271,7 @@ impl Worker {
             Phase::Open(_) => self.request(tree, port, now, slot, frame),
             Phase::Queued | Phase::Opening { .. } | Phase::Closing => {}
         }
-        self.figures.waits += u64::from(self.is_crowded(&self.conns[slot as usize]));
+        self.stats.waits += u64::from(self.is_crowded(&self.conns[slot as usize]));
         if self.wants_more(slot) && !self.should_yield(port) {
             ControlFlow::Continue(())
         } else {
@@ -280,7 +280,7 @@ impl Worker {
     }
 
     fn request(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
-        if !self.has_room_for(slot, frame.len()) {
+        if !self.has_capacity_for(slot, frame.len()) {
             return;
         }
         let conn = &mut self.conns[slot as usize];
@@ -312,7 +312,7 @@ impl Worker {
             kind => kind,
         };
         let conn = &self.conns[slot as usize];
-        if conn.sent > 0 && conn.may_pass(tree, at, kind) && port.has_room() {
+        if conn.sent > 0 && conn.may_pass(tree, at, kind) && port.has_capacity() {
             self.send(tree, port, now, slot, (at, kind), Some(request));
         } else {
             self.hold(slot, kind, request, now);
@@ -361,7 +361,7 @@ impl Worker {
         }
         match op {
             Some(_) if let Some(kind) = kind_for_replica(self.features, request) => {
-                if port.has_room() {
+                if port.has_capacity() {
                     self.send(tree, port, since, slot, (0, kind), Some(request));
                 } else {
                     self.hold(slot, kind, request, since);
@@ -414,7 +414,7 @@ impl Worker {
                     Ok(read) if !is_answered => {
                         self.read_work += self.slice.bytes;
                         self.defer_read(slot, xid, read);
-                        self.set_aside(slot, request, since);
+                        self.defer(slot, request, since);
                     }
                     _ => {
                         self.read_work += LOOKUP_COST + body.len() + conn.out.rest().len() - before;
@@ -495,7 +495,7 @@ impl Worker {
             let PendingRequest::Held { since, bytes, kind, .. } = conn.waiting[at] else {
                 unreachable!("sent requests are in front")
             };
-            if kind.needs_room() && !port.has_room() {
+            if kind.needs_capacity() && !port.has_capacity() {
                 self.stalled.push(slot);
                 return ControlFlow::Continue(());
             }
@@ -569,12 +569,12 @@ impl Worker {
         self.waits_to_write() || self.waits_to_renew() || self.has_ready()
     }
 
-    /// Returns true if a request waits for [`Port::has_room`].
+    /// Returns true if a request waits for [`Port::has_capacity`].
     pub fn waits_to_write(&self) -> bool {
         !self.stalled.is_empty()
     }
 
-    /// Returns true if a handshake waits for [`Port::has_room_to_renew`].
+    /// Returns true if a handshake waits for [`Port::has_capacity_to_renew`].
     pub fn waits_to_renew(&self) -> bool {
         !self.stalled_renewals.is_empty()
     }

@@ -185,7 +185,7 @@ impl MultiRead {
     }
 
     /// Invalidates the results that a change of the tree affects.
-    pub(super) fn note(&mut self, change: &Change) {
+    pub(super) fn on_change(&mut self, change: &Change) {
         if mutation::is_on(Mutation::SlicedReadsIgnoreChanges) {
             return;
         }

@@ -40,7 +40,7 @@ impl Worker {
             conn.dirty = true;
             self.dirty.push(slot);
         }
-        self.note_latency(is_write(op), us);
+        self.record_latency(is_write(op), us);
     }
 
     /// Sends no more on this connection and closes it when all output is sent.

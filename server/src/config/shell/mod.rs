@@ -4,7 +4,7 @@
 //! `source`. It does not know what a command prints, or which branch of an `if` is taken.
 //!
 //! **Invariants**: nothing is guessed: text that cannot be known is marked as such (`value`), and whatever else is not understood is
-//! returned as a [`Doubt`]; time and memory are bounded, whatever the script says.
+//! returned as a [`Unsupported`]; time and memory are bounded, whatever the script says.
 //!
 //! **Not here**: which variables matter, and which doubts ([`super::java_flags`]).
 
@@ -30,7 +30,7 @@ const DECLARATIONS: [&str; 5] = ["export", "declare", "typeset", "readonly", "lo
 
 /// Something in a script that is not understood.
 #[derive(Debug)]
-pub(super) enum Doubt {
+pub(super) enum Unsupported {
     /// A command, as it is written.
     Command(Location, String),
     /// A command that may set any variable, such as `eval`, or `source` with a path that is not known.
@@ -46,7 +46,7 @@ pub(super) struct Shell<'a> {
     exports_all: bool,
     /// Every value that was assigned, with its variable.
     pub(super) assigned: Vec<(String, Value)>,
-    pub(super) doubts: Vec<Doubt>,
+    pub(super) doubts: Vec<Unsupported>,
     work: usize,
     depth: usize,
 }
@@ -110,7 +110,7 @@ impl<'a> Shell<'a> {
             match self.command(&mut cursor, &mut flow) {
                 Ok(true) => {}
                 Ok(false) | Err(Stop::Unclosed) => {
-                    self.doubts.push(Doubt::Command(location, cursor.since(start).into()))
+                    self.doubts.push(Unsupported::Command(location, cursor.since(start).into()))
                 }
                 Err(Stop::Failed(failure)) => return Err(failure),
             }
@@ -188,7 +188,7 @@ impl<'a> Shell<'a> {
             ["." | "source", path, ..] => {
                 let is_beside = cursor.path.parent().is_some_and(|dir| Path::new(path).starts_with(dir));
                 match path.contains([UNKNOWN, OUTPUT, '*', '?', '[']) || !path.starts_with('/') && !is_beside {
-                    true => self.doubts.push(Doubt::Opaque(location)),
+                    true => self.doubts.push(Unsupported::Opaque(location)),
                     // A script that is missing changes nothing, so a test for it is no condition.
                     false => {
                         self.source(Path::new(path), flow.conditions() <= usize::from(tested.as_deref() == Some(path)))?
@@ -225,10 +225,10 @@ impl<'a> Shell<'a> {
             }
             "return" => flow.is_lost |= !flow.blocks.contains(&true),
             "set" => self.exports_all |= arguments.contains(&"-a") || arguments == ["-o", "allexport"],
-            "eval" => self.doubts.push(Doubt::Opaque(location.clone())),
+            "eval" => self.doubts.push(Unsupported::Opaque(location.clone())),
             _ if !DECLARATIONS.contains(program) => {}
             _ if arguments.iter().any(|word| word.contains(['=', UNKNOWN, OUTPUT])) => {
-                self.doubts.push(Doubt::Opaque(location.clone()))
+                self.doubts.push(Unsupported::Opaque(location.clone()))
             }
             _ if *program == "export" || arguments.contains(&"-x") => {
                 self.exported.extend(names().map(|name| (*name).to_owned()))
@@ -288,7 +288,7 @@ impl<'a> Shell<'a> {
                     Some(expanded) => value.0.extend(expanded.0),
                     None => {
                         value.0.push((OUTPUT, location.clone()));
-                        self.doubts.push(Doubt::Command(location, cursor.since(start).to_owned()));
+                        self.doubts.push(Unsupported::Command(location, cursor.since(start).to_owned()));
                     }
                 },
                 (c, _) => value.0.push((c, location)),

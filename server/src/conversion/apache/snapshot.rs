@@ -19,7 +19,7 @@ use std::io::{self, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 
 /// Upper bound for one node, in bytes. Memory is used only for bytes that the file has.
-const PIECE_MAX: usize = 1 << 30;
+const NODE_BYTES_MAX: usize = 1 << 30;
 /// Bytes that are read or written at once.
 const CHUNK: usize = 1 << 20;
 /// Marks a snapshot that has everything its server had. It stands where Apache's servers write a number that nobody reads,
@@ -88,7 +88,7 @@ fn parse(path: &Path, start: Zxid, last: impl Fn(Option<Zxid>) -> Zxid) -> Resul
         if source.take(HEADER.len())?.is_none_or(|header| header[..8] != HEADER[..8]) {
             return Err(invalid("the file has no valid snapshot header"));
         }
-        let mut nodes = SnapshotDecoder::new(start, PIECE_MAX, 0);
+        let mut nodes = SnapshotDecoder::new(start, NODE_BYTES_MAX, 0);
         loop {
             let used = nodes.take_nodes(&source.bytes[source.at..]).map_err(invalid)?;
             source.advance(used);
@@ -207,7 +207,7 @@ impl<R: Read> Read for Snappy<R> {
             let len = u64::try_from(len).map_err(invalid)?;
             let mut packed = Vec::new();
             self.file.by_ref().take(len).read_to_end(&mut packed)?;
-            if snap::raw::decompress_len(&packed).map_err(invalid)? > PIECE_MAX {
+            if snap::raw::decompress_len(&packed).map_err(invalid)? > NODE_BYTES_MAX {
                 return Err(invalid("a block has an invalid size"));
             }
             self.block = snap::raw::Decoder::new().decompress_vec(&packed).map_err(invalid)?;

@@ -24,7 +24,7 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_engine::history::restore::Progress;
-use corral_engine::history::{History, from_backup, identity, known_end};
+use corral_engine::history::{History, from_backup, high_water_mark, identity};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
@@ -42,7 +42,7 @@ const HISTORY: [&str; 8] = [
     LOG_DIR,
     SNAPSHOT_DIR,
     identity::FILE,
-    known_end::FILE,
+    high_water_mark::FILE,
     from_backup::FILE,
     late_writes::FILE,
     "epochs",

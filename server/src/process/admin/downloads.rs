@@ -143,7 +143,7 @@ impl Job<'_> {
 
     /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has said before.
     fn exact(&self, served: (u64, &'static str)) -> Result<Made, Failed> {
-        let (shared, dir) = (self.shared, &self.shared.facts().snapshot_dir);
+        let (shared, dir) = (self.shared, &self.shared.info().snapshot_dir);
         let mut image = Paced::create(dir, shared.config.snapshots.rate_limit)?;
         let mut bytes = Vec::new();
         let (start, mut walk) = {
@@ -171,7 +171,7 @@ impl Job<'_> {
         }
         // A leader's tree may be ahead of its log.
         self.wait(|| shared.exchange.is_durable(end))?;
-        let changes = changes(&shared.facts().segment_dir, start, end)?;
+        let changes = changes(&shared.info().segment_dir, start, end)?;
         let mut out = Paced::create(dir, shared.config.snapshots.rate_limit)?;
         image.file.rewind().map_err(|error| unwritten(dir, &error))?;
         write_exact(&mut image.file, Walk { start, end, digest }, &changes, &mut out)?;
@@ -185,7 +185,7 @@ impl Job<'_> {
         let upto = shared.exchange.tree.read().last_applied();
         let (mut extra, mut failures) = (&[Extra::Snapshot][..], None);
         loop {
-            let newest = newest_snapshot(&shared.facts().snapshot_dir).filter(|newest| newest.zxid >= upto);
+            let newest = newest_snapshot(&shared.info().snapshot_dir).filter(|newest| newest.zxid >= upto);
             if let Some(newest) = newest {
                 return Ok(Made { zxid: newest.zxid, bytes: newest.bytes, file: None });
             }

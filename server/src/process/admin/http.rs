@@ -363,7 +363,7 @@ impl Conn {
                 }
                 State::Waiting { page, is_head, wanted } => {
                     let response = match shared.reported(wanted) {
-                        true => page.response(&shared.facts(), &shared.report(wanted), readings),
+                        true => page.response(&shared.info(), &shared.report(wanted), readings),
                         false if is_late => Response::text("503 Service Unavailable", STUCK),
                         false => return true,
                     };

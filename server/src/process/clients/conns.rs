@@ -21,7 +21,7 @@ use crate::process::state::shedding::{Candidate, Part};
 use crate::process::state::word_replies::WordReply;
 use crate::replica::Now;
 use crate::requests::prefetch;
-use crate::stages::side_work::SideWork;
+use crate::stages::background_work::BackgroundWork;
 use crate::stages::slowest::SlowestWrites;
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::disk::device::Device;
@@ -40,7 +40,7 @@ use std::time::Duration;
 pub(crate) type CoreMachine = Machine<Device, PeerSocket>;
 
 /// How long a client may take to read the remaining bytes of a closing connection.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Making this many bytes for a client can take a millisecond.
 const LONG_REPLY: usize = 256 << 10;
 
@@ -59,7 +59,7 @@ pub(crate) struct Conns {
     /// The slots of connections that wait for the reply to a four-letter word.
     replies: Vec<(u32, WordReply)>,
     scratch: Vec<u8>,
-    /// Connections to flush without an event. Between turns, those that have sent a piece of their output.
+    /// Connections to flush without an event. Between turns, those that have sent a chunk of their output.
     dirty: Vec<u32>,
     /// The time that writes spent in the `reply` stage.
     stages: Stages,
@@ -242,7 +242,7 @@ impl Conns {
             || self.replies.iter().any(|(_, reply)| reply.is_ready(&self.shared))
     }
 
-    /// Returns true if a socket has taken only a piece of its output, and may take more.
+    /// Returns true if a socket has taken only a chunk of its output, and may take more.
     pub(crate) fn has_long_replies(&self) -> bool {
         !self.dirty.is_empty()
     }
@@ -350,7 +350,7 @@ impl Conns {
         }
         let written = match out.rest() {
             rest if rest.len() < LONG_REPLY => socket.write(rest),
-            rest => self.shared.side_activity.note(SideWork::LongReply, || socket.write(rest)),
+            rest => self.shared.background_activity.track(BackgroundWork::LongReply, || socket.write(rest)),
         };
         let Ok((n, takes_more)) = written else { return self.close(worker, slot) };
         out.advance(n);
@@ -364,14 +364,14 @@ impl Conns {
         }
         if closing && unsent {
             // A client that does not read its last bytes must not keep the connection open.
-            socket.close_by.get_or_insert(now.uptime + LAST_WORDS);
+            socket.close_by.get_or_insert(now.uptime + DRAIN_TIMEOUT);
         }
         if !unsent && let Some(replies) = worker.take_unsent(slot) {
             let sent = self.shared.uptime();
             self.stages.record(Stage::Reply, sent.saturating_sub(replies.applied), replies.count);
             if let Some(mut write) = replies.slowest {
                 write.end(Stage::Reply, sent);
-                write.beside = self.shared.side_activity.since(write.received);
+                write.beside = self.shared.background_activity.since(write.received);
                 self.slowest.add(&write);
             }
         }

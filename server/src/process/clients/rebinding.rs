@@ -56,10 +56,10 @@ fn rebind(shared: &ServerState, wanted: Option<&Endpoint>, is_secure: bool) -> R
     let host = narrower.map_or(&*wanted.host, |setting| setting.value.trim_matches(['[', ']']));
     let (address, listeners) = listen(Some(host), wanted.port, key, shared.listener_count(is_secure), &shared.config)?;
     shared.replace_listeners(is_secure, listeners);
-    shared.update_facts(|facts| {
-        facts.set_conf(key, address.port());
+    shared.update_info(|info| {
+        info.set_conf(key, address.port());
         if !is_secure || shared.config.client_port.is_none() {
-            facts.client_address = Some(address);
+            info.client_address = Some(address);
         }
     });
     tracing::info!("{key} has moved to {address}");

@@ -21,9 +21,9 @@ use std::time::Duration;
 
 /// Upper bound in bytes for one read, so that no client delays the others.
 pub(crate) const SCRATCH: usize = 64 << 10;
-/// Output of more than the first number of bytes is written in pieces of the second, for the same reason. Less is written at once,
+/// Output of more than the first number of bytes is written in chunks of the second, for the same reason. Less is written at once,
 /// so that its memory serves the next connection: pipelined reads of 100 kB are four times as fast then.
-const PIECES: (usize, usize) = (2 << 20, 256 << 10);
+const CHUNKING: (usize, usize) = (2 << 20, 256 << 10);
 /// Upper bound for the reads in one call of [`Socket::drain`]. A client that keeps sending is cut off when
 /// its drain time is over.
 const DRAIN_READS: usize = 16;
@@ -171,11 +171,11 @@ impl Socket {
         false
     }
 
-    /// Writes as much of `bytes` as the socket takes, or one of [`PIECES`]. Returns how much that was, and whether the socket may
+    /// Writes as much of `bytes` as the socket takes, or one of [`CHUNKING`]. Returns how much that was, and whether the socket may
     /// take more of them: no event says that.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
-        let (all, (at_once_max, piece)) = (bytes.len(), PIECES);
-        let end = if all > at_once_max { piece } else { all };
+        let (all, (at_once_max, chunk)) = (bytes.len(), CHUNKING);
+        let end = if all > at_once_max { chunk } else { all };
         // TLS takes little at a time anyway, and must see the whole length of each frame.
         let bytes = if self.stream.is_secure() { bytes } else { &bytes[..end] };
         let mut written = 0;

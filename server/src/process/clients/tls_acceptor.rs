@@ -36,7 +36,7 @@ const LISTENER: Token = Token(usize::MAX - 1);
 /// How often pending connections are checked for timeouts.
 const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// When a core has no room for a new connection, it is asked again after this time.
-const ASK_AGAIN: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// If all slots are taken, a pending connection keeps its slot for at least this long.
 const EVICTION_GRACE: Duration = Duration::from_secs(1);
 /// Upper bound for the reads with which the rest of a refused client's bytes is discarded at once.
@@ -161,7 +161,7 @@ impl TlsAcceptor {
             let timeout = if shared.stopping() || !tls.new_listeners[index].is_empty() {
                 Some(Duration::ZERO)
             } else if !self.leaving.is_empty() {
-                Some(ASK_AGAIN)
+                Some(RETRY_INTERVAL)
             } else {
                 (self.has_waiting || !self.pending.is_empty()).then_some(TIMEOUT_CHECK_INTERVAL)
             };
@@ -217,7 +217,7 @@ impl TlsAcceptor {
         while let Some((listener, may_be_plain)) = next {
             match listener.accept() {
                 Ok((_, remote)) if shared.is_full(remote) || !shared.count(remote.ip()) => {
-                    tls.figures.refused.fetch_add(1, Ordering::Relaxed);
+                    tls.stats.refused.fetch_add(1, Ordering::Relaxed);
                 }
                 Ok((stream, remote)) => return Some((stream, remote, State::Silent { may_be_plain: *may_be_plain })),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => next = listeners.next(),
@@ -244,7 +244,7 @@ impl TlsAcceptor {
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll.registry().register(&mut stream, Token(entry.key()), both)?;
         entry.insert(PendingConn { stream: Some(Stream::Plain(stream)), remote, since: now, state });
-        tls.figures.in_progress.fetch_add(1, Ordering::Relaxed);
+        tls.stats.in_progress.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
@@ -252,7 +252,7 @@ impl TlsAcceptor {
     fn evict_oldest(&mut self, shared: &ServerState, tls: &TlsState, now: Duration) -> bool {
         let oldest = self.pending.iter().min_by_key(|(_, conn)| conn.since);
         let Some((slot, _)) = oldest.filter(|(_, conn)| now >= conn.since + EVICTION_GRACE) else { return false };
-        tls.figures.broken_off.fetch_add(1, Ordering::Relaxed);
+        tls.stats.aborted.fetch_add(1, Ordering::Relaxed);
         self.turn_out(slot, shared, tls, "too many handshakes are pending");
         true
     }
@@ -285,7 +285,7 @@ impl TlsAcceptor {
             State::Handshaking(true) => tracing::warn!("the TLS handshake with {remote} has failed: {why}"),
             _ => tracing::debug!("the TLS handshake with {remote} has failed: {why}"),
         }
-        tls.figures.failed.fetch_add(1, Ordering::Relaxed);
+        tls.stats.failed.fetch_add(1, Ordering::Relaxed);
         let Some(stream) = &mut conn.stream else { return self.remove(slot, shared, tls) };
         // With unread bytes, the kernel would send a reset, and the client could not read why it is refused.
         stream.say_goodbye();
@@ -307,7 +307,7 @@ impl TlsAcceptor {
                 Some(PendingConn { since, state: State::Silent { .. } | State::Handshaking(_), .. })
                     if now >= *since + timeout =>
                 {
-                    tls.figures.failed.fetch_add(1, Ordering::Relaxed);
+                    tls.stats.failed.fetch_add(1, Ordering::Relaxed);
                     self.turn_out(slot, shared, tls, "it timed out");
                 }
                 _ => {}
@@ -330,7 +330,7 @@ impl TlsAcceptor {
         if let Some(stream) = &mut conn.stream {
             let _ = self.poll.registry().deregister(stream.socket_mut());
         }
-        tls.figures.in_progress.fetch_sub(1, Ordering::Relaxed);
+        tls.stats.in_progress.fetch_sub(1, Ordering::Relaxed);
         conn
     }
 

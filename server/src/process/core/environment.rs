@@ -9,7 +9,7 @@ use crate::budget::Bounds;
 use crate::clients::worker::Worker;
 use crate::config::{Config, Members};
 use crate::machine::{
-    CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, RestoreObserver, ScrubOptions, StreamPiece,
+    CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, RestoreObserver, ScrubOptions, StreamChunk,
     TransferRequest,
 };
 use crate::os::spawn;
@@ -19,22 +19,22 @@ use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::Ports;
 use crate::process::peers::socket::PeerSocket;
 use crate::process::peers::transfers;
-use crate::process::state::side_activity::SideActivity;
+use crate::process::state::background_activity::BackgroundActivity;
 use crate::process::state::{LINKS, ServerState};
 use crate::process::storage_jobs::HistoryThreads;
 use crate::replica::{Now, Replica, ReplicaOptions, with_logged_change};
 use crate::requests::session;
-use crate::stages::side_work::SideWork;
-use crate::storage::last_end;
-use crate::storage::newcomer::newcomer;
+use crate::stages::background_work::BackgroundWork;
+use crate::storage::bootstrap_policy::bootstrap_policy;
 use crate::storage::restore_progress;
 use crate::storage::store::{DirectoryLock, Store};
+use crate::storage::unclean_shutdowns;
 use corral_engine::disk::device::Device;
 use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
-use corral_engine::{Damage, StorageError};
+use corral_engine::{Corruption, StorageError};
 use corral_proto::peer::Notification;
 use corral_proto::{ServerId, SessionId, Zxid};
 use corral_zab::LinkId;
@@ -63,7 +63,7 @@ pub(crate) struct StartupState {
     pub(crate) store: Store,
     pub(crate) recovered: Recovered,
     /// Damage that the restore could do without.
-    pub(crate) damage: Vec<Damage>,
+    pub(crate) damage: Vec<Corruption>,
     /// `None` for a standalone server.
     pub(crate) membership: Option<MemberStartup>,
 }
@@ -105,7 +105,7 @@ impl CoreZeroIo {
     ) -> Result<(Member<Device, PeerSocket>, CoreZeroIo), String> {
         let StartupState { store, recovered, damage, membership } = begin;
         let config = &shared.config;
-        let options = member_options(config, &store, &shared.side_activity, seed);
+        let options = member_options(config, &store, &shared.background_activity, seed);
         let Store { history, locks, .. } = store;
         let jobs = HistoryThreads::start(shared, options.snapshots.clone())?;
         let directory_monitor = DirectoryMonitor::start(shared, &history)?;
@@ -119,7 +119,7 @@ impl CoreZeroIo {
         if let Some(MemberStartup { mut members, epochs: own, newest, ports, handshake }) = membership {
             newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
             (member_epochs.accepted, member_epochs.current) = (own.accepted(), own.current());
-            (replica.peer.is_lost, replica.peer.newcomer) = (own.is_lost(), newcomer(config, &own));
+            (replica.peer.is_lost, replica.peer.newcomer) = (own.is_lost(), bootstrap_policy(config, &own));
             if config.reconfig.is_some() && !history.is_from_backup() {
                 replica.membership =
                     with_logged_change(replica.membership, &shared.exchange.tree.read(), own.current());
@@ -167,7 +167,7 @@ impl CoreZeroIo {
         Ok(())
     }
 
-    /// Notes the end of the log when the server stops, and that it was stopped unless it `has_failed`.
+    /// Records the end of the log when the server stops, and that it was stopped unless it `has_failed`.
     pub(crate) fn persist_log_end(&mut self, member: &Member<Device, PeerSocket>, has_failed: bool) {
         if let Some(dir) = self.directory_monitor.hanging() {
             tracing::warn!(
@@ -179,7 +179,7 @@ impl CoreZeroIo {
         self.jobs.interrupt();
         member.persist_log_end().unwrap_or_else(|error| tracing::warn!("{error}"));
         if !has_failed {
-            last_end::end(&member.history().layout().data_dir);
+            unclean_shutdowns::end(&member.history().layout().data_dir);
         }
     }
 
@@ -193,13 +193,13 @@ impl CoreZeroIo {
     }
 }
 
-fn member_options(config: &Config, store: &Store, activity: &Arc<SideActivity>, seed: u64) -> MemberOptions {
+fn member_options(config: &Config, store: &Store, activity: &Arc<BackgroundActivity>, seed: u64) -> MemberOptions {
     let (layout, log) = (store.history.layout(), config.log);
     let snapshots = config.snapshots;
     MemberOptions {
         tick: Duration::from_millis(config.tick_ms.into()),
         log: LogOptions {
-            files: activity.files(SideWork::Segment),
+            files: activity.files(BackgroundWork::Segment),
             dir: layout.log_dir(),
             mode: store.mode.clone(),
             segment_bytes: store.segment_bytes,
@@ -207,7 +207,7 @@ fn member_options(config: &Config, store: &Store, activity: &Arc<SideActivity>, 
             group_commit_delay: Duration::from_micros(log.group_commit_delay_us.into()),
         },
         snapshots: SnapshotOptions {
-            files: activity.files(SideWork::Snapshot),
+            files: activity.files(BackgroundWork::Snapshot),
             dir: layout.snapshot_dir(),
             compression: snapshots.compression,
             rate_limit: snapshots.rate_limit,
@@ -333,12 +333,12 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
         )
     }
 
-    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, what: TransferRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
         let shared = self.shared.clone();
         self.start_thread("transfer", move || match what {
-            TransferRequest::Tree(_, zxid) => transfers::send_tree(&shared, zxid, &pieces, &wanted),
+            TransferRequest::Tree(_, zxid) => transfers::send_tree(&shared, zxid, &chunks, &wanted),
             TransferRequest::Log(log_range) => {
-                transfers::send_log(&shared, &shared.facts().segment_dir, log_range, &pieces)
+                transfers::send_log(&shared, &shared.info().segment_dir, log_range, &chunks)
             }
         })
     }
@@ -377,7 +377,7 @@ impl Jobs for ThreadEnvironment {
         }
     }
 
-    fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
+    fn run_blocking(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
         let (waits, shared) = (std::thread::current(), &self.shared);
         std::thread::scope(|scope| {
             let work = || {
@@ -400,7 +400,7 @@ impl Jobs for ThreadEnvironment {
         Box::new(restore_progress::logger(log_dir.to_owned()))
     }
 
-    fn wait_for_room(&mut self, error: &StorageError, pause: Duration) -> bool {
+    fn wait_for_space(&mut self, error: &StorageError, pause: Duration) -> bool {
         tracing::error!(
             "this server is blocked and takes no part in the ensemble: {error} (retrying in {} s, nothing is lost)",
             pause.as_secs()

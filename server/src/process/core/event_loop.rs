@@ -238,7 +238,7 @@ impl Core {
             }
             let yielded = self.shared.uptime();
             std::thread::yield_now();
-            if !self.busy_poll.goes_on(yielded, self.shared.uptime()) {
+            if !self.busy_poll.should_continue(yielded, self.shared.uptime()) {
                 return;
             }
         }
@@ -386,8 +386,8 @@ impl Core {
             stages,
             slowest_writes,
             workers: clients.worker.counters(),
-            // `figures` holds the worker's detailed metrics, such as the distributions of read and write latencies.
-            figures: clients.worker.figures().clone(),
+            // `stats` holds the worker's detailed metrics, such as the distributions of read and write latencies.
+            stats: clients.worker.stats().clone(),
             outstanding: clients.worker.outstanding(),
             watches: clients.worker.watches().len(),
             lists: CoreLists::default(),

@@ -12,7 +12,7 @@ use crate::admin::report::{CoreLists, Extra};
 use crate::process::clients::conns::Conns;
 use crate::process::clients::conns::CoreMachine;
 use crate::process::state::ServerState;
-use crate::stages::side_work::SideWork;
+use crate::stages::background_work::BackgroundWork;
 use corral_engine::tree::NodeId;
 use corral_proto::SessionId;
 use foldhash::fast::FixedState;
@@ -73,7 +73,8 @@ impl ListingBuilder {
             self.parts.extend(wanted.map(|(_, part)| part));
         }
         let Some(part) = self.parts.pop() else { return };
-        let rest = shared.side_activity.note(SideWork::LongReply, || self.step(part, shared, machine, conns));
+        let rest =
+            shared.background_activity.track(BackgroundWork::LongReply, || self.step(part, shared, machine, conns));
         self.parts.extend(rest);
         if !self.is_begun() {
             shared.publish_lists(core, self.requests, &std::mem::take(&mut self.lists));

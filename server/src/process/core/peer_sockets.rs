@@ -55,7 +55,7 @@ impl PeerSockets {
             files.resume(&members).map_err(|error| error.to_string())?;
         }
         let configured = configured_members(&shared.config.settings);
-        shared.update_facts(|facts| facts.is_member_list_stale = differs(configured.as_ref(), &members));
+        shared.update_info(|info| info.is_member_list_stale = differs(configured.as_ref(), &members));
         Ok(PeerSockets {
             configured,
             shared: shared.clone(),
@@ -89,9 +89,9 @@ impl PeerSockets {
             self.configured = Some(Configuration::clone(members.membership.committed()));
         }
         self.shared.config.hosts.replace(members.hosts());
-        self.shared.update_facts(|facts| {
-            facts.set_members(&members);
-            facts.is_member_list_stale = differs(self.configured.as_ref(), &members);
+        self.shared.update_info(|info| {
+            info.set_members(&members);
+            info.is_member_list_stale = differs(self.configured.as_ref(), &members);
         });
         if members.own.quorum_endpoints() != self.members.own.quorum_endpoints() {
             self.quorum = None;

@@ -19,7 +19,7 @@ pub(super) const RETRY: Duration = Duration::from_millis(500);
 const REDIAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
 /// The way to a member.
-pub(super) enum Way {
+pub(super) enum Route {
     Address(SocketAddr),
     /// The connection is open, and can be used.
     Open(PeerSocket, SocketAddr),
@@ -38,7 +38,7 @@ pub(super) fn reach_any(
     endpoints: Vec<Endpoint>,
     timeout: Duration,
     run_handshake: Option<impl Fn(TcpStream, SocketAddr, &str) -> io::Result<PeerSocket>>,
-) -> io::Result<Option<Way>> {
+) -> io::Result<Option<Route>> {
     let is_only_way = endpoints.len() == 1 && run_handshake.is_none();
     let (sender, results) = bounded(endpoints.len());
     let (_until_return, returned) = bounded::<()>(0);
@@ -66,18 +66,18 @@ pub(super) fn reach_any(
     let mut failed = Ok(None);
     for (index, host, opened) in results {
         match opened {
-            Ok(Some(Ok((None, address)))) => return Ok(Some(Way::Address(address))),
+            Ok(Some(Ok((None, address)))) => return Ok(Some(Route::Address(address))),
             Ok(Some(Ok((Some(socket), address)))) => {
                 let stream = match &run_handshake {
                     Some(run_handshake) => run_handshake(socket, address, &host),
                     None => Ok(PeerSocket::plain(socket)),
                 };
                 match stream {
-                    Ok(stream) => return Ok(Some(Way::Open(stream, address))),
-                    Err(error) => failed = Ok(Some(Way::Closed(error))),
+                    Ok(stream) => return Ok(Some(Route::Open(stream, address))),
+                    Err(error) => failed = Ok(Some(Route::Closed(error))),
                 }
             }
-            Ok(Some(Err(error))) => failed = Ok(Some(Way::Closed(error))),
+            Ok(Some(Err(error))) => failed = Ok(Some(Route::Closed(error))),
             Err(error) if matches!(failed, Ok(None)) => failed = Err(error),
             Ok(None) | Err(_) => {}
         }
@@ -142,7 +142,7 @@ mod tests {
             false => late.listen(1).and(Err(ErrorKind::InvalidData.into())),
         };
         let endpoints = [wanted, dropping, failing].map(|address| Endpoint::parse(&address.to_string()).unwrap());
-        let way = reach_any(endpoints.into(), Duration::from_secs(30), Some(handshake)).unwrap();
-        assert!(matches!(way, Some(Way::Open(_, address)) if address == wanted));
+        let route = reach_any(endpoints.into(), Duration::from_secs(30), Some(handshake)).unwrap();
+        assert!(matches!(route, Some(Route::Open(_, address)) if address == wanted));
     }
 }

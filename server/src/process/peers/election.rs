@@ -4,7 +4,7 @@
 //!
 //! **Not here**: which connections there are, and what they carry ([`crate::machine::VoteConns`]).
 
-use super::dialing::{RETRY, Way, reach_any};
+use super::dialing::{RETRY, Route, reach_any};
 use super::handshake::PeerHandshake;
 use super::pending_handshakes::PendingHandshakes;
 use super::ports;
@@ -234,7 +234,7 @@ struct ElectionThread {
 struct Sockets {
     shared: Arc<ServerState>,
     registry: Registry,
-    resolver: Resolver<(ServerId, PeerPort), Way>,
+    resolver: Resolver<(ServerId, PeerPort), Route>,
     /// The resolver's threads run the handshake, if outbound connections need one.
     handshake: Arc<PeerHandshake>,
     /// The members whose names were last looked up without a result.
@@ -374,12 +374,12 @@ impl Sockets {
     fn looked_up(&mut self) -> Option<(ServerId, PeerPort, Attempt<PeerSocket>)> {
         let ((to, port), found) = self.resolver.next()?;
         let attempt = match found {
-            Ok(way) => {
+            Ok(route) => {
                 self.unresolved.remove(&to);
-                match way {
-                    Way::Address(address) => connect(address),
-                    Way::Open(stream, address) => Attempt::Opening(stream, address),
-                    Way::Closed(error) => Attempt::Failed(error),
+                match route {
+                    Route::Address(address) => connect(address),
+                    Route::Open(stream, address) => Attempt::Opening(stream, address),
+                    Route::Closed(error) => Attempt::Failed(error),
                 }
             }
             Err(why) => {

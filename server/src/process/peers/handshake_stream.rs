@@ -137,7 +137,7 @@ impl<'a> HandshakeStream<'a> {
         })
     }
 
-    /// Sends bytes. In one piece, if they are few.
+    /// Sends bytes. In one chunk, if they are few.
     pub(crate) fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             let size = self.carry_out(PollFlags::OUT, |stream| stream.write(bytes))?;

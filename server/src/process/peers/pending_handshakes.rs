@@ -55,9 +55,9 @@ impl Pending {
     /// Admits a handshake, and returns the flag that cancels it. `None` if it is refused.
     fn admit(&mut self, now: Duration, address: IpAddr, is_of_member: bool) -> Option<Arc<AtomicBool>> {
         self.0.retain(|it| it.is_cancelled.strong_count() > 0);
-        let has_room = self.try_free_slot(now, PER_ADDRESS, |it| it.address == address)
+        let has_capacity = self.try_free_slot(now, PER_ADDRESS, |it| it.address == address)
             && (is_of_member || self.try_free_slot(now, MAX_NON_MEMBER_HANDSHAKES, |it| !it.is_of_member));
-        let flag = has_room.then(Arc::<AtomicBool>::default)?;
+        let flag = has_capacity.then(Arc::<AtomicBool>::default)?;
         self.0.push(Handshake { since: now, address, is_of_member, is_cancelled: Arc::downgrade(&flag) });
         Some(flag)
     }

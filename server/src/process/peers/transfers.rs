@@ -1,11 +1,11 @@
 //! Sends a history to a learner: a snapshot of the tree, or the range of the on-disk log that the learner
 //! lacks. Each transfer has its own thread, so `core-0` goes on.
 //!
-//! The history goes to the link in pieces. Segments of the log may be deleted during the read, or the log may
+//! The history goes to the link in chunks. Segments of the log may be deleted during the read, or the log may
 //! not contain the learner's last transaction. The learner then gets a snapshot instead. It comes over the
 //! same link if nothing was sent yet.
 //!
-//! **Invariants**: memory is bounded by one log batch and a few pieces; the leader's in-memory transactions
+//! **Invariants**: memory is bounded by one log batch and a few chunks; the leader's in-memory transactions
 //! follow only a complete range.
 //!
 //! **Not here**: reading and encoding ([`crate::transfer`]), the send queue of the link
@@ -13,7 +13,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "this is where the threads wait")]
 
-use crate::machine::StreamPiece;
+use crate::machine::StreamChunk;
 use crate::process::state::ServerState;
 use crate::progress::ProgressTimer;
 use crate::transfer::{SnapshotEncoder, TransferError, read_log_range};
@@ -26,8 +26,8 @@ use std::path::Path;
 use std::sync::Weak;
 use std::time::Duration;
 
-/// Target size of a piece in bytes.
-const PIECE: usize = 256 << 10;
+/// Target size of a chunk in bytes.
+const CHUNK_BYTES: usize = 256 << 10;
 /// Nodes that are read while the tree's lock is held once.
 const NODES: usize = 64;
 /// Interval at which the thread checks whether the tree has reached the requested zxid.
@@ -36,7 +36,7 @@ const WAIT: Duration = Duration::from_millis(2);
 const NARRATE_EVERY: Duration = Duration::from_secs(5);
 
 /// Sends the tree as it is at `zxid` or a little later. Stops early if the link is gone or the server stops.
-pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, pieces: &Sender<StreamPiece>, wanted: &Weak<()>) {
+pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, chunks: &Sender<StreamChunk>, wanted: &Weak<()>) {
     let tree = &shared.exchange.tree;
     while tree.read().last_applied() < zxid {
         if shared.stopping() || wanted.strong_count() == 0 {
@@ -44,30 +44,30 @@ pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, pieces: &Sender<Stream
         }
         std::thread::sleep(WAIT);
     }
-    let mut piece = Vec::with_capacity(2 * PIECE);
-    let mut departure = SnapshotEncoder::new(&tree.read(), zxid, &mut piece);
+    let mut chunk = Vec::with_capacity(2 * CHUNK_BYTES);
+    let mut departure = SnapshotEncoder::new(&tree.read(), zxid, &mut chunk);
     let (mut more, mut sent, mut timer) = (true, 0, ProgressTimer::start(NARRATE_EVERY));
     while more {
-        while more && piece.len() < PIECE {
-            more = departure.step(&tree.read(), NODES, PIECE, &mut piece);
+        while more && chunk.len() < CHUNK_BYTES {
+            more = departure.step(&tree.read(), NODES, CHUNK_BYTES, &mut chunk);
         }
-        sent += piece.len() as u64;
+        sent += chunk.len() as u64;
         if timer.is_due() {
             let total = tree.read().snapshot_bytes();
             tracing::info!("sending the snapshot of {zxid} to a learner: {}", timer.describe(sent, total));
         }
-        if shared.stopping() || pieces.send(StreamPiece::Bytes(std::mem::take(&mut piece).into())).is_err() {
+        if shared.stopping() || chunks.send(StreamChunk::Bytes(std::mem::take(&mut chunk).into())).is_err() {
             return;
         }
         shared.cores[0].wake_up.wake();
     }
-    let _ = pieces.send(StreamPiece::End);
+    let _ = chunks.send(StreamChunk::End);
     shared.cores[0].wake_up.wake();
 }
 
 /// Sends a range of the log in `dir`. Stops early if the link is gone.
-pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, pieces: &Sender<StreamPiece>) {
-    let mut out = Out { piece: Vec::with_capacity(2 * PIECE), shared, pieces };
+pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, chunks: &Sender<StreamChunk>) {
+    let mut out = Out { chunk: Vec::with_capacity(2 * CHUNK_BYTES), shared, chunks };
     let LogRange { sid, have, upto, .. } = log_range;
     let read = read_log_range(dir, log_range, |packet| out.packet(packet));
     let last = match read.and_then(|walk| out.flush().map(|()| walk).map_err(TransferError::Unsent)) {
@@ -84,15 +84,15 @@ pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, pi
                      {upto}"
                 ),
             }
-            StreamPiece::End
+            StreamChunk::End
         }
         Err(TransferError::Unsent(Unwanted)) => return,
         Err(TransferError::Lacking(why)) => {
             tracing::warn!("server {sid}, which has {have}, cannot be synchronized from the log: {why}");
-            StreamPiece::Broken(format!("the log does not contain the transactions that the learner is missing: {why}"))
+            StreamChunk::Broken(format!("the log does not contain the transactions that the learner is missing: {why}"))
         }
     };
-    let _ = pieces.send(last);
+    let _ = chunks.send(last);
     shared.cores[0].wake_up.wake();
 }
 
@@ -100,23 +100,23 @@ pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, pi
 struct Unwanted;
 
 struct Out<'a> {
-    piece: Vec<u8>,
+    chunk: Vec<u8>,
     shared: &'a ServerState,
-    pieces: &'a Sender<StreamPiece>,
+    chunks: &'a Sender<StreamChunk>,
 }
 
 impl Out<'_> {
     fn packet(&mut self, packet: Packet<'_>) -> Result<(), Unwanted> {
-        packet.encode(&mut self.piece);
-        if self.piece.len() < PIECE { Ok(()) } else { self.flush() }
+        packet.encode(&mut self.chunk);
+        if self.chunk.len() < CHUNK_BYTES { Ok(()) } else { self.flush() }
     }
 
     fn flush(&mut self) -> Result<(), Unwanted> {
-        if self.piece.is_empty() {
+        if self.chunk.is_empty() {
             return Ok(());
         }
-        let piece = std::mem::take(&mut self.piece);
-        self.pieces.send(StreamPiece::Bytes(piece.into())).map_err(|_| Unwanted)?;
+        let chunk = std::mem::take(&mut self.chunk);
+        self.chunks.send(StreamChunk::Bytes(chunk.into())).map_err(|_| Unwanted)?;
         self.shared.cores[0].wake_up.wake();
         Ok(())
     }

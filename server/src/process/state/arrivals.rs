@@ -94,7 +94,7 @@ const RESERVED_PER_MEMBER: u64 = 24;
 impl ServerState {
     /// The most client connections, and what sets that limit. If there are few descriptors, clients get half of the unused ones.
     fn conns_max(&self) -> (u64, &'static str) {
-        let members = self.facts().members.as_ref().map_or(0, |members| members.all.len());
+        let members = self.info().members.as_ref().map_or(0, |members| members.all.len());
         let reserved = RESERVED + RESERVED_PER_CORE * self.cores.len() as u64 + RESERVED_PER_MEMBER * members as u64;
         let unused = self.unused_descriptors.load(Ordering::Relaxed);
         let configured = self.config.max_cnxns.map(|max| (max.into(), "maxCnxns"));
@@ -102,7 +102,7 @@ impl ServerState {
     }
 
     fn open_conns(&self) -> u64 {
-        let handshaking = self.tls.as_ref().map_or(0, |tls| tls.figures.in_progress.load(Ordering::Relaxed));
+        let handshaking = self.tls.as_ref().map_or(0, |tls| tls.stats.in_progress.load(Ordering::Relaxed));
         (self.cores.iter().map(CoreHandle::assigned).sum::<usize>() + handshaking) as u64
     }
 

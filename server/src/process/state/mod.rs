@@ -4,17 +4,17 @@
 
 pub(super) mod arrivals;
 pub(super) mod background;
+pub(super) mod background_activity;
 mod listeners;
 pub(super) mod login_threads;
 pub(super) mod placement;
 pub(super) mod reports;
 pub(super) mod shedding;
-pub(super) mod side_activity;
 pub(super) mod tls_state;
 pub(super) mod word_replies;
 
-use crate::admin::report::ServerFacts;
-use crate::admin::storage::StorageFigures;
+use crate::admin::report::ServerInfo;
+use crate::admin::storage::StorageStats;
 use crate::auth::certificates::Certificates;
 use crate::budget::LargeRequests;
 use crate::clients::worker::LoginStepDone;
@@ -23,6 +23,7 @@ use crate::machine::CoreExchange;
 use crate::process::pinning::Pinning;
 use crate::replica::Now;
 use arrivals::Arrival;
+use background_activity::BackgroundActivity;
 use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_net::tls::PeerOptions;
@@ -32,7 +33,6 @@ use mio::Token;
 use parking_lot::Mutex;
 use reports::Reports;
 use shedding::Order;
-use side_activity::SideActivity;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -56,7 +56,7 @@ pub(super) struct ServerState {
     pub(super) config: Config,
     pub(super) pinning: Pinning,
     pub(super) started: Instant,
-    pub(super) side_activity: Arc<SideActivity>,
+    pub(super) background_activity: Arc<BackgroundActivity>,
     pub(super) exchange: Arc<CoreExchange>,
     /// One entry per core.
     pub(super) cores: Vec<CoreHandle>,
@@ -73,7 +73,7 @@ pub(super) struct ServerState {
     pub(super) finished: AtomicUsize,
     pub(super) reports: Reports,
     /// What the directories hold, as it was found last.
-    pub(super) storage: Mutex<StorageFigures>,
+    pub(super) storage: Mutex<StorageStats>,
     /// The last order to close connections.
     pub(super) shedding: Mutex<Weak<Order>>,
     /// Requests for a snapshot over HTTP that failed, and those that came too early.
@@ -88,7 +88,7 @@ pub(super) struct ServerState {
     pub(super) peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
     pub(super) logins: Logins,
     pub(super) word_queues: [WordQueue; Lane::ALL.len()],
-    pub(super) facts: Mutex<Arc<ServerFacts>>,
+    pub(super) info: Mutex<Arc<ServerInfo>>,
 }
 
 /// The way to one core.
@@ -109,13 +109,13 @@ pub(super) struct CoreHandle {
 
 impl ServerState {
     /// The facts about the server as they are now.
-    pub(super) fn facts(&self) -> Arc<ServerFacts> {
-        self.facts.lock().clone()
+    pub(super) fn info(&self) -> Arc<ServerInfo> {
+        self.info.lock().clone()
     }
 
     /// Changes them after a reconfiguration.
-    pub(super) fn update_facts(&self, change: impl FnOnce(&mut ServerFacts)) {
-        change(Arc::make_mut(&mut self.facts.lock()));
+    pub(super) fn update_info(&self, change: impl FnOnce(&mut ServerInfo)) {
+        change(Arc::make_mut(&mut self.info.lock()));
     }
 
     pub(super) fn now(&self) -> Now {

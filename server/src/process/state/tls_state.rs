@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 /// What the other threads know of the handshakes.
 pub(crate) struct TlsState {
     pub(crate) certificates: Arc<Certificates<ServerOptions>>,
-    pub(crate) figures: HandshakeCounters,
+    pub(crate) stats: HandshakeCounters,
     /// Wake the threads.
     pub(crate) wake_ups: Vec<Arc<WakeUp>>,
     /// For each thread, the sockets that replace its listeners after a reconfiguration. The flag says which one: that on which clients
@@ -26,19 +26,19 @@ pub(crate) struct HandshakeCounters {
     pub(crate) in_progress: AtomicUsize,
     pub(crate) failed: AtomicU64,
     /// Those that were broken off to make room.
-    pub(crate) broken_off: AtomicU64,
+    pub(crate) aborted: AtomicU64,
     /// Connections that were refused because there were too many.
     pub(crate) refused: AtomicU64,
 }
 
 impl TlsState {
     pub(crate) fn report(&self) -> TlsReport {
-        let HandshakeCounters { in_progress, failed, broken_off, refused } = &self.figures;
+        let HandshakeCounters { in_progress, failed, aborted, refused } = &self.stats;
         TlsReport {
             certificate: self.certificates.report(),
             in_progress: in_progress.load(Ordering::Relaxed),
             failed: failed.load(Ordering::Relaxed),
-            broken_off: broken_off.load(Ordering::Relaxed),
+            aborted: aborted.load(Ordering::Relaxed),
             refused: refused.load(Ordering::Relaxed),
         }
     }

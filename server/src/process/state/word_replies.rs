@@ -12,7 +12,7 @@ use super::reports::Wanted;
 use crate::admin::report::Extra;
 use crate::admin::words;
 use crate::os::spawn;
-use crate::stages::side_work::SideWork;
+use crate::stages::background_work::BackgroundWork;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -56,7 +56,7 @@ impl WordReply {
     pub(crate) fn take(&self, shared: &ServerState) -> Option<String> {
         match self {
             WordReply::Short(word, wanted) => {
-                shared.reported(wanted).then(|| words::answer(word, &shared.facts(), &shared.report(wanted)))
+                shared.reported(wanted).then(|| words::answer(word, &shared.info(), &shared.report(wanted)))
             }
             WordReply::Queued(question) => question.text.lock().take(),
         }
@@ -81,11 +81,11 @@ impl Lane {
         spawn(name, move || {
             while let Some(question) = shared.word_queues[self as usize].next(&shared) {
                 let Some(report) = shared.wait_for_report(Extra::of(question.word)) else { return };
-                let answer = || words::answer(question.word, &shared.facts(), &report);
+                let answer = || words::answer(question.word, &shared.info(), &report);
                 let text = match self {
                     Lane::Figures => answer(),
                     // With few processors, it may still be in the way of a write.
-                    Lane::Lists => shared.side_activity.note(SideWork::LongReply, answer),
+                    Lane::Lists => shared.background_activity.track(BackgroundWork::LongReply, answer),
                 };
                 *question.text.lock() = Some(text);
                 shared.cores[question.core].wake_up.wake();

@@ -11,7 +11,6 @@
 
 mod determinism;
 mod expiry;
-mod figures;
 mod hostile;
 mod identity;
 mod membership;
@@ -20,6 +19,7 @@ mod one_of_three;
 mod read_only;
 mod reaping;
 mod slow_disk;
+mod stats;
 
 use super::*;
 use crate::requests::identity::Identities;

@@ -8,7 +8,7 @@ use corral_engine::txnlog::{Durable, GroupCommit, Position};
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PacketKind, PeerState, Vote};
 use corral_proto::{TreeDigest, TxnEntry, TxnHeader};
-use corral_zab::election::Newcomer;
+use corral_zab::election::BootstrapPolicy;
 use corral_zab::message::Extension;
 use corral_zab::{Ensemble, LogState, PeerPort};
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub(super) fn of_the_first_of(members: i64) -> ReplicaOptions {
     ReplicaOptions {
         peer: PeerOptions {
             is_standalone: members == 1,
-            newcomer: Newcomer::IsNew,
+            newcomer: BootstrapPolicy::IsNew,
             ..PeerOptions::new(ServerId(1), Duration::from_millis(TICK_MS))
         },
         membership: Membership::of(&Ensemble::of_equals((1..=members).map(ServerId))),

@@ -40,7 +40,7 @@ const MANY_CORES: &str = "coreThreads=8\nreplica.ownCore=true\n";
 
 /// What a test compares with an ensemble of Apache's servers only.
 #[derive(Clone, Copy)]
-struct Scene {
+struct Scenario {
     release: Release,
     /// Which members are ours.
     are_ours: &'static [bool],
@@ -51,8 +51,13 @@ struct Scene {
     has_many_cores: bool,
 }
 
-const ALONE: Scene =
-    Scene { release: Release::V3_9, are_ours: &[true], part: 1, enforces_authentication: false, has_many_cores: false };
+const ALONE: Scenario = Scenario {
+    release: Release::V3_9,
+    are_ours: &[true],
+    part: 1,
+    enforces_authentication: false,
+    has_many_cores: false,
+};
 
 #[test]
 fn alone() {
@@ -61,32 +66,32 @@ fn alone() {
 
 #[test]
 fn alone_like_3_8() {
-    compare(Scene { release: Release::V3_8, part: 5, ..ALONE });
+    compare(Scenario { release: Release::V3_8, part: 5, ..ALONE });
 }
 
 #[test]
 fn with_enforced_authentication() {
-    compare(Scene { part: 10, enforces_authentication: true, ..ALONE });
+    compare(Scenario { part: 10, enforces_authentication: true, ..ALONE });
 }
 
 #[test]
 fn on_eight_cores() {
-    compare(Scene { part: 6, has_many_cores: true, ..ALONE });
+    compare(Scenario { part: 6, has_many_cores: true, ..ALONE });
 }
 
 #[test]
 fn ensemble() {
-    compare(Scene { are_ours: &[true, true, true], part: 10, ..ALONE });
+    compare(Scenario { are_ours: &[true, true, true], part: 10, ..ALONE });
 }
 
 #[test]
 fn under_apaches_leader() {
-    compare(Scene { are_ours: &[true, true, false], part: 20, ..ALONE });
+    compare(Scenario { are_ours: &[true, true, false], part: 20, ..ALONE });
 }
 
 #[test]
 fn over_apaches_followers() {
-    compare(Scene { are_ours: &[false, false, true], part: 20, ..ALONE });
+    compare(Scenario { are_ours: &[false, false, true], part: 20, ..ALONE });
 }
 
 #[expect(clippy::disallowed_methods, reason = "the environment sets the number of steps")]
@@ -95,37 +100,37 @@ fn steps() -> u64 {
 }
 
 /// Runs the scripts against two ensembles: one of Apache's servers only, and that of the scene.
-fn compare(scene: Scene) {
-    let apache = &Implementation::Apache(scene.release);
-    let scripts: Vec<u64> = (0..steps() / SCRIPT / scene.part).collect();
+fn compare(scenario: Scenario) {
+    let apache = &Implementation::Apache(scenario.release);
+    let scripts: Vec<u64> = (0..steps() / SCRIPT / scenario.part).collect();
     for scripts in scripts.chunks(SCRIPTS_MAX) {
-        let mut ensembles = start(apache, scene);
-        let credentials = scene.enforces_authentication.then(|| authentication("digest", b"a:1"));
+        let mut ensembles = start(apache, scenario);
+        let credentials = scenario.enforces_authentication.then(|| authentication("digest", b"a:1"));
         let mut runs =
-            ensembles.each_ref().map(|ensemble| Run::new(ensemble.addresses(), credentials.clone(), scene.release));
+            ensembles.each_ref().map(|ensemble| Run::new(ensemble.addresses(), credentials.clone(), scenario.release));
         for number in scripts {
             // Half-way, a server that is alone is killed. It must find everything in its log.
-            if scene.are_ours.len() == 1 && *number == scripts[scripts.len() / 2] {
+            if scenario.are_ours.len() == 1 && *number == scripts[scripts.len() / 2] {
                 for (ensemble, kind) in ensembles.iter_mut().zip([apache, &Implementation::Corral]) {
                     ensemble.kill(1);
                     ensemble.start_all(kind);
                 }
                 runs.iter_mut().for_each(Run::reconnect_all);
             }
-            compare_script(*number, &mut runs, scene);
+            compare_script(*number, &mut runs, scenario);
         }
         ensembles.iter().for_each(Ensemble::check_digests);
     }
 }
 
 /// Starts both ensembles. The last member leads.
-fn start(apache: &Implementation, scene: Scene) -> [Ensemble; 2] {
-    let count = scene.are_ours.len();
-    let ours = scene.are_ours.iter().map(|is_ours| if *is_ours { &Implementation::Corral } else { apache });
+fn start(apache: &Implementation, scenario: Scenario) -> [Ensemble; 2] {
+    let count = scenario.are_ours.len();
+    let ours = scenario.are_ours.iter().map(|is_ours| if *is_ours { &Implementation::Corral } else { apache });
     [vec![apache; count], ours.collect()].map(|kinds| {
         let mut ensemble = Ensemble::new(count, 0);
         ensemble.set(SETTINGS);
-        if scene.has_many_cores {
+        if scenario.has_many_cores {
             ensemble.set(MANY_CORES);
         }
         if count > 1 {
@@ -133,7 +138,7 @@ fn start(apache: &Implementation, scene: Scene) -> [Ensemble; 2] {
             return ensemble;
         }
         counters::prepare(&mut ensemble, kinds[0]);
-        if scene.enforces_authentication {
+        if scenario.enforces_authentication {
             ensemble.set(ENFORCED_AUTHENTICATION);
         }
         ensemble.start_all(kinds[0]);
@@ -141,11 +146,11 @@ fn start(apache: &Implementation, scene: Scene) -> [Ensemble; 2] {
     })
 }
 
-fn compare_script(number: u64, runs: &mut [Run; 2], scene: Scene) {
+fn compare_script(number: u64, runs: &mut [Run; 2], scenario: Scenario) {
     let [mut theirs, mut ours] = thread::scope(|scope| {
         let threads = runs.each_mut().map(|run| {
             scope.spawn(move || {
-                let mut script = Script::new(number, scene.are_ours.len(), scene.release);
+                let mut script = Script::new(number, scenario.are_ours.len(), scenario.release);
                 (0..SCRIPT).map(|_| run.step(&mut script)).collect::<Vec<String>>()
             })
         });

@@ -21,7 +21,7 @@ pub(crate) struct Claim {
     pub(crate) credentials: Credentials,
     /// Its `currentEpoch`, and the end of its log.
     pub(crate) history: (u32, Zxid),
-    /// It has no data, and the operator has said that it counts all the same ([`crate::election::Newcomer::IsNew`]).
+    /// It has no data, and the operator has said that it counts all the same ([`crate::election::BootstrapPolicy::IsNew`]).
     pub(crate) is_declared_new: bool,
 }
 

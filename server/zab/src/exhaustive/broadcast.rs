@@ -17,7 +17,7 @@
 use self::Elections::{Forged, Real};
 use super::Search::{self, Bounded, BreadthFirst, DepthFirst};
 use super::panic_message;
-use crate::election::{ElectionTimeouts, Newcomer};
+use crate::election::{BootstrapPolicy, ElectionTimeouts};
 use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration};
 use crate::mutation::{self, Mutation};
 use crate::{Action, Membership, PeerOptions, Phase, Transition};
@@ -115,7 +115,7 @@ impl Scope {
         let zero = Duration::ZERO;
         let options = PeerOptions {
             election_timeouts: ElectionTimeouts { finish: zero, repeat_min: zero, repeat_max: zero },
-            newcomer: Newcomer::IsNew,
+            newcomer: BootstrapPolicy::IsNew,
             reconfig: (!self.change.is_empty()).then_some(RECONFIG),
             ..PeerOptions::new(ServerId(0), TICK)
         };

@@ -91,7 +91,7 @@ impl Leadership {
     }
 
     /// Returns true if another learner may be synchronized in this way now.
-    fn has_room(&self, with_snapshot: bool) -> bool {
+    fn has_capacity(&self, with_snapshot: bool) -> bool {
         let SyncLimits { snapshots, transactions } = self.sync_limits;
         let is_same = |learner: &&LearnerHandler| {
             (Stage::Pausing..=Stage::Sent).contains(&learner.stage) && learner.gets_snapshot == with_snapshot
@@ -128,7 +128,7 @@ impl Leadership {
             _ => None,
         };
         let gets_snapshot = decided == Sync::Snap && log_range.is_none();
-        if is_observer && !self.has_room(gets_snapshot) {
+        if is_observer && !self.has_capacity(gets_snapshot) {
             Probe::SyncThrottled.hit();
             tracing::info!("observer {sid} waits until other learners are synchronized");
             self.learners.get_mut(&link).expect("the learner is connected").stage = Stage::Promised;

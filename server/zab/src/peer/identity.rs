@@ -9,7 +9,7 @@ use super::{Peer, Role};
 use crate::action::{Action, PeerPort};
 use crate::admission::{Admission, Claim, Context, Decision, Notice, REPORT_TICKS, Sighting};
 use crate::coverage::Probe;
-use crate::election::Newcomer;
+use crate::election::BootstrapPolicy;
 use crate::leadership::LinkId;
 use crate::message::Message;
 use crate::roster::Credentials;
@@ -84,7 +84,7 @@ impl Peer {
             credentials: self.credentials.clone()?,
             // A member that has lost its history votes without one.
             history: if self.is_lost { Default::default() } else { (self.epochs.current, self.epochs.last) },
-            is_declared_new: self.options.newcomer == Newcomer::IsNew && self.epochs.current == 0,
+            is_declared_new: self.options.newcomer == BootstrapPolicy::IsNew && self.epochs.current == 0,
         })
     }
 

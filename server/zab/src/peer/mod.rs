@@ -21,7 +21,7 @@ mod transitions;
 use crate::action::Action;
 use crate::candidates::Candidates;
 use crate::committed_log::CommittedLog;
-use crate::election::{Election, ElectionTimeouts, Newcomer};
+use crate::election::{BootstrapPolicy, Election, ElectionTimeouts};
 use crate::leadership::{Leadership, LinkId, SyncLimits};
 use crate::learner::Learner;
 use crate::membership::Membership;
@@ -69,7 +69,7 @@ pub struct PeerOptions {
     /// True if the member has lost its history ([`corral_engine::history::epochs::Epochs::is_lost`]).
     pub is_lost: bool,
     /// What the operator has said about this member, in case that it never had a leader's history.
-    pub newcomer: Newcomer,
+    pub newcomer: BootstrapPolicy,
     /// Transactions in an epoch before a new leader must be elected. This is the whole range of the counter, except in simulations.
     pub epoch_max: u32,
     /// Which reconfigurations are allowed. With `None`, the membership never changes (`reconfigEnabled=false`).
@@ -92,7 +92,7 @@ impl PeerOptions {
             epoch_wait: None,
             sync_limits: SyncLimits::default(),
             is_lost: false,
-            newcomer: Newcomer::default(),
+            newcomer: BootstrapPolicy::default(),
             epoch_max: u32::MAX,
             reconfig: None,
             has_observer_masters: false,
@@ -183,10 +183,10 @@ impl Peer {
         out: &mut Vec<Action>,
     ) -> Peer {
         let mut election = Election::new(options.me, membership.clone(), options.election_timeouts);
-        if options.newcomer == Newcomer::IsNew {
+        if options.newcomer == BootstrapPolicy::IsNew {
             election.declare_new();
         }
-        let may_be_lost = options.newcomer == Newcomer::MayHaveLostData && epochs.current == 0;
+        let may_be_lost = options.newcomer == BootstrapPolicy::MayHaveLostData && epochs.current == 0;
         let mut peer = Peer {
             options,
             membership,
@@ -279,7 +279,7 @@ impl Peer {
                 self.remember(zxid, &record);
             }
         }
-        self.note_applied_change(upto);
+        self.record_applied_change(upto);
         self.hand_over_if_due(now, out);
     }
 

@@ -363,7 +363,7 @@ impl Peer {
     }
 
     /// Everything up to `upto` is applied, which a handover may be waiting for.
-    pub(super) fn note_applied_change(&mut self, upto: Zxid) {
+    pub(super) fn record_applied_change(&mut self, upto: Zxid) {
         if let Some(handover) = &mut self.handover {
             handover.unapplied.take_if(|zxid| *zxid <= upto);
         }

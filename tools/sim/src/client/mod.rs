@@ -58,7 +58,7 @@ pub(super) const NEVER_CREATED: &str = "/never-created";
 /// The time to live of TTL nodes, in ms.
 const MORTAL_MS: i64 = 40;
 /// The most requests in flight.
-const ASKED_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 /// The time-out of its session. It sends a ping if it has been quiet for a third of that.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(600);
 
@@ -110,7 +110,7 @@ enum Purpose {
 }
 
 /// A request without a reply.
-struct Asked {
+struct InFlight {
     xid: Xid,
     op: OpCode,
     wish: Purpose,
@@ -184,7 +184,7 @@ pub(super) struct Client {
     begins_anew: bool,
     /// The number of requests so far. It makes what the client writes different each time.
     requests: u64,
-    asked: VecDeque<Asked>,
+    asked: VecDeque<InFlight>,
     /// The newest change that it has seen of each node.
     seen: BTreeMap<&'static str, Zxid>,
     /// Its one-time watches, each with the change that it had seen when it set the watch.
@@ -329,8 +329,8 @@ impl Client {
     /// The connection is lost, and with it the replies to all requests in flight.
     pub(super) fn disconnected(&mut self) {
         self.phase = Phase::Away;
-        for Asked { wish, .. } in self.asked.drain(..) {
-            if self.settings.client_retries && matches!(wish, Purpose::Set(..)) && self.planned.len() < ASKED_MAX {
+        for InFlight { wish, .. } in self.asked.drain(..) {
+            if self.settings.client_retries && matches!(wish, Purpose::Set(..)) && self.planned.len() < IN_FLIGHT_MAX {
                 Probe::WriteRetried.hit();
                 self.planned.push_back(wish);
             }

@@ -24,7 +24,7 @@ impl Client {
             }
             return None;
         }
-        let Asked { xid, op, wish, effect } = self.asked.pop_front().expect("R1: a reply without a request");
+        let InFlight { xid, op, wish, effect } = self.asked.pop_front().expect("R1: a reply without a request");
         assert!(header.xid == xid, "R1: request {} was answered before request {}", header.xid.0, xid.0);
         if header.zxid.0 > 0 {
             assert!(

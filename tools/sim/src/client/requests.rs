@@ -14,7 +14,7 @@ use corral_proto::{AclList, MultiOp, MultiRequest};
 impl Client {
     /// The next request, if the client sends one now.
     pub(in super::super) fn ask(&mut self, now: Duration) -> Option<Vec<u8>> {
-        if self.phase != Phase::Open || self.asked.len() >= ASKED_MAX {
+        if self.phase != Phase::Open || self.asked.len() >= IN_FLIGHT_MAX {
             return None;
         }
         let wish = match self.retires || self.is_quiet && !self.ephemerals.is_empty() {
@@ -33,7 +33,7 @@ impl Client {
         };
         if let Purpose::Extended(extended) = wish {
             let (op, body) = extended.encode();
-            self.asked.push_back(Asked { xid, op: OpCode::Multi, wish, effect: Effect::Any });
+            self.asked.push_back(InFlight { xid, op: OpCode::Multi, wish, effect: Effect::Any });
             return Some([RequestHeader { xid, op }.to_vec(), body].concat());
         }
         let own = self.promises.last().expect("it has a session").path.clone();
@@ -155,7 +155,7 @@ impl Client {
             Purpose::WatchAll => self.wants_all = true,
             _ => {}
         }
-        self.asked.push_back(Asked { xid, op, wish, effect });
+        self.asked.push_back(InFlight { xid, op, wish, effect });
         Some(frame[4..].to_vec())
     }
 

@@ -6,15 +6,15 @@ use super::super::plan::Loss;
 use super::super::start::FINE;
 use super::SimulatedMember;
 use corral_engine::Tree;
+use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::identity::Identity;
-use corral_engine::history::known_end::KnownEnd;
 use corral_engine::history::layout::MEMBERSHIP_DIR;
 use corral_engine::snapshot;
 use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::segment;
-use corral_zab::election::Newcomer;
+use corral_zab::election::BootstrapPolicy;
 use rand::Rng;
 use std::fs;
 
@@ -53,7 +53,7 @@ impl SimulatedMember {
                 let (end, _) = self.entries[..self.durable].last().expect("there are several segments");
                 // Without the note, which a full disk does not take, nobody would notice.
                 let history = Identity::read(&self.data_dir).expect(FINE).expect("every history has a number");
-                if (KnownEnd { history, logged: *end }).write(&self.sim_disk, &self.data_dir).is_err() {
+                if (HighWaterMark { history, logged: *end }).write(&self.sim_disk, &self.data_dir).is_err() {
                     return false;
                 }
                 let newer = segments.iter().filter(|(_, newer)| newer > path);
@@ -80,7 +80,7 @@ impl SimulatedMember {
         self.sim_disk.settle();
         self.entries.clear();
         (self.durable, self.epochs, self.replacement) = (0, (0, 0), None);
-        (self.newcomer, self.config.stored, self.is_lost) = (Some(Newcomer::Unknown), None, true);
+        (self.newcomer, self.config.stored, self.is_lost) = (Some(BootstrapPolicy::Unknown), None, true);
         true
     }
 
@@ -88,8 +88,8 @@ impl SimulatedMember {
     /// Returns the place. `None` if there is no such place, or something else is damaged.
     pub(in super::super) fn rot(&mut self) -> Option<String> {
         let voter = self.life.as_ref()?.cores[0].member.as_ref()?;
-        let figures = voter.scrub_figures();
-        if figures.damaged > figures.repaired {
+        let stats = voter.scrub_stats();
+        if stats.damaged > stats.repaired {
             return None;
         }
         let mut ranges = Vec::new();
@@ -117,7 +117,7 @@ impl SimulatedMember {
         if !self.sim_disk.rot(path, at, bit) {
             return None;
         }
-        (self.is_lost, self.repaired_before) = (true, Some(figures.repaired));
+        (self.is_lost, self.repaired_before) = (true, Some(stats.repaired));
         Some(format!("{} at offset {at}", path.file_name()?.display()))
     }
 }

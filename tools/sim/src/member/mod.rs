@@ -52,7 +52,7 @@ use corral_server::requests::reaper::ReaperOptions;
 use corral_server::requests::sequencer::SequencerOptions;
 use corral_server::requests::session;
 use corral_zab::committed_log::CommittedLog as Newest;
-use corral_zab::election::{ElectionTimeouts, Newcomer};
+use corral_zab::election::{BootstrapPolicy, ElectionTimeouts};
 use corral_zab::leadership::SyncLimits;
 use corral_zab::message::MemberEpochs;
 use corral_zab::reconfig::ReconfigRules;
@@ -118,7 +118,7 @@ pub(super) struct SimulatedMember {
     /// The number of files that its process had replaced when a bit flipped. One more, and the disk is sound again.
     pub(super) repaired_before: Option<u64>,
     /// What the operator says about it while it has no leader's history.
-    pub(super) newcomer: Option<Newcomer>,
+    pub(super) newcomer: Option<BootstrapPolicy>,
     /// An older copy of its log has at least this segment. Older ones may end with transactions that it has truncated since. That
     /// does no harm, but here they are forgotten.
     oldest_copy: u32,
@@ -194,7 +194,7 @@ impl SimulatedMember {
             is_lost: false,
             is_incomplete: false,
             repaired_before: None,
-            newcomer: Some(Newcomer::IsNew),
+            newcomer: Some(BootstrapPolicy::IsNew),
             oldest_copy: 0,
             accept_loss: None,
             start_fault: None,

@@ -14,7 +14,7 @@ use corral_engine::txnlog::allocator::SegmentMaker;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_proto::Zxid;
 use corral_server::config::{Members, MembershipFiles};
-use corral_server::machine::{CoreExchange, Host, Job, JobEvent, Machine, PeerEvent, StreamPiece};
+use corral_server::machine::{CoreExchange, Host, Job, JobEvent, Machine, PeerEvent, StreamChunk};
 use corral_server::replica::{Now, Replica};
 use corral_server::transfer::SnapshotEncoder;
 use corral_zab::log_range::LogRange;
@@ -97,10 +97,10 @@ pub(in super::super) struct ProcessState {
 pub(in super::super) struct Transfer {
     /// The member that it is for.
     pub(in super::super) learner: usize,
-    pub(in super::super) pieces: Sender<StreamPiece>,
+    pub(in super::super) chunks: Sender<StreamChunk>,
     pub(in super::super) wanted: Weak<()>,
-    /// Pieces that are ready, but not sent yet.
-    pub(in super::super) ready: VecDeque<StreamPiece>,
+    /// Chunks that are ready, but not sent yet.
+    pub(in super::super) ready: VecDeque<StreamChunk>,
     pub(in super::super) what: TransferSource,
 }
 

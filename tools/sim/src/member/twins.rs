@@ -6,7 +6,7 @@
 
 use super::super::start::{FINE, copy};
 use super::SimulatedMember;
-use corral_zab::election::Newcomer;
+use corral_zab::election::BootstrapPolicy;
 use std::fs;
 
 /// The lives of the new host are counted from this far on, so that the two hosts assign different session ids.
@@ -21,7 +21,7 @@ impl SimulatedMember {
     /// This new host replaces `old`, with empty disks. The two exchange their places, so afterwards `self` is the old host.
     pub(in super::super) fn take_place_of(&mut self, old: &mut SimulatedMember) {
         self.take_id_of(old);
-        self.newcomer = Some(Newcomer::Unknown);
+        self.newcomer = Some(BootstrapPolicy::Unknown);
         std::mem::swap(&mut self.index, &mut old.index);
         std::mem::swap(self, old);
     }

@@ -209,7 +209,7 @@ impl World {
             return;
         }
         self.trace(None, || format!("the operator edits the files: {}", edit.lines().join(" ")));
-        self.configurations.note_edit(edit.clone());
+        self.configurations.record_edit(edit.clone());
         let first: Vec<bool> =
             self.members.iter().map(|it| is_listed(it.id) && self.random.random_ratio(2, 3)).collect();
         self.inject_in_drill(Kind::Partition(first.clone()), self.plan.settings.tick() * 8);

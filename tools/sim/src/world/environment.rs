@@ -20,7 +20,7 @@ use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_proto::peer::{PacketKind, Vote};
 use corral_server::clients::worker::Worker;
 use corral_server::machine::{
-    CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamPiece, TransferRequest, TurnEvent,
+    CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamChunk, TransferRequest, TurnEvent,
 };
 use corral_server::replica::Replica;
 use corral_zab::roster::Credentials;
@@ -156,10 +156,10 @@ impl SimulatedEnvironment<'_> {
         self.world.members[self.index()].sim_disk.file_calls()
     }
 
-    fn begin_transfer(&mut self, learner: usize, what: TransferSource, pieces: Sender<StreamPiece>, wanted: Weak<()>) {
+    fn begin_transfer(&mut self, learner: usize, what: TransferSource, chunks: Sender<StreamChunk>, wanted: Weak<()>) {
         self.process.next_transfer += 1;
         let number = self.process.next_transfer;
-        self.process.transfers.insert(number, Transfer { learner, pieces, wanted, ready: VecDeque::new(), what });
+        self.process.transfers.insert(number, Transfer { learner, chunks, wanted, ready: VecDeque::new(), what });
         let at = self.world.within(1_000);
         self.world.at(at, Event::Transfer(self.process.id, number));
     }
@@ -253,7 +253,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         Ok(())
     }
 
-    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamPiece>, wanted: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, what: TransferRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
         let _simulator = Scope::unmetered();
         let (learner, source) = match what {
             TransferRequest::Tree(link, zxid) => {
@@ -281,7 +281,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 (learner, TransferSource::Log(log_range))
             }
         };
-        self.begin_transfer(learner, source, pieces, wanted);
+        self.begin_transfer(learner, source, chunks, wanted);
         Ok(())
     }
 
@@ -368,10 +368,10 @@ impl Jobs for SimulatedEnvironment<'_> {
                 let at = self.world.within(20_000);
                 self.world.at(at, Event::Snapshot(self.process.id));
             }
-            Job::NoteEnd(dir, note) => {
+            Job::RecordHighWaterMark(dir, note) => {
                 let before = self.file_calls();
                 // A full disk refuses the note, which does no harm.
-                let _ = dir.write_note(&self.world.members[self.index()].sim_disk, note);
+                let _ = dir.store_high_water_mark(&self.world.members[self.index()].sim_disk, note);
                 self.elsewhere += self.file_calls() - before;
             }
             Job::Purge(_, order) => {
@@ -417,7 +417,7 @@ impl Jobs for SimulatedEnvironment<'_> {
         self.world.begin_operation(index, Operation::Replacement);
     }
 
-    fn work_aside(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
+    fn run_blocking(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
         self.changes_history = true;
         // Without a replacement, this is the snapshot of a member that does not serve. It may contain uncommitted transactions.
         let member = &mut self.world.members[self.process.id.member];
@@ -429,7 +429,7 @@ impl Jobs for SimulatedEnvironment<'_> {
         Ok(())
     }
 
-    fn wait_for_room(&mut self, error: &StorageError, pause: Duration) -> bool {
+    fn wait_for_space(&mut self, error: &StorageError, pause: Duration) -> bool {
         let is_for_good = self.world.plan.settings.volume_bytes.is_some() && pause > Duration::from_secs(4);
         assert!(!is_for_good, "disk: server {} waits for space for good: {error}", self.index() + 1);
         // Somebody makes room meanwhile.

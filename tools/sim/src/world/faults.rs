@@ -150,7 +150,7 @@ impl World {
             && self.has_quorum_without(self.members[member].id)
             && self.plan.settings.reconfig.is_none_or(|reconfig| reconfig.keeps_redundancy && !(is_empty && is_needed))
             && !self.is_weighted
-            && newcomers.all(|newcomer| newcomer == Newcomer::IsNew && !is_empty)
+            && newcomers.all(|newcomer| newcomer == BootstrapPolicy::IsNew && !is_empty)
             && !self.members.iter().any(|member| member.is_lost)
             && self.members[member].life.is_some()
     }

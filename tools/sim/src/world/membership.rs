@@ -57,13 +57,13 @@ impl World {
         let is_partial_edit = self.configurations.is_edit(membership.committed())
             && !membership.ensemble().voters().eq(self.configurations.current().ensemble().voters())
             && !membership.ensemble().voters().all(knows);
-        if self.configurations.note_active(membership.committed(), knows) {
+        if self.configurations.record_active(membership.committed(), knows) {
             self.counts.partial_edits += u64::from(is_partial_edit);
-            self.configurations.note_position(members[index].entries.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
+            self.configurations.record_position(members[index].entries.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
             let is_logged = members[index].entries.iter().any(|(zxid, _)| *zxid == version);
             Probe::ChangeActiveWithoutTransaction.hit_if(version.counter() > 0 && !is_logged);
         }
-        if self.configurations.note_pending(membership) {
+        if self.configurations.record_pending(membership) {
             let (next, leader) = (membership.latest(), self.members[index].id);
             self.trace(Some(index), || format!("proposes the members {}", next.lines().join(" ")));
             self.crashes.steps.push(Step::ChangeProposed);

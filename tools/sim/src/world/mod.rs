@@ -53,7 +53,7 @@ use corral_proto::{ServerId, Zxid};
 use corral_server::machine::PeerPort;
 use corral_server::replica::Now;
 use corral_zab::LinkId;
-use corral_zab::election::Newcomer;
+use corral_zab::election::BootstrapPolicy;
 use corral_zab::ensemble::Voter;
 use corral_zab::{Configuration, Ensemble};
 use crashes::{Chain, Crashes};
@@ -272,7 +272,7 @@ impl World {
         if let Some(reconfig) = settings.reconfig {
             let (founders, spares) = members.split_at_mut(all as usize);
             founders.iter_mut().for_each(|founder| founder.install(reconfig, &first));
-            spares.iter_mut().for_each(|spare| spare.newcomer = Some(Newcomer::Unknown));
+            spares.iter_mut().for_each(|spare| spare.newcomer = Some(BootstrapPolicy::Unknown));
         }
         // The last client of a run with reconfiguration is the operator's.
         let clients = (0..size.clients + usize::from(settings.reconfig.is_some())).map(|number| {
@@ -561,7 +561,7 @@ impl World {
         let back = self.within(200_000);
         self.die(0, false, back);
         for index in 0..self.members.len() {
-            self.members[index].newcomer = Some(Newcomer::Unknown);
+            self.members[index].newcomer = Some(BootstrapPolicy::Unknown);
             let at = self.within(200_000);
             self.at(at, Event::Start(index));
         }

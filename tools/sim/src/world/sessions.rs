@@ -68,7 +68,7 @@ impl LiveSessions {
     }
 
     /// Notes which sessions a leader is closing. What their clients send from now on comes too late to keep them.
-    pub(super) fn note_closing(&mut self, now: Duration, is_closing: impl Fn(SessionId) -> bool) {
+    pub(super) fn record_closing(&mut self, now: Duration, is_closing: impl Fn(SessionId) -> bool) {
         for (session, activity) in &mut self.activity {
             activity.closing_since = is_closing(*session).then(|| activity.closing_since.unwrap_or(now));
         }

@@ -98,11 +98,11 @@ impl World {
         }
         environment.world.check_bounds(machine, environment.process.conns[core].len());
         environment.world.check_memory(environment.process);
-        let is_piece_awaited = core == 0 && environment.world.queue_late_piece(environment.process);
+        let is_chunk_awaited = core == 0 && environment.world.queue_late_chunk(environment.process);
         assert!(machine.clients.worker.counters().misplaced_replies == 0, "R1: replies come in request order");
         let (has_work, changes_history, elsewhere) =
             (machine.has_work(&environment), environment.changes_history, environment.elsewhere);
-        assert!(has_work || !is_piece_awaited, "promptness: a piece of a transfer waits for nothing but a timer");
+        assert!(has_work || !is_chunk_awaited, "promptness: a piece of a transfer waits for nothing but a timer");
         // With the smallest slices, a backlog of long reads takes hundreds of turns.
         if machine.clients.worker.counters().sent != sent {
             process.turns_without_input[core] = 0;
@@ -117,9 +117,9 @@ impl World {
         if let Some(voter) = &machine.member {
             process.waits_for_disk = calls > 0 && self.members[index].hung_until > began;
             if matches!(voter.replica.state(), Some((PeerState::Leading, _))) {
-                self.live_sessions.note_closing(began, |session| voter.replica.is_closing(session));
+                self.live_sessions.record_closing(began, |session| voter.replica.is_closing(session));
             }
-            let repaired = voter.scrub_figures().repaired;
+            let repaired = voter.scrub_stats().repaired;
             if voter.replica.peer().leader().is_some() && voter.replica.peer().leader() != leader_before {
                 self.crashes.steps.push(Step::Elected);
             }

@@ -1,28 +1,28 @@
-//! The threads that send a snapshot or a range of the log to a learner, piece by piece.
+//! The threads that send a snapshot or a range of the log to a learner, chunk by chunk.
 //!
-//! Usually a piece wakes `core-0`. But waking a core that is still awake does nothing, so some pieces are queued at the
+//! Usually a chunk wakes `core-0`. But waking a core that is still awake does nothing, so some chunks are queued at the
 //! very end of a turn, where only `has_work` can notice them.
 //!
-//! **Not here**: the send queue that takes the pieces (`corral_server::machine`).
+//! **Not here**: the send queue that takes the chunks (`corral_server::machine`).
 
 use super::super::coverage::Probe;
 use super::super::member::{ProcessState, Transfer, TransferSource};
 use super::*;
 use bytes::Bytes;
 use corral_proto::Jute;
-use corral_server::machine::StreamPiece;
+use corral_server::machine::StreamChunk;
 use corral_server::transfer::{SnapshotEncoder, TransferError, read_log_range};
 use crossbeam::channel::TrySendError;
 use std::convert::Infallible;
 
-/// The size in bytes of a piece of a history on its way to a learner, without the padding of a value.
-const PIECE: usize = 4 << 10;
+/// The size in bytes of a chunk of a history on its way to a learner, without the padding of a value.
+const CHUNK_BYTES: usize = 4 << 10;
 
 impl World {
-    /// Runs the next step of a transfer, and wakes `core-0` if that has queued a piece.
+    /// Runs the next step of a transfer, and wakes `core-0` if that has queued a chunk.
     pub(super) fn transfer(&mut self, id: LifeId, number: u64) {
         let mut life = self.members[id.member].life.take().expect("it lives");
-        let is_queued = self.queue_pieces(&mut life.process, number);
+        let is_queued = self.queue_chunks(&mut life.process, number);
         if life.process.transfers.contains_key(&number) {
             let at = self.within(1_000 * self.plan.settings.weight);
             self.at(at, Event::Transfer(id, number));
@@ -34,30 +34,30 @@ impl World {
     }
 
     /// Sometimes runs a step of a transfer after a turn of `core-0`, without a wake-up. Returns true if that has queued a
-    /// piece which the link could send at once.
-    pub(super) fn queue_late_piece(&mut self, process: &mut ProcessState) -> bool {
+    /// chunk which the link could send at once.
+    pub(super) fn queue_late_chunk(&mut self, process: &mut ProcessState) -> bool {
         let Some((&number, transfer)) = process.transfers.first_key_value() else { return false };
         if !self.random.random_ratio(1, 4 * self.plan.settings.weight as u32) {
             return false;
         }
         let is_awaited =
-            transfer.pieces.is_empty() && !self.network.wires.borrow().is_blocked(process.id, transfer.learner);
-        Probe::PieceQueuedBeforeSleep.hit_if(self.queue_pieces(process, number) && is_awaited)
+            transfer.chunks.is_empty() && !self.network.wires.borrow().is_blocked(process.id, transfer.learner);
+        Probe::PieceQueuedBeforeSleep.hit_if(self.queue_chunks(process, number) && is_awaited)
     }
 
-    /// Queues as many pieces of a transfer as its channel takes. Returns true if there were any.
-    fn queue_pieces(&mut self, process: &mut ProcessState, number: u64) -> bool {
+    /// Queues as many chunks of a transfer as its channel takes. Returns true if there were any.
+    fn queue_chunks(&mut self, process: &mut ProcessState, number: u64) -> bool {
         let transfer = process.transfers.remove(&number);
         let Some(mut transfer) = transfer.filter(|transfer| transfer.wanted.strong_count() > 0) else { return false };
         if transfer.ready.is_empty() {
-            self.make_pieces(process, &mut transfer);
+            self.make_chunks(process, &mut transfer);
         }
         let mut is_queued = false;
-        while let Some(piece) = transfer.ready.pop_front() {
-            match transfer.pieces.try_send(piece) {
+        while let Some(chunk) = transfer.ready.pop_front() {
+            match transfer.chunks.try_send(chunk) {
                 Ok(()) => is_queued = true,
-                Err(TrySendError::Full(piece)) => {
-                    transfer.ready.push_front(piece);
+                Err(TrySendError::Full(chunk)) => {
+                    transfer.ready.push_front(chunk);
                     break;
                 }
                 Err(TrySendError::Disconnected(_)) => return false,
@@ -69,8 +69,8 @@ impl World {
         is_queued
     }
 
-    fn make_pieces(&mut self, process: &ProcessState, transfer: &mut Transfer) {
-        let (id, piece) = (process.id, PIECE + self.plan.settings.value_max);
+    fn make_chunks(&mut self, process: &ProcessState, transfer: &mut Transfer) {
+        let (id, chunk) = (process.id, CHUNK_BYTES + self.plan.settings.value_max);
         let ready = &mut transfer.ready;
         match &mut transfer.what {
             TransferSource::Tree(zxid, departure) => {
@@ -80,10 +80,10 @@ impl World {
                 }
                 let mut bytes = Vec::new();
                 let departure = departure.get_or_insert_with(|| SnapshotEncoder::new(tree, *zxid, &mut bytes));
-                let more = departure.step(tree, 8, piece, &mut bytes);
-                ready.push_back(StreamPiece::Bytes(bytes.into()));
+                let more = departure.step(tree, 8, chunk, &mut bytes);
+                ready.push_back(StreamChunk::Bytes(bytes.into()));
                 if !more {
-                    ready.push_back(StreamPiece::End);
+                    ready.push_back(StreamChunk::End);
                     transfer.what = TransferSource::Done;
                 }
             }
@@ -97,12 +97,12 @@ impl World {
                 let bytes = Bytes::from(bytes);
                 ready.extend(
                     (0..bytes.len())
-                        .step_by(piece)
-                        .map(|at| StreamPiece::Bytes(bytes.slice(at..(at + piece).min(bytes.len())))),
+                        .step_by(chunk)
+                        .map(|at| StreamChunk::Bytes(bytes.slice(at..(at + chunk).min(bytes.len())))),
                 );
                 match read {
                     Ok(_) => {
-                        ready.push_back(StreamPiece::End);
+                        ready.push_back(StreamChunk::End);
                         self.counts.log_ranges += 1;
                         self.trace(Some(id.member), || {
                             let how = if log_range.continues { "goes on with" } else { "sends" };
@@ -111,7 +111,7 @@ impl World {
                     }
                     Err(TransferError::Lacking(why)) => {
                         self.trace(Some(id.member), || format!("cannot send its log: {why}"));
-                        ready.push_back(StreamPiece::Broken(why));
+                        ready.push_back(StreamChunk::Broken(why));
                     }
                     Err(TransferError::Unsent(never)) => match never {},
                 }

@@ -2,7 +2,7 @@
 //! credentials and watches.
 //!
 //! One request is in flight at a time, and its caller waits for the reply. The caller only queues the request. A
-//! thread (`keeper`) does all work with the socket.
+//! thread (`io_thread`) does all work with the socket.
 //!
 //! **Invariants**: a caller that waits gets a reply or an error, also when the connection is lost. The status is
 //! [`Status::Connected`] exactly while `connection` is ready.
@@ -15,7 +15,7 @@
 )]
 
 pub mod event;
-mod keeper;
+mod io_thread;
 pub mod watches;
 
 use super::error::Error;
@@ -25,7 +25,7 @@ use corral_proto::response::Response;
 use corral_proto::{Decoder, OpCode, Request, Xid};
 use crossbeam::channel::Sender;
 use event::Event;
-use keeper::Keeper;
+use io_thread::IoThread;
 use mio::{Poll, Waker};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::fmt;
@@ -137,7 +137,7 @@ impl LiveSession {
     /// The operating system refuses a poll or a thread.
     pub fn start(target: Target, events: Sender<Event>) -> io::Result<LiveSession> {
         let poll = Poll::new()?;
-        let waker = Waker::new(poll.registry(), keeper::WAKE)?;
+        let waker = Waker::new(poll.registry(), io_thread::WAKE)?;
         let state = State {
             status: Status::Connecting,
             connection: None,
@@ -149,8 +149,8 @@ impl LiveSession {
             failures: String::new(),
         };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new(), waker });
-        let keeper = Keeper::new(Arc::clone(&shared), poll, target, events);
-        let thread = std::thread::Builder::new().name("session".to_owned()).spawn(|| keeper.run())?;
+        let io_thread = IoThread::new(Arc::clone(&shared), poll, target, events);
+        let thread = std::thread::Builder::new().name("session".to_owned()).spawn(|| io_thread.run())?;
         Ok(LiveSession { shared, thread: Some(thread) })
     }
 

@@ -15,9 +15,9 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 /// Free bytes that a directory must have: for the current segment, the next one, and snapshots.
-const ROOM: u64 = 512 << 20;
+const FREE_BYTES_MIN: u64 = 512 << 20;
 /// The same for a server that runs for long. It keeps the log of its last three snapshots.
-pub(crate) const ROOM_FOR_LONG: u64 = 3 << 30;
+pub(crate) const LONG_RUN_FREE_BYTES_MIN: u64 = 3 << 30;
 
 /// A directory of the comparison, in the report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ impl DirReport {
             journal,
             space,
             devices,
-            why_unusable: check(dir, ROOM).err(),
+            why_unusable: check(dir, FREE_BYTES_MIN).err(),
             floor: None,
             echo_p50_us: None,
             why_no_floor: None,

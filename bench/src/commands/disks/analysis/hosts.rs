@@ -8,7 +8,7 @@
 use crate::cli::numbers::{cell, time};
 use crate::commands::disks::analysis::directory::DirReport;
 use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Load, Scene};
+use crate::commands::disks::plan::{Load, Scenario};
 use crate::commands::load::observe::Server;
 use crate::commands::probe::figures::Floor;
 use crate::host::Machine;
@@ -40,7 +40,7 @@ pub(crate) struct HostReport {
     /// Its directories, with the floor of each.
     #[serde(rename = "places")]
     pub dir_reports: Vec<DirReport>,
-    /// Its member of each cell, in each scene and under each load.
+    /// Its member of each cell, in each scenario and under each load.
     pub members: Vec<MemberReport>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct HostReport {
 pub(crate) struct MemberReport {
     /// Index into the report's cells.
     pub cell: usize,
-    /// The scene and the load, as in a table.
+    /// The scenario and the load, as in a table.
     pub nodes: usize,
     pub noise: String,
     pub load: String,
@@ -89,7 +89,14 @@ impl MemberSample {
 
 impl HostReport {
     /// Adds the results of this host, which has the index `host`, from the `samples` of all hosts.
-    pub(crate) fn add_member(&mut self, host: usize, cell: usize, scene: Scene, load: Load, samples: &[MemberSample]) {
+    pub(crate) fn add_member(
+        &mut self,
+        host: usize,
+        cell: usize,
+        scenario: Scenario,
+        load: Load,
+        samples: &[MemberSample],
+    ) {
         let own: Vec<&MemberSample> = samples.iter().filter(|sample| sample.host == host).collect();
         if own.is_empty() {
             return;
@@ -100,8 +107,8 @@ impl HostReport {
         own.iter().flat_map(|sample| &sample.origins).for_each(|it| *stall_origins.entry(*it).or_default() += 1);
         self.members.push(MemberReport {
             cell,
-            nodes: scene.nodes,
-            noise: scene.noise.name().to_owned(),
+            nodes: scenario.nodes,
+            noise: scenario.noise.name().to_owned(),
             load: load.to_string(),
             leader_share: own.iter().filter(|sample| sample.is_leader).count() as f64 / own.len() as f64,
             device_p50_us: (!p50s.is_empty()).then(|| tenths(median(p50s))),
@@ -134,7 +141,7 @@ impl MemberReport {
         }
     }
 
-    /// The load with its scene, such as `1x1, 1000 nodes, writer`.
+    /// The load with its scenario, such as `1x1, 1000 nodes, writer`.
     pub(crate) fn title(&self) -> String {
         let nodes = (self.nodes > 0).then(|| format!("{} nodes", self.nodes));
         let noise = (self.noise != Noise::None.name()).then(|| self.noise.clone());
@@ -284,7 +291,7 @@ pub(crate) mod tests {
         for (host, (report, maxima)) in hosts.iter_mut().zip(maxima_us).enumerate() {
             let samples = maxima
                 .map(|us| MemberSample { device_us: Some((100.0, us)), ..MemberSample::new(host, None, Vec::new()) });
-            report.add_member(host, cell, Scene { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap(), &samples);
+            report.add_member(host, cell, Scenario { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap(), &samples);
         }
     }
 

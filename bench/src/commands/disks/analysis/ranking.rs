@@ -10,7 +10,7 @@ use super::rule::{Evidence, MATERIAL, Rule, looks_slower};
 use crate::cli::numbers::grouped;
 use crate::cli::output::as_text;
 use crate::commands::disks::plan::noise::{self, Noise};
-use crate::commands::disks::plan::{Cell, Criterion, Load, Scene, Server};
+use crate::commands::disks::plan::{Cell, Criterion, Load, Scenario, Server};
 use crate::commands::probe::floors::{self, DiskFloor};
 use crate::host::placement::Placement;
 use serde::{Deserialize, Serialize};
@@ -70,7 +70,7 @@ impl CellReport {
     }
 }
 
-/// The cells in one scene under one load.
+/// The cells in one scenario under one load.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Table {
     /// Number of nodes that the tree had before the first load.
@@ -134,7 +134,7 @@ impl Table {
 
     /// The results of cells, each with its index. They are not ranked yet.
     pub(crate) fn new(
-        scene: Scene,
+        scenario: Scenario,
         load: Load,
         results: &[(usize, &Series)],
         cells: &[CellReport],
@@ -154,8 +154,8 @@ impl Table {
         let mut durable = results.iter().filter(|(cell, _)| cells[*cell].why_not_durable.is_none());
         let limit = durable.find_map(|(_, series)| series.limit()).cloned();
         Table {
-            nodes: scene.nodes,
-            noise: scene.noise.name().to_owned(),
+            nodes: scenario.nodes,
+            noise: scenario.noise.name().to_owned(),
             load: load.to_string(),
             limit,
             rows,
@@ -222,7 +222,7 @@ impl Table {
         row.to_winner.filter(|_| Some(row.cell) != self.winner).map(|ratio| ratio.with_interval(dash))
     }
 
-    /// The load and the scene, such as `1x1, 100,000 nodes, during snapshots`.
+    /// The load and the scenario, such as `1x1, 100,000 nodes, during snapshots`.
     pub(crate) fn title(&self) -> String {
         let nodes = (self.nodes > 0).then(|| format!("{} nodes", grouped(self.nodes as f64, 0)));
         let parts = [Some(self.load.clone()), nodes, noise::in_words(&self.noise).map(str::to_owned)];

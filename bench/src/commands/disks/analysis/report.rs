@@ -15,7 +15,7 @@ use super::ranking::{CellReport, Table};
 use super::steady::TimeSeries;
 use crate::cli::numbers::short;
 use crate::commands::disks::plan::sampling::WRITES_PER_ROUND;
-use crate::commands::disks::plan::{Criterion, Scene, once};
+use crate::commands::disks::plan::{Criterion, Scenario, once};
 use crate::commands::load::report::Kind;
 use crate::commands::load::stalls::length_needed;
 use crate::commands::load::workload::layout::Layout;
@@ -30,7 +30,7 @@ use std::path::PathBuf;
 pub(crate) struct Failure {
     /// Index into the report's cells.
     pub cell: usize,
-    /// The scene in which it failed, as in a [`Table`].
+    /// The scenario in which it failed, as in a [`Table`].
     #[serde(default)]
     pub nodes: usize,
     /// See `nodes`.
@@ -41,9 +41,9 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// Says that this cell failed in this scene.
-    pub(crate) fn new(cell: usize, scene: Scene, why: String) -> Failure {
-        Failure { cell, nodes: scene.nodes, noise: scene.noise.name().to_owned(), why }
+    /// Says that this cell failed in this scenario.
+    pub(crate) fn new(cell: usize, scenario: Scenario, why: String) -> Failure {
+        Failure { cell, nodes: scenario.nodes, noise: scenario.noise.name().to_owned(), why }
     }
 }
 
@@ -97,7 +97,7 @@ pub(crate) struct DisksReport {
     pub warnings: Vec<String>,
     /// All cells.
     pub cells: Vec<CellReport>,
-    /// The comparisons, one for each scene and load.
+    /// The comparisons, one for each scenario and load.
     pub tables: Vec<Table>,
     /// How each cell did over time, with `--steady`.
     #[serde(default, rename = "courses")]
@@ -155,7 +155,7 @@ const WRITES_FOR_P99_9: f64 = 10_000.0;
 const MARGIN: f64 = 1.2;
 
 /// What the load generator can say about a measurement. The asked rate is a matter of single cells.
-const DOUBTS: [(Kind, &str); 6] = [
+const WARNINGS: [(Kind, &str); 6] = [
     (Kind::Quota, "a cgroup quota throttled the run"),
     (Kind::GeneratorBusy, "the load generator was the bottleneck, so the servers may be faster"),
     (Kind::GeneratorLate, "the load generator sent writes late, and the delay is included in their latencies"),
@@ -171,7 +171,7 @@ impl DisksReport {
         let rounds = |row: &Row| row.rounds.p50_us.len() as u64;
         let count = |row: &Row, kind| row.figures.problems.get(&kind).copied().unwrap_or(0);
         let mut lines = Vec::new();
-        for (kind, what) in DOUBTS {
+        for (kind, what) in WARNINGS {
             let tables = self.tables.iter().map(|table| {
                 let doubtful = table.rows.iter().map(|row| count(row, kind)).sum::<u64>();
                 (table.load.clone(), doubtful, table.rows.iter().map(rounds).sum::<u64>())
@@ -449,8 +449,8 @@ pub(crate) mod tests {
         (equal[3], equal[5]) = (130.0, 110.0);
         let results = [rounds(40.0), rounds(119.0), series(&equal, 500), rounds(150.0)];
         let results: Vec<_> = results.iter().enumerate().collect();
-        let (scene, load) = (Scene { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap());
-        let mut table = Table::new(scene, load, &results, &cells, &[]);
+        let (scenario, load) = (Scenario { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap());
+        let mut table = Table::new(scenario, load, &results, &cells, &[]);
         table.rank(&cells, Criterion::P99, 1);
         DisksReport {
             benchmark: "disks".into(),
@@ -458,7 +458,7 @@ pub(crate) mod tests {
             command: "corral-bench disks --seed 17".into(),
             tables: vec![table],
             cells,
-            failures: vec![Failure::new(4, scene, "no such luck".into())],
+            failures: vec![Failure::new(4, scenario, "no such luck".into())],
 
             environment: Machine::inspect(),
             load_average: "0.10".into(),

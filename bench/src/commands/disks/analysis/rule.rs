@@ -49,7 +49,7 @@ pub(crate) struct Rule<'a> {
     pub rows: Vec<&'a Row>,
     /// For each cell, a number that it shares with the cells in the same directories.
     pub disks: Vec<usize>,
-    /// The number of loads and scenes in the run.
+    /// The number of loads and scenarios in the run.
     pub tables: usize,
 }
 

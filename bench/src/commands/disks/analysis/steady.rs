@@ -7,11 +7,11 @@
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
-//! **Not here**: change-point detection ([`crate::statistics::change_points`]); measuring ([`crate::commands::disks::run::visit`]).
+//! **Not here**: change-point detection ([`crate::statistics::change_points`]); measuring ([`crate::commands::disks::run::measurement`]).
 
 use crate::cli::numbers::grouped;
-use crate::commands::disks::plan::{Load, Scene};
-use crate::commands::load::report::{LongStall, Moment, Outcome};
+use crate::commands::disks::plan::{Load, Scenario};
+use crate::commands::load::report::{IntervalSample, LongStall, Outcome};
 use crate::host::origin::{Origin, Record};
 use crate::statistics::change_points::{SIDE_MIN, change_points};
 use crate::statistics::trends::{Throughput, collapses, drift, slowest};
@@ -40,7 +40,7 @@ pub(crate) fn interval(duration: Duration) -> Duration {
 pub(crate) struct TimeSeries {
     /// Index into the report's cells.
     pub cell: usize,
-    /// The scene and the load, as in a [`super::ranking::Table`].
+    /// The scenario and the load, as in a [`super::ranking::Table`].
     pub nodes: usize,
     pub noise: String,
     pub load: String,
@@ -49,7 +49,7 @@ pub(crate) struct TimeSeries {
     /// What happened, as a sentence without a full stop.
     pub summary: String,
     /// The course of the run.
-    pub intervals: Vec<Moment>,
+    pub intervals: Vec<IntervalSample>,
     /// The longest stalls.
     pub longest_stalls: Vec<LongStall>,
 }
@@ -72,15 +72,15 @@ pub(crate) struct Phase {
 
 impl TimeSeries {
     /// The course of a load.
-    pub(crate) fn of(cell: usize, scene: Scene, load: Load, outcome: &Outcome) -> TimeSeries {
+    pub(crate) fn of(cell: usize, scenario: Scenario, load: Load, outcome: &Outcome) -> TimeSeries {
         let Outcome { report, record, .. } = outcome;
         let measured = report.intervals.iter().filter(|it| it.at_s >= 0.0 && it.ops_per_s.is_some());
-        let intervals: Vec<Moment> = measured.cloned().collect();
+        let intervals: Vec<IntervalSample> = measured.cloned().collect();
         let phases = phases(&intervals, report.seconds, record);
         TimeSeries {
             cell,
-            nodes: scene.nodes,
-            noise: scene.noise.name().to_owned(),
+            nodes: scenario.nodes,
+            noise: scenario.noise.name().to_owned(),
             load: load.to_string(),
             summary: summary(&phases, &intervals),
             phases,
@@ -111,7 +111,7 @@ impl TimeSeries {
 }
 
 /// Cuts a run of `seconds` into parts with about the same figures throughout.
-fn phases(intervals: &[Moment], seconds: f64, record: &Record) -> Vec<Phase> {
+fn phases(intervals: &[IntervalSample], seconds: f64, record: &Record) -> Vec<Phase> {
     let rates: Vec<f64> = intervals.iter().filter_map(|it| it.ops_per_s).collect();
     let mut cuts = change_points(&rates, SLOWER);
     // Intervals with few writes have no p99.
@@ -126,7 +126,7 @@ fn phases(intervals: &[Moment], seconds: f64, record: &Record) -> Vec<Phase> {
     let mut phases: Vec<Phase> = Vec::new();
     for (begin, end) in begins.zip(ends).filter(|(begin, end)| begin < end) {
         let part = &intervals[begin..end];
-        let all = |pick: fn(&Moment) -> Option<f64>| part.iter().filter_map(pick).collect::<Vec<f64>>();
+        let all = |pick: fn(&IntervalSample) -> Option<f64>| part.iter().filter_map(pick).collect::<Vec<f64>>();
         let middle = |values: Vec<f64>| (!values.is_empty()).then(|| tenths(median(values)));
         let (from_s, until_s) = (part[0].at_s, intervals.get(end).map_or(seconds, |next| next.at_s));
         let ops_per_s = tenths(rates[begin..end].iter().sum::<f64>() / part.len() as f64);
@@ -151,9 +151,9 @@ fn phases(intervals: &[Moment], seconds: f64, record: &Record) -> Vec<Phase> {
 }
 
 /// What happened, as a sentence without a full stop: the largest slowdown, and the worst interval.
-fn summary(phases: &[Phase], intervals: &[Moment]) -> String {
+fn summary(phases: &[Phase], intervals: &[IntervalSample]) -> String {
     let Some(last) = phases.last() else { return "nothing was measured".to_owned() };
-    let rates = Moment::throughput(intervals, last.until_s);
+    let rates = IntervalSample::throughput(intervals, last.until_s);
     // The bounds of a phase are rounded.
     let part = |phase: &Phase| {
         let [from, until] = [phase.from_s, phase.until_s].map(|s| rates.partition_point(|it| tenths(it.at_s) < s));
@@ -175,7 +175,7 @@ fn summary(phases: &[Phase], intervals: &[Moment]) -> String {
 }
 
 /// A drift between the first and the last tenth of the run, unless its phases explain it.
-fn gradual_change(phases: &[Phase], intervals: &[Moment]) -> Option<String> {
+fn gradual_change(phases: &[Phase], intervals: &[IntervalSample]) -> Option<String> {
     let gradual = |values: Vec<f64>, levels: Vec<f64>, least: f64| {
         let (first, last) = drift(&values, least)?;
         let ratio = first.max(last) / first.min(last).max(0.1);
@@ -267,9 +267,9 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     /// Intervals of 10 s with these figures: writes per second, and p99. Both have noise.
-    fn run(figures: impl IntoIterator<Item = (f64, f64)>) -> (Vec<Phase>, Vec<Moment>) {
+    fn run(figures: impl IntoIterator<Item = (f64, f64)>) -> (Vec<Phase>, Vec<IntervalSample>) {
         let mut random = SmallRng::seed_from_u64(4);
-        let moment = |(nth, (rate, p99_us)): (usize, (f64, f64))| Moment {
+        let moment = |(nth, (rate, p99_us)): (usize, (f64, f64))| IntervalSample {
             at_s: nth as f64 * 10.0,
             ops_per_s: Some(rate * random.random_range(0.9..1.1)),
             errors: 0,
@@ -278,12 +278,12 @@ mod tests {
             p99_us: Some(p99_us * random.random_range(0.7..1.4)),
             max_us: Some(p99_us * 2.0),
         };
-        let intervals: Vec<Moment> = figures.into_iter().enumerate().map(moment).collect();
+        let intervals: Vec<IntervalSample> = figures.into_iter().enumerate().map(moment).collect();
         (phases(&intervals, intervals.len() as f64 * 10.0, &Record::default()), intervals)
     }
 
     /// The summary without the worst interval.
-    fn headline((phases, intervals): &(Vec<Phase>, Vec<Moment>)) -> String {
+    fn headline((phases, intervals): &(Vec<Phase>, Vec<IntervalSample>)) -> String {
         summary(phases, intervals).split("; the worst interval").next().unwrap().to_owned()
     }
 

@@ -1,9 +1,9 @@
-//! What a comparison measures: the *cells* (configurations of a server) and the *scenes* (the conditions in which each
-//! cell is measured). Cells are compared only with cells in the same scene and under the same load.
+//! What a comparison measures: the *cells* (configurations of a server) and the *scenarios* (the conditions in which each
+//! cell is measured). Cells are compared only with cells in the same scenario and under the same load.
 //!
 //! **Invariants**: no cell occurs twice. The report names all settings of a cell.
 //!
-//! **Not here**: running ([`super::run::visit`]); whether a cell works in its directory (the run tries it, and reports the
+//! **Not here**: running ([`super::run::measurement`]); whether a cell works in its directory (the run tries it, and reports the
 //! result).
 
 pub(crate) mod ensemble;
@@ -162,9 +162,9 @@ pub(crate) fn once<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Vec<T> 
     })
 }
 
-/// The conditions in which cells are measured. Cells in different scenes are not compared.
+/// The conditions in which cells are measured. Cells in different scenarios are not compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Scene {
+pub(crate) struct Scenario {
     /// Number of nodes that the tree has before the first load.
     pub nodes: usize,
     /// What else uses the disks.
@@ -236,12 +236,12 @@ pub(crate) enum Criterion {
     Median,
 }
 
-/// Everything that a comparison measures: each cell in each scene, under each load.
+/// Everything that a comparison measures: each cell in each scenario, under each load.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Plan {
     pub cells: Vec<Cell>,
-    pub scenes: Vec<Scene>,
+    pub scenarios: Vec<Scenario>,
     /// The first one is the main load.
     pub loads: Vec<Load>,
     /// How long each of them runs in a round.

@@ -7,7 +7,7 @@
 use super::ensemble::EnsembleOptions;
 use super::noise::Noise;
 use super::sampling::Sampling;
-use super::{Axes, Criterion, Load, Plan, Scene, Server, once};
+use super::{Axes, Criterion, Load, Plan, Scenario, Server, once};
 use crate::cli::arguments::{parse_count, parse_duration, parse_setting, parse_value_size};
 use crate::commands::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE, KEYS_MAX};
 use crate::commands::load::workload::Mix;
@@ -299,13 +299,14 @@ impl DisksOptions {
         let log_dirs = if is_here { vec![".".into()] } else { log_dirs };
         let cells = Axes { log_dirs, data_dirs: self.data_dir.clone(), settings, peers: self.peers.clone() }.cells();
         self.ensemble.check(&cells)?;
-        let scene = |nodes: &usize, noise: &Noise| Scene { nodes: *nodes, noise: *noise };
-        let scenes = once(self.nodes.iter().flat_map(|nodes| self.noise.iter().map(move |noise| scene(nodes, noise))));
-        if scenes.contains(&Scene { nodes: 0, noise: Noise::Snapshots }) {
+        let scenario = |nodes: &usize, noise: &Noise| Scenario { nodes: *nodes, noise: *noise };
+        let scenarios =
+            once(self.nodes.iter().flat_map(|nodes| self.noise.iter().map(move |noise| scenario(nodes, noise))));
+        if scenarios.contains(&Scenario { nodes: 0, noise: Noise::Snapshots }) {
             return Err("--noise snapshots needs a populated tree: add --nodes 100000".into());
         }
         let loads = once(self.loads());
-        let count = cells.len() * scenes.len() * loads.len();
+        let count = cells.len() * scenarios.len() * loads.len();
         if count > MEASUREMENTS_MAX {
             return Err(format!("{count} combinations are too many; at most {MEASUREMENTS_MAX} are allowed"));
         }
@@ -314,9 +315,9 @@ impl DisksOptions {
         }
         let mut samplings = vec![self.resolved().sampling(); loads.len()];
         if self.duration.is_none() && !loads[0].compares_throughput() {
-            samplings[0] = samplings[0].for_main_load(cells.len() * scenes.len());
+            samplings[0] = samplings[0].for_main_load(cells.len() * scenarios.len());
         }
-        Ok(Plan { cells, scenes, loads, samplings, is_steady: self.steady.is_some() })
+        Ok(Plan { cells, scenarios, loads, samplings, is_steady: self.steady.is_some() })
     }
 
     fn loads(&self) -> Vec<Load> {
@@ -357,15 +358,15 @@ mod tests {
     fn cells_are_all_combinations_and_invalid_options_are_refused() {
         let default = plan(&[]).unwrap();
         assert_eq!(
-            (default.cells.len(), default.scenes.len(), default.loads),
+            (default.cells.len(), default.scenarios.len(), default.loads),
             (6, 1, default_loads(host_defaults().cores))
         );
-        assert_eq!(plan(&["--workload", "production"]).unwrap().scenes[0].nodes, 1_000_000);
+        assert_eq!(plan(&["--workload", "production"]).unwrap().scenarios[0].nodes, 1_000_000);
         let many =
             ["--log-io", "pwrite", "--log-sync", "dsync,none", "-o", "log.pipelineDepth=1,2", "-o", "snapCount=9000"];
         assert_eq!(plan(&many).unwrap().cells.len(), 4);
-        assert_eq!(plan(&["--nodes", "10,1000", "--noise", "--load", "1x1"]).unwrap().scenes.len(), 4);
-        assert_eq!(plan(&["--nodes", "10", "--noise", "snapshots"]).unwrap().scenes[0].noise, Noise::Snapshots);
+        assert_eq!(plan(&["--nodes", "10,1000", "--noise", "--load", "1x1"]).unwrap().scenarios.len(), 4);
+        assert_eq!(plan(&["--nodes", "10", "--noise", "snapshots"]).unwrap().scenarios[0].noise, Noise::Snapshots);
         let names = |arguments: &[&str]| plan(arguments).unwrap().loads.iter().map(Load::to_string).collect::<Vec<_>>();
         assert_eq!(names(&["--connections", "8"]), ["1x1", "8x64"]);
         assert_eq!(names(&["--connections", "8", "--outstanding", "2"]), names(&["--load", "1x1,8x2"]));

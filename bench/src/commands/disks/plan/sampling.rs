@@ -6,7 +6,7 @@
 //! **Invariants**: no I/O. The decision depends only on the number of writes so far, not on the other cells. Every cell is still
 //! measured once per round, and every round has the same weight, so the comparison remains paired.
 //!
-//! **Not here**: running the load ([`crate::commands::disks::run::visit`]).
+//! **Not here**: running the load ([`crate::commands::disks::run::measurement`]).
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! Its logging library is not known in advance, so all usual ones are configured. The default of some logs every
 //! request, which costs most of the throughput.
 //!
-//! **Not here**: warming it up ([`super::visit`]).
+//! **Not here**: warming it up ([`super::measurement`]).
 
 use super::process::Process;
 use std::ffi::OsString;

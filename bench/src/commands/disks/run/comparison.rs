@@ -3,12 +3,12 @@
 //! **Invariants**: an interrupted pass counts for no cell, except in a steady run, which compares nothing within rounds. A failed
 //! measurement is repeated once. If that fails too, the cell is not measured any more, and keeps its completed rounds.
 //!
-//! **Not here**: one measurement, which the caller supplies ([`super::visit`], or a simulated disk).
+//! **Not here**: one measurement, which the caller supplies ([`super::measurement`], or a simulated disk).
 
 use super::live::Live;
+use super::measurement::{Measurement, Round, Subject};
 use super::servers::Servers;
 use super::testbed::Testbed;
-use super::visit::{Measurement, Round, Subject};
 use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
 
@@ -22,7 +22,7 @@ use crate::commands::disks::analysis::steady::TimeSeries;
 use crate::commands::disks::plan::options::DisksOptions;
 use crate::commands::disks::plan::order::{Pass, passes};
 use crate::commands::disks::plan::sampling::Sampling;
-use crate::commands::disks::plan::{Plan, Scene};
+use crate::commands::disks::plan::{Plan, Scenario};
 use crate::commands::load::progress::Progress;
 use crate::commands::load::workload::Mix;
 use crate::host::Machine;
@@ -32,15 +32,15 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 /// A steady run has one round, but its floor needs several.
 const FLOORS_STEADY: u64 = 5;
 
-/// Measures a subject, as [`super::visit::measure`] does.
+/// Measures a subject, as [`super::measurement::measure`] does.
 pub(crate) type Measure<'a> =
     dyn FnMut(Subject<'_>, Round, &mut Option<Servers>, Progress, &mut Vec<Measurement>) -> Result<(), String> + 'a;
 
-/// A cell in a scene, with its results under each load.
+/// A cell in a scenario, with its results under each load.
 #[derive(Debug)]
 struct Entry {
     cell: usize,
-    scene: Scene,
+    scenario: Scenario,
     series: Vec<Series>,
     /// The members on other hosts, under each load.
     samples: Vec<Vec<MemberSample>>,
@@ -80,16 +80,17 @@ impl<'a> Comparison<'a> {
         seed: u64,
         stop: &'a AtomicBool,
     ) -> Comparison<'a> {
-        let entry = |(cell, scene): (usize, &Scene)| Entry {
+        let entry = |(cell, scenario): (usize, &Scenario)| Entry {
             cell,
-            scene: *scene,
+            scenario: *scenario,
             series: plan.loads.iter().map(|_| Series::default()).collect(),
             samples: vec![Vec::new(); plan.loads.len()],
             pending: Vec::new(),
             failed: testbed.why_unusable(&plan.cells[cell]),
             kept: None,
         };
-        let entries = (0..plan.cells.len()).flat_map(|cell| plan.scenes.iter().map(move |scene| (cell, scene)));
+        let entries =
+            (0..plan.cells.len()).flat_map(|cell| plan.scenarios.iter().map(move |scenario| (cell, scenario)));
         Comparison {
             entries: entries.map(entry).collect(),
             cells: testbed.describe(&plan.cells),
@@ -119,7 +120,7 @@ impl<'a> Comparison<'a> {
     /// All passes of the run.
     pub(crate) fn passes(&self) -> Vec<Pass> {
         // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.
-        let has_slow_setup = self.plan.scenes.iter().any(|scene| scene.nodes > 0);
+        let has_slow_setup = self.plan.scenarios.iter().any(|scenario| scenario.nodes > 0);
         passes(self.options.rounds, self.plan.loads.len(), has_slow_setup)
     }
 
@@ -142,7 +143,7 @@ impl<'a> Comparison<'a> {
                 (0..times).for_each(|time| self.testbed.measure_floors(round.seed.wrapping_add(time), self.stop));
             }
             for at in order {
-                self.visit(at, pass, round, live.as_deref(), measure);
+                self.measure_entry(at, pass, round, live.as_deref(), measure);
                 if self.plan.is_steady {
                     self.end_pass(pass);
                     checkpoint(self);
@@ -159,12 +160,12 @@ impl<'a> Comparison<'a> {
     }
 
     /// Measures one entry under the loads of `pass`.
-    fn visit(&mut self, at: usize, pass: &Pass, round: Round, live: Option<&Live>, measure: &mut Measure<'_>) {
-        let Entry { cell: index, scene, failed, kept, pending, .. } = &mut self.entries[at];
+    fn measure_entry(&mut self, at: usize, pass: &Pass, round: Round, live: Option<&Live>, measure: &mut Measure<'_>) {
+        let Entry { cell: index, scenario, failed, kept, pending, .. } = &mut self.entries[at];
         let (testbed, cell) = (&self.testbed, &self.plan.cells[*index]);
         live.inspect(|live| live.measures(&names(&self.cells, &testbed.dir_reports()).short(*index)));
         let (loads, samplings) = (&self.plan.loads[pass.loads.clone()], &self.plan.samplings[pass.loads.clone()]);
-        let subject = Subject { testbed, cell, index: *index, scene: *scene, loads, samplings };
+        let subject = Subject { testbed, cell, index: *index, scenario: *scenario, loads, samplings };
         *failed = failed.take().or_else(|| testbed.why_unusable(cell));
         if failed.is_none() && !self.stop.load(Relaxed) {
             let mut attempt = || {
@@ -182,7 +183,7 @@ impl<'a> Comparison<'a> {
                 && attempt().is_none()
                 && !self.stop.load(Relaxed)
             {
-                self.retries.extend(failed.take().map(|why| Failure::new(*index, *scene, why)));
+                self.retries.extend(failed.take().map(|why| Failure::new(*index, *scenario, why)));
             }
         }
         live.inspect(|live| live.visited());
@@ -204,18 +205,22 @@ impl<'a> Comparison<'a> {
 
     /// Shows how the cells do under the main load, the current pass included.
     fn show(&self, live: &mut Live) {
-        let scene = self.plan.scenes[0];
+        let scenario = self.plan.scenarios[0];
         let result = |entry: &Entry| {
             let mut series = entry.series[0].clone();
             entry.pending.iter().take(1).for_each(|it| series.add(it.round.clone()));
             (entry.cell, series)
         };
-        let results: Vec<_> =
-            self.entries.iter().filter(|entry| entry.scene == scene && entry.failed.is_none()).map(result).collect();
+        let results: Vec<_> = self
+            .entries
+            .iter()
+            .filter(|entry| entry.scenario == scenario && entry.failed.is_none())
+            .map(result)
+            .collect();
         let results: Vec<_> = results.iter().map(|(cell, series)| (*cell, series)).collect();
         let dir_reports = self.testbed.dir_reports();
-        let mut table = Table::new(scene, self.plan.loads[0], &results, &self.cells, &dir_reports);
-        table.rank(&self.cells, self.options.rank_by, self.plan.scenes.len() * self.plan.loads.len());
+        let mut table = Table::new(scenario, self.plan.loads[0], &results, &self.cells, &dir_reports);
+        table.rank(&self.cells, self.options.rank_by, self.plan.scenarios.len() * self.plan.loads.len());
         let names = names(&self.cells, &dir_reports);
         live.show(&table, &self.cells, |cell| names.short(cell), self.rounds > 0);
     }
@@ -224,20 +229,23 @@ impl<'a> Comparison<'a> {
     pub(crate) fn report(&self, environment: Machine, mut hosts: Vec<HostReport>) -> DisksReport {
         let Comparison { options, plan, ref cells, ref entries, seed, .. } = *self;
         let dir_reports = self.testbed.dir_reports();
-        let failure = |entry: &Entry| Some(Failure::new(entry.cell, entry.scene, entry.failed.clone()?));
+        let failure = |entry: &Entry| Some(Failure::new(entry.cell, entry.scenario, entry.failed.clone()?));
         let failures = entries.iter().filter_map(failure).collect();
 
-        for Entry { cell, scene, samples, .. } in entries {
+        for Entry { cell, scenario, samples, .. } in entries {
             for (load, samples) in plan.loads.iter().zip(samples) {
-                hosts.iter_mut().enumerate().for_each(|(at, host)| host.add_member(at, *cell, *scene, *load, samples));
+                hosts
+                    .iter_mut()
+                    .enumerate()
+                    .for_each(|(at, host)| host.add_member(at, *cell, *scenario, *load, samples));
             }
         }
-        let table = |(scene, at): (Scene, usize)| {
-            let results = entries.iter().filter(|entry| entry.scene == scene);
+        let table = |(scenario, at): (Scenario, usize)| {
+            let results = entries.iter().filter(|entry| entry.scenario == scenario);
             let results: Vec<_> = results.map(|entry| (entry.cell, &entry.series[at])).collect();
-            Table::new(scene, plan.loads[at], &results, cells, &dir_reports)
+            Table::new(scenario, plan.loads[at], &results, cells, &dir_reports)
         };
-        let tables = plan.scenes.iter().flat_map(|scene| (0..plan.loads.len()).map(|at| (*scene, at)));
+        let tables = plan.scenarios.iter().flat_map(|scenario| (0..plan.loads.len()).map(|at| (*scenario, at)));
         let tables: Vec<Table> = tables.map(table).collect();
         let Sampling { min, max } = options.sampling();
         DisksReport {

@@ -9,7 +9,7 @@
 
 use super::{apache, process::Process};
 use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Cell, Scene, Server};
+use crate::commands::disks::plan::{Cell, Scenario, Server};
 use crate::host::origin::Watched;
 use crate::host::scratch::ScratchDir;
 use serde::{Deserialize, Serialize};
@@ -62,13 +62,13 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Starts a server of `cell` for `scene`, and waits until it listens. Without a `seat`, Corral takes a free loopback port.
+    /// Starts a server of `cell` for `scenario`, and waits until it listens. Without a `seat`, Corral takes a free loopback port.
     ///
     /// # Errors
     /// One line: the server's last line, or why its process could not be started.
-    pub(super) fn start(cell: &Cell, scene: Scene, seat: Option<&Seat>) -> Result<Member, String> {
+    pub(super) fn start(cell: &Cell, scenario: Scenario, seat: Option<&Seat>) -> Result<Member, String> {
         let mut settings = cell.settings();
-        if scene.noise == Noise::Snapshots {
+        if scenario.noise == Noise::Snapshots {
             settings.push(format!("snapCount={SNAP_COUNT}"));
         }
         settings.extend(seat.iter().flat_map(|seat| seat.settings()));
@@ -81,7 +81,7 @@ impl Member {
         }
         let (process, address) = match (&cell.server, seat) {
             (Server::Apache(jars), Some(seat)) => {
-                let mut process = apache::start(jars, log.path(), data.path(), &settings, scene.nodes)?;
+                let mut process = apache::start(jars, log.path(), data.path(), &settings, scenario.nodes)?;
                 wait_until_listening(&mut process, seat.members[seat.index])?;
                 (process, seat.members[seat.index])
             }

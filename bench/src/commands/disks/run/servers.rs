@@ -9,7 +9,7 @@ use super::neighbour::Neighbour;
 use super::remote::{Ensemble, Hosts};
 use crate::commands::disks::analysis::hosts::MemberSample;
 use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Cell, Scene, Server};
+use crate::commands::disks::plan::{Cell, Scenario, Server};
 use crate::commands::load;
 use crate::commands::load::report::Outcome;
 use crate::host::idle::Disks;
@@ -46,23 +46,23 @@ enum Members {
 }
 
 impl Servers {
-    /// Starts the servers of `cell` for `scene` on this machine, and waits until they serve.
+    /// Starts the servers of `cell` for `scenario` on this machine, and waits until they serve.
     ///
     /// # Errors
     /// One line: the server's last line, or why its process could not be started.
-    pub(super) fn start(cell: &Cell, scene: Scene) -> Result<Servers, String> {
+    pub(super) fn start(cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
         let seats = |count: u8| {
             let network = free_network()?;
             let members: Vec<SocketAddr> = (1..=count).map(|id| (network(id), CLIENT_PORT).into()).collect();
             Ok::<_, String>((0..members.len()).map(move |index| Seat { members: members.clone(), index }))
         };
         let members: Result<Vec<Member>, String> = match &cell.server {
-            Server::Corral => Member::start(cell, scene, None).map(|member| vec![member]),
-            Server::Apache(_) => seats(1)?.map(|seat| Member::start(cell, scene, Some(&seat))).collect(),
+            Server::Corral => Member::start(cell, scenario, None).map(|member| vec![member]),
+            Server::Apache(_) => seats(1)?.map(|seat| Member::start(cell, scenario, Some(&seat))).collect(),
             // The members take the directories in turn.
             Server::Ensemble(dirs) => {
                 let cell_in = |dir: &PathBuf| Cell { log_dir: dir.clone(), data_dir: dir.clone(), ..cell.clone() };
-                let start = |(seat, dir)| Member::start(&cell_in(dir), scene, Some(&seat));
+                let start = |(seat, dir)| Member::start(&cell_in(dir), scenario, Some(&seat));
                 seats(MEMBERS)?.zip(dirs.iter().cycle()).map(start).collect()
             }
         };
@@ -72,8 +72,8 @@ impl Servers {
     }
 
     /// The same with one member on each of `hosts`.
-    pub(super) fn start_on(hosts: &Rc<Hosts>, cell: &Cell, scene: Scene) -> Result<Servers, String> {
-        let ensemble = Ensemble::start(hosts, cell, scene)?;
+    pub(super) fn start_on(hosts: &Rc<Hosts>, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
+        let ensemble = Ensemble::start(hosts, cell, scenario)?;
         Servers { hosts: ensemble.clients.clone(), members: Members::Remote(ensemble) }.serving(cell)
     }
 

@@ -4,11 +4,11 @@
 
 use super::remote::Hosts;
 use super::servers::Servers;
-use super::sites::Sites;
+use super::target_dirs::TargetDirs;
 use crate::commands::disks::analysis::directory::DirReport;
 use crate::commands::disks::analysis::hosts::HostReport;
 use crate::commands::disks::analysis::ranking::CellReport;
-use crate::commands::disks::plan::{Cell, Scene};
+use crate::commands::disks::plan::{Cell, Scenario};
 use crate::host::Machine;
 use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
@@ -16,7 +16,7 @@ use std::sync::atomic::AtomicBool;
 /// The machines with the directories under test.
 #[derive(Debug)]
 pub(crate) enum Testbed {
-    Local(Sites),
+    Local(TargetDirs),
     Remote(Rc<Hosts>),
 }
 
@@ -24,7 +24,7 @@ impl Testbed {
     /// The cells of the plan as the report shows them.
     pub(super) fn describe(&self, cells: &[Cell]) -> Vec<CellReport> {
         match self {
-            Testbed::Local(sites) => cells.iter().map(|cell| sites.describe(cell)).collect(),
+            Testbed::Local(target_dirs) => cells.iter().map(|cell| target_dirs.describe(cell)).collect(),
             Testbed::Remote(hosts) => (0..cells.len()).map(|cell| hosts.describe(cell)).collect(),
         }
     }
@@ -32,7 +32,7 @@ impl Testbed {
     /// One report for each directory.
     pub(super) fn dir_reports(&self) -> Vec<DirReport> {
         match self {
-            Testbed::Local(sites) => sites.dir_reports(),
+            Testbed::Local(target_dirs) => target_dirs.dir_reports(),
             Testbed::Remote(hosts) => hosts.dir_reports(),
         }
     }
@@ -40,7 +40,7 @@ impl Testbed {
     /// This machine, and the other hosts.
     pub(crate) fn machines(&self) -> (Machine, Vec<HostReport>) {
         match self {
-            Testbed::Local(sites) => (sites.machine(), Vec::new()),
+            Testbed::Local(target_dirs) => (target_dirs.machine(), Vec::new()),
             Testbed::Remote(hosts) => (Machine::inspect(), hosts.reports()),
         }
     }
@@ -48,7 +48,7 @@ impl Testbed {
     /// Why `cell` cannot use its directories. Other hosts check theirs when they connect, and whenever they start a server.
     pub(super) fn why_unusable(&self, cell: &Cell) -> Option<String> {
         match self {
-            Testbed::Local(sites) => sites.why_unusable(cell).or_else(|| sites.why_replaced(cell)),
+            Testbed::Local(target_dirs) => target_dirs.why_unusable(cell).or_else(|| target_dirs.why_replaced(cell)),
             Testbed::Remote(_) => None,
         }
     }
@@ -56,16 +56,16 @@ impl Testbed {
     /// Measures one round of the floor of each log directory.
     pub(super) fn measure_floors(&mut self, seed: u64, stop: &AtomicBool) {
         match self {
-            Testbed::Local(sites) => sites.measure_floors(seed, stop),
+            Testbed::Local(target_dirs) => target_dirs.measure_floors(seed, stop),
             Testbed::Remote(hosts) => hosts.measure_floors(seed),
         }
     }
 
-    /// Starts the servers of `cell` for `scene`, and waits until they serve.
-    pub(super) fn start(&self, cell: &Cell, scene: Scene) -> Result<Servers, String> {
+    /// Starts the servers of `cell` for `scenario`, and waits until they serve.
+    pub(super) fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
         match self {
-            Testbed::Local(sites) => Servers::start(&sites.with_mode(cell), scene),
-            Testbed::Remote(hosts) => Servers::start_on(hosts, cell, scene),
+            Testbed::Local(target_dirs) => Servers::start(&target_dirs.with_mode(cell), scenario),
+            Testbed::Remote(hosts) => Servers::start_on(hosts, cell, scenario),
         }
     }
 }

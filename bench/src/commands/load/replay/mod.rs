@@ -177,7 +177,7 @@ impl Reader {
         Some(Op { code, path, size: size.unwrap_or(0), flags: op.flags, watch: op.watch })
     }
 
-    /// Notes what an operation says about the nodes before the capture.
+    /// Records what an operation says about the nodes before the capture.
     fn note(&mut self, op: &Op) {
         match op.code {
             _ if op.path.is_empty() => {}

@@ -86,7 +86,7 @@ pub(crate) struct Generator {
 
 /// What happened in one interval of the run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Moment {
+pub(crate) struct IntervalSample {
     /// Its start, in seconds since the start of the measured time. Negative during the warm-up.
     pub at_s: f64,
     /// Replies without an error per second; `None` after the end of the measured time.
@@ -99,12 +99,12 @@ pub(crate) struct Moment {
     pub max_us: Option<f64>,
 }
 
-impl Moment {
+impl IntervalSample {
     /// The figures of `interval`, in a run with this `window`.
-    pub(crate) fn of(interval: &Interval, window: &Window) -> Moment {
+    pub(crate) fn of(interval: &Interval, window: &Window) -> IntervalSample {
         let latency = Latency::of(&interval.latencies);
         let ns = interval.end.min(window.end).saturating_sub(interval.from);
-        Moment {
+        IntervalSample {
             at_s: (interval.from as f64 - window.from as f64) / 1e9,
             ops_per_s: (ns > 0).then(|| tenths(interval.replies as f64 * 1e9 / ns as f64)),
             errors: interval.errors,
@@ -209,7 +209,7 @@ pub(crate) struct Measured {
     pub interrupted: bool,
     pub server_cpu_us: Option<f64>,
     pub servers: Vec<Server>,
-    pub moments: Vec<Moment>,
+    pub moments: Vec<IntervalSample>,
     pub events: Vec<Event>,
     /// When the measured time began.
     pub began: Timestamp,
@@ -285,7 +285,7 @@ pub(crate) struct LoadReport {
     /// Where the time of a write goes ([`crate::commands::load::budget`]). Only for one server, and if all requests are writes of one kind.
     pub budget: Vec<Part>,
     /// The course of the run.
-    pub intervals: Vec<Moment>,
+    pub intervals: Vec<IntervalSample>,
     /// Since when the latency stayed the same. `None` if there are too few intervals.
     pub steadiness: Option<Steadiness>,
     /// In a closed loop: the time that requests spent in stalls, which the percentiles do not show.
@@ -520,7 +520,8 @@ pub(crate) mod tests {
             workers: Vec::new(),
             parameters,
         };
-        let moments = tally.past_intervals(2 * SECOND).iter().map(|interval| Moment::of(interval, &window)).collect();
+        let moments =
+            tally.past_intervals(2 * SECOND).iter().map(|interval| IntervalSample::of(interval, &window)).collect();
         let (mode, slowest_writes) = (Some("standalone".into()), slow_writes::tests::example());
         let server = Server { address: "h:2181".into(), mode, slowest_writes, ..Server::default() };
         let server_cpu_us = Some(21_987.0);

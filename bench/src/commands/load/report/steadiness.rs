@@ -7,7 +7,7 @@
 //!
 //! **Not here**: finding the changes ([`crate::statistics::change_points`], [`crate::statistics::trends`]).
 
-use super::Moment;
+use super::IntervalSample;
 use crate::cli::numbers::grouped;
 use crate::statistics::change_points::{SIDE_MIN, change_points};
 use crate::statistics::trends::{Throughput, collapses, drift};
@@ -38,11 +38,11 @@ pub(crate) struct Steadiness {
     pub worst_interval: Option<(f64, f64)>,
 }
 
-impl Moment {
+impl IntervalSample {
     /// The throughput of the measured intervals of a run that ends at `end_s`.
-    pub(crate) fn throughput(intervals: &[Moment], end_s: f64) -> Vec<Throughput> {
+    pub(crate) fn throughput(intervals: &[IntervalSample], end_s: f64) -> Vec<Throughput> {
         let ends = intervals.iter().skip(1).map(|next| next.at_s).chain([end_s]);
-        let of = |(it, until_s): (&Moment, f64)| {
+        let of = |(it, until_s): (&IntervalSample, f64)| {
             Some(Throughput { at_s: it.at_s, seconds: until_s - it.at_s, ops_per_s: it.ops_per_s? })
         };
         intervals.iter().zip(ends).filter(|(it, _)| it.at_s >= 0.0).filter_map(of).collect()
@@ -51,8 +51,9 @@ impl Moment {
 
 impl Steadiness {
     /// Examines the intervals of a run of `seconds`. `None` if there are too few of them.
-    pub(crate) fn of(intervals: &[Moment], seconds: f64, is_closed_loop: bool) -> Option<Steadiness> {
-        let mean = |it: &Moment| Some((it.at_s, it.mean_us.filter(|_| it.at_s >= 0.0 && it.ops_per_s.is_some())?));
+    pub(crate) fn of(intervals: &[IntervalSample], seconds: f64, is_closed_loop: bool) -> Option<Steadiness> {
+        let mean =
+            |it: &IntervalSample| Some((it.at_s, it.mean_us.filter(|_| it.at_s >= 0.0 && it.ops_per_s.is_some())?));
         let means: Vec<(f64, f64)> = intervals.iter().filter_map(mean).collect();
         let sum_up = |part: &[(f64, f64)]| (part[0].0, median(part.iter().map(|(_, us)| *us).collect()));
         let parts: Vec<(f64, f64)> = means.chunks(means.len().div_ceil(PARTS).max(1)).map(sum_up).collect();
@@ -71,7 +72,7 @@ impl Steadiness {
         let from_s = parts[changes.last().copied().unwrap_or(0)].0;
         let collapses = if is_closed_loop {
             let since = if change.is_some() { intervals.partition_point(|it| it.at_s < from_s) } else { 0 };
-            collapses(&Moment::throughput(&intervals[since..], seconds))
+            collapses(&IntervalSample::throughput(&intervals[since..], seconds))
         } else {
             let since: Vec<f64> = means.iter().filter(|(at_s, _)| *at_s >= from_s).map(|(_, us)| *us).collect();
             let limit_us = median(since.clone()) * COLLAPSE_FACTOR;
@@ -125,7 +126,7 @@ mod tests {
     }
 
     fn in_loop(means_us: impl IntoIterator<Item = f64>, is_closed: bool) -> Option<Steadiness> {
-        let moment = |(second, mean): (usize, f64)| Moment {
+        let moment = |(second, mean): (usize, f64)| IntervalSample {
             at_s: second as f64,
             ops_per_s: Some(1e6 / mean),
             errors: 0,
@@ -134,7 +135,7 @@ mod tests {
             p99_us: None,
             max_us: None,
         };
-        let intervals: Vec<Moment> = means_us.into_iter().enumerate().map(moment).collect();
+        let intervals: Vec<IntervalSample> = means_us.into_iter().enumerate().map(moment).collect();
         Steadiness::of(&intervals, intervals.len() as f64, is_closed)
     }
 

@@ -9,7 +9,7 @@
 
 use super::wire::{MESSAGE_MAX, answer, read_handshake, send_facts, send_handshake};
 use crate::cli::output::{print, print_stderr};
-use crate::host::MessageFacts;
+use crate::host::NetworkInfo;
 use std::io::{BufReader, ErrorKind};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// How long the other side may say nothing.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Much longer than a measurement between the continents.
-const VISIT_MAX: Duration = Duration::from_secs(120);
+const SESSION_MAX: Duration = Duration::from_secs(120);
 
 /// Answers at `address`. Returns only with an error, of one line.
 pub(crate) fn listen(address: &str) -> Result<(), String> {
@@ -27,7 +27,7 @@ pub(crate) fn listen(address: &str) -> Result<(), String> {
     print(&format!(
         "{own} is listening for `corral-bench probe --to` from other hosts. Press Ctrl-C when they are done\n"
     ))?;
-    let facts = MessageFacts::inspect();
+    let facts = NetworkInfo::inspect();
     loop {
         match listener.accept() {
             Ok((stream, from)) => print_stderr(&match visit(&stream, &facts) {
@@ -41,7 +41,7 @@ pub(crate) fn listen(address: &str) -> Result<(), String> {
 }
 
 /// Answers one host. Returns the number of its messages.
-fn visit(stream: &TcpStream, facts: &MessageFacts) -> Result<u64, String> {
+fn visit(stream: &TcpStream, facts: &NetworkInfo) -> Result<u64, String> {
     let limits = stream.set_read_timeout(Some(SILENCE_MAX)).and_then(|()| stream.set_write_timeout(Some(SILENCE_MAX)));
     limits.and_then(|()| stream.set_nodelay(true)).map_err(|error| format!("cannot be answered: {error}"))?;
     let (mut from, mut to) = (BufReader::with_capacity(MESSAGE_MAX, stream), stream);
@@ -51,7 +51,7 @@ fn visit(stream: &TcpStream, facts: &MessageFacts) -> Result<u64, String> {
     understood?;
     send_facts(&mut to, facts)?;
     let begin = Instant::now();
-    answer(&mut from, &mut to, || begin.elapsed() < VISIT_MAX)
+    answer(&mut from, &mut to, || begin.elapsed() < SESSION_MAX)
 }
 
 #[cfg(test)]
@@ -65,7 +65,7 @@ mod tests {
         let mut stranger = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         stranger.write_all(b"corral-probe\0\x09").unwrap();
         let (stream, _) = listener.accept().unwrap();
-        let why = visit(&stream, &MessageFacts::default()).unwrap_err();
+        let why = visit(&stream, &NetworkInfo::default()).unwrap_err();
         assert!(why.starts_with("has version 9 "), "{why}");
         drop(stream);
         let mut received = Vec::new();

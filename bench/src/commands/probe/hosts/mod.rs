@@ -18,7 +18,7 @@ pub(crate) use link::Link;
 pub(super) use listen::listen;
 
 use crate::cli::output::Output;
-use crate::host::MessageFacts;
+use crate::host::NetworkInfo;
 use report::NetworkReport;
 use std::path::Path;
 use std::time::Duration;
@@ -30,6 +30,6 @@ pub(super) const PORT: u16 = 2889;
 pub(super) fn measure(host: &str, round: Duration, seed: u64, json: Option<&Path>) -> Result<(), String> {
     let output = Output::open(json)?;
     let (facts, latencies) = round_trips::measure(host, round, seed)?;
-    let report = NetworkReport::new(host, &latencies, [MessageFacts::inspect(), facts]);
+    let report = NetworkReport::new(host, &latencies, [NetworkInfo::inspect(), facts]);
     output.write(&report.table(), &report)
 }

@@ -8,7 +8,7 @@ use crate::cli::numbers::{cell, grouped};
 use crate::cli::output::SCHEMA;
 use crate::commands::probe::plan::size_name;
 use crate::host::finding::Finding;
-use crate::host::{Machine, MessageFacts};
+use crate::host::{Machine, NetworkInfo};
 use crate::statistics::latencies::Latencies;
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
@@ -35,11 +35,11 @@ struct Side {
     name: String,
     /// What delays its messages, beginning with what can cost most.
     findings: Vec<Finding>,
-    facts: MessageFacts,
+    facts: NetworkInfo,
 }
 
 impl Side {
-    fn new(facts: MessageFacts) -> Side {
+    fn new(facts: NetworkInfo) -> Side {
         Side { name: facts.name(), findings: facts.findings(), facts }
     }
 }
@@ -64,7 +64,7 @@ pub(super) struct NetworkReport {
 
 impl NetworkReport {
     /// `latencies` belong to [`ITEMS`].
-    pub(super) fn new(to: &str, latencies: &[Latencies], hosts: [MessageFacts; 2]) -> NetworkReport {
+    pub(super) fn new(to: &str, latencies: &[Latencies], hosts: [NetworkInfo; 2]) -> NetworkReport {
         let row = |(Item { bytes, per_s }, measured): (Item, &Latencies)| Row {
             bytes,
             per_s,
@@ -134,7 +134,7 @@ mod tests {
             (0..5).for_each(|_| latencies.add(&round));
             latencies
         };
-        let facts = |text: &str| serde_json::from_str::<MessageFacts>(text).unwrap();
+        let facts = |text: &str| serde_json::from_str::<NetworkInfo>(text).unwrap();
         let slow = r#"{"name": "b", "cpu": {"idle_states": [{"name": "C6", "wake_us": 133, "enabled": true}]}}"#;
         let latencies = [100, 110, 260, 390].map(measured);
         let report = NetworkReport::new("b:2889", &latencies, [facts(r#"{"name": "a\u001b"}"#), facts(slow)]);

@@ -13,7 +13,7 @@
 use super::wire::{Message, describe_error, read_answer, read_facts, read_handshake, send_handshake};
 use crate::commands::probe::echo;
 use crate::commands::probe::timer::Timer;
-use crate::host::MessageFacts;
+use crate::host::NetworkInfo;
 use crate::statistics::histogram::histogram;
 use crate::statistics::latencies::Latencies;
 use crate::statistics::rounds::shuffled;
@@ -62,7 +62,7 @@ struct Connection {
 ///
 /// # Errors
 /// One line with the address.
-pub(super) fn measure(host: &str, round: Duration, seed: u64) -> Result<(MessageFacts, Vec<Latencies>), String> {
+pub(super) fn measure(host: &str, round: Duration, seed: u64) -> Result<(NetworkInfo, Vec<Latencies>), String> {
     let (mut connection, facts) = connect(host)?;
     let time = round / ITEMS.len() as u32;
     let mut latencies = ITEMS.map(|_| Latencies::default());
@@ -79,7 +79,7 @@ pub(super) fn measure(host: &str, round: Duration, seed: u64) -> Result<(Message
     Ok((facts, latencies.into()))
 }
 
-fn connect(host: &str) -> Result<(Connection, MessageFacts), String> {
+fn connect(host: &str) -> Result<(Connection, NetworkInfo), String> {
     let mut failed = None;
     for address in resolve(host).map_err(|error| error.to_string())? {
         match TcpStream::connect_timeout(&address, CONNECT_MAX) {
@@ -97,7 +97,7 @@ fn connect(host: &str) -> Result<(Connection, MessageFacts), String> {
     Err(format!("cannot connect to {host}: {why}. Start `corral-bench probe --listen` there"))
 }
 
-fn begin(mut stream: TcpStream) -> Result<(Connection, MessageFacts), String> {
+fn begin(mut stream: TcpStream) -> Result<(Connection, NetworkInfo), String> {
     let limits = stream.set_read_timeout(Some(SILENCE_MAX)).and_then(|()| stream.set_write_timeout(Some(SILENCE_MAX)));
     limits.and_then(|()| stream.set_nodelay(true)).map_err(|error| describe_error(&error))?;
     send_handshake(&mut stream)?;
@@ -167,7 +167,7 @@ mod tests {
                 read_handshake(&mut stream).unwrap();
                 stream.write_all(handshake).unwrap();
                 if handshake.starts_with(b"corral-probe\0\x01") {
-                    send_facts(&mut stream, &MessageFacts::default()).unwrap();
+                    send_facts(&mut stream, &NetworkInfo::default()).unwrap();
                     let left = std::cell::Cell::new(messages);
                     let _ = answer(&mut stream.try_clone().unwrap(), &mut stream, || left.replace(left.get() - 1) > 1);
                 }

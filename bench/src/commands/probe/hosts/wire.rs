@@ -13,7 +13,7 @@
 //!
 //! **Not here**: sockets, time.
 
-use crate::host::MessageFacts;
+use crate::host::NetworkInfo;
 use std::io::{self, ErrorKind, Read, Write};
 
 const NAME: &[u8; 12] = b"corral-probe";
@@ -46,13 +46,13 @@ pub(super) fn read_handshake(from: &mut impl Read) -> Result<(), String> {
     }
 }
 
-pub(super) fn send_facts(to: &mut impl Write, facts: &MessageFacts) -> Result<(), String> {
+pub(super) fn send_facts(to: &mut impl Write, facts: &NetworkInfo) -> Result<(), String> {
     let json = serde_json::to_vec(facts).expect("facts are JSON");
     let message = [(json.len() as u32).to_be_bytes().as_slice(), &json].concat();
     to.write_all(&message).map_err(|error| describe_error(&error))
 }
 
-pub(super) fn read_facts(from: &mut impl Read) -> Result<MessageFacts, String> {
+pub(super) fn read_facts(from: &mut impl Read) -> Result<NetworkInfo, String> {
     let mut length = [0; 4];
     from.read_exact(&mut length).map_err(|error| describe_error(&error))?;
     let length = u32::from_be_bytes(length) as usize;
@@ -89,8 +89,12 @@ pub(super) fn read_answer(from: &mut impl Read, number: u64) -> io::Result<()> {
     if answer.starts_with(&number.to_be_bytes()) { Ok(()) } else { Err(ErrorKind::InvalidData.into()) }
 }
 
-/// Answers messages until the other side has closed the connection. Returns their number. `go_on` is asked before each.
-pub(super) fn answer(from: &mut impl Read, to: &mut impl Write, go_on: impl Fn() -> bool) -> Result<u64, String> {
+/// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is asked before each.
+pub(super) fn answer(
+    from: &mut impl Read,
+    to: &mut impl Write,
+    should_continue: impl Fn() -> bool,
+) -> Result<u64, String> {
     let (mut rest, mut answer) = (vec![0; MESSAGE_MAX], [7; ANSWER_BYTES]);
     let mut count = 0;
     loop {
@@ -103,7 +107,7 @@ pub(super) fn answer(from: &mut impl Read, to: &mut impl Write, go_on: impl Fn()
         if !(8..=MESSAGE_MAX).contains(&length) {
             return Err(format!("sent a message of {length} bytes; the size must be between 8 and {MESSAGE_MAX}"));
         }
-        if !go_on() {
+        if !should_continue() {
             return Err("exceeded the time limit for a measurement".to_owned());
         }
         from.read_exact(&mut rest[..length]).map_err(|error| describe_error(&error))?;
@@ -133,10 +137,10 @@ mod tests {
     fn both_sides_understand_each_other() {
         let mut sent = Vec::new();
         send_handshake(&mut sent).unwrap();
-        send_facts(&mut sent, &MessageFacts::default()).unwrap();
+        send_facts(&mut sent, &NetworkInfo::default()).unwrap();
         let mut from = sent.as_slice();
         read_handshake(&mut from).unwrap();
-        assert_eq!((read_facts(&mut from), from.len()), (Ok(MessageFacts::default()), 0));
+        assert_eq!((read_facts(&mut from), from.len()), (Ok(NetworkInfo::default()), 0));
         let (mut first, mut second) = (Message::new(160), Message::new(12));
         let sent = [first.numbered(5), second.numbered(6)].concat();
         assert_eq!(sent.len(), 172);
@@ -156,7 +160,8 @@ mod tests {
         let facts = |bytes: &[u8]| read_facts(&mut &*bytes).unwrap_err();
         assert!(facts(&[0xff; 9]).contains("limit of 65536") && facts(b"\0\0\0\x02{]").contains("cannot be read"));
         assert_eq!(facts(b"\0\0\0\x09{}"), "has closed the connection");
-        let answered = |bytes: &[u8], go_on| answer(&mut &*bytes, &mut Vec::new(), || go_on).unwrap_err();
+        let answered =
+            |bytes: &[u8], should_continue| answer(&mut &*bytes, &mut Vec::new(), || should_continue).unwrap_err();
         assert!(answered(&[0xff; 9], true).contains("a message of 4294967295 bytes"));
         assert!(answered(&[0; 9], true).contains("a message of 0 bytes"));
         assert_eq!(answered(b"\0\0\0\x0812345678", false), "exceeded the time limit for a measurement");

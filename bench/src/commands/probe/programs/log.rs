@@ -8,7 +8,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "latency is measured here")]
 
-use super::table::{Segment, SyncCall, Way};
+use super::table::{Segment, SyncCall, WritePattern};
 use crate::commands::probe::commits::Committer;
 use crate::commands::probe::files::{Files, Target};
 use crate::commands::probe::plan::one_at_a_time;
@@ -48,13 +48,17 @@ enum AnyLog {
 }
 
 impl<'a> Writer<'a> {
-    /// Creates the log. Without a `way`, it is Corral's.
+    /// Creates the log. Without a `pattern`, it is Corral's.
     ///
     /// # Errors
     /// One line: what does not work there.
-    pub(super) fn create(way: Option<Way>, mut files: Files<'a>, stop: &AtomicBool) -> Result<Writer<'a>, String> {
-        if let Some(way) = way {
-            let log = AnyLog::Imitated(Log::warmed_up(way, &files)?);
+    pub(super) fn create(
+        pattern: Option<WritePattern>,
+        mut files: Files<'a>,
+        stop: &AtomicBool,
+    ) -> Result<Writer<'a>, String> {
+        if let Some(pattern) = pattern {
+            let log = AnyLog::Imitated(Log::warmed_up(pattern, &files)?);
             return Ok(Writer { files, log, description: format!("{CHANGE} B") });
         }
         let mode = files.log_mode()?;
@@ -74,12 +78,12 @@ impl<'a> Writer<'a> {
             AnyLog::Corral(committer, target) => return Ok(committer.run_for(target, time, stop)?.latencies),
             AnyLog::Imitated(log) => log,
         };
-        if !log.has_room() {
-            *log = Log::warmed_up(log.way, &self.files)?;
+        if !log.has_capacity() {
+            *log = Log::warmed_up(log.pattern, &self.files)?;
         }
         let (mut latencies, start) = (histogram(), Instant::now());
         let mut now = start;
-        while now - start < time && log.has_room() && !stop.load(Relaxed) {
+        while now - start < time && log.has_capacity() && !stop.load(Relaxed) {
             log.change().map_err(|error| cannot("write", &self.files, &error))?;
             let before = std::mem::replace(&mut now, Instant::now());
             latencies.saturating_record((now - before).as_nanos() as u64);
@@ -93,7 +97,7 @@ fn cannot(verb: &str, files: &Files<'_>, error: &io::Error) -> String {
 }
 
 struct Log {
-    way: Way,
+    pattern: WritePattern,
     file: File,
     indexes: Vec<File>,
     /// The end of the last change.
@@ -105,17 +109,17 @@ struct Log {
 
 impl Log {
     /// Makes a new log, and the changes that are not counted.
-    fn warmed_up(way: Way, files: &Files<'_>) -> Result<Log, String> {
+    fn warmed_up(pattern: WritePattern, files: &Files<'_>) -> Result<Log, String> {
         // All files of a probe may have this size, and here are fewer of them.
         let mut log =
-            Log::create(way, files.dir(), files.bytes() * 2).map_err(|error| cannot("create", files, &error))?;
+            Log::create(pattern, files.dir(), files.bytes() * 2).map_err(|error| cannot("create", files, &error))?;
         files.settle();
         (0..WARM_UP).try_for_each(|_| log.change()).map_err(|error| cannot("write", files, &error))?;
         Ok(log)
     }
 
     /// Makes a new log, with files of at most `bytes_max`.
-    fn create(way: Way, dir: &Path, bytes_max: u64) -> io::Result<Log> {
+    fn create(pattern: WritePattern, dir: &Path, bytes_max: u64) -> io::Result<Log> {
         let create = |name: &str| {
             let path = dir.join(name);
             match fs::remove_file(&path) {
@@ -124,11 +128,11 @@ impl Log {
             }
         };
         let file = create("log")?;
-        let bytes = match way.segment {
+        let bytes = match pattern.segment {
             Segment::Growing => bytes_max,
             Segment::Allocated(bytes) | Segment::Sparse(bytes) | Segment::Zeroed(bytes) => bytes.min(bytes_max),
         };
-        match way.segment {
+        match pattern.segment {
             Segment::Growing => {}
             Segment::Allocated(_) => match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
                 // So does etcd.
@@ -150,14 +154,14 @@ impl Log {
             index.sync_all()?;
             Ok(index)
         };
-        let indexes = (0..way.indexes).map(index).collect::<io::Result<_>>()?;
+        let indexes = (0..pattern.indexes).map(index).collect::<io::Result<_>>()?;
         // Random data: some disks do not store zeros, and some compress.
-        let mut buffer = vec![0; way.page.unwrap_or(CHANGE)];
+        let mut buffer = vec![0; pattern.page.unwrap_or(CHANGE)];
         SmallRng::seed_from_u64(1).fill_bytes(&mut buffer);
-        Ok(Log { way, file, indexes, at: 0, bytes, buffer })
+        Ok(Log { pattern, file, indexes, at: 0, bytes, buffer })
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.at + CHANGE as u64 <= self.bytes
     }
 
@@ -173,7 +177,7 @@ impl Log {
             let entry = self.at / INDEX_EVERY * 8 % INDEX_BYTES;
             self.indexes.iter().try_for_each(|index| index.write_all_at(&self.at.to_be_bytes(), entry))?;
         }
-        match self.way.sync {
+        match self.pattern.sync {
             SyncCall::Fdatasync => self.file.sync_data()?,
             SyncCall::Fsync => self.file.sync_all()?,
         }
@@ -193,10 +197,10 @@ mod tests {
     fn each_log_is_written_as_its_program_does() {
         let parent = tempfile::tempdir_in(".").unwrap();
         for program in Program::value_variants() {
-            let Some(way) = program.needs().way else { continue };
-            let mut log = Log::create(way, parent.path(), 1 << 20).unwrap();
+            let Some(pattern) = program.needs().pattern else { continue };
+            let mut log = Log::create(pattern, parent.path(), 1 << 20).unwrap();
             let (length, blocks) = log.file.metadata().map(|found| (found.len(), found.blocks() * 512)).unwrap();
-            let expected = match way.segment {
+            let expected = match pattern.segment {
                 Segment::Growing => length == 0,
                 Segment::Allocated(_) | Segment::Zeroed(_) => length == 1 << 20 && blocks >= length,
                 Segment::Sparse(_) => length == 1 << 20 && blocks < length,
@@ -207,7 +211,7 @@ mod tests {
             let numbers = [0, CHANGE, 2 * CHANGE].map(|at| u64::from_be_bytes(text[at..at + 8].try_into().unwrap()));
             assert_eq!(numbers, [0, 256, 512], "{program:?}");
             log.at = log.bytes - CHANGE as u64;
-            assert!(log.has_room() && log.change().is_ok() && !log.has_room(), "{program:?}");
+            assert!(log.has_capacity() && log.change().is_ok() && !log.has_capacity(), "{program:?}");
         }
     }
 
@@ -216,7 +220,7 @@ mod tests {
         let parent = tempfile::tempdir_in(".").unwrap();
         let stop = AtomicBool::new(false);
         let files = Files::make(parent.path(), 1, &stop).unwrap();
-        let mut writer = Writer::create(Program::Redis.needs().way, files, &stop).unwrap();
+        let mut writer = Writer::create(Program::Redis.needs().pattern, files, &stop).unwrap();
         let AnyLog::Imitated(log) = &mut writer.log else { panic!("Redis is imitated") };
         log.bytes = log.at + 3 * CHANGE as u64;
         assert_eq!(writer.commit_for(Duration::MAX, &stop).unwrap().len(), 3);

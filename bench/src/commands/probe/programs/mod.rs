@@ -70,7 +70,7 @@ pub(super) fn run(
         (None, published) => published
             .map(|(limit, source)| (limit, format!("the recommended maximum for the p99 sync latency ({source})"))),
     };
-    let mut writer = Writer::create(needs.way, Files::make(dir, 1, &stop)?, &stop)?;
+    let mut writer = Writer::create(needs.pattern, Files::make(dir, 1, &stop)?, &stop)?;
     let quota = QuotaMeter::start();
     let latencies = measure(&mut writer, limit.as_ref().map(|(limit, _)| *limit), length, &stop)?;
     let measured = Measured {

@@ -26,7 +26,7 @@ pub(crate) enum Program {
 pub(super) struct Needs {
     pub name: &'static str,
     /// `None` for Corral, whose own I/O code needs no imitation.
-    pub way: Option<Way>,
+    pub pattern: Option<WritePattern>,
     /// The same in words.
     pub writes: &'static str,
     pub writes_in: Source,
@@ -36,7 +36,7 @@ pub(super) struct Needs {
 
 /// How a program writes its log.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Way {
+pub(super) struct WritePattern {
     /// What the file is before the first write.
     pub segment: Segment,
     /// If the program writes whole pages, their size. A page that is not full yet is written again.
@@ -92,14 +92,14 @@ impl Program {
         match self {
             Program::Corral => Needs {
                 name: "Corral",
-                way: None,
+                pattern: None,
                 writes: "writes blocks to a zero-filled segment, in the I/O mode that the server chooses",
                 writes_in: Source("engine", "README.md"),
                 limit: None,
             },
             Program::Etcd => Needs {
                 name: "etcd",
-                way: Some(Way {
+                pattern: Some(WritePattern {
                     segment: Segment::Allocated(64_000_000),
                     page: None,
                     sync: SyncCall::Fdatasync,
@@ -111,7 +111,7 @@ impl Program {
             },
             Program::Postgres => Needs {
                 name: "PostgreSQL",
-                way: Some(Way {
+                pattern: Some(WritePattern {
                     segment: Segment::Zeroed(16 << 20),
                     page: Some(8 << 10),
                     sync: SyncCall::Fdatasync,
@@ -123,7 +123,12 @@ impl Program {
             },
             Program::Kafka => Needs {
                 name: "Kafka",
-                way: Some(Way { segment: Segment::Growing, page: None, sync: SyncCall::Fsync, indexes: 2 }),
+                pattern: Some(WritePattern {
+                    segment: Segment::Growing,
+                    page: None,
+                    sync: SyncCall::Fsync,
+                    indexes: 2,
+                }),
                 writes: "appends to a growing file, and syncs it with its two indexes (flush.messages=1)",
                 writes_in: Source(
                     KAFKA,
@@ -133,7 +138,7 @@ impl Program {
             },
             Program::Zookeeper => Needs {
                 name: "ZooKeeper",
-                way: Some(Way {
+                pattern: Some(WritePattern {
                     segment: Segment::Sparse(64 << 20),
                     page: None,
                     sync: SyncCall::Fdatasync,
@@ -145,7 +150,12 @@ impl Program {
             },
             Program::Redis => Needs {
                 name: "Redis",
-                way: Some(Way { segment: Segment::Growing, page: None, sync: SyncCall::Fdatasync, indexes: 0 }),
+                pattern: Some(WritePattern {
+                    segment: Segment::Growing,
+                    page: None,
+                    sync: SyncCall::Fdatasync,
+                    indexes: 0,
+                }),
                 writes: "appends to a growing file, and calls fdatasync (appendfsync always)",
                 writes_in: Source(REDIS_DOCS, "management/optimization/latency.md"),
                 limit: None,

@@ -329,13 +329,13 @@ fn a_large_request_without_room_closes_its_connection() {
     rig.ask(a, 2, write);
     rig.ask(a, 3, watch("/a"));
     rig.ask(a, 4, write);
-    assert!(rig.ask(b, 1, set("/a")) && !large.has_room(200), "one is sent, one is held behind a read");
+    assert!(rig.ask(b, 1, set("/a")) && !large.has_capacity(200), "one is sent, one is held behind a read");
     assert!(!rig.ask(b, 2, write) && rig.is_closing(b));
     // The first part of a frame is enough to know that there is no room.
     rig.worker.receives(c, 500);
     assert!(rig.is_closing(c) && rig.worker.counters().large_requests_rejected == 2);
     rig.settle();
-    assert!(rig.received(a).iter().any(|line| line.starts_with("4: ok")) && large.has_room(1000));
+    assert!(rig.received(a).iter().any(|line| line.starts_with("4: ok")) && large.has_capacity(1000));
 }
 
 #[test]
@@ -346,14 +346,14 @@ fn a_large_request_counts_from_its_first_part_until_its_connection_closes() {
     let a = rig.connect();
     for _ in 0..2 {
         rig.worker.receives(a, 700);
-        assert!(large.has_room(300) && !large.has_room(301));
+        assert!(large.has_capacity(300) && !large.has_capacity(301));
     }
     let data = vec![b'x'; 700];
     rig.ask(a, 1, Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 }));
-    assert!(large.has_room(200) && !large.has_room(301));
+    assert!(large.has_capacity(200) && !large.has_capacity(301));
     rig.worker.receives(a, 200);
     rig.close(a);
-    assert!(large.has_room(1000));
+    assert!(large.has_capacity(1000));
 }
 
 #[test]

@@ -72,7 +72,7 @@ struct Script {
 }
 
 impl Port for Script {
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.writes.len() < self.room
     }
 
@@ -101,7 +101,7 @@ impl Port for Script {
 
 /// A request without a reply.
 #[derive(Debug)]
-struct Asked {
+struct InFlight {
     xid: Xid,
     op: OpCode,
     watch: Option<(WatchKind, String)>,
@@ -111,7 +111,7 @@ struct Asked {
 #[derive(Debug)]
 struct Client {
     id: ConnId,
-    asked: VecDeque<Asked>,
+    asked: VecDeque<InFlight>,
     last_zxid: Zxid,
     /// Its watches, each with the zxid of the reply that confirmed it.
     watching: BTreeMap<(WatchKind, String), Zxid>,
@@ -318,7 +318,7 @@ impl Rig {
             _ => None,
         };
         let client = self.clients.get_mut(&slot).expect("a client");
-        client.asked.push_back(Asked { xid: Xid(xid), op: request.op(), watch });
+        client.asked.push_back(InFlight { xid: Xid(xid), op: request.op(), watch });
         self.raw(slot, &frame(xid, request.op().code(), &request.to_vec()))
     }
 

@@ -257,14 +257,14 @@ fn an_unreadable_body_gets_an_error_and_the_connection_stays() {
         (OpCode::Multi, &null_path, ErrorCode::MarshallingError),
         (OpCode::Sync, &not_utf8[..4], ErrorCode::MarshallingError),
     ] {
-        rig.clients.get_mut(&a).unwrap().asked.push_back(Asked { xid: Xid(1), op, watch: None });
+        rig.clients.get_mut(&a).unwrap().asked.push_back(InFlight { xid: Xid(1), op, watch: None });
         assert!(rig.raw(a, &frame(1, op.code(), body)));
         assert_eq!(rig.received(a), [format!("1: {error:?} @0")], "{op:?} {body:02x?}");
     }
     assert!(rig.worker.watches().is_empty() && rig.port.writes.is_empty());
     let data = [&[0; 4][..], &not_utf8[..6], &[0, 0, 0, 2], b"/a"].concat();
     let lists = [&[0; 8][..], &[0, 0, 0, 2], &data[4..], &[0; 8]].concat();
-    rig.clients.get_mut(&a).unwrap().asked.push_back(Asked { xid: Xid(2), op: OpCode::SetWatches, watch: None });
+    rig.clients.get_mut(&a).unwrap().asked.push_back(InFlight { xid: Xid(2), op: OpCode::SetWatches, watch: None });
     assert!(rig.raw(a, &frame(2, OpCode::SetWatches.code(), &lists)));
     assert_eq!(rig.received(a), ["NodeDeleted /\u{fffd} @-1", "NodeDeleted /a @-1", "2: ok @0"]);
 }
@@ -331,7 +331,7 @@ fn a_multi_read_answers_each_read_by_itself() {
     let mut write = Vec::new();
     MultiOp::Check(PathVersion { path: "/a", version: -1 }).encode_into(&mut write);
     let body = MultiRequest::from_encoded(1, &write).to_vec();
-    rig.clients.get_mut(&a).unwrap().asked.push_back(Asked { xid: Xid(2), op: OpCode::MultiRead, watch: None });
+    rig.clients.get_mut(&a).unwrap().asked.push_back(InFlight { xid: Xid(2), op: OpCode::MultiRead, watch: None });
     rig.raw(a, &frame(2, OpCode::MultiRead.code(), &body));
     assert_eq!(rig.received(a), ["2: MarshallingError @3"]);
 }

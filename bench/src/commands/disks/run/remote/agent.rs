@@ -18,11 +18,11 @@ use crate::cli::output::print;
 use crate::commands::disks::analysis::directory::DirReport;
 use crate::commands::disks::analysis::ranking::CellReport;
 use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Cell, Scene, Server};
+use crate::commands::disks::plan::{Cell, Scenario, Server};
 use crate::commands::disks::run::apache;
 use crate::commands::disks::run::member::{Member, Seat};
 use crate::commands::disks::run::neighbour::Neighbour;
-use crate::commands::disks::run::sites::Sites;
+use crate::commands::disks::run::target_dirs::TargetDirs;
 use crate::host::Machine;
 use crate::host::idle::Disks;
 use crate::host::origin::watch::Watch;
@@ -44,7 +44,7 @@ pub(super) const GREETING: &str = "corral-bench agent";
 /// What the driver asks of a host. A `slot` identifies one of the ensembles that run at the same time.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Checks that these cells can run here. Returns [`Facts`].
+    /// Checks that these cells can run here. Returns [`HostInfo`].
     Inspect { cells: Vec<Cell>, is_steady: bool },
     /// Listens on these ports until [`Request::Unlisten`]. Returns the address, by default the one that ssh connected to.
     Listen { address: Option<IpAddr>, ports: Vec<u16> },
@@ -55,7 +55,7 @@ pub(super) enum Request {
     /// Measures one round of the floors. Returns all [`DirReport`]s.
     Floors { seed: u64 },
     /// Starts a member, and waits until it listens.
-    Start { slot: usize, cell: Cell, scene: Scene, seat: Seat },
+    Start { slot: usize, cell: Cell, scenario: Scenario, seat: Seat },
     /// Acts on a running member.
     Member { slot: usize, action: Action },
     /// Stops a member, if there is one, and removes its directories.
@@ -81,7 +81,7 @@ pub(super) enum Action {
 
 /// What a host reports before anything is measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Facts {
+pub(super) struct HostInfo {
     pub machine: Machine,
     pub dir_reports: Vec<DirReport>,
     pub cells: Vec<CellReport>,
@@ -97,7 +97,7 @@ struct Running {
 
 #[derive(Default)]
 struct Agent {
-    sites: Sites,
+    target_dirs: TargetDirs,
     listeners: Vec<TcpListener>,
     running: BTreeMap<usize, Running>,
     /// It ends the agent before a volume is full.
@@ -137,12 +137,12 @@ impl Agent {
                 reply(self.listeners.drain(..).map(arrived).sum::<usize>())
             }
             Request::Floors { seed } => {
-                self.sites.measure_floors(seed, stop);
-                reply(self.sites.dir_reports())
+                self.target_dirs.measure_floors(seed, stop);
+                reply(self.target_dirs.dir_reports())
             }
-            Request::Start { slot, cell, scene, seat } => {
-                self.sites.why_replaced(&cell).map_or(Ok(()), Err)?;
-                let member = Member::start(&self.sites.with_mode(&cell), scene, Some(&seat))?;
+            Request::Start { slot, cell, scenario, seat } => {
+                self.target_dirs.why_replaced(&cell).map_or(Ok(()), Err)?;
+                let member = Member::start(&self.target_dirs.with_mode(&cell), scenario, Some(&seat))?;
                 self.running.insert(slot, Running { watch: None, neighbour: None, cell, member });
                 reply(())
             }
@@ -151,9 +151,9 @@ impl Agent {
         }
     }
 
-    fn inspect(&mut self, cells: &[Cell], is_steady: bool) -> Result<Facts, String> {
-        self.sites = Sites::new(cells, is_steady);
-        let dir_reports = self.sites.dir_reports();
+    fn inspect(&mut self, cells: &[Cell], is_steady: bool) -> Result<HostInfo, String> {
+        self.target_dirs = TargetDirs::new(cells, is_steady);
+        let dir_reports = self.target_dirs.dir_reports();
         dir_reports.iter().find_map(|it| it.why_unusable.clone()).map_or(Ok(()), Err)?;
         let mut jars =
             cells.iter().filter_map(|it| if let Server::Apache(jars) = &it.server { Some(jars) } else { None });
@@ -161,8 +161,8 @@ impl Agent {
             jars.try_for_each(|jars| apache::check(jars))?;
             apache::check_java()?;
         }
-        let cells = cells.iter().map(|cell| self.sites.describe(cell)).collect();
-        Ok(Facts { machine: self.sites.machine(), dir_reports, cells })
+        let cells = cells.iter().map(|cell| self.target_dirs.describe(cell)).collect();
+        Ok(HostInfo { machine: self.target_dirs.machine(), dir_reports, cells })
     }
 }
 

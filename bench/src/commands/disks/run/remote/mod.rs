@@ -4,7 +4,7 @@
 //! of this program, inspects the directories, measures their floors, runs one member of each ensemble and samples the kernel's counters.
 //!
 //! ```text
-//! driver: Hosts ─ ssh ─ channel ═══ sshd ═══ channel ─ agent ─ sites, member
+//! driver: Hosts ─ ssh ─ channel ═══ sshd ═══ channel ─ agent ─ target_dirs, member
 //!           └ report
 //! ```
 //!
@@ -24,10 +24,10 @@ use crate::commands::disks::analysis::hosts::{HostReport, MemberSample, of_quoru
 use crate::commands::disks::analysis::ranking::CellReport;
 use crate::commands::disks::plan::ensemble::EnsembleOptions;
 use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Cell, Plan, Scene, Server, once};
+use crate::commands::disks::plan::{Cell, Plan, Scenario, Server, once};
 use crate::commands::load::report::Outcome;
 use crate::host::origin::Record;
-use agent::{Action, Facts, Request, reach};
+use agent::{Action, HostInfo, Request, reach};
 use corral_table::printable;
 use jiff::Timestamp;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -53,7 +53,7 @@ pub(crate) struct Hosts {
     /// The ports of all slots.
     ports: Vec<u16>,
     used_slots: RefCell<BTreeSet<usize>>,
-    facts: RefCell<Vec<Facts>>,
+    facts: RefCell<Vec<HostInfo>>,
 }
 
 impl Hosts {
@@ -71,7 +71,7 @@ impl Hosts {
         }
         // ZooKeeper's ensembles keep running between rounds, and Corral's take turns.
         let kept =
-            plan.cells.iter().filter(|cell| matches!(cell.server, Server::Apache(_))).count() * plan.scenes.len();
+            plan.cells.iter().filter(|cell| matches!(cell.server, Server::Apache(_))).count() * plan.scenarios.len();
         let count = (1 + kept) * PORTS_PER_SLOT;
         let ports: Vec<u16> = (options.port..=u16::MAX).take(count).collect();
         if ports.len() < count {
@@ -159,7 +159,7 @@ impl Hosts {
 
     /// What is known about each host, without the results of its members.
     pub(crate) fn reports(&self) -> Vec<HostReport> {
-        let report = |(at, facts): (usize, &Facts)| HostReport {
+        let report = |(at, facts): (usize, &HostInfo)| HostReport {
             name: self.links[at].name.clone(),
             address: self.addresses[at],
             environment: facts.machine.clone(),
@@ -181,7 +181,7 @@ pub(crate) struct Ensemble {
 
 impl Ensemble {
     /// Starts the members. They have not elected a leader yet.
-    pub(crate) fn start(hosts: &Rc<Hosts>, cell: &Cell, scene: Scene) -> Result<Ensemble, String> {
+    pub(crate) fn start(hosts: &Rc<Hosts>, cell: &Cell, scenario: Scenario) -> Result<Ensemble, String> {
         let is_free = |(slot, _): &(usize, &[u16])| !hosts.used_slots.borrow().contains(slot);
         let (slot, ports) = hosts.ports.chunks(PORTS_PER_SLOT).enumerate().find(is_free).ok_or("no port is free")?;
         hosts.used_slots.borrow_mut().insert(slot);
@@ -193,7 +193,7 @@ impl Ensemble {
             link.send(&Request::Start {
                 slot,
                 cell: cell.clone(),
-                scene,
+                scenario,
                 seat: Seat { members: members.clone(), index },
             });
             link.reply::<()>()?;

@@ -1,4 +1,4 @@
-//! Measures one cell in one scene: a new server in new directories, and one load after the other.
+//! Measures one cell in one scenario: a new server in new directories, and one load after the other.
 //!
 //! The Apache ZooKeeper server is kept from round to round. The JVM needs many requests to reach full speed, so it is
 //! warmed up once.
@@ -19,7 +19,7 @@ use crate::commands::disks::analysis::hosts::MemberSample;
 use crate::commands::disks::analysis::steady::{self, TimeSeries};
 use crate::commands::disks::plan::options::DisksOptions;
 use crate::commands::disks::plan::sampling::Sampling;
-use crate::commands::disks::plan::{Cell, Load, Scene, Server};
+use crate::commands::disks::plan::{Cell, Load, Scenario, Server};
 use crate::commands::load;
 use crate::commands::load::options::{LoadOptions, RunOptions};
 use crate::commands::load::progress::Progress;
@@ -57,14 +57,14 @@ pub(crate) struct Round {
     pub segment_used: f64,
 }
 
-/// What a visit measures: `cell` on `testbed` in `scene`, under each of `loads`.
+/// The subject of a measurement: `cell` on `testbed` in `scenario`, under each of `loads`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Subject<'a> {
     pub testbed: &'a Testbed,
     pub cell: &'a Cell,
     /// Its index in the plan.
     pub index: usize,
-    pub scene: Scene,
+    pub scenario: Scenario,
     pub loads: &'a [Load],
     pub samplings: &'a [Sampling],
 }
@@ -75,7 +75,7 @@ pub(crate) struct Subject<'a> {
 /// # Errors
 /// One line: why this cell cannot be measured.
 pub(crate) fn measure(
-    Subject { testbed, cell, index, scene, loads, samplings }: Subject<'_>,
+    Subject { testbed, cell, index, scenario, loads, samplings }: Subject<'_>,
     options: &DisksOptions,
     round: Round,
     kept: &mut Option<Servers>,
@@ -85,7 +85,7 @@ pub(crate) fn measure(
 ) -> Result<(), String> {
     let is_java = matches!(cell.server, Server::Apache(_));
     let is_new = kept.is_none();
-    let servers = kept.take().map_or_else(|| testbed.start(cell, scene), Ok)?;
+    let servers = kept.take().map_or_else(|| testbed.start(cell, scenario), Ok)?;
     let pids = servers.pids();
     // If a server failed, its last line is the cause of the client's error.
     let explain = |why: String| servers.last_line().map_or(why.clone(), |line| format!("{why} ({line})"));
@@ -104,10 +104,10 @@ pub(crate) fn measure(
         ..LoadOptions::plain()
     };
     if is_deep {
-        (base.tree, base.keys, base.reuse) = (Layout::Deep, scene.nodes, true);
+        (base.tree, base.keys, base.reuse) = (Layout::Deep, scenario.nodes, true);
     }
     if is_new {
-        let flat_nodes = if is_deep { 0 } else { scene.nodes };
+        let flat_nodes = if is_deep { 0 } else { scenario.nodes };
         // The line would only flicker without nodes to create.
         let shown = if flat_nodes > 0 { &filling } else { &Progress::hidden() };
         load::fill(&servers.hosts, flat_nodes, options.value_size, shown, stop).map_err(explain)?;
@@ -145,7 +145,7 @@ pub(crate) fn measure(
             Load::Open(rate) => plain.at_rate(rate, OPEN_LOOP_LATENCY),
         };
         let (mut outcomes, mut samples, mut ops, mut elapsed) = (Vec::new(), Vec::new(), 0, Duration::ZERO);
-        let ended = servers.with_noise(scene.noise, cell, || {
+        let ended = servers.with_noise(scenario.noise, cell, || {
             while let Some(duration) = sampling.next(ops, elapsed).filter(|_| !stop.load(Relaxed)) {
                 let (outcome, members) = servers.observe(|| run(&LoadOptions { duration, ..load_options.clone() }))?;
                 samples.extend(members);
@@ -160,7 +160,7 @@ pub(crate) fn measure(
             return ended.and(Err(explain(format!("no write succeeded under the load {load}"))));
         }
         let steady = outcomes.last().filter(|_| options.steady.is_some());
-        let time_series = steady.map(|outcome| TimeSeries::of(index, scene, *load, outcome));
+        let time_series = steady.map(|outcome| TimeSeries::of(index, scenario, *load, outcome));
         results.push(Measurement {
             round: figures::Round::of(&outcomes),
             members: samples,

@@ -48,7 +48,7 @@ const OUTAGE: Duration = Duration::from_secs(30);
 const FAREWELL: Duration = Duration::from_secs(20);
 
 /// The workers of a load, as one of them sees them.
-pub(crate) struct Meeting<'a> {
+pub(crate) struct Rendezvous<'a> {
     hosts: &'a [Endpoint],
     client: RefCell<Option<BlockingClient>>,
     claim: Claim,
@@ -59,14 +59,14 @@ pub(crate) struct Meeting<'a> {
     stop: &'a AtomicBool,
 }
 
-impl<'a> Meeting<'a> {
+impl<'a> Rendezvous<'a> {
     /// Waits until `count` workers are there, and checks that all have the same settings.
     pub(crate) fn join(
         count: usize,
         options: &LoadOptions,
         hosts: &'a [Endpoint],
         stop: &'a AtomicBool,
-    ) -> Result<Meeting<'a>, String> {
+    ) -> Result<Rendezvous<'a>, String> {
         let root = format!("{}/workers", options.run.root);
         // Nobody needs what killed workers have left.
         let claim = claim::clean(hosts, &root, None, &Progress::hidden(), stop, |_, _| ())
@@ -75,20 +75,20 @@ impl<'a> Meeting<'a> {
         if !claim.is_locked {
             return Err(format!("cannot coordinate with the other workers: {}", claim::NO_LOCK));
         }
-        let mut meeting =
-            Meeting { hosts, client: RefCell::default(), claim, workers: Vec::new(), loads: Cell::new(0), stop };
-        let met = meeting
-            .ask(|client| put(client, &meeting.claim.path(), owner().as_bytes()))
-            .and_then(|()| meeting.publish("settings", &settings(count, options).to_string()))
-            .and_then(|()| meeting.wait_for_workers(count, &root, options.join_within))
+        let mut rendezvous =
+            Rendezvous { hosts, client: RefCell::default(), claim, workers: Vec::new(), loads: Cell::new(0), stop };
+        let met = rendezvous
+            .ask(|client| put(client, &rendezvous.claim.path(), owner().as_bytes()))
+            .and_then(|()| rendezvous.publish("settings", &settings(count, options).to_string()))
+            .and_then(|()| rendezvous.wait_for_workers(count, &root, options.join_within))
             .and_then(|workers| {
-                meeting.workers = workers;
-                meeting.compare_settings()
+                rendezvous.workers = workers;
+                rendezvous.compare_settings()
             });
         match met {
-            Ok(()) => Ok(meeting),
+            Ok(()) => Ok(rendezvous),
             Err(why) => {
-                meeting.leave();
+                rendezvous.leave();
                 Err(why)
             }
         }

@@ -40,7 +40,7 @@ const RUNS_MAX: u64 = 4096;
 
 /// What the witness has noted of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Noted {
+pub(super) struct RunRecord {
     /// 0 if there was no run yet.
     pub(super) run: RunId,
     pub(super) writes: Acknowledged,
@@ -49,7 +49,7 @@ pub(super) struct Noted {
 /// The notes of a run, with what identifies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Record {
-    pub(super) noted: Noted,
+    pub(super) recorded: RunRecord,
     pub(super) location: Location,
     /// The user has stopped the run, and the writer has removed its files.
     pub(super) is_cancelled: bool,
@@ -98,7 +98,7 @@ impl Runs {
     }
 
     fn position(&self, run: RunId) -> Option<usize> {
-        self.0.iter().position(|slot| slot.record.noted.run == run)
+        self.0.iter().position(|slot| slot.record.recorded.run == run)
     }
 
     fn latest(&self) -> Record {
@@ -106,19 +106,19 @@ impl Runs {
     }
 
     /// The notes of this run or, if it is unknown, those of the latest one.
-    pub(super) fn of(&self, run: RunId) -> Noted {
-        self.position(run).map_or_else(|| self.latest(), |at| self.0[at].record).noted
+    pub(super) fn of(&self, run: RunId) -> RunRecord {
+        self.position(run).map_or_else(|| self.latest(), |at| self.0[at].record).recorded
     }
 
     /// The latest run in the directory of `location`. If there is none, it may be the latest run of an unknown location.
     pub(super) fn find(&self, location: Location) -> Option<Record> {
         let found = self.0.iter().map(|slot| slot.record).rfind(|record| record.location.dir == location.dir);
         let found = found.or(Some(self.latest()).filter(|record| !record.location.is_known()));
-        found.filter(|record| record.noted.run != RunId::default())
+        found.filter(|record| record.recorded.run != RunId::default())
     }
 }
 
-fn encode(number: u64, Record { noted: Noted { run, writes }, location, is_cancelled }: Record) -> Vec<u8> {
+fn encode(number: u64, Record { recorded: RunRecord { run, writes }, location, is_cancelled }: Record) -> Vec<u8> {
     let first = [MAGIC, VERSION, number, run.0, writes.low, writes.above].map(u64::to_be_bytes).concat();
     let second = [location.dir, location.mount, is_cancelled.into()].map(u64::to_be_bytes).concat();
     let checksum = crc32c::crc32c(&first);
@@ -131,29 +131,29 @@ fn decode(page: &[u8; EXTENDED_LEN]) -> Option<(u64, Record)> {
     if word(0)? != MAGIC || word(8)? != VERSION || page[LEN..LEN + 4] != checksum.to_be_bytes() {
         return None;
     }
-    let noted = Noted { run: RunId(word(24)?), writes: Acknowledged { low: word(32)?, above: word(40)? } };
+    let recorded = RunRecord { run: RunId(word(24)?), writes: Acknowledged { low: word(32)?, above: word(40)? } };
     let record = if page[76..] == crc32c::crc32c_append(checksum, &page[52..76]).to_be_bytes() {
-        Record { noted, location: Location { dir: word(52)?, mount: word(60)? }, is_cancelled: word(68)? == 1 }
+        Record { recorded, location: Location { dir: word(52)?, mount: word(60)? }, is_cancelled: word(68)? == 1 }
     } else {
-        Record { noted, ..Record::default() }
+        Record { recorded, ..Record::default() }
     };
     Some((word(16)?, record))
 }
 
 /// The open file of a witness.
 #[derive(Debug)]
-pub(super) struct Notes {
+pub(super) struct AckLog {
     path: PathBuf,
     file: File,
     runs: Runs,
 }
 
-impl Notes {
+impl AckLog {
     /// Opens the file, or makes it.
     ///
     /// # Errors
     /// One line: the file is something else, or another witness uses it.
-    pub(super) fn open(path: &Path) -> Result<Notes, String> {
+    pub(super) fn open(path: &Path) -> Result<AckLog, String> {
         let failed = |error: io::Error| format!("cannot write {}: {error}", path.display());
         let opened = File::options().read(true).write(true).create(true).truncate(false).open(path);
         let file = opened.map_err(failed)?;
@@ -163,7 +163,7 @@ impl Notes {
         })?;
         let is_new = file.metadata().map_err(failed)?.len() == 0;
         let runs = if is_new { Runs(Vec::new()) } else { Runs::in_file(&file, path)? };
-        let mut notes = Notes { path: path.to_owned(), file, runs };
+        let mut notes = AckLog { path: path.to_owned(), file, runs };
         if is_new {
             notes.append(0, Record::default())?;
             let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -185,7 +185,7 @@ impl Notes {
         if run == RunId::default() || self.runs.position(run).is_some() {
             return Ok(Err("it is not a new run".to_owned()));
         }
-        let record = Record { noted: Noted { run, ..Noted::default() }, location, is_cancelled: false };
+        let record = Record { recorded: RunRecord { run, ..RunRecord::default() }, location, is_cancelled: false };
         if let Some(unused) = self.runs.position(RunId::default()) {
             return self.write(unused, record).map(Ok);
         }
@@ -231,12 +231,12 @@ mod tests {
 
     const HERE: Location = Location { dir: 1, mount: 2 };
 
-    fn noted(run: u64, low: u64) -> Noted {
-        Noted { run: RunId(run), writes: Acknowledged { low, above: 2 } }
+    fn recorded(run: u64, low: u64) -> RunRecord {
+        RunRecord { run: RunId(run), writes: Acknowledged { low, above: 2 } }
     }
 
-    fn note(notes: &mut Notes, noted: Noted) {
-        notes.update(noted.run, |record| record.noted = noted).unwrap();
+    fn note(notes: &mut AckLog, recorded: RunRecord) {
+        notes.update(recorded.run, |record| record.recorded = recorded).unwrap();
     }
 
     #[test]
@@ -244,13 +244,13 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let path = dir.path().join("notes");
         let read = || Runs::read(&path).map(|runs| runs.of(RunId(9)));
-        let mut notes = Notes::open(&path).unwrap();
-        assert_eq!((read(), notes.runs.find(HERE)), (Ok(Noted::default()), None));
-        assert!(Notes::open(&path).unwrap_err().contains("another witness"));
+        let mut notes = AckLog::open(&path).unwrap();
+        assert_eq!((read(), notes.runs.find(HERE)), (Ok(RunRecord::default()), None));
+        assert!(AckLog::open(&path).unwrap_err().contains("another witness"));
         notes.begin(RunId(9), HERE).unwrap().unwrap();
         for low in 1..6 {
-            note(&mut notes, noted(9, low));
-            assert_eq!(read(), Ok(noted(9, low)));
+            note(&mut notes, recorded(9, low));
+            assert_eq!(read(), Ok(recorded(9, low)));
         }
         let newest = notes.runs.0[0].number % 2 * PAGE;
         drop(notes);
@@ -259,11 +259,11 @@ mod tests {
             let mut torn = good.clone();
             torn[newest as usize + at] ^= 1;
             fs::write(&path, torn).unwrap();
-            assert_eq!(read(), Ok(noted(9, 4)), "byte {at}");
+            assert_eq!(read(), Ok(recorded(9, 4)), "byte {at}");
         }
         for other in [&b"my file"[..], &[0; 8192]] {
             fs::write(&path, other).unwrap();
-            assert!(read().unwrap_err().contains("specify another file") && Notes::open(&path).is_err());
+            assert!(read().unwrap_err().contains("specify another file") && AckLog::open(&path).is_err());
             assert_eq!(fs::read(&path).unwrap(), other, "it stays as it is");
         }
     }
@@ -276,17 +276,17 @@ mod tests {
         released.extend(crc32c::crc32c(&released).to_be_bytes());
         released.resize(8192, 0);
         fs::write(&path, released).unwrap();
-        let mut notes = Notes::open(&path).unwrap();
-        assert_eq!(notes.runs.find(HERE), Some(Record { noted: noted(7, 500), ..Record::default() }));
+        let mut notes = AckLog::open(&path).unwrap();
+        assert_eq!(notes.runs.find(HERE), Some(Record { recorded: recorded(7, 500), ..Record::default() }));
         let elsewhere = Location { dir: 3, ..HERE };
         for (run, location) in [(8, HERE), (9, HERE), (10, elsewhere)] {
             notes.begin(RunId(run), location).unwrap().unwrap();
-            note(&mut notes, noted(run, run * 10));
+            note(&mut notes, recorded(run, run * 10));
         }
         assert!(notes.begin(RunId(8), HERE).unwrap().is_err(), "a repeated message must not reset a run");
         let runs = Runs::read(&path).unwrap();
-        assert_eq!([7, 8, 9].map(|run| runs.of(RunId(run))), [noted(7, 500), noted(8, 80), noted(9, 90)]);
-        assert_eq!(runs.find(HERE), Some(Record { noted: noted(9, 90), location: HERE, is_cancelled: false }));
+        assert_eq!([7, 8, 9].map(|run| runs.of(RunId(run))), [recorded(7, 500), recorded(8, 80), recorded(9, 90)]);
+        assert_eq!(runs.find(HERE), Some(Record { recorded: recorded(9, 90), location: HERE, is_cancelled: false }));
         assert_eq!(runs.find(Location { dir: 4, ..HERE }), None);
     }
 }

@@ -43,7 +43,7 @@ impl Replica {
     }
 
     /// Records that this member begins to serve.
-    pub(super) fn note_service(&mut self, now: Duration) {
+    pub(super) fn record_service(&mut self, now: Duration) {
         self.ages.forget();
         let Some(since) = self.counters.unavailable_since.take() else { return };
         let took = now.saturating_sub(since);

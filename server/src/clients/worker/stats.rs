@@ -61,9 +61,9 @@ impl WorkerCounters {
     }
 }
 
-/// Figures over all connections of a worker, since the start.
+/// Statistics over all connections of a worker, since the start.
 #[derive(Clone, Debug, Default)]
-pub struct WorkerFigures {
+pub struct WorkerStats {
     /// Latencies of reads in µs, and of other requests that the replica does not get.
     pub reads: Distribution,
     /// Latencies of writes in µs.
@@ -80,9 +80,9 @@ pub struct WorkerFigures {
     pub notified: [Tally; 4],
 }
 
-impl WorkerFigures {
-    /// Adds the figures of another worker.
-    pub fn add(&mut self, other: &WorkerFigures) {
+impl WorkerStats {
+    /// Adds the statistics of another worker.
+    pub fn add(&mut self, other: &WorkerStats) {
         self.reads.add(&other.reads);
         self.writes.add(&other.writes);
         self.waits += other.waits;
@@ -111,27 +111,27 @@ impl WorkerFigures {
 }
 
 impl Worker {
-    /// The figures for operators.
-    pub fn figures(&self) -> &WorkerFigures {
-        &self.figures
+    /// The statistics for operators.
+    pub fn stats(&self) -> &WorkerStats {
+        &self.stats
     }
 
     /// The counters over all connections.
     pub fn counters(&self) -> WorkerCounters {
         let latencies = |all: Tally| Latencies { count: all.count, sum_us: all.sum, min_us: all.min, max_us: all.max };
-        let [reads, writes] = [&self.figures.reads, &self.figures.writes].map(|spread| latencies(spread.all()));
+        let [reads, writes] = [&self.stats.reads, &self.stats.writes].map(|spread| latencies(spread.all()));
         WorkerCounters { reads, writes, ..self.counters }
     }
 
     /// Resets the counters of requests (`srst`).
     pub fn reset_counters(&mut self) {
         (self.counters.received, self.counters.sent) = (0, 0);
-        (self.figures.reads, self.figures.writes) = Default::default();
+        (self.stats.reads, self.stats.writes) = Default::default();
     }
 
     /// Records the latency of a request.
-    pub(super) fn note_latency(&mut self, is_write: bool, us: u64) {
-        if is_write { &mut self.figures.writes } else { &mut self.figures.reads }.record(us);
+    pub(super) fn record_latency(&mut self, is_write: bool, us: u64) {
+        if is_write { &mut self.stats.writes } else { &mut self.stats.reads }.record(us);
     }
 }
 
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn the_figures_of_two_workers_are_added() {
-        let (mut one, mut other) = (WorkerFigures::default(), WorkerFigures::default());
+        let (mut one, mut other) = (WorkerStats::default(), WorkerStats::default());
         one.record_notified(EventType::NodeDeleted, 3);
         one.record_notified(EventType::NodeDeleted, 0);
         other.record_notified(EventType::NodeDeleted, 5);

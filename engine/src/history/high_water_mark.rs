@@ -4,12 +4,12 @@
 //! The mark is written periodically, not for each transaction: a missed case is better than a slow write. It never
 //! names a transaction that is not durable in the log, so a power loss causes no false alarm.
 //!
-//! **Invariant**: before the log is truncated or replaced, the mark is deleted ([`KnownEnd::forget`]).
+//! **Invariant**: before the log is truncated or replaced, the mark is deleted ([`HighWaterMark::forget`]).
 //!
 //! **Not here**: when the mark is written, and what a server does with a log that is too short.
 
 use crate::disk::files::Files;
-use crate::disk::note::Note;
+use crate::disk::metadata_file::MetadataFile;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
 use crate::history::identity::Identity;
@@ -17,30 +17,30 @@ use crate::history::restore::is_before;
 use corral_proto::Zxid;
 use std::path::Path;
 
-/// Name of the file that holds the note.
+/// Name of the file that holds the mark.
 pub const FILE: &str = "corral-log-end";
 
 /// A transaction that was durable in the log of this history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KnownEnd {
+pub struct HighWaterMark {
     /// The history of the log.
     pub history: Identity,
     /// The transaction.
     pub logged: Zxid,
 }
 
-impl KnownEnd {
-    /// Reads the note in `dir`. Returns `None` if there is none, or if it is damaged: a server must not refuse
-    /// its data because of a note that is only a help.
+impl HighWaterMark {
+    /// Reads the mark in `dir`. Returns `None` if there is none, or if it is damaged: a server must not refuse
+    /// its data because of a mark that is only a help.
     ///
     /// # Errors
     /// [`StorageError::Io`].
-    pub fn read(dir: &Path) -> Result<Option<KnownEnd>, StorageError> {
+    pub fn read(dir: &Path) -> Result<Option<HighWaterMark>, StorageError> {
         let read = || {
-            let Some(note) = Note::read(dir, FILE)? else { return Ok(None) };
+            let Some(note) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
             let history = note.required("history", Identity::parse)?;
             let logged = note.required("logged", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))?;
-            Ok(Some(KnownEnd { history, logged }))
+            Ok(Some(HighWaterMark { history, logged }))
         };
         match read() {
             Err(error @ StorageError::Corrupt { .. }) => {
@@ -51,15 +51,15 @@ impl KnownEnd {
         }
     }
 
-    /// Writes the note into `dir` and makes it durable.
+    /// Writes the mark into `dir` and makes it durable.
     ///
     /// # Errors
-    /// [`StorageError::Io`]. The note is then the old or the new one.
+    /// [`StorageError::Io`]. The mark is then the old or the new one.
     pub fn write(self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
-        Note::write(files, dir, FILE, &format!("history={}\nlogged={:016x}\n", self.history, self.logged.0))
+        MetadataFile::write(files, dir, FILE, &format!("history={}\nlogged={:016x}\n", self.history, self.logged.0))
     }
 
-    /// Deletes the note in `dir`, if there is one.
+    /// Deletes the mark in `dir`, if there is one.
     ///
     /// # Errors
     /// [`StorageError::Io`]. The history must not be shortened then.
@@ -87,19 +87,19 @@ mod tests {
     #[test]
     fn a_note_is_read_back_until_it_is_deleted_and_a_damaged_one_is_ignored() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        assert_eq!(KnownEnd::read(dir.path()).unwrap(), None);
-        let note = KnownEnd { history: Identity(7), logged: Zxid::new(2, 5) };
+        assert_eq!(HighWaterMark::read(dir.path()).unwrap(), None);
+        let note = HighWaterMark { history: Identity(7), logged: Zxid::new(2, 5) };
         note.write(&RealFiles, dir.path()).unwrap();
-        assert_eq!(KnownEnd::read(dir.path()).unwrap(), Some(note));
+        assert_eq!(HighWaterMark::read(dir.path()).unwrap(), Some(note));
         fs::write(dir.path().join(FILE), "damaged").unwrap();
-        assert_eq!(KnownEnd::read(dir.path()).unwrap(), None);
-        (0..2).for_each(|_| KnownEnd::forget(&RealFiles, dir.path()).unwrap());
+        assert_eq!(HighWaterMark::read(dir.path()).unwrap(), None);
+        (0..2).for_each(|_| HighWaterMark::forget(&RealFiles, dir.path()).unwrap());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]
     fn only_a_shorter_history_lacks_the_known_end() {
-        let note = |logged| KnownEnd { history: Identity(7), logged };
+        let note = |logged| HighWaterMark { history: Identity(7), logged };
         let known = note(Zxid::new(2, 5));
         assert!(known.is_missing_from(Zxid::new(2, 4)) && known.is_missing_from(Zxid::ZERO));
         assert!(!known.is_missing_from(Zxid::new(2, 5)) && !known.is_missing_from(Zxid::new(3, 0)));

@@ -8,7 +8,7 @@ use corral_engine::disk::files::{Files, real};
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
-use corral_engine::history::set_aside;
+use corral_engine::history::quarantine;
 use corral_proto::{ServerId, Zxid};
 use std::fs;
 use std::path::Path;
@@ -73,7 +73,7 @@ fn at_every_step(work: impl Fn(&Path, Arc<dyn Files>) -> Result<(), StorageError
 fn a_damaged_history_is_kept_whenever_the_power_fails() {
     at_every_step(|home, files| {
         let damage = StorageError::Corrupt { file: home.join("log-1"), offset: 0, why: "it is".to_owned() };
-        set_aside::damaged(&files, &layout(home), damage).map(drop)
+        quarantine::damaged(&files, &layout(home), damage).map(drop)
     });
 }
 
@@ -81,7 +81,7 @@ fn a_damaged_history_is_kept_whenever_the_power_fails() {
 fn an_abandoned_history_is_kept_whenever_the_power_fails() {
     at_every_step(|home, files| {
         let mut epochs = Epochs::open(files.clone(), home, Zxid::ZERO)?;
-        set_aside::given_up(&*files, &layout(home), &mut epochs).map(drop)
+        quarantine::diverged(&*files, &layout(home), &mut epochs).map(drop)
     });
 }
 
@@ -98,7 +98,7 @@ fn a_copy_of_a_history_is_complete_once_it_is_reported() {
             let home = member();
             let sim_disk = SimulatedDisk::new(home.path(), draw);
             sim_disk.cut_power_after(Some(step));
-            is_done = set_aside::copy(&sim_disk, &layout(home.path())).is_ok();
+            is_done = quarantine::copy(&sim_disk, &layout(home.path())).is_ok();
             sim_disk.lose_power();
             let found = contents(home.path());
             assert_eq!(all(LOG_DIR, &found), ["log-1", "log-2"], "step {step}");
@@ -122,7 +122,7 @@ fn a_directory_among_the_snapshots_does_not_prevent_a_copy() {
     let home = member();
     let snapshots = home.path().join(SNAPSHOT_DIR);
     fs::create_dir(snapshots.join("adopted")).unwrap();
-    set_aside::copy(&*real(), &layout(home.path())).unwrap();
+    quarantine::copy(&*real(), &layout(home.path())).unwrap();
     let found = contents(home.path());
     let copied = |name: &str| found.iter().find(|(dir, _)| dir == name).map(|(_, files)| files.join(" "));
     assert_eq!(copied("corral-log.given-up-1").as_deref(), Some("log-1 log-2"));

@@ -1,6 +1,6 @@
 //! The load threads of a run, from their connections to their counters.
 //!
-//! **Invariant**: no thread outlives the [`Crew`]'s run: without a start signal, or after an interrupt, each
+//! **Invariant**: no thread outlives the [`WorkerPool`]'s run: without a start signal, or after an interrupt, each
 //! ends by itself.
 //!
 //! **Not here**: what a thread does ([`super::worker`]), when the load starts ([`super::run::Run`]).
@@ -16,7 +16,7 @@ use std::thread::{self, JoinHandle};
 
 /// The load threads.
 #[derive(Debug)]
-pub(crate) struct Crew(Vec<LoadThread>);
+pub(crate) struct WorkerPool(Vec<LoadThread>);
 
 #[derive(Debug)]
 struct LoadThread {
@@ -30,9 +30,9 @@ pub(crate) fn share(clients: &Range<usize>, nth: usize, parts: usize) -> Range<u
     border(nth)..border(nth + 1)
 }
 
-impl Crew {
+impl WorkerPool {
     /// Divides the clients of `job` among `threads` threads. Returns when all of them are connected.
-    pub(crate) fn connect(job: Job, threads: usize) -> Result<Crew, String> {
+    pub(crate) fn connect(job: Job, threads: usize) -> Result<WorkerPool, String> {
         let (ready_in, ready) = mpsc::channel();
         let mut load_threads = Vec::new();
         for thread in 0..threads {
@@ -51,7 +51,7 @@ impl Crew {
             // An error returns here and drops the start channels, which calls off the other threads.
             answer.map_err(|error| error.to_string())?;
         }
-        Ok(Crew(load_threads))
+        Ok(WorkerPool(load_threads))
     }
 
     /// Starts the load.

@@ -14,24 +14,24 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// The members of one ensemble.
-pub(super) enum Site {
+pub(super) enum Deployment {
     /// In this directory. `server` is the program for a new member, if it is not the one beside the tool.
     Local { dir: PathBuf, server: Option<PathBuf> },
     /// At the addresses in their lines, except for those that are `known` to be elsewhere. `port` is for lines without one.
     Remote { known: BTreeMap<ServerId, String>, port: u16, has_tls: bool, new_host: Option<Host> },
 }
 
-impl Site {
+impl Deployment {
     /// The members in `dir`, and their configuration.
     pub(super) fn local(
         dir: PathBuf,
         server: Option<PathBuf>,
         access: &Access,
-    ) -> Result<(Site, Configuration), Failure> {
+    ) -> Result<(Deployment, Configuration), Failure> {
         let mut lacks = Vec::new();
         for member in local::members(&dir)? {
             match member.address().and_then(|address| access.probe(&address)) {
-                Ok(found) => return Ok((Site::Local { dir, server }, found.configuration)),
+                Ok(found) => return Ok((Deployment::Local { dir, server }, found.configuration)),
                 Err(what) => lacks.push(format!("member {} {what}", member.id)),
             }
         }
@@ -43,7 +43,7 @@ impl Site {
         hosts: &[Host],
         new_host: Option<Host>,
         access: &Access,
-    ) -> Result<(Site, Configuration), Failure> {
+    ) -> Result<(Deployment, Configuration), Failure> {
         let (mut first, mut known, mut lacks) = (None, BTreeMap::new(), Vec::new());
         for host in hosts {
             match access.probe(&host.name) {
@@ -55,8 +55,9 @@ impl Site {
                 Err(what) => lacks.push(format!("{} {what}", host.name)),
             }
         }
-        let site = Site::Remote { known, port: hosts[0].port, has_tls: access.security.tls.is_some(), new_host };
-        Ok((site, first.ok_or_else(|| nobody_serves(&lacks, "check --hosts, and that a quorum is running"))?))
+        let deployment =
+            Deployment::Remote { known, port: hosts[0].port, has_tls: access.security.tls.is_some(), new_host };
+        Ok((deployment, first.ok_or_else(|| nobody_serves(&lacks, "check --hosts, and that a quorum is running"))?))
     }
 
     /// Where the member with this line serves clients.
@@ -65,8 +66,8 @@ impl Site {
     /// Why there is nobody to ask, as a phrase that follows its name.
     pub(super) fn address(&self, id: ServerId, spec: &ServerSpec) -> Result<String, String> {
         match self {
-            Site::Local { .. } => self.find(id).ok_or("has no directory here")?.address(),
-            Site::Remote { known, port, has_tls, .. } => {
+            Deployment::Local { .. } => self.find(id).ok_or("has no directory here")?.address(),
+            Deployment::Remote { known, port, has_tls, .. } => {
                 Ok(known.get(&id).cloned().unwrap_or_else(|| client_address(spec, *has_tls, *port)))
             }
         }
@@ -74,18 +75,20 @@ impl Site {
 
     /// Where a server on another host that is about to join serves clients.
     pub(super) fn new_address(&self, spec: &ServerSpec) -> Option<String> {
-        let Site::Remote { port, has_tls, new_host, .. } = self else { return None };
+        let Deployment::Remote { port, has_tls, new_host, .. } = self else { return None };
         Some(new_host.as_ref().map_or_else(|| client_address(spec, *has_tls, *port), |host| host.name.clone()))
     }
 
     /// The line that a member on this machine gets.
     pub(super) fn line(&self, id: ServerId) -> Result<ServerSpec, Failure> {
         match (self, u8::try_from(id.0)) {
-            (Site::Local { dir, .. }, Ok(id @ 1..)) => Ok(local::line(local::first_port(&local::members(dir)?), id)),
-            (Site::Local { .. }, _) => {
+            (Deployment::Local { dir, .. }, Ok(id @ 1..)) => {
+                Ok(local::line(local::first_port(&local::members(dir)?), id))
+            }
+            (Deployment::Local { .. }, _) => {
                 Err(Failure::Usage(format!("{id} is no id for a member on this machine; choose one from 1 to 255")))
             }
-            (Site::Remote { .. }, _) => Err(Failure::Usage(format!(
+            (Deployment::Remote { .. }, _) => Err(Failure::Usage(format!(
                 "the addresses of member {id} are not known; give its line, like '{id}=HOST:2888:3888;2181'"
             ))),
         }
@@ -100,14 +103,14 @@ impl Site {
         let (address, is_running) = (self.new_address(spec), self.find(id).is_some_and(|it| it.pid().is_some()));
         match self {
             // An earlier run has started it.
-            Site::Local { .. } if is_running => Ok(format!("member {id} is already running")),
-            Site::Local { dir, server } => {
+            Deployment::Local { .. } if is_running => Ok(format!("member {id} is already running")),
+            Deployment::Local { dir, server } => {
                 let server = local::server_program(server.as_deref())?;
                 let member = local::create_joiner(dir, id.0 as u8, &lines)?;
                 member.launch(&server)?;
                 Ok(format!("started member {id} at {}", member.client))
             }
-            Site::Remote { known, .. } => {
+            Deployment::Remote { known, .. } => {
                 known.extend(address.map(|address| (id, address)));
                 Ok(format!(
                     "if server {id} is not running yet, start it with a dataDir that contains only myid, and with these \
@@ -131,7 +134,7 @@ impl Site {
 
     /// The member on this machine with this id.
     pub(super) fn find(&self, id: ServerId) -> Option<LocalMember> {
-        let Site::Local { dir, .. } = self else { return None };
+        let Deployment::Local { dir, .. } = self else { return None };
         local::members(dir).ok()?.into_iter().find(|member| i64::from(member.id) == id.0)
     }
 }

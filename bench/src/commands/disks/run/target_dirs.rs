@@ -2,7 +2,7 @@
 //!
 //! **Not here**: one directory ([`crate::commands::disks::analysis::directory`]); the servers.
 
-use crate::commands::disks::analysis::directory::{DirReport, ROOM_FOR_LONG, check};
+use crate::commands::disks::analysis::directory::{DirReport, LONG_RUN_FREE_BYTES_MIN, check};
 use crate::commands::disks::analysis::ranking::CellReport;
 use crate::commands::disks::plan::{Cell, Server, once};
 use crate::commands::probe::FloorRounds;
@@ -23,7 +23,7 @@ const FLOOR_BYTES: usize = 4096;
 
 /// A directory while it is measured.
 #[derive(Debug)]
-struct Site {
+struct TargetDir {
     dir: PathBuf,
     /// What the report says about it.
     dir_report: DirReport,
@@ -36,12 +36,12 @@ struct Site {
     trial: OnceCell<Option<Trial>>,
 }
 
-impl Site {
+impl TargetDir {
     /// Inspects `dir`. Measures nothing yet.
-    fn new(dir: &Path) -> Site {
+    fn new(dir: &Path) -> TargetDir {
         let storage = Storage::inspect(dir);
         let (dir, durability) = (dir.to_owned(), storage.durability.clone());
-        Site {
+        TargetDir {
             dir_report: DirReport::new(&dir, storage),
             mounted: mounted(&dir),
             dir,
@@ -91,49 +91,50 @@ fn mounted(dir: &Path) -> Option<u64> {
 
 /// All directories that some cells use.
 #[derive(Debug, Default)]
-pub(crate) struct Sites {
-    sites: Vec<Site>,
+pub(crate) struct TargetDirs {
+    target_dirs: Vec<TargetDir>,
     log_dirs: Vec<PathBuf>,
 }
 
-impl Sites {
+impl TargetDirs {
     /// Inspects the directories of `cells`. Measures nothing yet.
-    pub(crate) fn new(cells: &[Cell], is_steady: bool) -> Sites {
-        let mut sites: Vec<Site> = once(cells.iter().flat_map(Cell::dirs)).into_iter().map(Site::new).collect();
+    pub(crate) fn new(cells: &[Cell], is_steady: bool) -> TargetDirs {
+        let mut target_dirs: Vec<TargetDir> =
+            once(cells.iter().flat_map(Cell::dirs)).into_iter().map(TargetDir::new).collect();
         if is_steady {
-            sites.iter_mut().for_each(|site| site.needs(ROOM_FOR_LONG));
+            target_dirs.iter_mut().for_each(|target_dir| target_dir.needs(LONG_RUN_FREE_BYTES_MIN));
         }
-        Sites { sites, log_dirs: once(cells.iter().flat_map(Cell::log_dirs).cloned()) }
+        TargetDirs { target_dirs, log_dirs: once(cells.iter().flat_map(Cell::log_dirs).cloned()) }
     }
 
     /// What is known about each directory so far.
     pub(super) fn dir_reports(&self) -> Vec<DirReport> {
-        self.sites.iter().map(|site| site.dir_report.clone()).collect()
+        self.target_dirs.iter().map(|target_dir| target_dir.dir_report.clone()).collect()
     }
 
     /// This machine, with its findings for these directories.
     pub(super) fn machine(&self) -> Machine {
-        Machine::inspect().with_logs_in(self.sites.iter().map(|site| site.dir.as_path()))
+        Machine::inspect().with_logs_in(self.target_dirs.iter().map(|target_dir| target_dir.dir.as_path()))
     }
 
     /// Measures one round of the floor of each log directory.
     pub(super) fn measure_floors(&mut self, seed: u64, stop: &AtomicBool) {
-        let logs = self.sites.iter_mut().filter(|site| self.log_dirs.contains(&site.dir));
-        logs.for_each(|site| site.measure_floor(seed, stop));
+        let logs = self.target_dirs.iter_mut().filter(|target_dir| self.log_dirs.contains(&target_dir.dir));
+        logs.for_each(|target_dir| target_dir.measure_floor(seed, stop));
     }
 
     /// Why no server of `cell` can run.
     pub(super) fn why_unusable(&self, cell: &Cell) -> Option<String> {
-        self.of(cell).find_map(|site| site.dir_report.why_unusable.clone())
+        self.of(cell).find_map(|target_dir| target_dir.dir_report.why_unusable.clone())
     }
 
     /// One line if a directory of `cell` is on another file system now.
     pub(super) fn why_replaced(&self, cell: &Cell) -> Option<String> {
-        self.of(cell).find_map(Site::why_replaced)
+        self.of(cell).find_map(TargetDir::why_replaced)
     }
 
-    fn of(&self, cell: &Cell) -> impl Iterator<Item = &Site> {
-        cell.dirs().filter_map(|dir| self.sites.iter().find(|site| site.dir == dir))
+    fn of(&self, cell: &Cell) -> impl Iterator<Item = &TargetDir> {
+        cell.dirs().filter_map(|dir| self.target_dirs.iter().find(|target_dir| target_dir.dir == dir))
     }
 
     /// Finds out what `auto` means for a cell, and whether its writes are durable.
@@ -142,19 +143,20 @@ impl Sites {
             .expect("the options have checked the settings");
         let (io, sync) = (config.log.io.only(), config.log.sync.only());
         let is_auto = io.is_none() || sync.is_none();
-        let is_usable = self.of(cell).all(|site| site.dir_report.why_unusable.is_none());
-        let log_site = self.sites.iter().find(|site| site.dir == cell.log_dir).filter(|_| is_usable);
-        let chosen = |io, sync| log_site?.log_mode(&config.log, io, sync);
+        let is_usable = self.of(cell).all(|target_dir| target_dir.dir_report.why_unusable.is_none());
+        let log_target =
+            self.target_dirs.iter().find(|target_dir| target_dir.dir == cell.log_dir).filter(|_| is_usable);
+        let chosen = |io, sync| log_target?.log_mode(&config.log, io, sync);
         let picked = if is_auto && !matches!(cell.server, Server::Apache(_)) { chosen(io, sync) } else { None };
         let names = |mode: WriteMode| (mode.io, mode.sync);
         let is_default = cell.server == Server::Corral
             && chosen(None, None).is_some_and(|default| chosen(io, sync).map(names) == Some(names(default)));
         // Apache's server writes, and then calls fdatasync.
         let sync = sync.or(picked.as_ref().map(|mode| mode.sync)).unwrap_or(LogSync::Fdatasync);
-        let is_log = |site: &&Site| cell.log_dirs().contains(&site.dir);
+        let is_log = |target_dir: &&TargetDir| cell.log_dirs().contains(&target_dir.dir);
         let mut logs = self.of(cell).filter(is_log);
-        let why_lost = logs.find_map(|site| site.durability.why_lost(sync));
-        let why_volatile = || self.of(cell).find_map(|site| site.dir_report.why_volatile.clone());
+        let why_lost = logs.find_map(|target_dir| target_dir.durability.why_lost(sync));
+        let why_volatile = || self.of(cell).find_map(|target_dir| target_dir.dir_report.why_volatile.clone());
         let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
         let report = CellReport::new(cell, picked, why_lost.or_else(why_volatile));
         CellReport { is_default, ..report }
@@ -169,9 +171,10 @@ impl Sites {
         if matches!(cell.server, Server::Apache(_)) || config.log.sync != Choice::Auto {
             return cell;
         }
-        let logs = self.sites.iter().filter(|site| cell.log_dirs().contains(&site.dir));
-        let modes =
-            logs.map(|site| site.log_mode(&config.log, config.log.io.only(), None).map(|mode| (mode.io, mode.sync)));
+        let logs = self.target_dirs.iter().filter(|target_dir| cell.log_dirs().contains(&target_dir.dir));
+        let modes = logs.map(|target_dir| {
+            target_dir.log_mode(&config.log, config.log.io.only(), None).map(|mode| (mode.io, mode.sync))
+        });
         // The members of an ensemble choose by themselves if their disks differ.
         if let [Some((io, sync))] = once(modes)[..] {
             cell.settings.extend(
@@ -192,8 +195,8 @@ mod tests {
     fn all_servers_of_a_cell_write_in_the_mode_that_was_chosen_once() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let in_dir = |io, sync| Cell { log_dir: dir.path().into(), data_dir: dir.path().into(), ..cell(io, sync) };
-        let sites = Sites::new(&[in_dir("auto", "auto")], false);
-        let with = |io, sync| sites.with_mode(&in_dir(io, sync)).mode();
+        let target_dirs = TargetDirs::new(&[in_dir("auto", "auto")], false);
+        let with = |io, sync| target_dirs.with_mode(&in_dir(io, sync)).mode();
         let auto = with("auto", "auto");
         assert!(!auto.contains("auto") && (0..3).all(|_| with("auto", "auto") == auto), "{auto}");
         assert_eq!([with("pwrite", "auto"), with("pwrite", "none")], ["pwrite/fdatasync", "pwrite/none"]);
@@ -208,13 +211,13 @@ mod tests {
         let parent = tempfile::tempdir_in(".").unwrap();
         let dir = parent.path().join("disk");
         fs::create_dir(&dir).unwrap();
-        let mut site = Site::new(&dir);
-        assert_eq!(site.why_replaced(), None);
+        let mut target_dir = TargetDir::new(&dir);
+        assert_eq!(target_dir.why_replaced(), None);
         fs::remove_dir(&dir).unwrap();
         symlink("/proc", &dir).unwrap();
-        site.dir_report.why_unusable = None;
-        site.measure_floor(1, &AtomicBool::new(false));
-        let why = site.dir_report.why_no_floor.unwrap();
-        assert!(why.contains("/disk was mounted or unmounted") && site.dir_report.floor.is_none(), "{why}");
+        target_dir.dir_report.why_unusable = None;
+        target_dir.measure_floor(1, &AtomicBool::new(false));
+        let why = target_dir.dir_report.why_no_floor.unwrap();
+        assert!(why.contains("/disk was mounted or unmounted") && target_dir.dir_report.floor.is_none(), "{why}");
     }
 }

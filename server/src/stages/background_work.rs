@@ -6,7 +6,7 @@ use std::fmt;
 
 /// A kind of work beside the writes of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SideWork {
+pub enum BackgroundWork {
     /// The next segment of the log was prepared.
     Segment,
     /// Files that are not needed any more were deleted, in pieces.
@@ -19,18 +19,23 @@ pub enum SideWork {
     LongReply,
 }
 
-impl SideWork {
+impl BackgroundWork {
     /// All kinds, in order.
-    pub const ALL: [SideWork; 5] =
-        [SideWork::Segment, SideWork::Deletion, SideWork::Snapshot, SideWork::Scrub, SideWork::LongReply];
+    pub const ALL: [BackgroundWork; 5] = [
+        BackgroundWork::Segment,
+        BackgroundWork::Deletion,
+        BackgroundWork::Snapshot,
+        BackgroundWork::Scrub,
+        BackgroundWork::LongReply,
+    ];
 
     const fn name(self) -> &'static str {
         match self {
-            SideWork::Segment => "segment",
-            SideWork::Deletion => "deletion",
-            SideWork::Snapshot => "snapshot",
-            SideWork::Scrub => "scrub",
-            SideWork::LongReply => "long-reply",
+            BackgroundWork::Segment => "segment",
+            BackgroundWork::Deletion => "deletion",
+            BackgroundWork::Snapshot => "snapshot",
+            BackgroundWork::Scrub => "scrub",
+            BackgroundWork::LongReply => "long-reply",
         }
     }
 }
@@ -39,8 +44,8 @@ impl SideWork {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SideWorks(u8);
 
-impl FromIterator<SideWork> for SideWorks {
-    fn from_iter<I: IntoIterator<Item = SideWork>>(works: I) -> SideWorks {
+impl FromIterator<BackgroundWork> for SideWorks {
+    fn from_iter<I: IntoIterator<Item = BackgroundWork>>(works: I) -> SideWorks {
         SideWorks(works.into_iter().fold(0, |all, work| all | 1 << work as u8))
     }
 }
@@ -48,7 +53,7 @@ impl FromIterator<SideWork> for SideWorks {
 impl SideWorks {
     /// The names of all kinds.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
-        SideWork::ALL.into_iter().filter(move |work| self.0 & 1 << *work as u8 != 0).map(SideWork::name)
+        BackgroundWork::ALL.into_iter().filter(move |work| self.0 & 1 << *work as u8 != 0).map(BackgroundWork::name)
     }
 }
 
@@ -66,6 +71,9 @@ mod tests {
     #[test]
     fn works_are_named_in_order() {
         assert_eq!(SideWorks::default().to_string(), "-");
-        assert_eq!(SideWorks::from_iter([SideWork::Snapshot, SideWork::Segment]).to_string(), "segment+snapshot");
+        assert_eq!(
+            SideWorks::from_iter([BackgroundWork::Snapshot, BackgroundWork::Segment]).to_string(),
+            "segment+snapshot"
+        );
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! **Not here**: the log's own writes, which do not go through [`Files`].
 
-use crate::stages::side_work::{SideWork, SideWorks};
+use crate::stages::background_work::{BackgroundWork, SideWorks};
 use corral_engine::disk::WriteMode;
 use corral_engine::disk::files::{Files, RealFiles};
 use std::fs::File;
@@ -17,33 +17,33 @@ use std::time::{Duration, Instant};
 
 /// When each kind of work was done last.
 #[derive(Debug)]
-pub(crate) struct SideActivity {
+pub(crate) struct BackgroundActivity {
     started: Instant,
     /// For each kind, the end of the last call in ns since the start. [`NOW`] during a call.
-    ended: [AtomicU64; SideWork::ALL.len()],
+    ended: [AtomicU64; BackgroundWork::ALL.len()],
 }
 
 const NOW: u64 = u64::MAX;
 
-impl SideActivity {
+impl BackgroundActivity {
     /// Nothing yet. Times count from `started`.
-    pub(crate) fn new(started: Instant) -> Arc<SideActivity> {
-        Arc::new(SideActivity { started, ended: Default::default() })
+    pub(crate) fn new(started: Instant) -> Arc<BackgroundActivity> {
+        Arc::new(BackgroundActivity { started, ended: Default::default() })
     }
 
     /// What was done at `from` or later.
     pub(crate) fn since(&self, from: Duration) -> SideWorks {
         let from = from.as_nanos() as u64;
-        SideWork::ALL.into_iter().filter(|work| self.ended[*work as usize].load(Relaxed) > from).collect()
+        BackgroundWork::ALL.into_iter().filter(|work| self.ended[*work as usize].load(Relaxed) > from).collect()
     }
 
     /// Files whose changes count as `work`, except deletions.
-    pub(crate) fn files(self: &Arc<SideActivity>, work: SideWork) -> Arc<dyn Files> {
-        Arc::new(NotedFiles { activity: self.clone(), work })
+    pub(crate) fn files(self: &Arc<BackgroundActivity>, work: BackgroundWork) -> Arc<dyn Files> {
+        Arc::new(TrackedFiles { activity: self.clone(), work })
     }
 
     /// Makes a call that counts as `work`.
-    pub(crate) fn note<T>(&self, work: SideWork, call: impl FnOnce() -> T) -> T {
+    pub(crate) fn track<T>(&self, work: BackgroundWork, call: impl FnOnce() -> T) -> T {
         let ended = &self.ended[work as usize];
         ended.store(NOW, Relaxed);
         let result = call();
@@ -53,14 +53,14 @@ impl SideActivity {
 }
 
 #[derive(Debug)]
-struct NotedFiles {
-    activity: Arc<SideActivity>,
-    work: SideWork,
+struct TrackedFiles {
+    activity: Arc<BackgroundActivity>,
+    work: BackgroundWork,
 }
 
-impl Files for NotedFiles {
+impl Files for TrackedFiles {
     fn create(&self, path: &Path, is_direct: bool) -> io::Result<File> {
-        self.activity.note(self.work, || RealFiles.create(path, is_direct))
+        self.activity.track(self.work, || RealFiles.create(path, is_direct))
     }
 
     fn open(&self, path: &Path, mode: Option<&WriteMode>) -> io::Result<File> {
@@ -68,47 +68,47 @@ impl Files for NotedFiles {
     }
 
     fn reserve(&self, file: &File, len: u64) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.reserve(file, len))
+        self.activity.track(self.work, || RealFiles.reserve(file, len))
     }
 
     fn write(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.write(file, bytes, at))
+        self.activity.track(self.work, || RealFiles.write(file, bytes, at))
     }
 
     fn set_len(&self, file: &File, len: u64) -> io::Result<()> {
-        self.activity.note(SideWork::Deletion, || RealFiles.set_len(file, len))
+        self.activity.track(BackgroundWork::Deletion, || RealFiles.set_len(file, len))
     }
 
     fn sync(&self, file: &File) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.sync(file))
+        self.activity.track(self.work, || RealFiles.sync(file))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.rename(from, to))
+        self.activity.track(self.work, || RealFiles.rename(from, to))
     }
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.link(from, to))
+        self.activity.track(self.work, || RealFiles.link(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.activity.note(SideWork::Deletion, || RealFiles.remove(path))
+        self.activity.track(BackgroundWork::Deletion, || RealFiles.remove(path))
     }
 
     fn make_dir(&self, path: &Path) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.make_dir(path))
+        self.activity.track(self.work, || RealFiles.make_dir(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.sync_dir(dir))
+        self.activity.track(self.work, || RealFiles.sync_dir(dir))
     }
 
     fn sync_all(&self, dir: &Path) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.sync_all(dir))
+        self.activity.track(self.work, || RealFiles.sync_all(dir))
     }
 
     fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
-        self.activity.note(self.work, || RealFiles.exchange(one, other))
+        self.activity.track(self.work, || RealFiles.exchange(one, other))
     }
 
     fn room(&self, dir: &Path) -> io::Result<u64> {
@@ -125,8 +125,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (one, other) = (dir.path().join("one"), dir.path().join("other"));
         let started = Instant::now();
-        let activity = SideActivity::new(started);
-        let files = activity.files(SideWork::Snapshot);
+        let activity = BackgroundActivity::new(started);
+        let files = activity.files(BackgroundWork::Snapshot);
         assert_eq!(activity.since(Duration::ZERO).to_string(), "-");
         let file = files.create(&one, false).unwrap();
         files.write(&file, b"it", 0).unwrap();
@@ -136,6 +136,6 @@ mod tests {
         assert_eq!(activity.since(later).to_string(), "-");
         files.remove(&other).unwrap();
         assert_eq!(activity.since(later).to_string(), "deletion");
-        assert_eq!(activity.note(SideWork::Segment, || activity.since(later).to_string()), "segment+deletion");
+        assert_eq!(activity.track(BackgroundWork::Segment, || activity.since(later).to_string()), "segment+deletion");
     }
 }

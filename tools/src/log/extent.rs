@@ -1,7 +1,7 @@
-//! Pieces of a log: ranges of batches that follow each other, and single broken batches. [`super::survey`]
-//! divides a log into pieces before it decides which parts to trust.
+//! Extents of a log: ranges of batches that follow each other, and single broken batches. [`super::analysis`]
+//! divides a log into extents before it decides which parts to trust.
 //!
-//! **Not here**: which pieces belong to the valid log ([`super::survey`]).
+//! **Not here**: which extents belong to the valid log ([`super::analysis`]).
 
 use corral_engine::txnlog::Position;
 use corral_engine::txnlog::chain::BatchRef;
@@ -9,10 +9,10 @@ use corral_proto::Zxid;
 
 /// A range of batches without a gap, or one batch with broken records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct Extent {
     /// The position of its first batch.
     pub at: Position,
-    /// The batch before the piece, as its first batch names it.
+    /// The batch before the extent, as its first batch names it.
     pub prev: BatchRef,
     /// Its last batch, as a following batch would name it.
     pub end: BatchRef,
@@ -28,12 +28,12 @@ pub struct Piece {
     pub batches: u64,
     /// Number of transactions that can be read.
     pub records: u64,
-    /// What is wrong, if the piece is a broken batch.
+    /// What is wrong, if the extent is a broken batch.
     pub broken: Option<Broken>,
     /// The highest position that one of its batches names as durable.
     pub(super) max_durable: Position,
     /// A later segment also continues after `prev`: a restarted server had found the end of the log there. So
-    /// this piece was written too late and is not history.
+    /// this extent was written too late and is not history.
     pub(super) late: bool,
 }
 

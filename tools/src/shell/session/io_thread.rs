@@ -20,7 +20,7 @@ const SOCKET: Token = Token(1);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const READ_SIZE: usize = 64 << 10;
 
-pub(super) struct Keeper {
+pub(super) struct IoThread {
     shared: Arc<Shared>,
     poll: Poll,
     target: Target,
@@ -31,10 +31,10 @@ pub(super) struct Keeper {
     lost: u64,
 }
 
-impl Keeper {
-    pub(super) fn new(shared: Arc<Shared>, poll: Poll, target: Target, events: Sender<Event>) -> Keeper {
+impl IoThread {
+    pub(super) fn new(shared: Arc<Shared>, poll: Poll, target: Target, events: Sender<Event>) -> IoThread {
         let session = Session { read_only: target.read_only, ..Session::new(target.timeout) };
-        Keeper { shared, poll, target, session, events, lost: 0 }
+        IoThread { shared, poll, target, session, events, lost: 0 }
     }
 
     /// Runs until the session is closed or has expired.

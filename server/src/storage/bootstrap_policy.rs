@@ -5,28 +5,28 @@
 
 use crate::config::Config;
 use corral_engine::history::epochs::Epochs;
-use corral_zab::election::Newcomer;
+use corral_zab::election::BootstrapPolicy;
 use std::fs;
 
 /// Reads the settings, and the file `initialize`. As with Apache, the file is deleted when there is a history.
-pub(crate) fn newcomer(config: &Config, epochs: &Epochs) -> Newcomer {
+pub(crate) fn bootstrap_policy(config: &Config, epochs: &Epochs) -> BootstrapPolicy {
     // Apache's servers look for the file in `dataLogDir`.
     let files = [&config.data_dir, &config.log_dir].map(|dir| dir.join("initialize"));
     if epochs.current() > 0 {
         files.iter().for_each(|file| _ = fs::remove_file(file));
-        return Newcomer::Unknown;
+        return BootstrapPolicy::Unknown;
     }
     match config.db_autocreate {
-        _ if files.iter().any(|file| file.exists()) => Newcomer::IsNew,
-        Some(true) => Newcomer::IsNew,
-        None => Newcomer::Unknown,
+        _ if files.iter().any(|file| file.exists()) => BootstrapPolicy::IsNew,
+        Some(true) => BootstrapPolicy::IsNew,
+        None => BootstrapPolicy::Unknown,
         Some(false) => {
             tracing::warn!(
                 "this server has no data, and db.autocreate is false: it does not vote until a leader has \
                  synchronized it. If the whole ensemble is new, create {} and start the server again",
                 files[0].display()
             );
-            Newcomer::MayHaveLostData
+            BootstrapPolicy::MayHaveLostData
         }
     }
 }

@@ -7,7 +7,7 @@
 //! **Not here**: when this is right (the callers).
 
 use super::epochs::Epochs;
-use super::known_end::KnownEnd;
+use super::high_water_mark::HighWaterMark;
 use super::layout::DataLayout;
 use crate::disk::files::Files;
 use crate::disk::replace_file::sync_dir;
@@ -32,7 +32,7 @@ pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, damage: StorageError
     epochs?.mark_history_lost()?;
     move_aside(&**files, &layout.snapshot_dir(), "damaged")?;
     let aside = move_aside(&**files, &layout.log_dir(), "damaged")?;
-    KnownEnd::forget(&**files, &layout.data_dir)?;
+    HighWaterMark::forget(&**files, &layout.data_dir)?;
     Ok(aside)
 }
 
@@ -41,7 +41,7 @@ pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, damage: StorageError
 ///
 /// # Errors
 /// Any [`StorageError`]; after the next start the member does not vote.
-pub fn given_up(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
+pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
     epochs.mark_history_lost()?;
     move_aside(files, &layout.snapshot_dir(), "given-up")?;
     move_aside(files, &layout.log_dir(), "given-up")

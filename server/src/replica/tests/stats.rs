@@ -33,11 +33,11 @@ fn a_follower_counts_its_pauses_and_the_steps_of_transactions() {
     for zxid in zxids {
         member.on_message(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
     }
-    member.replica.note_steps(at(member.now, 7));
+    member.replica.record_steps(at(member.now, 7));
     member.on_message(link, Message::about(PacketKind::Commit, zxids[0]));
-    member.replica.note_steps(at(member.now, 9));
+    member.replica.record_steps(at(member.now, 9));
     member.apply();
-    member.replica.note_applied(zxids[0], at(member.now + Duration::from_micros(40), 12));
+    member.replica.record_applied(zxids[0], at(member.now + Duration::from_micros(40), 12));
     let times = &member.replica.counters().times;
     assert_eq!([&times.proposal, &times.durable].map(seen), [(2, 7000); 2]);
     assert_eq!([&times.commit, &times.applied, &times.others].map(seen), [(1, 9000), (1, 12_000), (1, 40)]);
@@ -60,7 +60,7 @@ fn a_leader_counts_how_long_each_voter_takes() {
     assert!(zxid > first);
     member.on_message(link, Message::about(PacketKind::Ping, Zxid(0)));
     member.on_message(link, Message::about(PacketKind::Ack, zxid));
-    member.replica.note_steps(at(member.now, 5));
+    member.replica.record_steps(at(member.now, 5));
     let times = &member.replica.counters().times;
     assert_eq!(times.acknowledged.values().map(seen).collect::<Vec<_>>(), [(1, 20_000)], "its clock says 0");
     assert_eq!((seen(&times.quorum), seen(&times.commit)), ((1, 25_000), (0, 0)));

@@ -4,7 +4,7 @@
 //! a learner would be sent. Padding does not count: a write of 200 bytes takes a block of 4 KiB on the disk, but not on
 //! the wire.
 //!
-//! **Invariant**: samples are kept only for the newest [`REACH_MAX`] bytes.
+//! **Invariant**: checkpoints are kept only for the newest [`REACH_MAX`] bytes.
 //!
 //! **Not here**: reading the log ([`super::live_reader`]); how much a learner may be sent (the server).
 
@@ -14,54 +14,54 @@ use std::collections::VecDeque;
 /// Upper bound in bytes for what a learner is sent of the log.
 pub const REACH_MAX: u64 = 4 << 30;
 
-/// Bytes between two notes in the same segment.
+/// Bytes between two checkpoints in the same segment.
 const STEP: u64 = 64 << 10;
 
-/// Notes on the bytes of the log.
+/// Checkpoints of the cumulative size of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
-    notes: VecDeque<Note>,
+pub struct SyncHorizon {
+    checkpoints: VecDeque<Checkpoint>,
     /// Bytes of all transactions so far.
     bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Note {
+struct Checkpoint {
     after: Zxid,
     segment: u32,
     /// Bytes of all transactions up to `after`.
     before: u64,
 }
 
-impl Reach {
+impl SyncHorizon {
     /// Adds transactions in `segment` that follow `after`.
     pub(super) fn add(&mut self, after: Zxid, segment: u32, bytes: u64) {
-        let is_near = |last: &Note| last.segment == segment && self.bytes - last.before < STEP;
-        if !self.notes.back().is_some_and(is_near) {
-            self.notes.push_back(Note { after, segment, before: self.bytes });
+        let is_near = |last: &Checkpoint| last.segment == segment && self.bytes - last.before < STEP;
+        if !self.checkpoints.back().is_some_and(is_near) {
+            self.checkpoints.push_back(Checkpoint { after, segment, before: self.bytes });
         }
         self.bytes += bytes;
-        while self.notes.front().is_some_and(|first| self.bytes - first.before > REACH_MAX) {
-            self.notes.pop_front();
+        while self.checkpoints.front().is_some_and(|first| self.bytes - first.before > REACH_MAX) {
+            self.checkpoints.pop_front();
         }
     }
 
     /// The log cannot be read any more before the transaction that follows `after`.
     pub(super) fn begin_after(&mut self, after: Zxid) {
-        while self.notes.front().is_some_and(|first| first.after < after) {
-            self.notes.pop_front();
+        while self.checkpoints.front().is_some_and(|first| first.after < after) {
+            self.checkpoints.pop_front();
         }
     }
 
     /// The log cannot be read any more up to here.
     pub(super) fn clear(&mut self) {
-        self.notes.clear();
+        self.checkpoints.clear();
     }
 
-    /// The oldest transaction after which there are at most `limit` bytes. `None` if there is no such note.
+    /// The oldest transaction after which there are at most `limit` bytes. `None` if there is no such checkpoint.
     pub(super) fn oldest_within(&self, limit: u64) -> Option<Zxid> {
-        let first = self.notes.partition_point(|note| self.bytes - note.before > limit);
-        self.notes.get(first).map(|note| note.after)
+        let first = self.checkpoints.partition_point(|checkpoint| self.bytes - checkpoint.before > limit);
+        self.checkpoints.get(first).map(|checkpoint| checkpoint.after)
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
     /// Regression test: a learner that lacked 476 KB was sent a tree of 31 MB.
     #[test]
     fn small_writes_and_older_ones_in_the_same_segment_do_not_count() {
-        let mut reach = Reach::default();
+        let mut reach = SyncHorizon::default();
         assert_eq!(reach.oldest_within(u64::MAX), None);
         (0..100_000).for_each(|zxid| reach.add(Zxid(zxid), 1, 250));
         let lacks = |limit| 100_000 - reach.oldest_within(limit).unwrap().0 as u64;
@@ -88,8 +88,8 @@ mod tests {
 
     #[test]
     fn the_notes_are_bounded() {
-        let mut reach = Reach::default();
+        let mut reach = SyncHorizon::default();
         (0..100_000).for_each(|zxid| reach.add(Zxid(zxid), 1, STEP));
-        assert_eq!(reach.notes.len() as u64, REACH_MAX / STEP);
+        assert_eq!(reach.checkpoints.len() as u64, REACH_MAX / STEP);
     }
 }

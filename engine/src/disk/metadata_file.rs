@@ -6,24 +6,24 @@
 
 use super::files::Files;
 use super::replace_file::{keep_spare, replace_file, replace_in_turn};
-use crate::error::{Damage, StorageError};
+use crate::error::{Corruption, StorageError};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// The valid lines of a file.
 #[derive(Debug)]
-pub(crate) struct Note {
+pub(crate) struct MetadataFile {
     path: PathBuf,
     lines: String,
 }
 
-impl Note {
+impl MetadataFile {
     /// Reads the file `name` in `dir`. Returns `None` if it does not exist.
     ///
     /// # Errors
     /// [`StorageError::Corrupt`] if the checksum is wrong; [`StorageError::Io`].
-    pub(crate) fn read(dir: &Path, name: &str) -> Result<Option<Note>, StorageError> {
+    pub(crate) fn read(dir: &Path, name: &str) -> Result<Option<MetadataFile>, StorageError> {
         let path = dir.join(name);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -35,7 +35,7 @@ impl Note {
             (with_checksum(lines) == text).then(|| lines.to_owned())
         });
         match lines {
-            Some(lines) => Ok(Some(Note { path, lines })),
+            Some(lines) => Ok(Some(MetadataFile { path, lines })),
             None => Err(damaged(path, "the checksum of this file is wrong")),
         }
     }
@@ -48,10 +48,10 @@ impl Note {
         replace_file(files, dir, name, with_checksum(lines).as_bytes())
     }
 
-    /// The same as [`Note::write`], also on a full disk if the file has a spare.
+    /// The same as [`MetadataFile::write`], also on a full disk if the file has a spare.
     ///
     /// # Errors
-    /// As for [`Note::write`].
+    /// As for [`MetadataFile::write`].
     pub(crate) fn write_in_turn(files: &dyn Files, dir: &Path, name: &str, lines: &str) -> Result<(), StorageError> {
         replace_in_turn(files, dir, name, with_checksum(lines).as_bytes())
     }
@@ -90,7 +90,7 @@ fn with_checksum(lines: &str) -> String {
 }
 
 fn damaged(file: PathBuf, why: &str) -> StorageError {
-    Damage { file, offset: 0, why: why.to_owned() }.into()
+    Corruption { file, offset: 0, why: why.to_owned() }.into()
 }
 
 #[cfg(test)]
@@ -101,9 +101,9 @@ mod tests {
     #[test]
     fn a_note_is_read_back_and_every_damaged_or_missing_byte_is_found() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        assert!(Note::read(dir.path(), "note").unwrap().is_none());
-        Note::write(&RealFiles, dir.path(), "note", "one=1\ntwo=zwei\n").unwrap();
-        let note = Note::read(dir.path(), "note").unwrap().unwrap();
+        assert!(MetadataFile::read(dir.path(), "note").unwrap().is_none());
+        MetadataFile::write(&RealFiles, dir.path(), "note", "one=1\ntwo=zwei\n").unwrap();
+        let note = MetadataFile::read(dir.path(), "note").unwrap().unwrap();
         let number = |text: &str| text.parse().ok();
         assert_eq!((note.required("one", number).unwrap(), note.optional::<u8>("three", number).unwrap()), (1, None));
         for name in ["two", "three"] {
@@ -120,7 +120,7 @@ mod tests {
             });
             for bad in flipped.into_iter().chain([good[..at].to_vec()]) {
                 fs::write(&path, &bad).unwrap();
-                let read = Note::read(dir.path(), "note");
+                let read = MetadataFile::read(dir.path(), "note");
                 assert!(matches!(read, Err(StorageError::Corrupt { .. })), "byte {at}");
             }
         }

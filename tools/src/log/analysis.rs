@@ -1,13 +1,13 @@
 //! Classifies a whole log: which batches are valid (its *history*), which ones a crash left behind, and what is corrupt.
 //!
 //! Recovery stops at the first batch that it cannot follow, and reports either a torn tail or corruption at that position. The
-//! survey also reads what comes after it. It reaches the same verdict in three steps:
+//! analysis also reads what comes after it. It reaches the same verdict in three steps:
 //!
-//! 1. *Pieces.* Find every batch with a valid header. Whole batches that follow each other form one piece.
+//! 1. *Extents.* Find every batch with a valid header. Whole batches that follow each other form one extent.
 //!    This includes batches from before and after a restart, because the first batch after a restart names
 //!    the end that recovery found. (Any batch after that end in the old segment was written too late.) A
-//!    batch with broken records is a piece of its own.
-//! 2. *Groups.* Join pieces that name each other's end. Nothing is missing inside a group.
+//!    batch with broken records is an extent of its own.
+//! 2. *Groups.* Join extents that name each other's end. Nothing is missing inside a group.
 //! 3. *History.* The group at the beginning of the log is history. (Segments before it may have been deleted
 //!    because a snapshot covers them.) Each batch names the position up to which the log was durable when the
 //!    batch was submitted. If a later batch names a position after the end of the history, acknowledged
@@ -18,13 +18,13 @@
 //!
 //! The name of a closed segment is a proof too: everything up to the end offset in it was durable.
 //!
-//! **Invariants**: memory grows with the number of pieces, not with the size of the log; the survey finds
+//! **Invariants**: memory grows with the number of extents, not with the size of the log; the analysis finds
 //! faults if and only if recovery refuses the log (`tools/tests/integration/log_judgement.rs` compares them).
 //!
 //! **Not here**: repairs.
 
+use super::extent::{Broken, Extent};
 use super::fault::{Fault, Lost, headers, locate_gap};
-use super::piece::{Broken, Piece};
 use super::source::{self, Segment};
 use super::walk::{Contents, Flaw, FoundBatch, LogStart, Scan, links};
 use crate::failure::Failure;
@@ -55,17 +55,17 @@ pub struct SegmentStats {
     claim: Position,
 }
 
-/// The result of a survey.
+/// The result of an analysis.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct Analysis {
     /// Where the log begins.
     pub begin: LogStart,
     /// One entry for each segment, in the order of the log.
     pub tallies: Vec<SegmentStats>,
-    /// The pieces of the history, in order.
-    pub history: Vec<Piece>,
-    /// The pieces that a crash left over and that were never acknowledged.
-    pub leftovers: Vec<Piece>,
+    /// The extents of the history, in order.
+    pub history: Vec<Extent>,
+    /// The extents that a crash left over and that were never acknowledged.
+    pub leftovers: Vec<Extent>,
     /// The damage, by file and offset.
     pub faults: Vec<Fault>,
     /// Damage that does not matter, because a snapshot holds everything that was there.
@@ -73,25 +73,25 @@ pub struct Survey {
 }
 
 /// The most surveys of a log that seems damaged but looks different each time.
-const SURVEYS_MAX: usize = 20;
+const PASSES_MAX: usize = 20;
 /// So many different segments may disappear besides.
 const DELETIONS_MAX: usize = 1_000;
 
-impl Survey {
+impl Analysis {
     /// Surveys the log in `dir`. With `after`, only those parts count that a server needs if its snapshot holds
     /// everything up to that transaction.
     ///
     /// A write of a running server can look like damage for a moment, and it may delete a segment meanwhile. So the
-    /// survey repeats until two in a row find the same damage, at most `SURVEYS_MAX` times.
+    /// analysis repeats until two in a row find the same damage, at most `PASSES_MAX` times.
     ///
     /// # Errors
     /// When a file cannot be read, or transactions between `after` and the log are missing.
-    pub fn of(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Survey), Failure> {
+    pub fn of(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Analysis), Failure> {
         let (mut before, mut surveys, mut deleted) = (None, 1, BTreeSet::new());
-        while surveys < SURVEYS_MAX {
-            match Survey::once(dir, after) {
-                Ok((_, survey)) if !survey.faults.is_empty() && before.as_ref() != Some(&survey.faults) => {
-                    before = Some(survey.faults);
+        while surveys < PASSES_MAX {
+            match Analysis::once(dir, after) {
+                Ok((_, analysis)) if !analysis.faults.is_empty() && before.as_ref() != Some(&analysis.faults) => {
+                    before = Some(analysis.faults);
                 }
                 // One purge deletes many segments in a row, each of which can be the one that an attempt reads first.
                 Err(Failure::Missing(why)) if deleted.len() < DELETIONS_MAX && deleted.insert(why.clone()) => continue,
@@ -100,23 +100,23 @@ impl Survey {
             }
             surveys += 1;
         }
-        Survey::once(dir, after)
+        Analysis::once(dir, after)
     }
 
-    fn once(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Survey), Failure> {
+    fn once(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Analysis), Failure> {
         let mut segments = source::open_all(dir)?;
         if let Some(after) = after {
             segments.drain(..source::needed_after(&segments, after)?);
         }
-        let mut survey = Survey::take(&segments, after.unwrap_or(Zxid::ZERO))?;
-        survey.faults.extend(headers(&segments)?);
-        survey.faults.sort_by(|a, b| (&a.file, a.offset).cmp(&(&b.file, b.offset)));
-        Ok((segments, survey))
+        let mut analysis = Analysis::take(&segments, after.unwrap_or(Zxid::ZERO))?;
+        analysis.faults.extend(headers(&segments)?);
+        analysis.faults.sort_by(|a, b| (&a.file, a.offset).cmp(&(&b.file, b.offset)));
+        Ok((segments, analysis))
     }
 
-    fn take(segments: &[Segment], snapshot: Zxid) -> Result<Survey, Failure> {
-        let mut survey = Survey { begin: LogStart::of(segments)?, ..Survey::default() };
-        let mut pieces = Vec::new();
+    fn take(segments: &[Segment], snapshot: Zxid) -> Result<Analysis, Failure> {
+        let mut analysis = Analysis { begin: LogStart::of(segments)?, ..Analysis::default() };
+        let mut extents = Vec::new();
         let mut claims: BTreeMap<u32, Position> = BTreeMap::new();
         let (links, mut last) = (links(segments)?, Zxid::ZERO);
         for (index, segment) in segments.iter().enumerate() {
@@ -127,43 +127,43 @@ impl Survey {
                 last = found.header.last.max(last);
                 tally.add(&found, &contents);
                 let late = links.later(BatchRef::before(&found.header), index).is_some();
-                add(&mut pieces, &found, &contents, late);
+                add(&mut extents, &found, &contents, late);
             }
             let end = tally.used.try_into().unwrap_or(u32::MAX);
             tally.trailing = segment.open.trace(end, last)? == TailKind::Something;
             let closed = segment.open.closed_at().map(|end| segment.open.position(end));
             let claim = claims.entry(segment.number()).or_default();
             *claim = tally.claim.max(closed.unwrap_or_default()).max(*claim);
-            survey.tallies.push(tally);
+            analysis.tallies.push(tally);
             segment.open.close_file();
         }
-        survey.judge(segments, group(pieces), &claims, snapshot)?;
-        survey.judge_end(segments)?;
-        Ok(survey)
+        analysis.judge(segments, group(extents), &claims, snapshot)?;
+        analysis.judge_end(segments)?;
+        Ok(analysis)
     }
 
     /// The last batch of the history, and its last transaction.
     pub fn end(&self) -> (BatchRef, Zxid) {
-        self.history.last().map_or((self.begin.prev, self.begin.after), |piece| (piece.end, piece.last))
+        self.history.last().map_or((self.begin.prev, self.begin.after), |extent| (extent.end, extent.last))
     }
 
     /// Number of readable transactions in the history.
     pub fn records(&self) -> u64 {
-        self.history.iter().map(|piece| piece.records).sum()
+        self.history.iter().map(|extent| extent.records).sum()
     }
 
     fn judge(
         &mut self,
         segments: &[Segment],
-        groups: Vec<Vec<Piece>>,
+        groups: Vec<Vec<Extent>>,
         claims: &BTreeMap<u32, Position>,
         snapshot: Zxid,
     ) -> Result<(), Failure> {
         let mut lost_end = None;
         for group in groups {
-            let claimed_durable = |piece: &Piece| {
+            let claimed_durable = |extent: &Extent| {
                 let of = |position: Position| claims.get(&position.segment).copied().unwrap_or_default();
-                piece.max_durable.max(of(piece.at)).max(of(piece.end.at))
+                extent.max_durable.max(of(extent.at)).max(of(extent.end.at))
             };
             let durable = group.iter().map(claimed_durable).max().unwrap_or_default();
             let ((end, after), first) = (self.end(), &group[0]);
@@ -186,35 +186,35 @@ impl Survey {
                 }
                 self.faults.extend(lost_end.take());
             }
-            let mut pieces = group.into_iter();
-            for piece in pieces.by_ref() {
-                if let Some(broken) = &piece.broken {
+            let mut extents = group.into_iter();
+            for extent in extents.by_ref() {
+                if let Some(broken) = &extent.broken {
                     // If older segments were deleted, recovery needs the first batch of the log. A broken
                     // first batch is then damage, even if it is only torn.
                     let begins = self.history.is_empty() && !self.begin.is_start();
-                    if piece.at >= durable && !broken.as_written && !begins {
-                        self.leftovers.push(piece);
+                    if extent.at >= durable && !broken.as_written && !begins {
+                        self.leftovers.push(extent);
                         break;
                     }
-                    let file = path_of(segments, piece.at.segment).unwrap_or_default();
-                    let (after, readable) = (self.end().1, piece.records);
-                    let (first, last, count) = (piece.first, piece.last, broken.count);
+                    let file = path_of(segments, extent.at.segment).unwrap_or_default();
+                    let (after, readable) = (self.end().1, extent.records);
+                    let (first, last, count) = (extent.first, extent.last, broken.count);
                     let lost = Lost::Within { first, last, count, readable, after };
                     self.faults.push(Fault { file, offset: broken.offset, why: broken.why.clone(), lost });
-                } else if piece.prev_last <= snapshot {
+                } else if extent.prev_last <= snapshot {
                     // A server can go on here.
                     self.covered.append(&mut self.faults);
                 }
-                self.history.push(piece);
+                self.history.push(extent);
             }
-            self.leftovers.extend(pieces);
+            self.leftovers.extend(extents);
         }
         self.faults.extend(lost_end);
         Ok(())
     }
 }
 
-impl Survey {
+impl Analysis {
     /// Finds damage behind the history, in a segment whose name says that the log was longer.
     fn judge_end(&mut self, segments: &[Segment]) -> Result<(), Failure> {
         let (BatchRef { at: end, .. }, after) = self.end();
@@ -258,7 +258,7 @@ impl SegmentStats {
     }
 }
 
-fn add(pieces: &mut Vec<Piece>, found: &FoundBatch, contents: &Contents<'_>, late: bool) {
+fn add(extents: &mut Vec<Extent>, found: &FoundBatch, contents: &Contents<'_>, late: bool) {
     let (header, prev) = (&found.header, BatchRef::before(&found.header));
     let mut flaw = contents.flaw.clone();
     let (first, last) = match (&contents.records[..], &flaw) {
@@ -267,31 +267,31 @@ fn add(pieces: &mut Vec<Piece>, found: &FoundBatch, contents: &Contents<'_>, lat
         _ => (header.first, header.last),
     };
     if flaw.is_none() && !late {
-        let before = pieces.iter_mut().rev().find(|piece| piece.broken.is_none() && piece.end == prev);
+        let before = extents.iter_mut().rev().find(|extent| extent.broken.is_none() && extent.end == prev);
         match before {
             // A mark has no transactions.
-            Some(piece) if first > piece.last || header.count == 0 => {
-                if piece.records == 0 {
-                    piece.first = first;
+            Some(extent) if first > extent.last || header.count == 0 => {
+                if extent.records == 0 {
+                    extent.first = first;
                 }
-                piece.end = found.link();
-                if piece.segments.last() != Some(&found.at.segment) {
-                    piece.segments.push(found.at.segment);
+                extent.end = found.link();
+                if extent.segments.last() != Some(&found.at.segment) {
+                    extent.segments.push(found.at.segment);
                 }
-                piece.last = last;
-                piece.batches += 1;
-                piece.records += contents.records.len() as u64;
-                piece.max_durable = piece.max_durable.max(header.durable);
+                extent.last = last;
+                extent.batches += 1;
+                extent.records += contents.records.len() as u64;
+                extent.max_durable = extent.max_durable.max(header.durable);
                 return;
             }
-            Some(piece) => {
-                let why = format!("transaction {first} follows {}", piece.last);
+            Some(extent) => {
+                let why = format!("transaction {first} follows {}", extent.last);
                 flaw = Some(Flaw { offset: u64::from(found.at.offset), why, as_written: true });
             }
             None => {}
         }
     }
-    pieces.push(Piece {
+    extents.push(Extent {
         at: found.at,
         prev,
         end: found.link(),
@@ -312,14 +312,15 @@ fn add(pieces: &mut Vec<Piece>, found: &FoundBatch, contents: &Contents<'_>, lat
     });
 }
 
-/// Joins pieces that follow each other into groups. Groups keep the order of their first batches.
-fn group(pieces: Vec<Piece>) -> Vec<Vec<Piece>> {
-    let mut groups: Vec<Vec<Piece>> = Vec::new();
-    for piece in pieces {
-        let follows = |group: &&mut Vec<Piece>| !piece.late && group.last().is_some_and(|last| last.end == piece.prev);
+/// Joins extents that follow each other into groups. Groups keep the order of their first batches.
+fn group(extents: Vec<Extent>) -> Vec<Vec<Extent>> {
+    let mut groups: Vec<Vec<Extent>> = Vec::new();
+    for extent in extents {
+        let follows =
+            |group: &&mut Vec<Extent>| !extent.late && group.last().is_some_and(|last| last.end == extent.prev);
         match groups.iter_mut().rev().find(follows) {
-            Some(group) => group.push(piece),
-            None => groups.push(vec![piece]),
+            Some(group) => group.push(extent),
+            None => groups.push(vec![extent]),
         }
     }
     groups

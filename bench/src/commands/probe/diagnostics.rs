@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(120);
 
 /// The parts of a commit in a directory. Times are the p50 of 4 KiB in µs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Checkup {
+pub(crate) struct Diagnostics {
     /// The best way to commit.
     pub floor: Floor,
     /// The floor in its fastest and its slowest repeat. If they differ much, somebody else uses the disk.
@@ -36,7 +36,7 @@ pub(crate) struct Checkup {
     /// The same to a file whose blocks were written before.
     pub prepared_us: Option<f64>,
     /// A commit in each mode that works here.
-    pub modes: Vec<ModeFigures>,
+    pub modes: Vec<ModeStats>,
     /// The best way to commit, each time after a pause in which cores and disk can fall asleep.
     pub after_pause_us: Option<f64>,
     /// The time that durable commits spent in stalls, which the medians do not show.
@@ -47,16 +47,16 @@ pub(crate) struct Checkup {
 /// Commits in one mode, such as `uring-direct/dsync`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the names say it")]
-pub(crate) struct ModeFigures {
+pub(crate) struct ModeStats {
     pub mode: String,
     pub p50_us: f64,
     /// The lowest p50 of any repeat.
     pub p50_us_low: f64,
 }
 
-impl Checkup {
+impl Diagnostics {
     /// Measures `dir` for about eight seconds.
-    pub(crate) fn measure(dir: &Path, stop: &AtomicBool) -> Result<Checkup, String> {
+    pub(crate) fn measure(dir: &Path, stop: &AtomicBool) -> Result<Diagnostics, String> {
         let (report, best) = probe(dir, Extent::Quick, "quick", seed(None), stop)?;
         let measured = &report.cells;
         let figures = find(&report.last_cells, best).expect("the floor is one of the last cells");
@@ -65,9 +65,9 @@ impl Checkup {
         let p50 = |cell| find(measured, cell).map(|figures| figures.p50_us);
         let mode = |one: &CellReport| {
             let Figures { p50_us, p50_us_low, .. } = one.figures;
-            ModeFigures { mode: one.cell.mode.clone(), p50_us, p50_us_low }
+            ModeStats { mode: one.cell.mode.clone(), p50_us, p50_us_low }
         };
-        Ok(Checkup {
+        Ok(Diagnostics {
             floor_range_us: (figures.p50_us_low, figures.p50_us_high),
             write_us: report.write_p50_us,
             flush_us: report.flush_p50_us,
@@ -88,7 +88,7 @@ impl Checkup {
     }
 
     /// Commits in a mode such as `uring-direct/dsync`.
-    pub(crate) fn mode(&self, name: &str) -> Option<&ModeFigures> {
+    pub(crate) fn mode(&self, name: &str) -> Option<&ModeStats> {
         self.modes.iter().find(|figures| figures.mode == name)
     }
 }
