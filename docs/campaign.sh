@@ -3,7 +3,7 @@
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
 # then on a deep tree of a million keys. Three members of each follow, with clients on all of them. It rewrites the tables in
-# docs/measuring.md and the chart docs/campaign.svg, and takes about 25 minutes. Nothing else should run meanwhile.
+# docs/internals/performance.md and the chart docs/campaign.svg, and takes about 25 minutes. Nothing else should run meanwhile.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
 # be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN.
@@ -137,6 +137,6 @@ read -r all stolen < <(cpu_ticks)
   echo "The machine had $(nproc) CPUs ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), Linux $(uname -r | cut -d- -f1)," \
     "$(findmnt -no FSTYPE -T "$work"), and $((100 * (stolen - stolen_before) / (all - all_before))) % CPU steal."
 } >"$work/table.md"
-sed -i -e "/^<!-- campaign.sh writes/r $work/table.md" -e '/^<!-- campaign.sh writes/,/^<!-- end/{/^<!--/!d}' "$docs/measuring.md"
+sed -i -e "/^<!-- campaign.sh writes/r $work/table.md" -e '/^<!-- campaign.sh writes/,/^<!-- end/{/^<!--/!d}' "$docs/internals/performance.md"
 cat "$work/table.md"
 echo "The reports of all runs are in $work." >&2

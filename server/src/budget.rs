@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// The memory of the latency histograms of a member, and of each core, in bytes.
 const HISTOGRAMS: (usize, usize) = (1 << 20, 320 << 10);
 
-/// The upper bounds in bytes that the simulator also tries with small values. The table in `docs/design.md` has the others too,
+/// The upper bounds in bytes that the simulator also tries with small values. The table in `docs/reference/limits.md` has the others too,
 /// each with its file and with what happens at the bound.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
@@ -65,7 +65,7 @@ impl Bounds {
         (32 * self.learner as u64).max(4 * snapshot_bytes)
     }
 
-    /// The most memory that a member takes with a tree of this size, in bytes. `docs/service.md` has this formula with the bounds
+    /// The most memory that a member takes with a tree of this size, in bytes. `docs/reference/limits.md` has this formula with the bounds
     /// of production, and the simulator compares it with what members really allocate.
     ///
     /// The factor 2 is for buffers that grow by doubling, and for chunks of the log that a large record leaves half empty.
@@ -245,7 +245,7 @@ mod tests {
             "1.25 × tree + {} MiB + {learner} MiB × other members + {core} MiB × core threads + {connection} MiB × busy connections",
             mib(none)
         );
-        assert!(include_str!("../../docs/service.md").contains(&formula), "{formula}");
+        assert!(include_str!("../../docs/reference/limits.md").contains(&formula), "{formula}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Frees the space of large files incrementally, to avoid stalls.
 //!
 //! A file system mounted with `discard` tells the device about every block that it frees, and the writes of the log
-//! wait for that (`docs/design.md`).
+//! wait for that (`docs/internals/design.md`).
 //!
 //! **Invariants**: a partly deleted file never has its original name; a file with another name, such as a copy
 //! made with hard links, stays whole under that name.

@@ -11,7 +11,7 @@
 //! write is an error (a block is written completely or not at all); if the mode needs a sync after a write, the
 //! write is reported only after the sync has succeeded.
 //!
-//! **Not here**: `SQPOLL`, and linked or drained operations. Each was measured slower (`docs/design.md`).
+//! **Not here**: `SQPOLL`, and linked or drained operations. Each was measured slower (`docs/internals/design.md`).
 
 #![expect(clippy::disallowed_methods, reason = "the time that the device takes is measured here")]
 

@@ -2,7 +2,7 @@
 //!
 //! A segment is zero-filled and synced before it gets its name. Later appends then change no metadata and meet no
 //! unwritten extents. Measured, this halves the latency of a durable write, while `fallocate` alone makes it worse
-//! (`docs/design.md`). The header, with a new random salt, is durable before the name.
+//! (`docs/internals/design.md`). The header, with a new random salt, is durable before the name.
 //!
 //! A segment that is no longer needed becomes a spare. It keeps its blocks and loses its name. Before it is
 //! named again it gets a new header with another salt. All checksums cover the salt, so the old contents are

@@ -362,28 +362,6 @@ fn the_dashboard_and_the_alerts_name_metrics_that_a_leader_has() {
     }
 }
 
-/// Whoever gets an alert looks for its name.
-#[test]
-fn the_manual_has_a_row_for_each_alert_and_its_metric() {
-    let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let read = |name: &str| std::fs::read_to_string(docs.join(name)).expect(name);
-    let (alerts, manual) = (read("monitoring/alerts.yml"), read("operating.md"));
-    let after = |start: &'static str| alerts.lines().filter_map(move |line| line.trim().strip_prefix(start));
-    let alerts: BTreeMap<&str, BTreeSet<String>> = after("- alert: ").zip(after("expr: ").map(metrics_in)).collect();
-    let rows = manual.lines().filter_map(|line| {
-        let mut cells = line.split('|').skip(1).map(|cell| cell.trim().trim_matches('`'));
-        let (metric, alert) = (cells.next()?, cells.next()?);
-        alert.starts_with("Corral").then_some((alert, metric))
-    });
-    let rows: BTreeMap<&str, &str> = rows.collect();
-    assert_eq!(alerts.keys().collect::<Vec<_>>(), rows.keys().collect::<Vec<_>>());
-    for (alert, metric) in rows {
-        // A histogram has a metric for each of its parts.
-        let is_it = |name: &String| name.trim_end_matches("_bucket") == metric;
-        assert!(alerts[alert].iter().any(is_it), "{alert} does not look at {metric}: {:?}", alerts[alert]);
-    }
-}
-
 /// Regression: connections to the open metrics port pushed those of operators out.
 #[test]
 fn the_metrics_port_cannot_crowd_out_the_admin_port() {

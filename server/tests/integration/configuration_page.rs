@@ -1,4 +1,4 @@
-//! `docs/configuration.md` lists all keys, as the server knows them. After a change of the table of keys, write the page
+//! `docs/reference/configuration.md` lists all keys, as the server knows them. After a change of the table of keys, write the page
 //! again: `CORRAL_WRITE_PAGE=1 cargo test --workspace --test server_integration configuration_page`. `docs/security.md` explains
 //! those for TLS and SASL.
 
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/configuration.md");
 
 const HEAD: &str = "\
 # Configuration
@@ -16,9 +16,9 @@ const HEAD: &str = "\
 Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./corral-data`.
 
 - Keys that ZooKeeper accepts only as Java system properties (`-Dzookeeper.NAME`) are ordinary keys here, without the
-  prefix. The [Java flags](security.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
+  prefix. The [Java flags](../security.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
 - An unknown key is an error if it resembles a known key or a security setting, or is given with `-o`. Any other unknown key
-  gets a warning, as does a misspelt key [in a container](containers.md#variables-and-keys-without-effect) unless it concerns security.
+  gets a warning, as does a misspelt key [in a container](../containers.md#variables-and-keys-without-effect) unless it concerns security.
 - An invalid value is an error that names the allowed ones.
 - `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
   source. It starts nothing.
@@ -41,7 +41,9 @@ fn page() -> String {
             put(&format!("| `{}` | {} | {default} | {doc} |", key.name, key.kind));
         }
     }
-    put("\n## Keys that are not implemented yet\n\nThe server starts, and one warning lists those that are set.\n");
+    put("\n## Keys that are not implemented yet\n\nThe server starts, and one warning lists those that are set. \
+         `authProvider.*` is honoured if it names one of ZooKeeper's own providers \
+         for SASL, X.509, digests or addresses, and ignored for any other class.\n");
     let names = |all: &[&str]| all.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
     let waiting: Vec<&str> =
         KEYS.iter().filter(|key| matches!(key.support, KeySupport::NotYet)).map(|key| key.name).collect();
@@ -67,7 +69,7 @@ fn page() -> String {
 
 #[test]
 fn the_page_about_tls_has_all_its_keys() {
-    let page = fs::read_to_string(PAGE.replace("configuration.md", "security.md")).unwrap();
+    let page = fs::read_to_string(PAGE.replace("reference/configuration.md", "security.md")).unwrap();
     let starts = ["ssl.", "secureClientPort", "client.portUnification", "X509AuthenticationProvider.", "netty."];
     for key in KEYS.iter().filter(|key| starts.iter().any(|start| key.name.starts_with(start))) {
         // Many keys for other servers mean the same as those for clients.

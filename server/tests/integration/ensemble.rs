@@ -350,7 +350,7 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
     ensemble.corrupt_log(3);
     (1..=3).for_each(|id| ensemble.start(id, &CORRAL));
     nobody_leads(&ensemble, &[2, 3]);
-    // `docs/ensemble.md` describes this way out. The emptied member votes again, which gives a quorum. Its
+    // `docs/troubleshooting.md` describes this way out. The emptied member votes again, which gives a quorum. Its
     // leader then sends its history to the other damaged member.
     ensemble.kill(2);
     ensemble.wipe(2);

@@ -1,6 +1,6 @@
 //! A differential test of certificate validation: OpenSSL makes chains of all kinds and shows them to Corral and to a Java server.
 //!
-//! **Invariant**: each chain that the two judge differently is listed in `docs/compatibility.md`.
+//! **Invariant**: each chain that the two judge differently is listed in `docs/reference/compatibility.md`.
 
 #![expect(clippy::disallowed_methods, reason = "a thread serves the revocation lists that Java downloads")]
 
@@ -134,7 +134,7 @@ impl Pki {
         java.set(&tls::settings_at(addresses[1], &server, &trusted).join("\n"));
         java.set(&format!("{NETTY}\nssl.enabledProtocols=TLSv1.2,TLSv1.3\n{javas}"));
         java.start_all(apache);
-        let manual = include_str!("../../../docs/compatibility.md");
+        let manual = include_str!("../../../docs/reference/compatibility.md");
         let mut wrong = Vec::new();
         for ((name, more, expected), version) in
             self.cases.iter().flat_map(|case| [(case, "-tls1_2"), (case, "-tls1_3")])

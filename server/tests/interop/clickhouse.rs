@@ -1,6 +1,6 @@
 //! The extensions of ClickHouse Keeper with real peers: ClickHouse itself, embedded in Python (chdb), and Apache's servers as members.
 //!
-//! There is also a benchmark of ClickHouse's requests and time, whose command is in `docs/clickhouse.md`. Corral, Corral without the
+//! There is also a benchmark of ClickHouse's requests and time, whose command is in `docs/reference/clickhouse.md`. Corral, Corral without the
 //! extensions and Apache ZooKeeper take turns, each time with a new ensemble of three.
 //!
 //! **Not here**: replication between ClickHouse servers, for which chdb has no port.

@@ -1,5 +1,5 @@
 //! `corral-cli`: a shell for any server that speaks the ZooKeeper protocol, with the commands of ZooKeeper's own
-//! shell. `docs/shell.md` describes it for users.
+//! shell. `docs/reference/shell.md` describes it for users.
 //!
 //! A line is split into words ([`words`]) and looked up in the tables of commands. A [`command`] calls the server
 //! through [`remote`], over a [`session`] that survives lost connections, and prints its result ([`output`]). Most
@@ -87,7 +87,7 @@ struct Shell {
     code: u8,
 }
 
-/// Runs the program with the words behind its name. Returns the exit code, which `docs/shell.md` explains.
+/// Runs the program with the words behind its name. Returns the exit code, which `docs/reference/shell.md` explains.
 pub fn run(words: impl Iterator<Item = String>) -> u8 {
     let options = match Options::parse(words) {
         Ok(options) => options,

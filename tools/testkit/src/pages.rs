@@ -23,20 +23,26 @@ pub fn parse(page: &Path) -> (String, Vec<Fenced>) {
     (text, blocks)
 }
 
+/// The pages of the manual below `root`: the guides, the reference and the internals.
+pub fn manual(root: &Path) -> Vec<PathBuf> {
+    let entries =
+        ["docs", "docs/reference", "docs/internals"].into_iter().flat_map(|dir| fs::read_dir(root.join(dir)).unwrap());
+    entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|it| it == "md")).collect()
+}
+
 /// The targets of all links in a text.
 pub fn links(text: &str) -> impl Iterator<Item = &str> {
     text.split("](").skip(1).map(|rest| rest.split(')').next().unwrap())
 }
 
-/// The anchors of a page, as GitHub makes them from its headings.
+/// The anchor that GitHub makes from a heading.
+pub fn anchor(heading: &str) -> String {
+    let kept = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    kept.chars().filter(|one| one.is_alphanumeric() || ['-', '_'].contains(one)).collect()
+}
+
 fn anchors(page: &Path) -> BTreeSet<String> {
-    let (text, _) = parse(page);
-    let headings = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
-    let anchor = |heading: &str| {
-        let kept = heading.to_lowercase().replace(' ', "-");
-        kept.chars().filter(|one| one.is_alphanumeric() || ['-', '_'].contains(one)).collect()
-    };
-    headings.map(anchor).collect()
+    parse(page).0.lines().filter(|line| line.starts_with('#')).map(anchor).collect()
 }
 
 /// Checks that all links on these pages lead to a file, and to a heading if they name one.

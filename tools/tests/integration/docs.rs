@@ -1,31 +1,54 @@
-//! Checks that the links of the manual work and that its table of contents is complete.
+//! Checks the manual's links, titles and table of contents, and that Troubleshooting agrees with the alert rules and the messages.
 //!
 //! **Not here**: the commands on its pages (`system`).
 
-use corral_testkit::pages::{assert_links, links, parse};
+use crate::tidy::rules::rust_files;
+use corral_testkit::pages::{anchor, assert_links, links, manual, parse};
 use corral_testkit::workspace;
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// All pages for people, as paths below the root.
-fn pages() -> Vec<PathBuf> {
-    let docs = fs::read_dir(workspace().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let docs = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    let docs = docs.map(|path| path.strip_prefix(workspace()).unwrap().to_owned());
-    docs.chain(["README.md".into(), "engine/README.md".into()]).collect()
-}
+const TROUBLESHOOTING: &str = "docs/troubleshooting.md";
 
 #[test]
 fn every_link_leads_somewhere() {
-    assert_links(&pages());
+    assert_links(&manual(&workspace()));
+    assert_links(&["README.md", "CONTRIBUTING.md", "SECURITY.md", "engine/README.md"].map(PathBuf::from));
 }
 
 #[test]
-fn the_table_of_contents_has_every_page() {
-    let (text, _) = parse(Path::new("docs/README.md"));
-    let named: BTreeSet<&str> = links(&text).collect();
-    for page in pages().iter().filter_map(|page| page.strip_prefix("docs").ok()) {
-        assert!(page == Path::new("README.md") || named.contains(page.to_str().unwrap()), "{}", page.display());
+fn every_page_is_in_the_table_of_contents_and_named_after_its_title() {
+    let (contents, _) = parse(Path::new("docs/README.md"));
+    for page in manual(&workspace()).iter().filter(|page| !page.ends_with("README.md")) {
+        assert!(links(&contents).any(|link| workspace().join("docs").join(link) == *page), "{}", page.display());
+        assert_eq!(page.file_stem().unwrap(), &*anchor(parse(page).0.lines().next().unwrap()));
     }
+}
+
+#[test]
+fn every_alert_links_to_the_entry_that_names_it() {
+    let (page, _) = parse(Path::new(TROUBLESHOOTING));
+    let rules = fs::read_to_string(workspace().join("docs/monitoring/alerts.yml")).unwrap();
+    assert_eq!(rules.matches("- alert: ").count(), page.matches("`Corral").count());
+    for rule in rules.split("- alert: ").skip(1) {
+        let name = rule.lines().next().unwrap();
+        let entry = page.split("\n## ").find(|entry| entry.contains(&format!("`{name}`"))).expect(name);
+        let link = format!("runbook: {TROUBLESHOOTING}#{}\n", anchor(entry.lines().next().unwrap()));
+        assert!(rule.contains(&link), "{name} lacks {link}");
+    }
+}
+
+#[test]
+fn the_messages_in_troubleshooting_are_those_of_the_programs() {
+    let files =
+        ["server/src", "server/zab/src", "engine/src", "net"].map(|dir| rust_files(&workspace().join(dir)).unwrap());
+    let read =
+        |file: &PathBuf| fs::read_to_string(file).unwrap().split("\\\n").map(str::trim_start).collect::<String>();
+    let sources: Vec<String> = files.iter().flatten().map(read).collect();
+    let (page, _) = parse(Path::new(TROUBLESHOOTING));
+    let messages = Vec::from_iter(page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()));
+    let is_printed =
+        |message: &str| sources.iter().any(|code| message.split('…').all(|part| code.contains(part.trim())));
+    let stale = Vec::from_iter(messages.iter().filter(|message| !is_printed(message)));
+    assert!(messages.len() > 30 && stale.is_empty(), "{stale:#?}");
 }

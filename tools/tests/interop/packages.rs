@@ -5,7 +5,7 @@
 //! **Not here**: how large a release may be, and that it is static. The build checks that.
 
 use corral_testkit::output::run;
-use corral_testkit::pages::assert_links;
+use corral_testkit::pages::{assert_links, manual};
 use corral_testkit::sandbox::isolated;
 use corral_testkit::{external, temp_dir, workspace};
 use std::fs;
@@ -89,9 +89,8 @@ fn add_libraries(program: &Path, system: &Path) {
 
 /// Checks that this directory has pages for users whose links work, and the licences of everything that is linked.
 fn assert_pages(dir: &Path) {
-    let pages = fs::read_dir(dir.join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let mut pages: Vec<PathBuf> = pages.filter(|path| path.extension().is_some_and(|it| it == "md")).collect();
-    assert!(pages.contains(&dir.join("docs/service.md")));
+    let mut pages = manual(dir);
+    assert!(pages.contains(&dir.join("docs/installation.md")));
     pages.push(dir.join("engine/README.md"));
     assert_links(&pages);
     let notices = fs::read_to_string(dir.join("notices.txt")).unwrap();

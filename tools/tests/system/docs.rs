@@ -3,7 +3,7 @@
 //! The commands of a page run in the order of the page, in a new directory, with a network and processes of their own. So the
 //! default ports are free, and nothing is left. One thing differs from a reader's terminal: `cargo` is the script below.
 //!
-//! **Not here**: `docs/configuration.md` and `docs/protocols.md`, which their own tests compare with the programs.
+//! **Not here**: `docs/reference/configuration.md` and `docs/internals/consensus-protocols.md`, which their own tests compare with the programs.
 
 use corral_testkit::pages::parse;
 use corral_testkit::sandbox::isolated;

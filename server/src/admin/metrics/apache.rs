@@ -1,4 +1,4 @@
-//! Metrics that dashboards and alerts for Apache's servers look for, under Apache's names. `docs/metrics.md` says what to watch
+//! Metrics that dashboards and alerts for Apache's servers look for, under Apache's names. `docs/reference/metrics.md` says what to watch
 //! instead of those that have no meaning here.
 //!
 //! **Invariant**: each one is measured. A name without a meaning here is missing, so that nobody relies on it.

@@ -2,7 +2,7 @@
 //! billion writes to get there, so both servers start with a snapshot that has these nodes.
 //!
 //! **Not here**: what happens after the last number. Ours refuses sequential nodes then, and Apache's server
-//! gives one number out several times (`docs/compatibility.md`).
+//! gives one number out several times (`docs/reference/compatibility.md`).
 
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};

@@ -1,6 +1,6 @@
 //! Compares our server with the reference, Apache ZooKeeper. The same random scripts run against both, and the
 //! clients must be told exactly the same. The scripts leave out the known differences, which are listed in
-//! `docs/compatibility.md`, except for these:
+//! `docs/reference/compatibility.md`, except for these:
 //!
 //! | a client does | Apache | Corral |
 //! |---|---|---|

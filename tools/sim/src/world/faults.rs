@@ -136,7 +136,7 @@ impl World {
     }
 
     /// True if the ensemble can do without the history of this running member, and no operator is needed
-    /// (docs/ensemble.md). A member that never had a leader's history votes only if it was declared new. But then a
+    /// (docs/troubleshooting.md). A member that never had a leader's history votes only if it was declared new. But then a
     /// second one must not come with an empty disk. A server that was a quorum by itself must not either, as long as a voter may still need
     /// it for a joint quorum ([`corral_zab::membership`]).
     fn can_lose_history(&self, member: usize, is_empty: bool) -> bool {

@@ -1,4 +1,4 @@
-//! Compares the memory and the disk space that members really take with the formulas of `docs/service.md`.
+//! Compares the memory and the disk space that members really take with the formulas of `docs/reference/limits.md`.
 //!
 //! Memory is what the allocator has handed out on a member's account ([`corral_engine::disk::metered`]), so a queue that the
 //! server's own accounting misses is still seen. Disk space is the size of the files in the log's directory.
