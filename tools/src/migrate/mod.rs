@@ -82,7 +82,9 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         }
     }
     let members = members.unwrap_or_default();
-    servers.iter().for_each(|server| found.extend(rules::of_server(server, &members, file.is_some())));
+    servers.iter().for_each(|server| {
+        found.extend(rules::of_server(server, &members, file.as_ref().map(|(_, text)| text.as_str())))
+    });
     found.extend(missing(&members, options.check.len()));
     if let Some((path, text)) = &file {
         found.extend(rules::of_file(path, text, &members, &corral_server::os::variables()));

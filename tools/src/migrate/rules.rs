@@ -48,9 +48,9 @@ impl Finding {
 /// The releases with which a live replacement is tested.
 const TESTED: (u32, u32) = (3, 8);
 
-/// Checks the state of one server. `members` is the text of `/zookeeper/config`. `has_file`: the configuration is checked
-/// elsewhere.
-pub(super) fn of_server(server: &ServerView, members: &str, has_file: bool) -> Vec<Finding> {
+/// Checks the state of one server. `members` is the text of `/zookeeper/config`. `file` is the text of a configuration that is
+/// checked elsewhere.
+pub(super) fn of_server(server: &ServerView, members: &str, file: Option<&str>) -> Vec<Finding> {
     let mut found = Vec::new();
     if server.mode().is_none() {
         let action = "start the missing members, and wait until one leads";
@@ -79,10 +79,17 @@ pub(super) fn of_server(server: &ServerView, members: &str, has_file: bool) -> V
         let what = format!("it leads, but only {synced} of {} followers are synchronized", voters - 1);
         found.push(Finding::new(Weight::Blocks, what, "bring them back first: each replacement stops one member"));
     }
-    match &server.config {
-        Some(text) => found.extend(of_config(Path::new("zoo.cfg"), text, server, members)),
-        None if has_file || server.mode().is_none() => {}
-        None => {
+    let check = |text, server| of_config(Path::new("zoo.cfg"), text, server, members);
+    match (&server.config, file) {
+        (Some(text), _) => found.extend(check(text, server)),
+        (None, Some(text)) => {
+            // Only its Java properties can add to the findings about the file.
+            let without_properties = ServerView { id: server.id, ..ServerView::default() };
+            let of_file = check(text, &without_properties);
+            found.extend(check(text, server).into_iter().filter(|finding| !of_file.contains(finding)));
+        }
+        (None, None) if server.mode().is_none() => {}
+        (None, None) => {
             let action = "specify its file with --config, or the port of its admin server with --admin-port";
             found.push(Finding::new(Weight::Change, "its configuration is not known", action));
         }

@@ -66,7 +66,8 @@ impl ServerView {
         let fields = |command: &str| -> BTreeMap<String, String> {
             let Some(Value::Object(fields)) = command_of(admin, command) else { return BTreeMap::new() };
             let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            fields.into_iter().map(|(name, value)| (name, text(value))).collect()
+            // A member of a ZooKeeper ensemble may report null as its configuration.
+            fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name, text(value))).collect()
         };
         let mut settings = fields("configuration");
         let mut config = fields("initial_configuration").remove("initial_configuration");
