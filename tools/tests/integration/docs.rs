@@ -12,14 +12,14 @@ const TROUBLESHOOTING: &str = "docs/troubleshooting.md";
 
 #[test]
 fn every_link_leads_somewhere() {
-    assert_links(&manual(&workspace()));
+    assert_links(&manual(workspace()));
     assert_links(&["README.md", "CONTRIBUTING.md", "SECURITY.md", "engine/README.md"].map(PathBuf::from));
 }
 
 #[test]
 fn every_page_is_in_the_table_of_contents_and_named_after_its_title() {
     let (contents, _) = parse(Path::new("docs/README.md"));
-    for page in manual(&workspace()).iter().filter(|page| !page.ends_with("README.md")) {
+    for page in manual(workspace()).iter().filter(|page| !page.ends_with("README.md")) {
         assert!(links(&contents).any(|link| workspace().join("docs").join(link) == *page), "{}", page.display());
         assert_eq!(page.file_stem().unwrap(), &*anchor(parse(page).0.lines().next().unwrap()));
     }

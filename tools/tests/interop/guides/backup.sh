@@ -1,0 +1,19 @@
+# shellcheck shell=bash
+# A deleted node is recovered, and then the whole ensemble goes back in time. All hosts share /backup.
+install_three
+cli zk1 create /app
+cli zk1 create /app/config good
+time=$(date -u +%FT%T.%3NZ)
+cli zk1 delete /app/config
+read -r _ zxid _ < <(on zk1 corral-tool log dump /var/lib/corral --op delete)
+run zk1 backup --zxid "s/0xf3d/$((zxid - 1))/"
+prints good cli zk1 get /app/config
+prints last_zxid run zk1 backup snapshot.bin
+
+cli zk1 set /app/config bad
+run zk1 backup '# incremental'
+run zk4 backup 'systemctl stop'
+for host in zk1 zk2 zk3; do run $host backup --time "s/--time .*/--time $time/"; done
+run zk4 backup 'systemctl start'
+serves zk1 zk2 zk3
+for host in zk1 zk2 zk3; do prints good cli $host get /app/config; done

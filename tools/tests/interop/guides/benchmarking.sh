@@ -1,0 +1,20 @@
+# shellcheck shell=bash
+# Two directories and two servers are compared. bin/corral-bench keeps the measurements short.
+on zk4 mkdir A B
+prints 'vs best' run zk4 benchmarking 'probe --quick'
+
+# The power is not cut, so there must be no verdict.
+run zk3 benchmarking powercut '1!d' &
+eventually on zk4 nc -z zk3 7000
+run zk4 benchmarking powercut '2!d; s/HOST/zk3/; s/^/echo $$ >writer; exec /' >powercut 2>&1 &
+eventually grep 'Pull the plug' powercut
+kill -9 "$(<zk4/root/writer)"
+wait $! || true
+prints reboot run zk4 benchmarking powercut '3!d; s/HOST/zk3/; s/#.*/2>\&1 || [ $? = 2 ]/'
+
+for host in zk1 zk2; do on $host sh -ec 'sed -i /^clientPortAddress/d /etc/corral/zoo.cfg; systemctl start corral'; done
+serves zk1 zk2
+prints p99 run zk4 benchmarking '--rate 1000'
+cli zk3 -server zk4:2182 -waitforconnection create /captured &
+prints create run zk4 benchmarking monday.capture
+prints p99 run zk4 benchmarking --fail-if

@@ -1,0 +1,70 @@
+//! Runs the commands of the guides as they are written, on four hosts in namespaces.
+//!
+//! Each guide has a scenario beside this file, which says on which host a block of commands runs, and checks its effect. `hosts.sh`
+//! creates the hosts. A test fails if its scenario leaves a block out.
+//!
+//! **Not here**: the pages that need only one terminal (`system`), and the guide to Kubernetes (`server/tests/chart`).
+
+use corral_testkit::pages::parse;
+use corral_testkit::sandbox::isolated;
+use corral_testkit::zookeeper::Release;
+use corral_testkit::{built, temp_dir, workspace};
+use std::fs;
+use std::path::Path;
+
+const GUIDES: [&str; 8] = [
+    "backup",
+    "benchmarking",
+    "ensembles",
+    "installation",
+    "migration",
+    "monitoring",
+    "reconfiguration",
+    "troubleshooting",
+];
+
+fn run(scenario: &str, covered: &[&str]) {
+    let (dir, mut expected) = (temp_dir(), Vec::new());
+    fs::create_dir(dir.path().join("blocks")).unwrap();
+    for guide in GUIDES {
+        let (_, blocks) = parse(Path::new(&format!("docs/{guide}.md")));
+        for (number, (_, commands)) in blocks.into_iter().filter(|(language, _)| language == "sh").enumerate() {
+            let file = dir.path().join(format!("blocks/{guide}-{number}.sh"));
+            fs::write(&file, &commands).unwrap();
+            expected.extend(covered.contains(&guide).then(|| (file.with_extension("done"), commands)));
+        }
+    }
+    let mut command = isolated(&["timeout", "600", "bash"]);
+    command
+        .arg(workspace().join("tools/tests/interop/guides/hosts.sh"))
+        .arg(scenario)
+        .arg(built("corral-server").with_file_name(""));
+    let output = command.env("CLASSPATH", Release::V3_8.class_path()).current_dir(dir.path()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    expected.iter().for_each(|(done, commands)| assert!(done.exists(), "{scenario}.sh does not run:\n{commands}"));
+}
+
+#[test]
+fn a_server_is_installed_and_monitored() {
+    run("installation", &["installation", "monitoring", "troubleshooting"]);
+}
+
+#[test]
+fn an_ensemble_is_installed_and_reconfigured() {
+    run("ensembles", &["ensembles", "reconfiguration"]);
+}
+
+#[test]
+fn an_ensemble_is_restored_to_a_point_in_time() {
+    run("backup", &["backup"]);
+}
+
+#[test]
+fn zookeeper_is_replaced_and_brought_back() {
+    run("migration", &["migration"]);
+}
+
+#[test]
+fn disks_and_servers_are_compared() {
+    run("benchmarking", &["benchmarking"]);
+}
