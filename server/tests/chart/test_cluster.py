@@ -6,7 +6,9 @@ It needs root. `test_cluster.py -k WORD` selects tests. After a failure, the log
 
 import json
 import os
+import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import unittest
@@ -15,7 +17,7 @@ from pathlib import Path
 
 import control_plane
 from control_plane import api, eventually
-from helm import CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, SECURE, HelmError
+from helm import CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, ROOT, SECURE, TOOLS, HelmError
 from kubelet import Kubelet
 from release import NAME, Release, shell
 
@@ -49,6 +51,26 @@ class Case(unittest.TestCase):
         # Helm leaves the release pending until a rollback to the deployed revision.
         self.release.helm("rollback")
         self.assertEqual(self.release.pods(), pods)
+
+
+class Guide(Case):
+    def test_the_commands_of_the_guide(self):
+        def run(commands):
+            variables = {"PATH": TOOLS / "bin", "HOME": home, "KUBECONFIG": home / "kubeconfig", "HELM_NAMESPACE": release.namespace}
+            result = subprocess.run(["/bin/sh", "-ec", commands], cwd=home, env=variables, capture_output=True, text=True, check=False)
+            self.assertEqual(result.returncode, 0, result.stderr)
+
+        release, home = self.release, self.kubelet.home
+        (home / "server").symlink_to(ROOT / "server")
+        install, take_over, revert, secure = re.findall("```sh\n(.*?)```", (ROOT / "docs/kubernetes.md").read_text(), re.DOTALL)
+        run(install)
+        release.check(3)
+        eventually("a write succeeds", release.write)
+        run(revert)
+        release.apply(3, chart=ZOOKEEPER)
+        for commands in (take_over, secure):
+            run(commands)
+            release.check(3)
 
 
 class Takeover(Case):
