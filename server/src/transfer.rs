@@ -83,7 +83,7 @@ pub struct SnapshotEncoder {
     start: Zxid,
     acls: BTreeMap<Vec<u8>, i64>,
     /// The nodes on the path to the current one, each with the walk over its children.
-    way: Vec<(String, ChildWalk)>,
+    ancestors: Vec<(String, ChildWalk)>,
     begun: bool,
 }
 
@@ -100,7 +100,7 @@ impl SnapshotEncoder {
         for (list, number) in &acls {
             SnapshotRecord::Acl(*number, AclList::from_encoded(list).expect("the tree's own list")).encode(out);
         }
-        SnapshotEncoder { start, acls, way: Vec::new(), begun: false }
+        SnapshotEncoder { start, acls, ancestors: Vec::new(), begun: false }
     }
 
     /// Appends up to `limit` nodes, or about `bytes` bytes, to `out`. Returns false after the last node.
@@ -113,7 +113,7 @@ impl SnapshotEncoder {
             if out.len() >= full {
                 return true;
             }
-            let Some((parent, children)) = self.way.last_mut() else {
+            let Some((parent, children)) = self.ancestors.last_mut() else {
                 SnapshotRecord::NodesEnd.encode(out);
                 SnapshotRecord::Signature.encode(out);
                 return false;
@@ -122,7 +122,7 @@ impl SnapshotEncoder {
                 let path = format!("{}/{name}", if parent == "/" { "" } else { parent });
                 self.visit(tree, id, path, out);
             } else {
-                self.way.pop();
+                self.ancestors.pop();
             }
         }
         true
@@ -141,7 +141,7 @@ impl SnapshotEncoder {
         let written = if path == "/" { "" } else { &path };
         SnapshotRecord::Node { path: written, data: image.data, acl, stat: image.stat }.encode(out);
         if tree.num_children(id) > 0 {
-            self.way.push((path, ChildWalk::new(tree, id)));
+            self.ancestors.push((path, ChildWalk::new(tree, id)));
         }
     }
 }

@@ -52,9 +52,9 @@ pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Re
     };
     let data = match data {
         Err(damage) => {
-            let noted = HighWaterMark::read(data_dir)?.map(|known| known.history);
+            let recorded = HighWaterMark::read(data_dir)?.map(|known| known.history);
             let other = home.as_ref().ok().copied().flatten();
-            noted.or(other).map(Some).ok_or(damage)
+            recorded.or(other).map(Some).ok_or(damage)
         }
         found => found,
     };

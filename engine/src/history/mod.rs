@@ -138,14 +138,11 @@ impl History {
                 None
             }
             Some(Missing { dir, why, lost }) => {
-                let corruption_remedy = match lost {
+                let remedy = match lost {
                     Some(lost) => format!("To start anyway and lose that data permanently, set log.acceptLoss={lost}"),
                     None => "To start empty, move both directories away".to_owned(),
                 };
-                return Err(StorageError::Refused {
-                    path: dir,
-                    why: format!("{why} Nothing was changed. {corruption_remedy}"),
-                });
+                return Err(StorageError::Refused { path: dir, why: format!("{why} Nothing was changed. {remedy}") });
             }
             None => found.0,
         };

@@ -53,8 +53,8 @@ impl History {
         if !snapshots.is_dir() {
             return refuse(data, "this is not the dataDir of a Corral server");
         }
-        let noted = log_location::read(data)?;
-        let home = named.or(noted.as_deref()).unwrap_or(data);
+        let recorded = log_location::read(data)?;
+        let home = named.or(recorded.as_deref()).unwrap_or(data);
         let log = match log_in(home) {
             Err(StorageError::Refused { .. }) if named.is_none() => {
                 return refuse(home, "the log of this server is not here; specify its dataLogDir with --log-dir");
@@ -69,7 +69,7 @@ impl History {
                 return refuse(&log, &format!("this log {why} {data}; specify the server's dataLogDir with --log-dir"));
             }
             // The recorded location may be that of another server if the directory was copied or is mounted elsewhere.
-            let right = noted.and_then(|noted| log_in(&noted).ok());
+            let right = recorded.and_then(|recorded| log_in(&recorded).ok());
             if let Some(right) = right.filter(|right| right.canonicalize().ok() != log.canonicalize().ok())
                 && identities(data, &right)?.1 == identity
             {

@@ -154,7 +154,7 @@ fn walk(
         }
         let before = payload.len();
         let tree = tree.read();
-        let go_on = walk.step(&tree, WALK_NODES, |path, image| {
+        let has_more = walk.step(&tree, WALK_NODES, |path, image| {
             let acl = match acls.get(image.acl.encoded()) {
                 Some(acl) => *acl,
                 None => {
@@ -172,10 +172,10 @@ fn walk(
         });
         let end = (tree.last_applied(), tree.digest());
         drop(tree);
-        if payload.len() >= BLOCK_BYTES || !go_on {
+        if payload.len() >= BLOCK_BYTES || !has_more {
             out.block(Kind::Nodes, std::mem::take(&mut count), payload)?;
         }
-        if !go_on {
+        if !has_more {
             return Ok(Some((nodes, end.0, end.1)));
         }
     }

@@ -46,7 +46,7 @@ pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option
     let acceptors = Acceptors::with_replay_cache(&login, Names::CLIENTS, Some(&replay_cache(config)));
     let acceptors = acceptors.map_err(|error| error.to_string())?;
     Ok(Some(LoginOptions {
-        runs_aside: acceptors.uses_files(),
+        may_block: acceptors.uses_files(),
         acceptors,
         rules: rules.clone(),
         tolerates_failures: *tolerates_failures,

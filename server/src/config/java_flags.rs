@@ -103,7 +103,7 @@ impl JavaFlags {
             }
         }
         let mut flags = JavaFlags::default();
-        shell.doubts.iter().try_for_each(|doubt| flags.judge(side, doubt))?;
+        shell.unsupported.iter().try_for_each(|doubt| flags.judge(side, doubt))?;
         let passed: Vec<&str> =
             passed.into_iter().filter(|name| !OF_JVM.contains(name) || shell.is_exported(name)).collect();
         for word in passed.iter().flat_map(|name| shell.get(name).words(OF_JVM.contains(name))) {

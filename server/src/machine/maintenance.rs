@@ -36,7 +36,7 @@ pub(super) struct Maintenance {
     /// About its size without compression, which is what a learner would be sent. 0 if there is no snapshot.
     uncompressed_bytes: u64,
     /// The newest transaction for which a high-water mark was requested, and the time of the next one.
-    noted: (Zxid, Duration),
+    recorded: (Zxid, Duration),
     /// The first segment that was not given to a compaction yet, and the earliest time of the next one.
     uncompacted: (u32, Duration),
     /// Segments of a superseded history, for the next compaction.
@@ -55,7 +55,7 @@ impl Maintenance {
             newest: None,
             newest_bytes: None,
             uncompressed_bytes: 0,
-            noted: (Zxid::ZERO, Duration::ZERO),
+            recorded: (Zxid::ZERO, Duration::ZERO),
             uncompacted: (0, Duration::ZERO),
             superseded: Vec::new(),
             counted: LogCounters::default(),
@@ -66,7 +66,7 @@ impl Maintenance {
 
     /// The history on the disk is about to be replaced, and with it its high-water mark.
     pub(super) fn forget_high_water_mark(&mut self) {
-        self.noted.0 = Zxid::ZERO;
+        self.recorded.0 = Zxid::ZERO;
     }
 
     /// When the next snapshot is due.
@@ -209,14 +209,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Records now and then how far the log has reached. Without syncs it may end earlier after a power loss, which was accepted
     /// with that setting.
     fn record_high_water_mark(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
-        let (noted, next) = self.maintenance.noted;
+        let (recorded, next) = self.maintenance.recorded;
         let durable = self.replica.durable_upto();
-        if now < next || durable <= noted || self.options.log.mode.sync == LogSync::None {
+        if now < next || durable <= recorded || self.options.log.mode.sync == LogSync::None {
             return;
         }
         let note = Job::RecordHighWaterMark(self.history.snapshots().clone(), self.history.high_water_mark(durable));
         if environment.begin(note) {
-            self.maintenance.noted = (durable, now + HIGH_WATER_MARK_TICKS * self.options.tick);
+            self.maintenance.recorded = (durable, now + HIGH_WATER_MARK_TICKS * self.options.tick);
         }
     }
 

@@ -109,7 +109,7 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
     let handshake = handshake.transpose().map_err(StartError::Sasl)?;
     let mut store = Store::open(&config)?;
     config.members.iter().try_for_each(|members| check_not_replaced(members, &config.data_dir, is_local))?;
-    if logins.as_ref().is_some_and(|it| it.runs_aside) || handshake.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
+    if logins.as_ref().is_some_and(|it| it.may_block) || handshake.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
         logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
     }
     config.host = dedicated::claim(&config.host, &store.history.layout().log_dir());

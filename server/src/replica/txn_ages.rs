@@ -90,8 +90,8 @@ impl TxnAges {
 
     /// When this transaction was created.
     fn created_ms(&self, zxid: Zxid) -> Option<i64> {
-        let noted = self.created.get(self.created.partition_point(|noted| noted.last < zxid))?;
-        (noted.first <= zxid).then_some(noted.at_ms)
+        let entry = self.created.get(self.created.partition_point(|entry| entry.last < zxid))?;
+        (entry.first <= zxid).then_some(entry.at_ms)
     }
 }
 
@@ -104,14 +104,14 @@ fn step(created: &VecDeque<Created>, reached: &mut Zxid, upto: Zxid, wall_ms: i6
     let before = std::mem::replace(reached, upto);
     // Usually only the newest entry has any.
     let newest = created.back().filter(|newest| newest.first.0 <= before.0 + 1 && before < newest.last);
-    let old = newest.map_or_else(|| created.partition_point(|noted| noted.last <= before), |_| created.len() - 1);
+    let old = newest.map_or_else(|| created.partition_point(|entry| entry.last <= before), |_| created.len() - 1);
     let new = created.range(old..);
     let mut all = 0;
-    for noted in new.take_while(|noted| noted.first <= upto) {
-        let first = noted.first.0.max(before.0 + 1);
-        let count = (noted.last.min(upto).0 - first + 1) as u64;
+    for entry in new.take_while(|entry| entry.first <= upto) {
+        let first = entry.first.0.max(before.0 + 1);
+        let count = (entry.last.min(upto).0 - first + 1) as u64;
         all += count;
-        if let Some(us) = age(noted.at_ms, wall_ms) {
+        if let Some(us) = age(entry.at_ms, wall_ms) {
             ages.record_n(us, count);
         }
     }

@@ -27,8 +27,8 @@ pub(crate) fn begin(dir: &Path) -> u64 {
         },
         Err(_) => 0,
     };
-    let noted = note(dir, &format!("{before}{RUNNING}\n"));
-    noted.unwrap_or_else(|error| tracing::warn!("{}: {error}", dir.join(FILE).display()));
+    let recorded = record(dir, &format!("{before}{RUNNING}\n"));
+    recorded.unwrap_or_else(|error| tracing::warn!("{}: {error}", dir.join(FILE).display()));
     before
 }
 
@@ -37,12 +37,12 @@ pub(crate) fn begin(dir: &Path) -> u64 {
 pub(crate) fn end(dir: &Path) {
     let text = fs::read_to_string(dir.join(FILE)).unwrap_or_default();
     if let Some(before) = text.trim_end().strip_suffix(RUNNING) {
-        let _ = note(dir, &format!("{before}\n"));
+        let _ = record(dir, &format!("{before}\n"));
     }
 }
 
 /// Overwrites the file in place, which also works on a full disk.
-fn note(dir: &Path, text: &str) -> io::Result<()> {
+fn record(dir: &Path, text: &str) -> io::Result<()> {
     let file = File::options().write(true).create(true).truncate(false).open(dir.join(FILE))?;
     file.write_all_at(text.as_bytes(), 0)?;
     file.set_len(text.len() as u64)

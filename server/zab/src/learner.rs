@@ -575,8 +575,8 @@ impl Learner {
             false => self.committed.min(self.durable),
         };
         // While it waits for `UPTODATE`, what is committed after the history would otherwise collect in memory.
-        let goes_on = self.phase == Phase::Waiting && upto > self.history_end;
-        if !matches!(self.phase, Phase::Collecting | Phase::Broadcast) && !goes_on {
+        let extends_history = self.phase == Phase::Waiting && upto > self.history_end;
+        if !matches!(self.phase, Phase::Collecting | Phase::Broadcast) && !extends_history {
             return;
         }
         if upto > self.applicable {

@@ -242,7 +242,7 @@ fn in_phase(phase: Phase) -> Rig {
 }
 
 /// Everything that was sent by now, and one more transaction, gets to the clients.
-fn goes_on(rig: &mut Rig) {
+fn assert_progress(rig: &mut Rig) {
     if rig.0.phase == Phase::Collecting {
         rig.on_message(about(PacketKind::NewLeader, z(0)));
     }
@@ -293,7 +293,7 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
         for phase in *phases {
             let mut rig = in_phase(*phase);
             assert_eq!(rig.on_message(message.clone()), [], "{message:?} in {phase:?}");
-            goes_on(&mut rig);
+            assert_progress(&mut rig);
         }
     }
     let refused = [
@@ -327,7 +327,7 @@ fn an_early_uptodate_counts_when_the_history_is_durable() {
         rig.durable(z(1)),
         [AdoptEpoch(EPOCH), ack(z(0)), UpToDate, ack(z(0)), append(z(2)), Commit(z(1)), Serve]
     );
-    goes_on(&mut rig);
+    assert_progress(&mut rig);
 }
 
 /// Apache's observers ignore proposals and commits after `UPTODATE`, and take the transaction from the INFORM.

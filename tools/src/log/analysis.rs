@@ -72,13 +72,13 @@ pub struct Analysis {
     pub covered: Vec<Fault>,
 }
 
-/// The most surveys of a log that seems damaged but looks different each time.
+/// The most passes over a log that seems damaged but looks different each time.
 const PASSES_MAX: usize = 20;
 /// So many different segments may disappear besides.
 const DELETIONS_MAX: usize = 1_000;
 
 impl Analysis {
-    /// Surveys the log in `dir`. With `after`, only those parts count that a server needs if its snapshot holds
+    /// Analyzes the log in `dir`. With `after`, only those parts count that a server needs if its snapshot holds
     /// everything up to that transaction.
     ///
     /// A write of a running server can look like damage for a moment, and it may delete a segment meanwhile. So the
@@ -87,8 +87,8 @@ impl Analysis {
     /// # Errors
     /// When a file cannot be read, or transactions between `after` and the log are missing.
     pub fn of(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Analysis), Failure> {
-        let (mut before, mut surveys, mut deleted) = (None, 1, BTreeSet::new());
-        while surveys < PASSES_MAX {
+        let (mut before, mut passes, mut deleted) = (None, 1, BTreeSet::new());
+        while passes < PASSES_MAX {
             match Analysis::once(dir, after) {
                 Ok((_, analysis)) if !analysis.faults.is_empty() && before.as_ref() != Some(&analysis.faults) => {
                     before = Some(analysis.faults);
@@ -98,7 +98,7 @@ impl Analysis {
                 Err(Failure::Missing(_)) => {}
                 result => return result,
             }
-            surveys += 1;
+            passes += 1;
         }
         Analysis::once(dir, after)
     }

@@ -23,7 +23,7 @@ pub(super) fn find(named: &Path, dir: &Path) -> Option<StoredHistory> {
 }
 
 /// Like [`Analysis::of`], but without `after` it skips the log before missing segments that a snapshot of `server` covers, and
-/// says so. A shutdown of an earlier release could leave such a gap. Also returns the zxid after which the log was surveyed.
+/// says so. A shutdown of an earlier release could leave such a gap. Also returns the zxid after which the log was analyzed.
 ///
 /// # Errors
 /// As [`Analysis::of`].

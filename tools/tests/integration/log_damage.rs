@@ -7,7 +7,7 @@ use corral_engine::disk::BlockSize;
 use corral_engine::txnlog::{Released, recover, recover_after};
 use corral_proto::Zxid;
 use corral_testkit::temp_dir;
-use corral_tools::log::survey::Survey;
+use corral_tools::log::analysis::Analysis;
 use std::fs;
 use std::path::Path;
 
@@ -205,8 +205,8 @@ fn a_log_may_begin_after_a_snapshot() {
     }
     drop(life);
     assert!(!file(dir.path(), 4).exists() && file(dir.path(), 6).exists());
-    let (_, survey) = Survey::of(dir.path(), None).unwrap();
-    let after = survey.begin.after.0;
+    let (_, analysis) = Analysis::of(dir.path(), None).unwrap();
+    let after = analysis.begin.after.0;
     assert!(after >= 60 && after % 15 == 0);
     let records = batches[after as usize..].concat();
 

@@ -10,7 +10,7 @@ use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::{Released, recover, recover_after, segment};
 use corral_proto::{TxnEntry, Zxid};
 use corral_testkit::temp_dir;
-use corral_tools::log::survey::Survey;
+use corral_tools::log::analysis::Analysis;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};
 use std::fs;
@@ -108,7 +108,7 @@ fn survey_and_recovery_agree_on_random_damage() {
         if rng.random_range(0..4) == 0 {
             trim(dir.path(), rng);
         }
-        let begin = Survey::of(dir.path(), None).unwrap().1.begin.after.0;
+        let begin = Analysis::of(dir.path(), None).unwrap().1.begin.after.0;
         let records = read_back(dir.path(), begin);
         let beginnings = beginnings(dir.path());
         let files: Vec<_> = segment::list(dir.path()).unwrap().into_iter().map(|(_, path)| path).collect();
@@ -188,14 +188,14 @@ fn beginnings(dir: &Path) -> Vec<u32> {
 /// continued elsewhere, and both recovery and the survey may take a late write for history.
 fn check(dir: &Path, records: &[Vec<u8>], known: bool, what: &str) {
     let before = contents(dir);
-    let (_, survey) = Survey::of(dir, None).unwrap();
+    let (_, analysis) = Analysis::of(dir, None).unwrap();
     let mut handed_on = Vec::new();
-    let verdict = recover_after(dir, survey.begin.after, |record| handed_on.push(record.bytes.to_vec()));
+    let verdict = recover_after(dir, analysis.begin.after, |record| handed_on.push(record.bytes.to_vec()));
     assert!(!matches!(verdict, Err(StorageError::Io { .. })), "{what}: {verdict:?}");
-    assert_eq!(survey.faults.is_empty(), verdict.is_ok(), "{what}: {:#?}\n{verdict:?}", survey.faults);
+    assert_eq!(analysis.faults.is_empty(), verdict.is_ok(), "{what}: {:#?}\n{verdict:?}", analysis.faults);
     let run = run_on_dir("verify", dir, &[]);
     assert_eq!(run.code, Some(i32::from(verdict.is_err())), "{what}: {run:?}");
-    let first = survey.begin.after;
+    let first = analysis.begin.after;
     let history: Vec<_> = records.iter().filter(|bytes| zxid(bytes) > first).cloned().collect();
     assert!(!known || history.starts_with(&handed_on), "{what}");
     let (one, two) = (temp_dir(), temp_dir());
@@ -207,7 +207,7 @@ fn check(dir: &Path, records: &[Vec<u8>], known: bool, what: &str) {
     let (salvaged, out) = repair(dir, &two, &["--salvage"]);
     let salvaged = read_back(&salvaged, first.0);
     let made_up: Vec<_> = salvaged.iter().filter(|record| !history.contains(record)).map(|one| zxid(one)).collect();
-    assert!(!known || made_up.is_empty(), "{what}: {made_up:?} were never written\n{out}\n{:#?}", survey.history);
+    assert!(!known || made_up.is_empty(), "{what}: {made_up:?} were never written\n{out}\n{:#?}", analysis.history);
     assert!(salvaged.starts_with(&cut), "{what}: --salvage keeps less than a plain repair");
     run_on_dir("ls", dir, &[]).expect_success();
     assert!(contents(dir) == before, "{what}: the original was changed");

@@ -34,7 +34,7 @@ pub(crate) fn merge(results: &[String], tally: &mut Tally, window: Window) -> Re
         tally.add(&serde_json::from_str(text.next().unwrap_or_default()).map_err(strange)?);
     }
     let mut merger = Merger::new(texts.len());
-    let mut moments = Vec::new();
+    let mut interval_samples = Vec::new();
     // All texts are read side by side, because a histogram takes much more memory than its text.
     loop {
         let lines: Vec<&str> = texts.iter_mut().filter_map(Iterator::next).collect();
@@ -43,10 +43,10 @@ pub(crate) fn merge(results: &[String], tally: &mut Tally, window: Window) -> Re
         }
         for line in lines {
             let merged = merger.add(serde_json::from_str(line).map_err(strange)?);
-            moments.extend(merged.map(|interval| IntervalSample::of(&interval, &window)));
+            interval_samples.extend(merged.map(|interval| IntervalSample::of(&interval, &window)));
         }
     }
     // Some workers waited longer than others for their last replies.
-    moments.extend(merger.rest().iter().map(|interval| IntervalSample::of(interval, &window)));
-    Ok(moments)
+    interval_samples.extend(merger.rest().iter().map(|interval| IntervalSample::of(interval, &window)));
+    Ok(interval_samples)
 }

@@ -225,7 +225,7 @@ impl Prepared<'_> {
             interrupted_at: interrupted_at.clone(),
             intervals,
             merger: Merger::new(threads),
-            moments: Vec::new(),
+            interval_samples: Vec::new(),
             texts: rendezvous.map(|_| Vec::new()),
             events: options.run.events.then(|| EventFinder::new(hosts)),
             log: log_file.as_mut().map(|file| file.begin(window, clock.now())).transpose()?,
@@ -250,7 +250,7 @@ impl Prepared<'_> {
         let (cpu_after, quota) = (cpu(), quota.exhausted());
         let after = observe::read(hosts, TIMEOUT);
         collector.finish();
-        let TimeSeriesCollector { mut moments, texts, events, log_error, .. } = collector;
+        let TimeSeriesCollector { mut interval_samples, texts, events, log_error, .. } = collector;
 
         let mut tally = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
         worker_pool.join(&mut tally)?;
@@ -259,7 +259,7 @@ impl Prepared<'_> {
         if let Some((rendezvous, texts)) = rendezvous.zip(texts) {
             let mut sum = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
             match rendezvous.add_up(&result::text(&tally, &texts), |results| result::merge(results, &mut sum, window)) {
-                Ok((all, missing)) => (tally, moments, incomplete) = (sum, all, missing),
+                Ok((all, missing)) => (tally, interval_samples, incomplete) = (sum, all, missing),
                 Err(why) => incomplete = Some(format!("the results cover only this worker: {why}")),
             }
         }
@@ -287,7 +287,7 @@ impl Prepared<'_> {
             interrupted,
             server_cpu_us: server_cpu.map(|(before, after)| (after - before).as_secs_f64() * 1e6),
             servers,
-            moments,
+            interval_samples,
             events,
             began,
             record,

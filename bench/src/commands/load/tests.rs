@@ -104,7 +104,7 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
         interrupted: false,
         server_cpu_us: None,
         servers: Vec::new(),
-        moments: intervals
+        interval_samples: intervals
             .iter()
             .filter(|it| window.contains(it.from))
             .map(|it| IntervalSample::of(it, &window))

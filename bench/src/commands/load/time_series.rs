@@ -25,7 +25,7 @@ pub(crate) struct TimeSeriesCollector<'a> {
     pub interrupted_at: Arc<AtomicU64>,
     pub intervals: Receiver<Interval>,
     pub merger: Merger,
-    pub moments: Vec<IntervalSample>,
+    pub interval_samples: Vec<IntervalSample>,
     /// The texts of the same intervals, for other workers.
     pub texts: Option<Vec<String>>,
     pub events: Option<EventFinder>,
@@ -66,7 +66,7 @@ impl TimeSeriesCollector<'_> {
         self.events.iter_mut().for_each(|events| events.poll(end_s));
         // After the window, only intervals in which its last replies came are of interest.
         if interval.from >= self.window.from && (interval.from < end || !interval.latencies.is_empty()) {
-            self.moments.push(moment);
+            self.interval_samples.push(moment);
             self.texts.iter_mut().for_each(|texts| texts.push(result::interval(interval, &self.window)));
             if let Some(Err(why)) = self.log.as_mut().map(|log| log.write(interval)) {
                 (self.log, self.log_error) = (None, Some(why));

@@ -87,9 +87,9 @@ impl Hosts {
         let link = &links[order[from] + order[to] - 1];
         // The measured round trips include the CPU time of both hosts, and waking them up.
         let awake = |server: usize| self.times(server).wake_us.after(link.p50_us());
-        let way = ns((link.p50_us() - awake(from) - awake(to)).max(0.0) / 2.0);
+        let delay = ns((link.p50_us() - awake(from) - awake(to)).max(0.0) / 2.0);
         OneWayDelay {
-            ns: way.saturating_sub(self.message(from) + self.message(to)),
+            ns: delay.saturating_sub(self.message(from) + self.message(to)),
             byte_ns: link.byte_us() * 1e3,
             late: Some((link.clone(), SmallRng::seed_from_u64(random.random()))),
         }

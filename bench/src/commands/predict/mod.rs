@@ -184,9 +184,9 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
         }
         Source::Hosts(hosts, links) => {
             let times = std::array::from_fn(|index| Rc::new(hosts[index].service_times.clone()));
-            let ways = std::array::from_fn(|index| Rc::new(links[index].clone()));
+            let delays = std::array::from_fn(|index| Rc::new(links[index].clone()));
             for (leader, Host { name, .. }) in hosts.iter().enumerate() {
-                report.predictions.push(predict(&Hosts::measured(&times, &ways, leader), Some(name.clone()))?);
+                report.predictions.push(predict(&Hosts::measured(&times, &delays, leader), Some(name.clone()))?);
             }
             (report.hosts, report.links) = (hosts, links);
             return output.write(&report.table(), &report);

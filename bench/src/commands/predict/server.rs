@@ -173,9 +173,9 @@ impl Server {
     }
 
     /// Accepts a client that is this far away. Returns the lanes for its requests and replies.
-    pub(super) fn accept(&mut self, way: &OneWayDelay) -> (Lane, Lane) {
+    pub(super) fn accept(&mut self, delay: &OneWayDelay) -> (Lane, Lane) {
         let slot = self.machine.clients.worker.open(REMOTE.ip()).slot;
-        let (requests, replies) = (Lane::new(way.clone()), Lane::new(way.clone()));
+        let (requests, replies) = (Lane::new(delay.clone()), Lane::new(delay.clone()));
         assert_eq!(slot as usize, self.outside.replies.len(), "connections are never closed");
         self.outside.replies.push(replies.clone());
         self.conns.push(Conn { slot, requests: requests.clone(), frames: Frames::new(FRAME_MAX) });

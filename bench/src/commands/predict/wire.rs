@@ -105,7 +105,7 @@ type Pieces = VecDeque<(u64, Vec<u8>)>;
 /// The bytes under way in one direction.
 #[derive(Debug)]
 struct Traffic {
-    way: OneWayDelay,
+    delay: OneWayDelay,
     pieces: Pieces,
     /// When the last byte has left the sender, and when it arrives.
     left: u64,
@@ -117,16 +117,16 @@ struct Traffic {
 pub(super) struct Lane(Rc<RefCell<Traffic>>);
 
 impl Lane {
-    pub(super) fn new(way: OneWayDelay) -> Lane {
-        Lane(Rc::new(RefCell::new(Traffic { way, pieces: Pieces::new(), left: 0, arrives: 0 })))
+    pub(super) fn new(delay: OneWayDelay) -> Lane {
+        Lane(Rc::new(RefCell::new(Traffic { delay, pieces: Pieces::new(), left: 0, arrives: 0 })))
     }
 
     /// Sends bytes, which takes CPU time of the thread with this clock.
     pub(super) fn send(&self, bytes: Vec<u8>, clock: &Clock, costs: &Costs) {
         clock.spend(costs.message);
-        let Traffic { way, pieces, left, arrives } = &mut *self.0.borrow_mut();
-        *left = clock.now().max(*left) + (bytes.len() as f64 * way.byte_ns) as u64;
-        *arrives = (*left + way.ns + way.late_ns()).max(*arrives);
+        let Traffic { delay, pieces, left, arrives } = &mut *self.0.borrow_mut();
+        *left = clock.now().max(*left) + (bytes.len() as f64 * delay.byte_ns) as u64;
+        *arrives = (*left + delay.ns + delay.late_ns()).max(*arrives);
         pieces.push_back((*arrives, bytes));
     }
 

@@ -138,8 +138,8 @@ impl World<'_> {
         for leader in dials {
             let [own, theirs] =
                 Pipe::connect([(from, index_of(leader)), (index_of(leader), from)].map(|(from, to)| {
-                    let way = self.hosts.between(from, to, &mut self.random);
-                    (&self.servers[from].outside.clock, self.hosts.costs(from), way)
+                    let delay = self.hosts.between(from, to, &mut self.random);
+                    (&self.servers[from].outside.clock, self.hosts.costs(from), delay)
                 }));
             let listens = self.servers[index_of(leader)].outside.is_listening;
             if listens {

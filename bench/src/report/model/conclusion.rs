@@ -216,13 +216,13 @@ impl Writer<'_> {
         let (report, name) = (self.report, self.name(row.cell));
         let reservation = |reservation| match reservation {
             Reservation::Stalls(table, other, gap) => {
-                let doubt = if gap.evidence == Evidence::Weak {
+                let caveat = if gap.evidence == Evidence::Weak {
                     " in a few rounds, which more --rounds would confirm or refute"
                 } else {
                     ""
                 };
                 format!(
-                    "At {}, {name} stalled more than {}{doubt}: {}.",
+                    "At {}, {name} stalled more than {}{caveat}: {}.",
                     table.title(),
                     self.name(other.cell),
                     self.higher_tail(gap)
@@ -302,8 +302,8 @@ impl Writer<'_> {
         let clause = |(nth, (table, ratio)): (usize, &(&Table, Ratio))| {
             let than = if nth == 0 { format!(" as {}", self.name(zookeeper)) } else { String::new() };
             let is_chance = ratio.interval.is_some_and(|(low, high)| low <= 1.0 && 1.0 <= high);
-            let doubt = if is_chance { " (not significant)" } else { "" };
-            format!("{} times as fast{than} at {}{doubt}", factor(ratio.ratio), table.title())
+            let caveat = if is_chance { " (not significant)" } else { "" };
+            format!("{} times as fast{than} at {}{caveat}", factor(ratio.ratio), table.title())
         };
         let clauses: Vec<String> = ratios.iter().enumerate().map(clause).collect();
         let interval = |(table, ratio): &(&Table, Ratio)| {

@@ -185,7 +185,7 @@ impl DisksModel<'_> {
         }
         if let Some(option) = self.report.longer_run().filter(|_| self.report.time_series.is_empty()) {
             let mut figures = self.report.tables.iter().flat_map(|table| &table.rows).map(|row| &row.figures);
-            let is_marked = |it: &Figures| [it.p99_stalls, it.p99_9_stalls].map(doubt).contains(&DOUBTFUL);
+            let is_marked = |it: &Figures| [it.p99_stalls, it.p99_9_stalls].map(reliability_mark).contains(&DOUBTFUL);
             let (mark, what) = match figures.any(is_marked) {
                 true => (DOUBTFUL, "based on only a few separate stalls, so the next run may differ"),
                 false => ("no p99", "too few samples in the tail"),
@@ -216,7 +216,7 @@ fn has_surprise(table: &Table) -> bool {
     rows.next().is_some_and(|winner| rows.any(|row| time_us(row) < time_us(winner)))
 }
 
-fn doubt(stalls: Option<u64>) -> &'static str {
+fn reliability_mark(stalls: Option<u64>) -> &'static str {
     if stalls.is_some_and(|stalls| stalls < ENOUGH) { DOUBTFUL } else { "" }
 }
 
@@ -229,7 +229,10 @@ fn with_interval(us: Option<f64>, interval: Option<(f64, f64)>) -> String {
 
 /// The p50, p99, corrected p99, p99.9 and maximum of a row.
 pub(super) fn latencies(it: &Figures) -> [String; 5] {
-    let (p99, p99_9) = (cell(it.p99_us, 0) + doubt(it.p99_stalls), cell(it.p99_9_us, 0) + doubt(it.p99_9_stalls));
+    let (p99, p99_9) = (
+        cell(it.p99_us, 0) + reliability_mark(it.p99_stalls),
+        cell(it.p99_9_us, 0) + reliability_mark(it.p99_9_stalls),
+    );
     [
         grouped(it.p50_us, usize::from(it.p50_us < 1_000.0)),
         p99,

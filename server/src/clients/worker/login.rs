@@ -31,7 +31,7 @@ pub struct LoginOptions {
     /// A client whose login fails goes on without the identity (`allowSaslFailedClients`).
     pub tolerates_failures: bool,
     /// The steps read and write files, so another thread does them.
-    pub runs_aside: bool,
+    pub may_block: bool,
     /// Nobody outside can guess it. The nonces of all logins follow from it.
     pub nonce_key: Nonce,
 }
@@ -107,7 +107,7 @@ impl Worker {
         let Some(mut acceptor) = acceptor else {
             return self.refuse_login(now, since, slot, xid, "it has already logged in");
         };
-        if !options.runs_aside {
+        if !options.may_block {
             let outcome = acceptor.step(token);
             return self.end_step(now, since, slot, xid, acceptor, outcome);
         }

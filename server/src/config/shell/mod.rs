@@ -46,7 +46,7 @@ pub(super) struct Shell<'a> {
     exports_all: bool,
     /// Every value that was assigned, with its variable.
     pub(super) assigned: Vec<(String, Value)>,
-    pub(super) doubts: Vec<Unsupported>,
+    pub(super) unsupported: Vec<Unsupported>,
     work: usize,
     depth: usize,
 }
@@ -70,9 +70,10 @@ impl From<Failure> for Stop {
 impl<'a> Shell<'a> {
     /// A shell with these variables. `read` reads scripts.
     pub(super) fn new(environment: &Environment, read: &'a dyn Fn(&Path) -> io::Result<String>) -> Shell<'a> {
-        let (variables, assigned, doubts) = Default::default();
+        let (variables, assigned, unsupported) = Default::default();
         let exported = environment.keys().cloned().collect();
-        let mut shell = Shell { read, variables, exported, exports_all: false, assigned, doubts, work: 0, depth: 0 };
+        let mut shell =
+            Shell { read, variables, exported, exports_all: false, assigned, unsupported, work: 0, depth: 0 };
         PRESET.split(' ').for_each(|name| shell.set(name, &UNKNOWN.to_string()));
         environment.iter().for_each(|(name, text)| shell.set(name, text));
         shell
@@ -110,7 +111,7 @@ impl<'a> Shell<'a> {
             match self.command(&mut cursor, &mut flow) {
                 Ok(true) => {}
                 Ok(false) | Err(Stop::Unclosed) => {
-                    self.doubts.push(Unsupported::Command(location, cursor.since(start).into()))
+                    self.unsupported.push(Unsupported::Command(location, cursor.since(start).into()))
                 }
                 Err(Stop::Failed(failure)) => return Err(failure),
             }
@@ -188,7 +189,7 @@ impl<'a> Shell<'a> {
             ["." | "source", path, ..] => {
                 let is_beside = cursor.path.parent().is_some_and(|dir| Path::new(path).starts_with(dir));
                 match path.contains([UNKNOWN, OUTPUT, '*', '?', '[']) || !path.starts_with('/') && !is_beside {
-                    true => self.doubts.push(Unsupported::Opaque(location)),
+                    true => self.unsupported.push(Unsupported::Opaque(location)),
                     // A script that is missing changes nothing, so a test for it is no condition.
                     false => {
                         self.source(Path::new(path), flow.conditions() <= usize::from(tested.as_deref() == Some(path)))?
@@ -225,10 +226,10 @@ impl<'a> Shell<'a> {
             }
             "return" => flow.is_lost |= !flow.blocks.contains(&true),
             "set" => self.exports_all |= arguments.contains(&"-a") || arguments == ["-o", "allexport"],
-            "eval" => self.doubts.push(Unsupported::Opaque(location.clone())),
+            "eval" => self.unsupported.push(Unsupported::Opaque(location.clone())),
             _ if !DECLARATIONS.contains(program) => {}
             _ if arguments.iter().any(|word| word.contains(['=', UNKNOWN, OUTPUT])) => {
-                self.doubts.push(Unsupported::Opaque(location.clone()))
+                self.unsupported.push(Unsupported::Opaque(location.clone()))
             }
             _ if *program == "export" || arguments.contains(&"-x") => {
                 self.exported.extend(names().map(|name| (*name).to_owned()))
@@ -288,7 +289,7 @@ impl<'a> Shell<'a> {
                     Some(expanded) => value.0.extend(expanded.0),
                     None => {
                         value.0.push((OUTPUT, location.clone()));
-                        self.doubts.push(Unsupported::Command(location, cursor.since(start).to_owned()));
+                        self.unsupported.push(Unsupported::Command(location, cursor.since(start).to_owned()));
                     }
                 },
                 (c, _) => value.0.push((c, location)),

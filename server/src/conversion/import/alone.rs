@@ -89,8 +89,8 @@ pub(super) fn import_file(source: Source<'_>, to: Target<'_>) -> Result<(Tree, S
     let worth = Worth::of(&image, named);
     if worth == Worth::Partial && !source.without_log {
         let why = worth.words();
-        let corruption_remedy = "import the server's dataDir with its log, or add --without-log if the log is lost";
-        return Err(ConversionError::Failed(format!("{}: {why}; {corruption_remedy}", from.display())));
+        let remedy = "import the server's dataDir with its log, or add --without-log if the log is lost";
+        return Err(ConversionError::Failed(format!("{}: {why}; {remedy}", from.display())));
     }
     Ok((start(to, image)?.finish(None, None)?, worth.words()))
 }

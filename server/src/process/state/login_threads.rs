@@ -30,7 +30,7 @@ impl Logins {
     /// Starts the threads, if they are needed. Nobody waits for their end: a step may hang with its disk.
     pub(crate) fn start_threads(shared: &Arc<ServerState>) -> Result<(), String> {
         let logins = &shared.logins;
-        if !logins.options.as_ref().is_some_and(|options| options.runs_aside) {
+        if !logins.options.as_ref().is_some_and(|options| options.may_block) {
             return Ok(());
         }
         for index in 0..THREADS {

@@ -97,7 +97,7 @@ impl Round {
             parts,
             slowest_writes: slowest(servers.flat_map(|server| server.slowest_writes.iter().cloned())),
             // A problem of several loads in the same round is one.
-            problems: loads.iter().flat_map(|load| load.report.doubts()).collect(),
+            problems: loads.iter().flat_map(|load| load.report.validity_warnings()).collect(),
             limit: loads.iter().find_map(|load| load.report.limit()),
             log_segments,
             ..round

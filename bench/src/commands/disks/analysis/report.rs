@@ -167,7 +167,7 @@ const WARNINGS: [(Kind, &str); 6] = [
 impl DisksReport {
     /// One line for each kind of doubt about more than a tenth of the measurements under some loads, and for each load
     /// whose rate some cells did not reach.
-    fn doubts(&self) -> Vec<String> {
+    fn validity_warnings(&self) -> Vec<String> {
         let rounds = |row: &Row| row.rounds.p50_us.len() as u64;
         let count = |row: &Row, kind| row.figures.problems.get(&kind).copied().unwrap_or(0);
         let mut lines = Vec::new();
@@ -325,7 +325,7 @@ impl DisksReport {
                 .chain(self.retries.iter().map(|it| {
                     format!("a measurement of {} failed and was repeated: {}", self.full_name(it.cell), it.why)
                 }))
-                .chain(self.doubts())
+                .chain(self.validity_warnings())
                 .collect();
         self
     }
@@ -488,7 +488,7 @@ pub(crate) mod tests {
     #[test]
     fn doubts_about_the_load_generator_are_warnings() {
         let mut report = report();
-        assert_eq!(report.doubts(), [""; 0]);
+        assert_eq!(report.validity_warnings(), [""; 0]);
         let rows = &mut report.tables[0].rows;
         rows[0].figures.problems.insert(Kind::GeneratorBusy, 3);
         rows[1].figures.problems.extend([(Kind::GeneratorBusy, 1), (Kind::SharedCores, 3), (Kind::MissedRate, 5)]);
@@ -499,7 +499,7 @@ pub(crate) mod tests {
             "1x1 was not reached by uring-direct/dsync",
             "400 writes failed under 1x1 with pwrite/fsync, and 4000 succeeded",
         ];
-        assert_eq!(report.doubts(), expected);
+        assert_eq!(report.validity_warnings(), expected);
     }
 
     #[test]

@@ -209,7 +209,7 @@ pub(crate) struct Measured {
     pub interrupted: bool,
     pub server_cpu_us: Option<f64>,
     pub servers: Vec<Server>,
-    pub moments: Vec<IntervalSample>,
+    pub interval_samples: Vec<IntervalSample>,
     pub events: Vec<Event>,
     /// When the measured time began.
     pub began: Timestamp,
@@ -319,7 +319,7 @@ pub(crate) struct Outcome {
 impl Outcome {
     /// Sums up a load in this environment.
     pub(crate) fn new(measured: Measured, environment: Environment) -> Outcome {
-        let Measured { tally, window, interrupted, server_cpu_us, servers, moments, events, .. } = measured;
+        let Measured { tally, window, interrupted, server_cpu_us, servers, interval_samples, events, .. } = measured;
         let Measured { began, record, log_error, incomplete, .. } = measured;
         let mut all = histogram();
         let mut latency_by_operation_us = BTreeMap::new();
@@ -394,11 +394,11 @@ impl Outcome {
             },
             cpu_us_per_op: CpuPerOp { client: per_op(client_cpu_us), server: server_cpu_us.and_then(per_op) },
             servers,
-            steadiness: Steadiness::of(&moments, seconds, !is_open),
+            steadiness: Steadiness::of(&interval_samples, seconds, !is_open),
             stalled_time: (!is_open).then(|| StalledTime::of(&all)),
             corrected_p99_us: (!is_open && !all.is_empty())
                 .then(|| p99_and_mean_us(&[Distribution::new(&counts(&all))], Weight::Duration).0),
-            intervals: moments,
+            intervals: interval_samples,
             events,
             environment,
         };
@@ -520,7 +520,7 @@ pub(crate) mod tests {
             workers: Vec::new(),
             parameters,
         };
-        let moments =
+        let interval_samples =
             tally.past_intervals(2 * SECOND).iter().map(|interval| IntervalSample::of(interval, &window)).collect();
         let (mode, slowest_writes) = (Some("standalone".into()), slow_writes::tests::example());
         let server = Server { address: "h:2181".into(), mode, slowest_writes, ..Server::default() };
@@ -532,7 +532,7 @@ pub(crate) mod tests {
                 interrupted: false,
                 server_cpu_us,
                 servers: vec![server],
-                moments,
+                interval_samples,
                 events: Vec::new(),
                 began: Timestamp::UNIX_EPOCH,
                 record: Record::default(),

@@ -181,7 +181,7 @@ impl LoadReport {
     }
 
     /// Everything that makes these figures doubtful.
-    pub(crate) fn doubts(&self) -> Vec<Kind> {
+    pub(crate) fn validity_warnings(&self) -> Vec<Kind> {
         let shared = shared_cores(self).map(|_| Kind::SharedCores);
         self.problems
             .iter()

@@ -16,14 +16,14 @@ fn jaas() -> Jaas {
 }
 
 /// A server with the user `bob` and the super user `boss`.
-fn rig(enforced: Vec<Scheme>, tolerates_failures: bool, runs_aside: bool) -> Rig {
+fn rig(enforced: Vec<Scheme>, tolerates_failures: bool, may_block: bool) -> Rig {
     let sasl = Some(SaslOptions { super_users: vec!["boss".into()], any_user: None });
     let mut rig = Rig::with(1000, AccessOptions { sasl, enforced, ..AccessOptions::default() });
     rig.worker.options.login = Some(LoginOptions {
         acceptors: Acceptors::new(jaas().section("Server").unwrap(), Names::CLIENTS).unwrap(),
         rules: NameRules::parse("DEFAULT").unwrap().into(),
         tolerates_failures,
-        runs_aside,
+        may_block,
         nonce_key: Nonce::default(),
     });
     rig
@@ -69,8 +69,8 @@ fn who_am_i(rig: &mut Rig, slot: u32) -> String {
 
 #[test]
 fn a_login_gives_an_identity() {
-    for runs_aside in [false, true] {
-        let mut rig = rig(vec![], false, runs_aside);
+    for may_block in [false, true] {
+        let mut rig = rig(vec![], false, may_block);
         let [bob, boss] = [rig.connect(), rig.connect()];
         assert!(matches!(log_in(&mut rig, bob, "bob"), (0, Some(_))));
         assert!(matches!(log_in(&mut rig, boss, "boss"), (0, Some(_))));
