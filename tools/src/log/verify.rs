@@ -38,7 +38,7 @@ pub struct Options {
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(&options.dir)?;
     let server = server::find(&options.dir, &dir);
-    let mut after = options.after;
+    let (mut after, mut last_refusal) = (options.after, None);
     for _ in 0..ATTEMPTS_MAX {
         let (segments, analysis, analyzed_after) = server::analysis(&dir, after, server.as_ref(), out)?;
         after = analyzed_after;
@@ -58,7 +58,17 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
                     file_name(&file)
                 )));
             }
-            (Err(StorageError::Corrupt { .. }) | Ok(_), _) => {}
+            // Every batch is intact, but a server has continued the log after a newer snapshot.
+            (Err(StorageError::Corrupt { file, offset, why }), true) => {
+                let refusal = (analysis.end(), format!("{} offset {offset}: {why}", file.display()));
+                if last_refusal.replace(refusal.clone()).as_ref() == Some(&refusal) {
+                    return Err(Failure::Failed(format!(
+                        "{}; if a snapshot covers this, pass its zxid with --after",
+                        refusal.1
+                    )));
+                }
+            }
+            (Ok(_), false) => {}
             (Err(error), _) => match error.into() {
                 Failure::Missing(_) => {}
                 failure => return Err(failure),
@@ -127,7 +137,7 @@ fn head(dir: &Path, segments: &[Segment], analysis: &Analysis, out: &mut dyn Wri
     };
     let count = counted(segments.len() as u64, "segment");
     writeln!(out, "{}: {count}, {records} can be read{range}", dir.display())?;
-    if !analysis.begin.is_start() {
+    if analysis.begin.after > Zxid::ZERO {
         let after = analysis.begin.after;
         writeln!(out, "begins after transaction {after}: a server needs a snapshot that holds everything up to it")?;
     }

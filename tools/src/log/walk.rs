@@ -186,7 +186,8 @@ pub struct LogStart {
 impl LogStart {
     /// Finds the beginning of the log in these segments. If the first batch names a segment that no longer
     /// exists, the log begins with that batch. If it names a place in an existing segment, batches before it
-    /// are missing, and the log begins at the start.
+    /// are missing, and the log begins at the start. After a leader's snapshot or a restore, the very first batch also
+    /// follows a transaction.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -195,7 +196,7 @@ impl LogStart {
         for segment in segments {
             if let Some(FoundBatch { at, header, .. }) = Scan::new(segment).next_batch()? {
                 let gone = segments.iter().all(|segment| segment.number() != header.prev.segment);
-                if at.offset == FIRST_BATCH && header.prev != Position::START && gone {
+                if at.offset == FIRST_BATCH && (header.prev == Position::START || gone) {
                     return Ok(LogStart { prev: BatchRef::before(&header), after: header.prev_last, at });
                 }
                 break;

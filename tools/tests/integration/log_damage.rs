@@ -4,6 +4,7 @@
 
 use crate::common::*;
 use corral_engine::disk::BlockSize;
+use corral_engine::disk::device::Device;
 use corral_engine::txnlog::{Released, recover, recover_after};
 use corral_proto::Zxid;
 use corral_testkit::temp_dir;
@@ -235,4 +236,22 @@ fn a_log_may_begin_after_a_snapshot() {
     let into = temp_dir();
     let (new, _) = repair(dir.path(), &into, &["--after", "99"]);
     assert_eq!(read_back(&new, 99), records[records.len() - 1..]);
+}
+
+/// Regression: `verify` blamed a running server, and `repair` wrote a log that claimed to need no snapshot.
+#[test]
+fn a_log_may_begin_or_continue_after_a_snapshot() {
+    let (dir, into) = (temp_dir(), temp_dir());
+    let write_after = |snapshot| {
+        Life::start(dir.path(), Device::open(&mode()).unwrap(), 1, snapshot).commit(&[set(snapshot + 1, 10)])
+    };
+    write_after(5);
+    for log in [dir.path(), &repair(dir.path(), &into, &[]).0] {
+        let out = run_on_dir("verify", log, &[]).expect_success();
+        assert!(out.contains("begins after transaction 0x5") && out.ends_with("up to 0x6\n"), "{out}");
+    }
+    write_after(9);
+    let error = run_on_dir("verify", dir.path(), &[]).err;
+    assert!(error.contains("follows transaction 0x9") && error.contains("--after"), "{error}");
+    run_on_dir("verify", dir.path(), &["--after", "9"]).expect_success();
 }
