@@ -13,7 +13,8 @@ prints last_zxid run zk1 backup snapshot.bin
 cli zk1 set /app/config bad
 run zk1 backup '# incremental'
 run zk4 backup 'systemctl stop'
-for host in zk1 zk2 zk3; do run $host backup --time "s/--time .*/--time $time/"; done
+for host in zk1 zk2 zk3; do run $host backup --time "s/--time [^ ]*/--time $time/"; done
 run zk4 backup 'systemctl start'
 serves zk1 zk2 zk3
 for host in zk1 zk2 zk3; do prints good cli $host get /app/config; done
+prints ^ok: run zk1 troubleshooting 'log verify'

@@ -6,8 +6,8 @@ prints 'vs best' run zk4 benchmarking 'probe --quick'
 # The power is not cut, so there must be no verdict.
 run zk3 benchmarking powercut '1!d' &
 eventually on zk4 nc -z zk3 7000
-run zk4 benchmarking powercut '2!d; s/HOST/zk3/; s/^/echo $$ >writer; exec /' >powercut 2>&1 &
-eventually grep 'Pull the plug' powercut
+run zk4 benchmarking powercut '2!d; s/HOST/zk3/; s/^/echo $$ >writer; exec /' >prompt 2>&1 &
+eventually grep 'Pull the plug' prompt
 kill -9 "$(<zk4/root/writer)"
 wait $! || true
 prints reboot run zk4 benchmarking powercut '3!d; s/HOST/zk3/; s/#.*/2>\&1 || [ $? = 2 ]/'

@@ -13,6 +13,9 @@ run zk4 reconfiguration :observer
 run zk4 reconfiguration 'replace 3'
 prints '^1 2 4$' voters zk4
 prints kept cli zk4 get /node
+for host in zk1 zk2 zk4; do run $host reconfiguration members=; done
+run zk4 ensembles 'ensemble roll' s/zk3/zk4/
+for host in zk1 zk2 zk4; do prints '^member_list_mismatch 0' on $host curl -s localhost:8080/metrics; done
 
 for host in zk1 zk2 zk4; do on $host sh -ec 'systemctl stop corral; rm -r /var/lib/corral/*'; done
 on zk1 tee /etc/corral/zoo.cfg <"${packaging:?}/zoo.cfg"
