@@ -122,6 +122,22 @@ class Takeover(Case):
         self.scale(1, {"extraEnvVars": [{"name": "CORRAL_DROP_VOTERS", "value": "true"}]})
         self.scale(3)
 
+    def test_zookeeper_that_has_grown_since_a_revert(self):
+        release = self.release
+        self.scale(2)
+        self.scale(1)
+        release.delete_claims(1)
+        release.apply(1, {"revert": True})
+        release.apply(0)
+        release.apply(2, chart=ZOOKEEPER)
+        eventually("a write succeeds", release.write)
+        self.rollback_refused("a revert cannot change replicaCount", 3)
+        release.uninstall()
+        self.refused("post-scale", 2, DOOMED)
+        eventually("the pod refuses", lambda: re.search("ERROR.*data/membership", release.log("0")))
+        shutil.rmtree(self.kubelet.home / release.namespace / f"claims/data-{NAME}-0/data/membership")
+        self.scale(2)
+
     def test_ensemble_across_releases(self):
         release, other = self.release, Release(self.kubelet)
         self.addCleanup(other.uninstall)

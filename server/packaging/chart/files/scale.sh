@@ -80,7 +80,8 @@ reconcile() {
 
 # A rollback to a revision with revert=true changes no members, so it must convert all of them.
 if [ "$PHASE" = revert ]; then
-  [[ ${INSTALLED_STATE:-$STATE} = "$replicas "* ]] || refuse "a revert cannot change replicaCount; upgrade with --reuse-values and revert=true instead"
+  [[ ${INSTALLED_STATE:-} = "$replicas "* ]] ||
+    refuse "a revert cannot change replicaCount; roll back to the deployed revision, start the ensemble if it is stopped, and upgrade with --reuse-values and revert=true"
   exit
 fi
 mapfile -t ids < <(seq "$first_id" $((first_id + replicas - 1)))

@@ -30,8 +30,8 @@ if [ "$2" = managed ] && [ "${CORRAL_REVERT:-}" != true ] && [ -f $data/myid ]; 
   [ "$id" = "$ZOO_SERVER_ID" ] || refuse "$data/myid is $id, but this pod is server $ZOO_SERVER_ID; set minServerId=$((id - ordinal))"
   read -ra servers <<<"$ZOO_SERVERS"
   own=${servers[ordinal]:-}
-  # Only a reconfig request makes a version whose counter is not zero.
-  if [ -n "$own" ] && stored=$(grep -s "^server\.$id=" $members) && ! grep -qE '^version=(0|.*0{8})$' $members; then
+  # Only a reconfig request makes a version whose counter is not zero. After a revert, the list may be outdated.
+  if [[ -n $own && ! -d $data/version-2 ]] && stored=$(grep -s "^server\.$id=" $members) && ! grep -qE '^version=(0|.*0{8})$' $members; then
     [[ $stored == *\;* ]] || stored+=";$ZOO_PORT_NUMBER"
     [[ "$stored;" == "server.$id=${own%::*}:"*[:\;]"$ZOO_PORT_NUMBER;"* ]] ||
       refuse "$members has $stored; restore that host and those ports, or delete $data/membership on all claims while no pod runs"
