@@ -11,7 +11,7 @@ use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 /// Timeout for a connection.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT: Duration = Duration::from_secs(2);
 /// Upper bound for a response, in bytes.
 const RESPONSE_MAX: u64 = 16 << 20;
 
