@@ -123,7 +123,8 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     if analysis.faults.is_empty() {
         writeln!(out, "no corruption was found; the new log is a copy")?;
     }
-    if cut {
+    // An empty log matches every snapshot.
+    if cut && first.is_some() {
         let last = written.last.max(analysis.begin.after);
         writeln!(out, "snapshots that hold transactions after {last} do not match the new log: move them away, too")?;
     }

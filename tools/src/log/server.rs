@@ -66,3 +66,20 @@ pub(super) fn missing_end(server: &StoredHistory, last: Zxid) -> Result<Option<S
     let newest = snapshot::list(&server.snapshots)?.first().filter(|_| last == Zxid::ZERO).map(|(start, _)| *start);
     Ok(server.missing(newest.unwrap_or(last), last)?)
 }
+
+/// The zxid of the newest intact snapshot that is at least `oldest`.
+///
+/// # Errors
+/// When the directory cannot be read.
+pub(super) fn newest_snapshot(server: &StoredHistory, oldest: Zxid) -> Result<Option<Zxid>, Failure> {
+    let mut snapshots = snapshot::list(&server.snapshots)?;
+    loop {
+        if let Some((start, _)) = snapshots.iter().find(|(start, path)| *start >= oldest && base::check(path).is_ok()) {
+            return Ok(Some(*start));
+        }
+        // A running server may have replaced them meanwhile.
+        if std::mem::replace(&mut snapshots, snapshot::list(&server.snapshots)?) == snapshots {
+            return Ok(None);
+        }
+    }
+}

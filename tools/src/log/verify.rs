@@ -47,7 +47,12 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         match (verdict, analysis.faults.is_empty()) {
             (Ok(recovered), true) => {
                 check_end(&dir, recovered.log_last, from, server.as_ref())?;
-                return fine(&dir, &segments, &analysis, &recovered, out);
+                let snapshot = server
+                    .as_ref()
+                    .filter(|_| options.after.is_none())
+                    .map(|it| check_snapshot(it, from))
+                    .transpose()?;
+                return fine(&dir, &segments, &analysis, &recovered, snapshot.unwrap_or(from), out);
             }
             (Err(StorageError::Corrupt { file, offset, why }), false) => {
                 damaged(&dir, &segments, &analysis, out)?;
@@ -93,11 +98,23 @@ fn check_end(dir: &Path, last: Zxid, from: Zxid, server: Option<&StoredHistory>)
     missing.map_or(Ok(()), |why| Err(Failure::Failed(format!("{why}; put the newest log back, or restore a backup"))))
 }
 
+/// Returns the zxid of the snapshot that the server starts from, and fails if the log after `from` needs one that is missing.
+fn check_snapshot(server: &StoredHistory, from: Zxid) -> Result<Zxid, Failure> {
+    server::newest_snapshot(server, from)?.or((from == Zxid::ZERO).then_some(from)).ok_or_else(|| {
+        Failure::Failed(format!(
+            "the log is intact, but begins after transaction {from}, and {} has no intact snapshot that covers it; put \
+             the snapshot back, or restore a backup",
+            server.snapshots.display()
+        ))
+    })
+}
+
 fn fine(
     dir: &Path,
     segments: &[Segment],
     analysis: &Analysis,
     recovered: &Recovered,
+    snapshot: Zxid,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     head(dir, segments, analysis, out)?;
@@ -116,7 +133,7 @@ fn fine(
         )?;
     }
     let records = counted(recovered.records, "transaction");
-    writeln!(out, "ok: a server recovers {records} up to {}", recovered.last)?;
+    writeln!(out, "ok: a server recovers {records} up to {}", recovered.last.max(snapshot))?;
     Ok(())
 }
 

@@ -1,5 +1,5 @@
 //! Imports files of Apache's servers, whole and damaged. `golden/` has a snapshot and a log of a real server.
-//! `outside/apache.rs` does the same with running servers.
+//! `interop/apache.rs` does the same with running servers.
 
 use crate::common;
 use corral_proto::snapshot_file::{FileSum, HEADER, SEAL};

@@ -5,12 +5,14 @@
 use crate::common::*;
 use corral_engine::disk::BlockSize;
 use corral_engine::disk::device::Device;
+use corral_engine::snapshot;
 use corral_engine::txnlog::{Released, recover, recover_after};
 use corral_proto::Zxid;
-use corral_testkit::temp_dir;
+use corral_testkit::{Server, built, create, succeed, temp_dir};
 use corral_tools::log::analysis::Analysis;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 const BLOCK: usize = BlockSize::MAX.bytes();
 
@@ -254,4 +256,24 @@ fn a_log_may_begin_or_continue_after_a_snapshot() {
     let error = run_on_dir("verify", dir.path(), &[]).err;
     assert!(error.contains("follows transaction 0x9") && error.contains("--after"), "{error}");
     run_on_dir("verify", dir.path(), &["--after", "9"]).expect_success();
+}
+
+/// Regression: `verify` printed 0x0 for a server that had only a snapshot, and passed a log whose snapshot was gone.
+#[test]
+fn the_verdict_on_a_data_directory_includes_its_snapshot() {
+    let dir = temp_dir();
+    let [first, exported, data] = ["first", "exported", "data"].map(|name| dir.path().join(name));
+    let write = |dir: &Path, path| {
+        let server = Server::start(dir, &[]);
+        create(&mut server.client(), path, b"").unwrap();
+        server.kill();
+    };
+    write(&first, "/a");
+    succeed(Command::new(built("corral-tool")).arg("export").args([&first, &exported]));
+    succeed(Command::new(built("corral-tool")).arg("import").arg(exported.join("version-2/snapshot.2")).arg(&data));
+    assert!(run_on_dir("verify", &data, &[]).expect_success().ends_with(" up to 0x2\n"));
+    write(&data, "/b");
+    snapshot::list(&data.join("corral-snapshots")).unwrap().iter().for_each(|(_, file)| flip(file, 40));
+    let error = run_on_dir("verify", &data, &[]).err;
+    assert!(error.contains("has no intact snapshot"), "{error}");
 }
