@@ -134,7 +134,7 @@ class Takeover(Case):
         self.rollback_refused("a revert cannot change replicaCount", 3)
         release.uninstall()
         self.refused("post-scale", 2, DOOMED)
-        eventually("the pod refuses", lambda: re.search("ERROR.*data/membership", release.log("0")))
+        eventually("the pod refuses", lambda: "this member list was stored with other data" in release.log("0"))
         shutil.rmtree(self.kubelet.home / release.namespace / f"claims/data-{NAME}-0/data/membership")
         self.scale(2)
 
@@ -205,6 +205,17 @@ class Membership(Case):
         release.delete_claims(0)
         self.refused("would start empty", 1)
         self.scale(3)
+
+    def test_an_old_list_with_one_voter_beside_a_leader(self):
+        release = self.release
+        self.scale(2)
+        self.scale(1)
+        members = self.kubelet.home / release.namespace / f"claims/data-{NAME}-0/data/membership/zoo.cfg.dynamic"
+        old = members.read_text()
+        self.scale(3)
+        members.write_text(old)
+        api(f"namespaces/{release.namespace}/pods/{NAME}-0", "DELETE")
+        eventually("the pod refuses", lambda: "has this pod as the only voter" in release.log("0"))
 
     def test_a_revert_converts_all_voters(self):
         release = self.release

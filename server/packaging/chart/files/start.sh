@@ -36,7 +36,13 @@ if [ "$2" = managed ] && [ "${CORRAL_REVERT:-}" != true ] && [ -f $data/myid ]; 
     [[ "$stored;" == "server.$id=${own%::*}:"*[:\;]"$ZOO_PORT_NUMBER;"* ]] ||
       refuse "$members has $stored; restore that host and those ports, or delete $data/membership on all claims while no pod runs"
     # The only voter does not start with a list of several. It goes on alone until the hook adds the others.
-    if [ "$(grep -c :participant $members)" = 1 ] && [[ $stored == *:participant* ]]; then export ZOO_SERVERS=$own; fi
+    if [ "$(grep -c :participant $members)" = 1 ] && [[ $stored == *:participant* ]]; then
+      for peer in "${servers[@]}"; do
+        [[ $(nc -w 2 "${peer%%:*}" "$ZOO_PORT_NUMBER" <<<srvr 2>&1) != *'Mode: leader'* ]] ||
+          refuse "$members has this pod as the only voter, but ${peer%%:*} leads; if this claim was restored from a copy, delete it"
+      done
+      export ZOO_SERVERS=$own
+    fi
   fi
 fi
 exec /entrypoint.sh /run.sh
