@@ -123,8 +123,12 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     if analysis.faults.is_empty() {
         writeln!(out, "no corruption was found; the new log is a copy")?;
     }
-    // An empty log matches every snapshot.
-    if cut && first.is_some() {
+    if cut && first.is_none() {
+        writeln!(
+            out,
+            "the new log is empty: keep the snapshots, and check them against it with `corral-tool log verify`"
+        )?;
+    } else if cut {
         let last = written.last.max(analysis.begin.after);
         writeln!(out, "snapshots that hold transactions after {last} do not match the new log: move them away, too")?;
     }

@@ -9,6 +9,8 @@ use super::fault::{Fault, Lost};
 use super::source::Segment;
 use crate::backup::base;
 use crate::failure::Failure;
+use corral_engine::StorageError;
+use corral_engine::history::restore::is_before;
 use corral_engine::history::{History, StoredHistory};
 use corral_engine::snapshot;
 use corral_proto::Zxid;
@@ -67,19 +69,63 @@ pub(super) fn missing_end(server: &StoredHistory, last: Zxid) -> Result<Option<S
     Ok(server.missing(newest.unwrap_or(last), last)?)
 }
 
-/// The zxid of the newest intact snapshot that is at least `oldest`.
-///
-/// # Errors
-/// When the directory cannot be read.
-pub(super) fn newest_snapshot(server: &StoredHistory, oldest: Zxid) -> Result<Option<Zxid>, Failure> {
-    let mut snapshots = snapshot::list(&server.snapshots)?;
-    loop {
-        if let Some((start, _)) = snapshots.iter().find(|(start, path)| *start >= oldest && base::check(path).is_ok()) {
-            return Ok(Some(*start));
+/// The snapshot that a server would start from, chosen as in [`corral_engine::history::restore`], but without the memory of a tree.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct StartSnapshot {
+    /// The zxid in its name. Zero if there is no intact snapshot.
+    pub(super) start: Zxid,
+    /// The last transaction of which it may have parts.
+    end: Zxid,
+    /// The zxid in the name of the newest snapshot, even if that is corrupt.
+    newest: Zxid,
+}
+
+impl StartSnapshot {
+    /// Call it before reading the log, which a running server extends before it takes the next snapshot.
+    ///
+    /// # Errors
+    /// When a snapshot cannot be read.
+    pub(super) fn of(server: &StoredHistory) -> Result<StartSnapshot, Failure> {
+        let snapshots = snapshot::list(&server.snapshots)?;
+        let newest = snapshots.first().map_or(Zxid::ZERO, |(start, _)| *start);
+        for (start, path) in snapshots {
+            match base::check(&path) {
+                Ok(footer) => return Ok(StartSnapshot { start, end: footer.end, newest }),
+                Err(error) if path.exists() && !matches!(error, StorageError::Corrupt { .. }) => {
+                    return Err(error.into());
+                }
+                Err(_) => {}
+            }
         }
-        // A running server may have replaced them meanwhile.
-        if std::mem::replace(&mut snapshots, snapshot::list(&server.snapshots)?) == snapshots {
-            return Ok(None);
+        Ok(StartSnapshot { newest, ..StartSnapshot::default() })
+    }
+
+    /// What the snapshot directory lacks for a log that begins after `from` and ends with `last`, as a phrase that follows its name.
+    pub(super) fn shortfall(&self, from: Zxid, last: Zxid) -> Option<String> {
+        let last = last.max(self.start);
+        if self.start < from || is_before(last, self.newest) {
+            return Some(format!("has no intact snapshot that covers transaction {}", from.max(self.newest)));
+        }
+        is_before(last, self.end).then(|| format!("has a snapshot that needs the log up to transaction {}", self.end))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_must_cover_the_beginning_of_the_log_and_end_within_it() {
+        for (zxids, is_enough) in [
+            ([0, 0, 0, 0, 9], true),
+            ([5, 7, 8, 5, 9], true),
+            ([5, 5, 5, 0, 0], true),
+            ([0, 0, 0, 5, 9], false),
+            ([0, 0, 5, 0, 0], false),
+            ([5, 7, 5, 0, 0], false),
+        ] {
+            let [start, end, newest, from, last] = zxids.map(Zxid);
+            assert_eq!(StartSnapshot { start, end, newest }.shortfall(from, last).is_none(), is_enough, "{zxids:?}");
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use super::analysis::Analysis;
 use super::extent::Extent;
+use super::server::StartSnapshot;
 use super::source::{Segment, file_name, log_dir};
 use super::{counted, range, server};
 use crate::failure::Failure;
@@ -39,7 +40,9 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(&options.dir)?;
     let server = server::find(&options.dir, &dir);
     let (mut after, mut last_refusal) = (options.after, None);
+    let start_snapshot = || server.as_ref().filter(|_| options.after.is_none()).map(StartSnapshot::of).transpose();
     for _ in 0..ATTEMPTS_MAX {
+        let snapshot = start_snapshot()?;
         let (segments, analysis, analyzed_after) = server::analysis(&dir, after, server.as_ref(), out)?;
         after = analyzed_after;
         let from = after.unwrap_or(analysis.begin.after);
@@ -47,18 +50,28 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         match (verdict, analysis.faults.is_empty()) {
             (Ok(recovered), true) => {
                 check_end(&dir, recovered.log_last, from, server.as_ref())?;
-                let snapshot = server
-                    .as_ref()
-                    .filter(|_| options.after.is_none())
-                    .map(|it| check_snapshot(it, from))
-                    .transpose()?;
-                return fine(&dir, &segments, &analysis, &recovered, snapshot.unwrap_or(from), out);
+                let Some((server, shortfall)) =
+                    server.as_ref().zip(snapshot.and_then(|it| it.shortfall(from, recovered.last)))
+                else {
+                    return fine(&dir, &segments, &analysis, &recovered, snapshot.map_or(from, |it| it.start), out);
+                };
+                if start_snapshot()? == snapshot {
+                    let dir = server.snapshots.display();
+                    return Err(Failure::Failed(format!("the log is intact, but {dir} {shortfall}; restore a backup")));
+                }
             }
             (Err(StorageError::Corrupt { file, offset, why }), false) => {
                 damaged(&dir, &segments, &analysis, out)?;
+                let covers = |it: &StartSnapshot| {
+                    recover_after(&dir, it.start, |_| ()).is_ok_and(|log| it.shortfall(it.start, log.last).is_none())
+                };
+                let remedy = match snapshot.filter(covers) {
+                    Some(it) => format!("this server starts from its snapshot of {}, so do not repair it", it.start),
+                    None => "`corral-tool log repair` writes the readable transactions into a new log".to_owned(),
+                };
                 return Err(Failure::Failed(format!(
                     "{} is corrupt, and a server that needs this part of it will refuse to start: {} offset \
-                     {offset}: {why}; `corral-tool log repair` writes the readable transactions into a new log",
+                     {offset}: {why}; {remedy}",
                     dir.display(),
                     file_name(&file)
                 )));
@@ -96,17 +109,6 @@ fn check_end(dir: &Path, last: Zxid, from: Zxid, server: Option<&StoredHistory>)
         None => None,
     };
     missing.map_or(Ok(()), |why| Err(Failure::Failed(format!("{why}; put the newest log back, or restore a backup"))))
-}
-
-/// Returns the zxid of the snapshot that the server starts from, and fails if the log after `from` needs one that is missing.
-fn check_snapshot(server: &StoredHistory, from: Zxid) -> Result<Zxid, Failure> {
-    server::newest_snapshot(server, from)?.or((from == Zxid::ZERO).then_some(from)).ok_or_else(|| {
-        Failure::Failed(format!(
-            "the log is intact, but begins after transaction {from}, and {} has no intact snapshot that covers it; put \
-             the snapshot back, or restore a backup",
-            server.snapshots.display()
-        ))
-    })
 }
 
 fn fine(
