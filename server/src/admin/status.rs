@@ -226,7 +226,7 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
             h1 { (title) }
             @if !warnings.is_empty() { ul.warnings aria-label="Warnings" { @for text in &warnings { li { (text) } } } }
         }
-        dl.stats {
+        dl.figures {
             (figure("writes per second", &a_second(grown(|reading| reading.writes))))
             (figure("reads per second", &a_second(grown(|reading| reading.reads))))
             (figure("mean write latency", &if writes.count() == 0 { "–".to_owned() } else { time(writes.whole()) }))
@@ -270,7 +270,7 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
         }
         section aria-labelledby="disks" {
             h2 id="disks" { "Disks" }
-            dl.info {
+            dl.facts {
                 dt { "log writes" }
                 dd {
                     @if device.count == 0 { "none " (when) }
@@ -296,7 +296,7 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
         @if let Some(tls) = &report.tls {
             section aria-labelledby="tls" {
                 h2 id="tls" { "TLS" }
-                dl.info {
+                dl.facts {
                     dt { "certificate" }
                     dd { (tls.certificate.subject) ", valid until " (date(tls.certificate.not_after)) }
                     dt { "handshakes" }
@@ -307,7 +307,7 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
         @if let Some(certificate) = &report.peer_certificate {
             section aria-labelledby="peers" {
                 h2 id="peers" { "TLS between servers" }
-                dl.info {
+                dl.facts {
                     dt { "certificate" }
                     dd { (certificate.subject) ", valid until " (date(certificate.not_after)) }
                 }
