@@ -3,6 +3,7 @@
 //! **Not here**: the translation of each variable, which has unit tests, crashes during an import, and the chart (`tests/chart`).
 
 mod entry_point;
+mod guide;
 mod operator;
 mod runtime;
 mod volumes;

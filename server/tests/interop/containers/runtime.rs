@@ -28,7 +28,7 @@ mount -o remount,bind,ro "$root"
 exec chroot "$root" "$@""#;
 
 /// A part of the image, which must have the server of this build.
-fn image(part: &str) -> PathBuf {
+pub(super) fn image(part: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/image");
     let modified = |path: PathBuf| fs::metadata(path).and_then(|file| file.modified()).ok();
     let is_current = modified(dir.join("config.json")) > modified(built("corral-server"));
