@@ -5,6 +5,7 @@ use corral_testkit::slow_disk::SlowDisk;
 use corral_testkit::temp_dir;
 use serde_json::Value;
 use std::process::Command;
+use std::time::Instant;
 
 /// At 2 ms per write, 400 ms yield at most a fifth of the 1,000 writes that a p99 needs.
 #[test]
@@ -39,4 +40,18 @@ fn the_latency_of_the_log_is_a_part_of_the_latency_of_the_client() {
     let row = &report["tables"][0]["rows"][0];
     let [all, log] = ["p50_us", "log_p50_us"].map(|name| row[name].as_f64().unwrap());
     assert!(0.0 < log && log <= all, "{row}");
+}
+
+/// Runs the README's command at its full length, and checks what the README says about it and about the server's latency.
+#[test]
+fn the_default_run_takes_three_minutes_and_finds_the_server_near_the_floor() {
+    let (dir, started) = (temp_dir(), Instant::now());
+    let (code, report, text) = outcome(&bench("disks --json -").current_dir(dir.path()).output().unwrap());
+    assert!(code == Some(0) && started.elapsed().as_secs() < 240, "{:?}: {text}", started.elapsed());
+    let (before_first_result, _) = text.split_once(" s, 1x1: ").expect(&text);
+    let seconds: f64 = before_first_result.split_whitespace().next_back().unwrap().parse().expect(&text);
+    assert!(seconds < 30.0, "{text}");
+    let rows = report["tables"][0]["rows"].as_array().unwrap();
+    assert!(rows.len() == 6 && rows[0]["to_floor"].as_f64().unwrap() < 2.0, "{text}");
+    println!("the first result took {seconds} s, and the best mode has {} times the floor", rows[0]["to_floor"]);
 }

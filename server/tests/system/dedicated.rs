@@ -1,7 +1,7 @@
 //! Dedicated hosts: processors, polling and locked memory, as the kernel shows them, and hosts that refuse them.
 
 use corral_net::client::four_letter_word;
-use corral_testkit::{Server, WAIT_MAX, command, create, external, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, command, create, eventually, external, temp_dir};
 use rustix::thread::{CpuSet, sched_getaffinity};
 use std::fs;
 use std::process::Stdio;
@@ -22,6 +22,18 @@ fn conf(server: &Server) -> Vec<String> {
     let reply = four_letter_word(server.address, "conf", WAIT_MAX).unwrap();
     let keys = ["cpu.pin=", "cpu.busyPollUs=", "memory.lock="];
     keys.map(|key| reply.lines().find_map(|line| line.strip_prefix(key)).expect("conf has it").to_owned()).to_vec()
+}
+
+#[test]
+fn by_default_each_cpu_has_a_core_thread() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    eventually("each CPU has a core thread", || {
+        let tasks = fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap();
+        let names = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok());
+        let cores = names.filter(|name| name.starts_with("core-")).count();
+        (cores == std::thread::available_parallelism().unwrap().get()).then_some(())
+    });
 }
 
 #[test]
