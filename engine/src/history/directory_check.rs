@@ -10,7 +10,7 @@
 //! ([`super::History::restore`]).
 
 use super::high_water_mark::HighWaterMark;
-use super::identity::Identity;
+use super::identity::{self, Identity};
 use super::layout::{DataLayout, LOG_DIR};
 use crate::error::StorageError;
 use crate::snapshot;
@@ -35,7 +35,7 @@ pub(super) type Found = (Option<Identity>, Option<Identity>);
 /// without it.
 ///
 /// # Errors
-/// A file cannot be read, or is damaged like its copies.
+/// A file cannot be read, or is damaged like its copies, or the segments' directory alone is of another history.
 pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Result<Found, StorageError> {
     let sound = |found: Result<Option<Identity>, StorageError>| match found {
         Ok(found) => Ok(Ok(found)),
@@ -70,7 +70,18 @@ pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Re
         }
         error => error,
     };
-    Ok((data.map_err(refused)?, home.map_err(refused)?))
+    let (data, home) = (data.map_err(refused)?, home.map_err(refused)?);
+    // Without an identity in the data directory, a change of identity was interrupted, and the others may differ.
+    if data == home && data.zip(copy).is_some_and(|(own, copy)| own != copy) {
+        let why = format!(
+            "this log belongs to other data than {}. Nothing was changed. Put the right log back; if you have copied this \
+             one here together with its snapshots, delete its file {}",
+            data_dir.display(),
+            identity::FILE
+        );
+        return Err(StorageError::Refused { path: log_dir.to_owned(), why });
+    }
+    Ok((data, home))
 }
 
 /// Finds the log in the data directory if `dataLogDir` was set since the last start, and has none yet.

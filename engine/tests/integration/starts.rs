@@ -181,3 +181,16 @@ fn a_member_without_a_history_needs_no_number_beside_its_log() {
     assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid::ZERO, true));
     assert!(layout.log_dir().join(identity::FILE).exists(), "it is written again");
 }
+
+/// Regression: only the identity in the parent directory was compared, so the server replayed another server's log.
+#[test]
+fn a_directory_of_segments_from_another_server_is_refused() {
+    let home = member();
+    let layout = layout(home.path());
+    Identity(8).write(&*real(), &layout.log_dir()).unwrap();
+    let error = start(real(), layout.clone()).unwrap_err().to_string();
+    assert!(error.contains("this log belongs to other data than"), "{error}");
+    assert!(History::read(&layout.data_dir, Some(&layout.log_home)).is_err());
+    fs::remove_file(layout.log_dir().join(identity::FILE)).unwrap();
+    assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
+}
